@@ -44,6 +44,7 @@ if TYPE_CHECKING:
     from dsdb.driver.aio.connection import AsyncConnection
     from dsdb.driver.connection import Connection
     from dsdb.driver.pool import Pool
+    from dsdb.sql.types.ranges.values import Multirange, Range
 
 __version__ = "0.3.0"
 
@@ -78,7 +79,11 @@ async def connect_async(
 
 
 def __getattr__(name: str) -> object:
-    """Load `Pool` at its first use."""
+    """Load `Pool` and the classes of ranges at their first use."""
+    if name in ("Range", "Multirange"):
+        from dsdb.sql.types.ranges import values
+
+        return getattr(values, name)
     if name == "Pool":
         from dsdb.driver.pool import Pool
 
@@ -101,10 +106,12 @@ __all__ = [
     "IntegrityError",
     "InterfaceError",
     "InternalError",
+    "Multirange",
     "NotSupportedError",
     "OperationalError",
     "Pool",
     "ProgrammingError",
+    "Range",
     "SerializationFailure",
     "Time",
     "TimeFromTicks",

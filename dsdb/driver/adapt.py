@@ -6,7 +6,8 @@
     Decimal    NUMERIC                                      datetime with a time zone     TIMESTAMPTZ
     str        UNKNOWN: the statement determines the type   timedelta                     INTERVAL
     bytes      BYTEA                                        uuid.UUID                     UUID
-    dict       JSONB
+    dict       JSONB                                        ipaddress's objects           INET, or CIDR for a network
+    Range, Multirange: as their text
     list       array of its items' type, nested or not      tuple, NumPy's array          the same
     None       UNKNOWN                                      tables (`dsdb.driver.tables`) are sent after the statement
 
@@ -15,17 +16,22 @@ Subclasses are converted as their base class, and NumPy's scalars as the Python 
 
 import datetime
 import decimal
+import ipaddress
 import itertools
 import json
 import uuid
 from collections.abc import Callable, Sequence
+from functools import partial
 from operator import itemgetter
 from typing import Any, TypeAlias
 
 from dsdb.driver.errors import DataError, ProgrammingError
 from dsdb.driver.tables import is_table
 from dsdb.protocol.datums import ARRAY_BIT
-from dsdb.sql.types.sql_type import TypeName
+from dsdb.sql.errors import SqlError
+from dsdb.sql.types.builtin.networks import CIDR, INET
+from dsdb.sql.types.ranges.values import Multirange, Range
+from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.storage.arrays import from_nested, nested, shaped_like
 from dsdb.storage.datum import DAY_MICROSECONDS, INT64_MAX, INT64_MIN
 
@@ -140,6 +146,13 @@ def _dump_timedelta(value: datetime.timedelta) -> tuple[int, Any]:
     return _INTERVAL, (0, days, microseconds)
 
 
+def _dump_address(type_: SqlType, value: object) -> tuple[int, Any]:
+    try:
+        return int(type_.name), type_.definition.parse(str(value), type_)
+    except SqlError as error:
+        raise DataError(error.message, sqlstate=error.sqlstate, hint="Give an address without a scope.") from None
+
+
 def _dump_list(value: Sequence[Any]) -> tuple[int, Any]:
     """Return an array.  Its type is that of the widest item; texts take the type that the statement needs."""
     dumped = [_dump_one(item) for item in value]
@@ -150,6 +163,8 @@ def _dump_list(value: Sequence[Any]) -> tuple[int, Any]:
         return int(TypeName.TEXT) | ARRAY_BIT, [item for _, item in dumped]
     if len(numbers) == 1:
         return numbers.pop() | ARRAY_BIT, [item for _, item in dumped]
+    if numbers == {INET.name, CIDR.name}:
+        return _dump_list([item and ipaddress.ip_interface(str(item)) for item in value])
     if numbers <= {_INT, _BIGINT}:
         return _BIGINT | ARRAY_BIT, [item for _, item in dumped]
     if numbers <= {_INT, _BIGINT, _NUMERIC}:
@@ -187,6 +202,10 @@ _DUMPERS: dict[type, Dumper] = {
     list: _dump_list,
     tuple: _dump_list,
     dict: lambda value: (_JSONB, json_text(value)),
+    **dict.fromkeys((ipaddress.IPv4Address, ipaddress.IPv6Address), partial(_dump_address, INET)),
+    **dict.fromkeys((ipaddress.IPv4Interface, ipaddress.IPv6Interface), partial(_dump_address, INET)),
+    **dict.fromkeys((ipaddress.IPv4Network, ipaddress.IPv6Network), partial(_dump_address, CIDR)),
+    **dict.fromkeys((Range, Multirange), lambda value: _dump_text(str(value))),
 }
 
 _BASES: tuple[tuple[type, Callable[[Any], Any]], ...] = (

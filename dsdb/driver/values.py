@@ -6,7 +6,8 @@
     TIME                            time                UUID          uuid.UUID
     an enum                         str                 arrays        list
     JSON, JSONB                     dict, list, str, int, float, bool or None
-    rows                            tuple
+    rows                            tuple               ranges        dsdb.Range, or a dsdb.Multirange of them
+    INET, CIDR                      ipaddress's address or interface, and its network
 
 A value that Python's type cannot hold, such as infinity, a year after 9999 or the time 24:00, raises DataError.
 """

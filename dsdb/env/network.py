@@ -131,6 +131,15 @@ class TcpStream(NodeStream, trio.abc.HalfCloseableStream):
             return "a closed connection"
         return str(Address(name[0], name[1])) if isinstance(name, tuple) else "local socket"
 
+    @property
+    def ends(self) -> tuple[tuple[str, int], ...]:
+        """Return the IP address and the port of the peer, and those of this side; nothing for a local or closed socket."""
+        try:
+            names = (self._sock.getpeername(), self._sock.getsockname())
+        except OSError:
+            return ()
+        return tuple([(name[0], name[1]) for name in names if isinstance(name, tuple)])
+
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         """Receive at least one byte, or b"" at the end of the stream."""
         while True:

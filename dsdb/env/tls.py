@@ -63,6 +63,11 @@ class TlsStream(NodeStream, trio.abc.HalfCloseableStream):
         """Return the peer's address, for log lines."""
         return self._transport.peer
 
+    @property
+    def ends(self) -> tuple[tuple[str, int], ...]:
+        """Return the addresses of both sides, as its transport does."""
+        return self._transport.ends
+
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         """Receive at least one byte, or b"" at the end of the stream."""
         while (data := self._decrypt(max_bytes or RECEIVE_BYTES_MORE)) is None:

@@ -141,6 +141,7 @@ class ConnectionDispatcher:
                     needs_password=identity is not None and not identity.has_certificate,
                     binding=stream.binding,
                     host=_peer_of(stream).rpartition(":")[0],
+                    ends=getattr(stream, "ends", ()),
                 )
                 await self._sessions.serve(stream, data, client=client)
             else:

@@ -53,13 +53,14 @@ class Client(msgspec.Struct, frozen=True, kw_only=True):
     """What a connection shows of its client.
 
     user: of its certificate, the only one that it may log in as; None for any; needs_password: it has shown no certificate to a node that
-    has one; binding: hash of the node's certificate; host: the client's address, without its port.
+    has one; binding: hash of the node's certificate; host: the client's address, without its port; ends: as in `SessionState`.
     """
 
     user: str | None = None
     needs_password: bool = False
     binding: bytes | None = None
     host: str = ""
+    ends: tuple[tuple[str, int], ...] = ()
 
 
 ANYBODY = Client()

@@ -266,7 +266,7 @@ class SessionServer:
             role = await self.log_ins.check(user, client, prove)
             catalog = await self.log_ins.check_database(database, role)
             session = self._admit(user, database, (catalog and catalog.role_by_id(role.role_id)) or role, catalog, settings)
-            session.state.host = client.host
+            session.state.host, session.state.ends = client.host, client.ends
             try:
                 await self.log_ins.check_limit(role)
             except BaseException:

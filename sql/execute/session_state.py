@@ -46,6 +46,8 @@ class SessionState:
     """Process id, by which other sessions cancel this one."""
     host = ""
     """The client's address, without its port; empty if unknown."""
+    ends: tuple[tuple[str, int], ...] = ()
+    """IP address and port of the client, and those that it connected to; empty without a TCP connection of its own."""
     is_of_owner = False
     """Whether the client is the process that embeds the node."""
     product = "dsdb"

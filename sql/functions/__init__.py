@@ -30,8 +30,9 @@ from dsdb.sql.functions.arrays import subscripts
 from dsdb.sql.functions.arrays import texts as array_texts
 from dsdb.sql.functions.domains import checks
 from dsdb.sql.functions.extensions import accents, digests, uuids
-from dsdb.sql.functions.network import macaddr
+from dsdb.sql.functions.network import inet, macaddr
 from dsdb.sql.functions.postgres_only import POSTGRES_FUNCTIONS
+from dsdb.sql.functions.ranges import operations as range_operations
 from dsdb.sql.functions.registry import BY_NAME, NOT_CONSTANT, OVERLOADS, TYPE_CODES, FunctionKind, Overload, Volatility, choose
 from dsdb.sql.functions.sessions import catalog_functions, effects, routines
 
@@ -51,7 +52,9 @@ TABLES = (
     conditional,
     aggregates,
     bit_strings,
+    inet,
     macaddr,
+    range_operations,
     vectors,
     checks,
     accents,

@@ -6,7 +6,7 @@ An overload has a signature and two implementations, SQL for the engine and a Py
 
 Signatures use Postgres's short type names.  `numeric` accepts a DECIMAL of any precision.  All `any` arguments must have the same type,
 each `each` argument can have any type, and `anyarray` is an array whose items have the type of the `any` arguments.  `...` after the last
-argument means that it can be repeated.
+argument means that it can be repeated.  `anyrange`, `anymultirange` and `subtype` belong to one range type (`ranges.signatures`).
 
 Invariants:
 - A statement can call only functions that are registered here.
@@ -28,6 +28,7 @@ from dsdb.sql.errors import AmbiguousFunctionError
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.functions.infinite_times import INFINITIES, with_infinities
 from dsdb.sql.functions.python_udfs import UDF_CALLS, ColumnFunction, define_udf
+from dsdb.sql.functions.ranges.signatures import RANGE_CODES, SUBTYPE, family_of_call, range_code, type_in_family
 from dsdb.sql.functions.rows.engine import engine_rule, strict_maker
 from dsdb.sql.types.sql_type import DEFINITIONS, OBJECT_NAMES, SqlType, TypeName, array_of
 
@@ -40,7 +41,7 @@ _STRINGS = "S"
 _SIGNATURE = re.compile(r"(\S+?)\((.*)\) -> (\w+(?:\[\])?)")
 
 
-_ANY_TYPES = frozenset({"any", "each", "anyarray"})
+_ANY_TYPES = frozenset({"any", "each", "anyarray", *RANGE_CODES})
 
 
 class FunctionKind(enum.Enum):
@@ -118,7 +119,9 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def may_add_null(self) -> bool:
-        """Return whether the result can be NULL though no argument is: for an infinite time, or if the overload is not strict."""
+        """Return whether the result can be NULL though no argument is: for an infinite time or bound, or if the overload is not strict."""
+        if self.result == SUBTYPE:
+            return True
         return not self.strict or (self.result not in INFINITIES and not INFINITIES.keys().isdisjoint(self.arguments))
 
     def argument(self, index: int) -> str:
@@ -216,7 +219,7 @@ def choose(name: str, types: tuple[SqlType, ...]) -> Overload | None:
     known = {type_.name for type_ in types if type_.name is not TypeName.UNKNOWN}
     if len(known) == 1 and len(types) == 2:
         # If one of two operands is UNKNOWN, first assume that it has the type of the other.
-        assumed = [type_ if type_.name is not TypeName.UNKNOWN else SqlType(next(iter(known))) for type_ in types]
+        assumed = [types[1] if types[0].is_unknown else types[0]] * 2 if any(type_.is_unknown for type_ in types) else types
         same = [overload for overload in candidates if _exact(overload, assumed) == len(types)]
         if same:
             return same[0]
@@ -260,6 +263,12 @@ def _of_one_category(candidates: list[Overload], index: int) -> list[Overload]:
 
 
 def _accepts(overload: Overload, types: Sequence[SqlType]) -> bool:
+    if not RANGE_CODES.isdisjoint(overload.arguments):
+        family = family_of_call(overload.arguments, types)
+        return family is not None and all(
+            type_.is_unknown or cast_context(type_, type_in_family(code, family)) is CastContext.IMPLICIT
+            for code, type_ in zip(overload.arguments, types)
+        )
     for index, type_ in enumerate(types):
         code = overload.argument(index)
         if type_.name is TypeName.UNKNOWN or (code in _ANY_TYPES and "anyarray" not in overload.arguments):
@@ -287,6 +296,8 @@ def _preferred(overload: Overload, types: Sequence[SqlType]) -> int:
 
 def _matches(code: str, type_: SqlType) -> bool:
     """Return whether an overload takes the type itself, or the type that stands for it: TEXT for VARCHAR and NAME, BIGINT for oids."""
+    if code in RANGE_CODES:
+        return code == range_code(type_)
     name = TYPE_CODES.get(code)
     if type_.name in (TypeName.OID, *OBJECT_NAMES):
         return name in (TypeName.BIGINT, TypeName.OID, *OBJECT_NAMES)

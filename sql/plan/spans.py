@@ -26,7 +26,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.ports import ColumnBound
 from dsdb.sql.table.table_rows import TableRows, rows_of
-from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.sql_type import CASTS, SqlType, TypeName
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.key_codec import Bound
 from dsdb.storage.errors import ValueRangeError
@@ -394,7 +394,9 @@ def _column_position(node: exp.Expr, columns: Mapping[str, int]) -> int | None:
 
 
 def keeps_order(source: SqlType, target: SqlType) -> bool:
-    """Return whether a cast changes no datum."""
+    """Return whether a cast changes no datum, or no key."""
+    if _keeps_keys(source, target):
+        return True
     if source.is_integer and target.is_integer:
         return target.name >= source.name
     if source.name is TypeName.REAL and target.name is TypeName.DOUBLE:
@@ -403,6 +405,10 @@ def keeps_order(source: SqlType, target: SqlType) -> bool:
         return target.precision is None
     texts = (TypeName.TEXT, TypeName.VARCHAR)
     return source == target or (source.name in texts and target.name in texts and target.length is None)
+
+
+def _keeps_keys(source: SqlType, target: SqlType) -> bool:
+    return (cast := CASTS.get((source.name, target.name))) is not None and cast.keeps_keys
 
 
 def _is_comparable(value: exp.Expr, column_type: SqlType) -> bool:
@@ -414,6 +420,8 @@ def has_same_keys(one: SqlType, other: SqlType) -> bool:
     """Return whether equal values of two types have the same bytes in keys."""
     if one.element is not None and other.element is not None:
         return has_same_keys(one.element, other.element)
+    if _keeps_keys(one, other) or _keeps_keys(other, one):
+        return True
     return one.base.plain == other.base.plain if one.has_key_bytes or other.has_key_bytes else one.kind is other.kind
 
 

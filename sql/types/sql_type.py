@@ -15,6 +15,7 @@
     UUID                     UUID             fixed_size_binary(16)      UUID
     JSON JSONB               TEXT             string                     VARCHAR, see `json_text`
     OID REGCLASS and alike   INT              int64                      BIGINT
+    INET CIDR, ranges        TEXT             string                     VARCHAR, see `ranges`
     NAME "char"              TEXT             string                     VARCHAR
     INT[], TEXT[], …         ARRAY            list of the item's type    INTEGER[], VARCHAR[], …
     a row                    ROW              binary                     BLOB, see `composite_codec`
@@ -98,11 +99,30 @@ class TypeName(enum.IntEnum):
     ANYCOMPATIBLEARRAY = 45
     ANYCOMPATIBLENONARRAY = 46
     MACADDR = 47
+    INET = 48
+    CIDR = 49
     TSVECTOR = 52
     TSQUERY = 53
     REGCONFIG = 54
     VECTOR = 55
     HALFVEC = 56
+    MACADDR8 = 60
+    INT4RANGE = 61
+    INT8RANGE = 62
+    NUMRANGE = 63
+    TSRANGE = 64
+    TSTZRANGE = 65
+    DATERANGE = 66
+    INT4MULTIRANGE = 67
+    INT8MULTIRANGE = 68
+    NUMMULTIRANGE = 69
+    TSMULTIRANGE = 70
+    TSTZMULTIRANGE = 71
+    DATEMULTIRANGE = 72
+    ANYRANGE = 73
+    ANYMULTIRANGE = 74
+    ANYCOMPATIBLERANGE = 75
+    ANYCOMPATIBLEMULTIRANGE = 76
 
 
 CLOCK_TYPES = frozenset({TypeName.TIME, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, TypeName.INTERVAL})
@@ -266,6 +286,11 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
         return self.element is not None
 
     @property
+    def subtype(self) -> "SqlType | None":
+        """The type of the bounds of a range or a multirange; None for other types."""
+        return DEFINITIONS[self.name].subtype(self)
+
+    @property
     def is_row(self) -> bool:
         """Return whether the type is RECORD, a composite type or the row type of a table."""
         return self.name is TypeName.RECORD
@@ -335,7 +360,9 @@ class TypeDefinition:
     """Whether its name alone does not determine a type of values, as for arrays, enums and polymorphic types."""
     extension: str | None = None
     """The extension that has it in PostgreSQL."""
-    is_integer = is_float = is_numeric = is_text = False
+    has_longer_cast = False
+    """Whether the datum is the text that clients get, and the cast to TEXT adds to it."""
+    is_integer = is_float = is_numeric = is_text = is_multirange = False
 
     def __init__(self, name: TypeName, sql_name: str, entry: str) -> None:
         self.name = name
@@ -345,6 +372,10 @@ class TypeDefinition:
     def describe(self, type_: SqlType) -> str:
         """Return the name with its modifiers."""
         return self.sql_name if type_.length is None else f"{self.sql_name}({type_.length})"
+
+    def subtype(self, type_: SqlType) -> SqlType | None:
+        """Return the type of its bounds, if it is a range or a multirange."""
+        return None
 
     def with_arguments(self, arguments: Sequence[int]) -> SqlType:
         """Return the type for the numbers in parentheses after its name.  Raises InvalidParameterError, FeatureNotSupportedError."""
@@ -443,6 +474,7 @@ class Cast(NamedTuple):
     conversion: returns the function for a source and a target, None if values stay the same.  The target's `fitter` runs after it.
     engine: its SQL if that is not CAST, where {0} is the value and {udf} the call of that function.
     items: if the source or the target is ARRAY, the types of items for which the cast exists.
+    keeps_keys: each value has the `key_bytes` of its result, and both types' functions for them take both.
     """
 
     source: TypeName
@@ -451,6 +483,7 @@ class Cast(NamedTuple):
     conversion: Callable[[SqlType, SqlType], Conversion | None] = lambda _, __: None
     engine: str | None = None
     items: frozenset[TypeName] = frozenset()
+    keeps_keys: bool = False
 
 
 DEFINITIONS: dict[TypeName, TypeDefinition] = {}

@@ -61,6 +61,9 @@ def _in_any_shape(items: list[int | None]) -> st.SearchStrategy[Array]:
     return st.sampled_from([tuple(items), tuple(items), make_array(items, [count], [0]), make_array(items, [1, count])])
 
 
+_BOUNDS = st.lists(st.integers(-3, 3), min_size=2, max_size=2, unique=True).map(sorted)
+_RANGES = _BOUNDS.map("[{0[0]},{0[1]})".format) | st.sampled_from(["empty", "(,1)", "[0,)", "(,)"])
+
 VALUES: dict[str, st.SearchStrategy[Any]] = {
     "bool": st.booleans(),
     "int2": st.one_of(st.integers(-20, 20), st.sampled_from([-(2**15), 2**15 - 1])),
@@ -79,6 +82,12 @@ VALUES: dict[str, st.SearchStrategy[Any]] = {
     "interval": st.tuples(st.integers(-30, 30), st.integers(-40, 40), st.integers(-(10**11), 10**11)),
     "uuid": st.binary(min_size=16, max_size=16),
     "macaddr": st.binary(min_size=6, max_size=6).map(lambda data: data.hex(":")),
+    "macaddr8": st.binary(min_size=8, max_size=8).map(lambda data: data.hex(":")),
+    "inet": st.sampled_from(["10.1.2.3", "10.1.2.3/8", "10.0.0.0/8", "255.255.255.255", "::1", "::ffff:1.2.3.4/112", "2001:db8::/32"]),
+    "cidr": st.sampled_from(["10.1.2.3/32", "10.0.0.0/8", "::/0", "2001:db8::/32"]),
+    "anyrange": _RANGES,
+    "anymultirange": st.sampled_from(["{}", "{[1,2)}", "{(,-1),[0,2),[3,)}"]),
+    "subtype": st.integers(-3, 3),
     "bit": st.text("01", max_size=4),
     "varbit": st.text("01", max_size=4),
     "jsonb": (_DOCUMENTS | st.lists(_SCALARS, max_size=2) | _SCALARS).map(jsonb_text),
@@ -93,6 +102,8 @@ TYPES = {
         ("numeric", "DECIMAL"), ("text", "TEXT"), ("bytea", "BYTEA"), ("date", "DATE"), ("time", "TIME"), ("timestamp", "TIMESTAMP"),
         ("timestamptz", "TIMESTAMPTZ"), ("interval", "INTERVAL"), ("uuid", "UUID"),
         ("bit", "BIT"), ("varbit", "VARBIT"), ("bpchar", "CHAR"), ("jsonb", "JSONB"), ("macaddr", "MACADDR"),
+        ("macaddr8", "MACADDR8"), ("inet", "INET"), ("cidr", "CIDR"),
+        ("anyrange", "INT4RANGE"), ("anymultirange", "INT4MULTIRANGE"), ("subtype", "INT"),
     )
 }  # fmt: skip
 """One column type for each type code."""
@@ -181,6 +192,7 @@ EVALUABLE = sorted(
     and key != "substring(text,text)"  # SPECIAL has texts for the other forms
     and not overload.name.isupper()  # internal functions have upper-case names
     and not overload.name.startswith("enum_")  # they need a type of the user
+    and not overload.name.startswith(("range_", "multirange_", "elem_", "network_"))  # other names of operators
     # The engine calls the same Python function for most functions of JSON.
     and (key == "->>(jsonb,text)" or not {"json", "jsonb"} & set(overload.arguments))
 )

@@ -15,6 +15,7 @@ from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.definitions.expressions import text_to_store
 from dsdb.sql.bind.definitions.standard_bodies import with_sequence_ids
 from dsdb.sql.bind.queries.scope import QueryScope
+from dsdb.sql.bind.routines.polymorphism import COMPATIBLE_RANGES, SIMPLE_RANGES
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.scalars.type_names import type_from
@@ -46,11 +47,13 @@ from dsdb.sql.types.sql_type import RowFields, SqlType, TypeName
 ARGUMENTS_MAX = 100
 """Inputs of a routine, as in PostgreSQL."""
 _FAMILIES = {
+    "anyrange or anymultirange": SIMPLE_RANGES,
+    "anycompatiblerange or anycompatiblemultirange": COMPATIBLE_RANGES,
     "anyelement, anyarray, anynonarray, anyenum, anyrange, or anymultirange": (
-        TypeName.ANYELEMENT, TypeName.ANYARRAY, TypeName.ANYNONARRAY, TypeName.ANYENUM,
+        TypeName.ANYELEMENT, TypeName.ANYARRAY, TypeName.ANYNONARRAY, TypeName.ANYENUM, *SIMPLE_RANGES,
     ),
     "anycompatible, anycompatiblearray, anycompatiblenonarray, anycompatiblerange, or anycompatiblemultirange": (
-        TypeName.ANYCOMPATIBLE, TypeName.ANYCOMPATIBLEARRAY, TypeName.ANYCOMPATIBLENONARRAY,
+        TypeName.ANYCOMPATIBLE, TypeName.ANYCOMPATIBLEARRAY, TypeName.ANYCOMPATIBLENONARRAY, *COMPATIBLE_RANGES,
     ),
 }  # fmt: skip
 """The polymorphic types that decide each other, by PostgreSQL's list of them in errors."""

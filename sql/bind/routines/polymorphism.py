@@ -2,6 +2,7 @@
 
     f(anyarray, anyelement)              all items and values have one type, without a cast
     f(anycompatible, anycompatible)      the values are cast to their common type
+    f(anyrange, anyelement)              the value has the range's subtype
 
 The two families are independent of each other.
 """
@@ -11,10 +12,15 @@ from typing import NamedTuple
 
 from dsdb.sql.bind.scalars.coerce import common_type
 from dsdb.sql.errors import DatatypeMismatchError, UndefinedObjectError
-from dsdb.sql.types.sql_type import UNKNOWN, SqlType, TypeName, array_of
+from dsdb.sql.types.builtin.ranges import RANGE_FAMILIES, RangeFamily, family_of
+from dsdb.sql.types.sql_type import INT, UNKNOWN, SqlType, TypeName, array_of
 
-_SIMPLE = frozenset({TypeName.ANYELEMENT, TypeName.ANYARRAY, TypeName.ANYNONARRAY, TypeName.ANYENUM})
-_COMPATIBLE = frozenset({TypeName.ANYCOMPATIBLE, TypeName.ANYCOMPATIBLEARRAY, TypeName.ANYCOMPATIBLENONARRAY})
+SIMPLE_RANGES = (TypeName.ANYRANGE, TypeName.ANYMULTIRANGE)
+COMPATIBLE_RANGES = (TypeName.ANYCOMPATIBLERANGE, TypeName.ANYCOMPATIBLEMULTIRANGE)
+_RANGES = frozenset({*SIMPLE_RANGES, *COMPATIBLE_RANGES})
+_MULTIRANGES = frozenset({SIMPLE_RANGES[1], COMPATIBLE_RANGES[1]})
+_SIMPLE = frozenset({TypeName.ANYELEMENT, TypeName.ANYARRAY, TypeName.ANYNONARRAY, TypeName.ANYENUM, *SIMPLE_RANGES})
+_COMPATIBLE = frozenset({TypeName.ANYCOMPATIBLE, TypeName.ANYCOMPATIBLEARRAY, TypeName.ANYCOMPATIBLENONARRAY, *COMPATIBLE_RANGES})
 _ARRAYS = frozenset({TypeName.ANYARRAY, TypeName.ANYCOMPATIBLEARRAY})
 _NO_ARRAYS = frozenset({TypeName.ANYNONARRAY, TypeName.ANYCOMPATIBLENONARRAY})
 _ITEMS = {TypeName.ANYARRAY: SqlType(TypeName.ANYELEMENT), TypeName.ANYCOMPATIBLEARRAY: SqlType(TypeName.ANYCOMPATIBLE)}
@@ -30,6 +36,17 @@ def item_type(array: SqlType) -> SqlType:
     return array.element or _ITEMS.get(array.name, array)
 
 
+def example_of(type_: SqlType) -> SqlType:
+    """Return a type that may stand for a polymorphic one while a body is checked; any other type as it is."""
+    return (
+        Choice(INT, INT, RANGE_FAMILIES[0], RANGE_FAMILIES[0]).actual(type_)
+        if type_.name in _RANGES | _ARRAYS
+        else INT
+        if is_polymorphic(type_)
+        else type_
+    )
+
+
 def identity(type_: SqlType) -> tuple[object, ...]:
     """Return a value that is equal for the same type with any length, precision or domain."""
     named = type_.labels or type_.fields
@@ -37,10 +54,12 @@ def identity(type_: SqlType) -> tuple[object, ...]:
 
 
 class Choice(NamedTuple):
-    """The type of the single values of each family; None if no argument decides it."""
+    """The type of the single values of each family, and that of its ranges; None if no argument decides it."""
 
     simple: SqlType | None
     compatible: SqlType | None
+    simple_ranges: RangeFamily | None = None
+    compatible_ranges: RangeFamily | None = None
 
     def actual(self, declared: SqlType) -> SqlType:
         """Return the type that a declared one stands for.  Raises DatatypeMismatchError, UndefinedObjectError."""
@@ -51,6 +70,11 @@ class Choice(NamedTuple):
         if not is_polymorphic(declared):
             return declared
         found = self.simple if declared.name in _SIMPLE else self.compatible
+        if declared.name in _RANGES:
+            ranges = self.simple_ranges if declared.name in _SIMPLE else self.compatible_ranges
+            if ranges is None:
+                raise DatatypeMismatchError(f"could not determine polymorphic type {declared} because input has type unknown")
+            return ranges.multiple if declared.name in _MULTIRANGES else ranges.single
         if found is None:
             raise DatatypeMismatchError("could not determine polymorphic type because input has type unknown")
         if declared.name in _ARRAYS and found.is_array:
@@ -65,17 +89,25 @@ class Choice(NamedTuple):
 def choice_for(declared: Sequence[SqlType], given: Sequence[SqlType]) -> Choice | None:
     """Return what the polymorphic ones of some types stand for; None if the given types do not agree with them."""
     simple, compatible = list[SqlType](), list[SqlType]()
+    ranges: dict[bool, RangeFamily] = {}
     for wanted, type_ in zip(declared, given):
         if not is_polymorphic(wanted) or type_ == UNKNOWN:
             continue
-        item = type_.element if wanted.name in _ARRAYS else type_
+        item = type_.element if wanted.name in _ARRAYS else type_.subtype if wanted.name in _RANGES else type_
         if item is None:
             return None
+        if wanted.name in _RANGES:
+            is_other = ranges.setdefault(wanted.name in _SIMPLE, family_of(type_)) != family_of(type_)
+            if is_other or type_.definition.is_multirange != (wanted.name in _MULTIRANGES):
+                return None
         (simple if wanted.name in _SIMPLE else compatible).append(item if item.fields is not None else item.plain)
     names = {wanted.name for wanted in declared}
     try:
-        choice = Choice(simple[0] if simple else None, None if names.isdisjoint(_COMPATIBLE) else common_type(compatible).plain)
+        common = None if names.isdisjoint(_COMPATIBLE) else common_type(compatible).plain
     except DatatypeMismatchError:
+        return None
+    choice = Choice(simple[0] if simple else None, common, ranges.get(True), ranges.get(False))
+    if choice.compatible_ranges is not None and choice.compatible_ranges.subtype != common:
         return None
     if len(set(map(identity, simple))) > 1 or (TypeName.ANYENUM in names and (choice.simple is None or choice.simple.labels is None)):
         return None

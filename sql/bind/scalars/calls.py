@@ -29,7 +29,8 @@ from dsdb.sql.bind.scalars.evaluate import is_fixed
 from dsdb.sql.bind.scalars.json_building import JSON_AGGREGATES, JSON_CALLS, aggregate_pieces, distinct_aggregate
 from dsdb.sql.bind.scalars.json_records import RECORD_FUNCTIONS, populated
 from dsdb.sql.bind.scalars.operators import negated, row_of
-from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.scalars.overloads import make_call, without_longer_cast
+from dsdb.sql.bind.scalars.ranges import constructed
 from dsdb.sql.bind.scalars.records import bind_with_field, place_of_field
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.session_formats import ZONE_FIELDS, zone_field
@@ -178,6 +179,8 @@ def _bind_current_schemas(node: exp.Expr, arguments: list[exp.Expr], binder: Bin
 def _bind_as_cast(node: exp.Expr, arguments: list[exp.Expr], target: SqlType) -> exp.Expr:
     """Bind a type's name as a function: date(x) is CAST(x AS date), and timestamp(day, time) is their sum."""
     types = [type_of(argument) for argument in arguments]
+    if target.subtype is not None and (made := constructed(target, arguments)) is not None:
+        return made
     if target.name in (TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ) and len(arguments) == 2:
         arguments = [make_call("+", [coerce(arguments[0], DATE), coerce(arguments[1], TIME)], position_of(node))]
     elif len(types) != 1 or types[0].name is TypeName.RECORD or not (is_unknown(arguments[0]) or cast_context(types[0], target)):
@@ -224,7 +227,7 @@ def shown(value: exp.Expr) -> exp.Expr:
     if not is_unknown(value) and type_of(value) == BOOL:
         letters = [exp.If(this=value, true=constant("t", TEXT)), exp.If(this=negated(value.copy()), true=constant("f", TEXT))]
         value = mark(exp.Case(ifs=letters, default=constant(None, TEXT)), TEXT)
-    return coerce(value, TEXT, CastContext.ASSIGNMENT)
+    return coerce(without_longer_cast(value), TEXT, CastContext.ASSIGNMENT)
 
 
 _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {

@@ -83,6 +83,14 @@ def is_text_list(node: exp.Expr) -> bool:
     return ("parameters" in node.meta or "is_empty" in node.meta) and type_of(node) == array_of(TEXT)
 
 
+def is_text_parameter(node: exp.Expr) -> bool:
+    """Return whether a node is a parameter that a client has declared as a network address or a range, and so can stand for its text.
+
+    Released versions lacked these types, so programs keep such values in columns of text.
+    """
+    return "parameter" in node.meta and type_of(node).definition.entry.category in "IR"
+
+
 def coerce(node: exp.Expr, target: SqlType, context: CastContext = CastContext.IMPLICIT) -> exp.Expr:
     """Convert a node to `target` by a cast that is allowed in this context.
 
@@ -117,6 +125,10 @@ def _coerce(node: exp.Expr, target: SqlType, context: CastContext) -> exp.Expr:
     if source.name is TypeName.UNKNOWN:
         note_type(_position(node), target)
         return _determine_type(node, target)
+    if target.is_text and context is not CastContext.EXPLICIT and is_text_parameter(node):
+        if source.definition.has_longer_cast:
+            node = call(exp.Anonymous(this="AS_SHOWN", expressions=[node]), "AS_SHOWN(inet)", TEXT, nullable=True)
+        return _cast_in_formats(node, target, False)
     if target == NUMERIC and (source.name is TypeName.DECIMAL or source.is_integer):
         return _as_decimal(node, source)
     if source.is_row and target.is_row and not source.row_type_id and target.fields is not None:

@@ -17,7 +17,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import constant, constant_of, is_constant, mark, type_of
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, refuse_equality, with_blanks
-from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.scalars.overloads import make_call, without_longer_cast
 from dsdb.sql.bind.scalars.row_values import items_of_row, joined_row
 from dsdb.sql.bind.scalars.session_formats import define_formatted, formatted_call, text_printer
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError, UndefinedFunctionError
@@ -88,7 +88,7 @@ def _row(pieces: Sequence[tuple[str, exp.Expr]]) -> exp.Expr:
 
 def _piece(value: exp.Expr) -> exp.Expr:
     """Return the JSON text of a bound value, by its type."""
-    value = coerce(value, TEXT) if is_unknown(value) else with_blanks(value)
+    value = coerce(value, TEXT) if is_unknown(value) else without_longer_cast(with_blanks(value))
     type_ = type_of(value)
     if (type_.element or type_).is_row:
         return _piece_of_rows(value)

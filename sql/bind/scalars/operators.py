@@ -31,6 +31,7 @@ from dsdb.sql.bind.scalars.coerce import (
     cast,
     coerce,
     is_text_list,
+    is_text_parameter,
     is_unknown,
     refuse_equality,
     refuse_order,
@@ -102,6 +103,8 @@ def comparable(left: exp.Expr, right: exp.Expr, position: int | None = None, sym
     if is_unknown(right):
         right = _coerce_unknown(right, one)
         return _comparable_arrays(left, right, symbol) if one.is_array and symbol != "||" and _needs_cast(one) else (left, right)
+    if (one.is_text and is_text_parameter(right)) or (other.is_text and is_text_parameter(left)):
+        return coerce(left, TEXT, _ASSIGNMENT), coerce(right, TEXT, _ASSIGNMENT)
     if one.is_row and other.is_row:
         return _comparable_rows(left, right, position)
     if one == other or _compare_alike(one, other):

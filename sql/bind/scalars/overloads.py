@@ -27,6 +27,7 @@ from dsdb.sql.catalog.kinds.named_types import types_within
 from dsdb.sql.errors import AmbiguousFunctionError, DatatypeMismatchError, FeatureNotSupportedError, UndefinedFunctionError
 from dsdb.sql.functions import BY_NAME, NOT_CONSTANT, OVERLOADS, POSTGRES_FUNCTIONS, TYPE_CODES, Overload, choose
 from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.functions.ranges.signatures import RANGE_CODES, family_of_call, type_in_family
 from dsdb.sql.functions.registry import type_of_code
 from dsdb.sql.types.sql_type import NUMERIC, TEXT, SqlType, TypeName, array_of
 
@@ -71,6 +72,8 @@ def fit_arguments(overload: Overload, arguments: Sequence[exp.Expr]) -> tuple[li
     fitted = list(arguments)
     if "anyarray" in overload.arguments:
         return _fit_items(overload, fitted)
+    if (family := family_of_call(overload.arguments, map(type_of, fitted))) is not None:
+        return [coerce(node, type_in_family(code, family)) for code, node in zip(overload.arguments, fitted)], None
     shared = [index for index in range(len(fitted)) if overload.argument(index) == "any"]
     common: SqlType | None = None
     if shared:
@@ -140,6 +143,10 @@ def result_type(overload: Overload, arguments: Sequence[exp.Expr], common: SqlTy
     types = [type_of(argument) for argument in arguments]
     if overload.result_rule is not None:
         return overload.result_rule(types, _Values(arguments))
+    if overload.result in RANGE_CODES:
+        family = family_of_call(overload.arguments, types)
+        assert family is not None, overload.key
+        return type_in_family(overload.result, family)
     if overload.result.endswith("[]"):
         return array_of(SqlType(TYPE_CODES[overload.result.removesuffix("[]")]))
     if overload.result == "anyarray":
@@ -180,6 +187,11 @@ def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None, *,
     if position is not None:
         result.meta["start"] = position - 1
     return result
+
+
+def without_longer_cast(node: exp.Expr) -> exp.Expr:
+    """Convert a bound value, or array, to the text that clients get, if its cast to TEXT would add to that."""
+    return make_call("AS_SHOWN", [node], None) if (type_of(node).element or type_of(node)).definition.has_longer_cast else node
 
 
 def equality_key(node: exp.Expr) -> exp.Expr:

@@ -19,6 +19,7 @@ from dsdb.sql.bind.scalars.coerce import cast, coerce, coerce_condition, is_unkn
 from dsdb.sql.bind.scalars.json_records import RECORD_SET_FUNCTIONS, populated
 from dsdb.sql.bind.scalars.operators import negated
 from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.scalars.ranges import as_array_of_ranges
 from dsdb.sql.bind.scalars.row_values import make_row
 from dsdb.sql.bind.scalars.session_formats import session_zone, to_local, to_moment
 from dsdb.sql.errors import (
@@ -208,6 +209,7 @@ def _check_array(name: str, arguments: Sequence[exp.Expr], position: int | None)
 def _unnest(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
     if list(map(type_of, arguments)) == [TSVECTOR]:
         return _of_search(name, arguments, position)
+    arguments = list(map(as_array_of_ranges, arguments))
     _check_array(name, arguments, position)
     if any(type_of(argument).element is None for argument in arguments):
         raise UndefinedFunctionError("unnest takes arrays only", hint="Cast the arguments to arrays.", position=position)

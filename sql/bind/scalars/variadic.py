@@ -16,6 +16,8 @@ from dsdb.sql.bind.scalars.arrays import is_flat
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.scalars.ranges import multirange_of
+from dsdb.sql.bind.scalars.type_names import type_of_function
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import position_of
@@ -40,6 +42,8 @@ def listed_arguments(call: exp.Expr, arguments: list[exp.Expr], binder: Binder) 
     if not arguments or not isinstance(arguments[-1], exp.Variadic):
         return arguments
     array = arguments.pop().this
+    if not arguments and (named := type_of_function(call.name, binder.context.find_type)) is not None and named.definition.is_multirange:
+        return multirange_of(binder.bind(array), named)
     if _ARGUMENTS_BEFORE.get(call.name) != len(arguments):
         raise UndefinedFunctionError(f"function {call.name} does not exist with VARIADIC in this place", position=position)
     bound = binder.bind(array)

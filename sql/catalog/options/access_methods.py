@@ -20,5 +20,6 @@ ACCESS_METHODS = {
     "hash": AccessMethod(405, is_ordered=True, can_include=True),
     "gist": AccessMethod(783, is_inverted=True, can_include=True),
     "gin": AccessMethod(2742, is_inverted=True),
+    "spgist": AccessMethod(4000, is_inverted=True, can_include=True, has_one_column=True),
 }
 """By name."""

@@ -38,6 +38,11 @@ _CLASSES = """
     10069 btree enum_ops 3500 t
     10012 btree float4_ops 700 t
     3123 btree float8_ops 701 t
+    10015 btree inet_ops 869 t
+    10009 btree cidr_ops 869 f
+    10026 btree macaddr8_ops 774 t
+    10076 btree range_ops 3831 t
+    10080 btree multirange_ops 4537 t
     1979 btree int2_ops 21 t
     1978 btree int4_ops 23 t
     3124 btree int8_ops 20 t
@@ -70,6 +75,11 @@ _CLASSES = """
     10070 hash enum_ops 3500 t
     10013 hash float4_ops 700 t
     10014 hash float8_ops 701 t
+    10016 hash inet_ops 869 t
+    10010 hash cidr_ops 869 f
+    10027 hash macaddr8_ops 774 t
+    10077 hash range_ops 3831 t
+    10081 hash multirange_ops 4537 t
     10019 hash int2_ops 21 t
     10020 hash int4_ops 23 t
     10021 hash int8_ops 20 t
@@ -92,6 +102,11 @@ _CLASSES = """
     10091 gin jsonb_path_ops 3802 f
     10073 gin tsvector_ops 3614 t
     10072 gist tsvector_ops 3614 t
+    10017 gist inet_ops 869 f
+    10078 gist range_ops 3831 t
+    10082 gist multirange_ops 4537 t
+    10018 spgist inet_ops 869 t
+    10079 spgist range_ops 3831 t
     13200 gin gin_trgm_ops 25 f
     13201 gist gist_trgm_ops 25 f
     13210 gin bit_ops 1560 t
@@ -132,7 +147,13 @@ _TEXTS = frozenset({"text", "varchar"})
 
 def _default_name(type_: SqlType) -> str:
     name = "array" if type_.element is not None else "enum" if type_.labels is not None else entry_of(type_).name
+    name = "inet" if name == "cidr" else name if type_.subtype is None else "multirange" if type_.definition.is_multirange else "range"
     return f"{'text' if name in _TEXTS else 'oid' if name.startswith('reg') else name}_ops"
+
+
+def ordering_class(type_: SqlType) -> OperatorClass | None:
+    """Return the default class of a type for B-trees."""
+    return OPERATOR_CLASSES.get(("btree", _default_name(type_)))
 
 
 def checked_class(name: str, method: str, type_: SqlType) -> str:
@@ -141,6 +162,7 @@ def checked_class(name: str, method: str, type_: SqlType) -> str:
     Raises UndefinedObjectError, DatatypeMismatchError.
     """
     found, default = OPERATOR_CLASSES.get((method, name)), OPERATOR_CLASSES.get((method, _default_name(type_)))
+    default = default if default is not None and default.is_default else None
     if not name:
         if default is None and not ACCESS_METHODS[method].is_ordered:
             raise UndefinedObjectError(
@@ -150,7 +172,7 @@ def checked_class(name: str, method: str, type_: SqlType) -> str:
         return ""
     if found is None:
         raise UndefinedObjectError(f'operator class "{name}" does not exist for access method "{method}"')
-    ordering = OPERATOR_CLASSES.get(("btree", _default_name(type_)))
+    ordering = ordering_class(type_)
     is_alike = entry_of(type_).name in _TEXTS and (name.startswith("bpchar") or name == "varchar_ops")
     if not is_alike and found.type_oid not in (entry_of(type_).oid, ordering and ordering.type_oid, default and default.type_oid):
         raise DatatypeMismatchError(f'operator class "{name}" does not accept data type {type_.plain}')

@@ -75,6 +75,7 @@ OF_INDEXES: Mapping[str, Known] = {
     "hash": {"fillfactor": _FILL_FACTOR},
     "brin": {"pages_per_range": _Values("integer", 1, 131_072), "autosummarize": _BOOLEAN},
     "gin": {"fastupdate": _BOOLEAN, "gin_pending_list_limit": _Values("integer", 64, _INT_MAX)},
+    "spgist": {"fillfactor": _FILL_FACTOR},
     "gist": {"fillfactor": _FILL_FACTOR, "buffering": _Values("enum")},
 }
 """By access method."""

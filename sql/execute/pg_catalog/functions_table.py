@@ -15,8 +15,9 @@ from dsdb.sql.types.type_ids import ARRAY_READER, ARRAY_RECEIVER, ARRAY_SENDER, 
 
 _FIRST_OID = 8_000
 _WITH_UNDERSCORE = ("date", "time", "timestamp", "timestamptz", "interval", "bit", "varbit", "numeric", "uuid", "json", "jsonb", "macaddr")
-"""Types whose functions are named like `date_in`, as are those of all pseudo-types."""
-_ANY, _ANY_ELEMENT = 2_276, 2_283
+"""Types whose functions are named like `date_in`, as are those of all pseudo-types and network addresses."""
+_POLYMORPHIC = {"any": 2_283, "subtype": 2_283, "anyrange": 3_831, "anymultirange": 4_537}
+_ANY = 2_276
 
 
 class FunctionEntry(msgspec.Struct, frozen=True):
@@ -30,7 +31,7 @@ class FunctionEntry(msgspec.Struct, frozen=True):
 
 
 def _type_id(code: str) -> int:
-    return TYPE_IDS[TYPE_CODES[code]] if code in TYPE_CODES else _ANY_ELEMENT if code == "any" else _ANY
+    return TYPE_IDS[TYPE_CODES[code]] if code in TYPE_CODES else _POLYMORPHIC.get(code, _ANY)
 
 
 def _entries() -> Iterator[FunctionEntry]:
@@ -48,13 +49,12 @@ FUNCTION_ENTRIES = tuple([entry for entry in _ENTRIES if entry not in OPERATOR_E
 def _names() -> Iterator[tuple[int, str]]:
     yield from ((entry.oid, entry.name) for entry in FUNCTION_ENTRIES)
     for entry in [each for each in TYPE_ENTRIES if each.name != "refcursor"]:  # it has those of text
-        between = "_" if entry.name in _WITH_UNDERSCORE or entry.category == "P" else ""
-        yield entry.reader, f"{entry.name}{between}in"
-        yield entry.writer, f"{entry.name}{between}out"
-        yield entry.receiver, f"{entry.name}{between}recv"
-        yield entry.sender, f"{entry.name}{between}send"
+        name = entry.name if entry.category != "R" else "multirange" if "multirange" in entry.name else "range"
+        between = "_" if name.removesuffix("8") in _WITH_UNDERSCORE or entry.category in "PIR" else ""
+        functions = (entry.reader, entry.writer, entry.receiver, entry.sender)
+        yield from zip(functions, [f"{name}{between}{verb}" for verb in ("in", "out", "recv", "send")])
     yield from ((ARRAY_RECEIVER, "array_recv"), (ARRAY_SENDER, "array_send"))
-    yield from ((ARRAY_READER, "array_in"), (ARRAY_WRITER, "array_out"), (2_597, "domain_in"), (2_598, "domain_recv"), (3_834, "range_in"))
+    yield from ((ARRAY_READER, "array_in"), (ARRAY_WRITER, "array_out"), (2_597, "domain_in"), (2_598, "domain_recv"))
     yield from zip(ENUM_FUNCTIONS, ("enum_in", "enum_out", "enum_recv", "enum_send"))
 
 

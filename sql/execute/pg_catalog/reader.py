@@ -28,7 +28,10 @@ from dsdb.sql.execute.sequences.functions import current_value, last_value
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.functions.sessions.catalog_functions import PRIVILEGES, VISIBLE
 from dsdb.sql.names import name_parts, quoted_name
+from dsdb.sql.types.builtin.networks import INET
+from dsdb.sql.types.text_format import parse_text
 from dsdb.storage.arrays import map_items
+from dsdb.storage.datum import Datum
 
 FETCHING_FUNCTIONS = frozenset({*SIZE_FUNCTIONS, "pg_blocking_pids", "system_timestamp"})
 """The functions whose results need other nodes."""
@@ -154,6 +157,16 @@ def _type_is_visible(shown: Shown, oid: int) -> bool:
     return found is None or len(shown.names.type_parts(found)) == 1
 
 
+def _address(shown: Shown, side: int) -> Datum:
+    ends = shown.execution.session.ends
+    return parse_text(ends[side][0].partition("%")[0], INET) if ends else None
+
+
+def _port(shown: Shown, side: int) -> int | None:
+    ends = shown.execution.session.ends
+    return ends[side][1] if ends else None
+
+
 _UTF8 = 6
 _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "ACCESS_RIGHTS": listed_rights,
@@ -168,6 +181,10 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "currval": current_value,
     "format_type": lambda shown, oid, modifier: None if oid is None else shown.type_text(oid, modifier),
     "getdatabaseencoding": lambda _: "UTF8",
+    "inet_client_addr": lambda shown: _address(shown, 0),
+    "inet_client_port": lambda shown: _port(shown, 0),
+    "inet_server_addr": lambda shown: _address(shown, 1),
+    "inet_server_port": lambda shown: _port(shown, 1),
     "lastval": last_value,
     "obj_description": object_comment,
     "pg_backend_pid": lambda shown: shown.execution.session.pid,

@@ -51,6 +51,7 @@ _TABLES: Mapping[str, Callable[[Shown, Wanted], Rows]] = {
     "pg_available_extension_versions": extension_rows.available_extension_rows,
     "pg_available_extensions": extension_rows.available_extension_rows,
     "pg_cast": type_rows.cast_rows,
+    "pg_range": type_rows.range_rows,
     "pg_class": relation_rows.class_rows,
     "pg_collation": server_rows.collation_rows,
     "pg_constraint": relation_rows.constraint_rows,

@@ -1,10 +1,10 @@
-"""Rows of the tables about types: pg_type, pg_enum, pg_cast and pg_opclass."""
+"""Rows of the tables about types: pg_type, pg_enum, pg_range, pg_cast and pg_opclass."""
 
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import ROOT_OID, label_oid, object_oid, role_oid, schema_oid, type_id_of, type_oid
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
-from dsdb.sql.catalog.options.operator_classes import OPERATOR_CLASSES
+from dsdb.sql.catalog.options.operator_classes import OPERATOR_CLASSES, ordering_class
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.execute.objects.kinds.composites import Composite
@@ -16,6 +16,7 @@ from dsdb.sql.execute.pg_catalog.domain_rows import domain_fields, domains
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
 from dsdb.sql.functions.casts import CastContext, cast_context
+from dsdb.sql.types.builtin.ranges import MULTIRANGE_READER, RANGE_FAMILIES
 from dsdb.sql.types.sql_type import DEFINITIONS, RECORD, SqlType, TypeName, array_of
 from dsdb.sql.types.type_ids import ENTRIES, ENUM_FUNCTIONS, EXTENSION_OF_TYPE, TYPE_ENTRIES, TYPE_IDS, TypeEntry, array_entry, entry_of
 
@@ -90,7 +91,7 @@ def _type(entry: TypeEntry) -> Fields:
         "typowner": ROOT_OID,
         "typlen": entry.size,
         "typbyval": entry.size in (1, 2, 4, 8),
-        "typtype": "p" if entry.category in "PX" else "b",
+        "typtype": "p" if entry.category in "PX" else "b" if entry.category != "R" else "m" if entry.reader == MULTIRANGE_READER else "r",
         "typcategory": entry.category,
         "typispreferred": entry.is_preferred,
         "typisdefined": True,
@@ -113,6 +114,19 @@ def enum_rows(shown: Shown, _: Wanted) -> Rows:
         for place, label in enumerate(labels.labels, start=1):
             oids = {"oid": label_oid(labels.type_id, place), "enumtypid": object_oid(labels.type_id)}
             yield {**oids, "enumsortorder": float(place), "enumlabel": label}
+
+
+def range_rows(_: Shown, __: Wanted) -> Rows:
+    """Yield pg_range.  No range has functions of its own."""
+    for family in RANGE_FAMILIES:
+        ordering = ordering_class(family.subtype)
+        yield {
+            "rngtypid": type_oid(family.single),
+            "rngsubtype": type_oid(family.subtype),
+            "rngmultitypid": type_oid(family.multiple),
+            "rngcollation": entry_of(family.subtype).collation,
+            "rngsubopc": 0 if ordering is None else ordering.oid,
+        }
 
 
 def cast_rows(_: Shown, __: Wanted) -> Rows:

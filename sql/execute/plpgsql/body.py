@@ -7,7 +7,7 @@ Invariants:
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from dsdb.sql.bind.routines.polymorphism import is_polymorphic, item_type
+from dsdb.sql.bind.routines.polymorphism import example_of, is_polymorphic
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.object_ids import object_oid
@@ -121,11 +121,6 @@ def _check_supported(type_: SqlType, verb: str) -> None:
         raise FeatureNotSupportedError(f"PL/pgSQL functions cannot {verb} type {type_}")
 
 
-def _example_of(type_: SqlType) -> SqlType:
-    """Return a type that may stand for a polymorphic one while a body is checked; any other type as it is."""
-    return type_ if not is_polymorphic(type_) else INT if item_type(type_) == type_ else array_of(INT)
-
-
 def _too_deep() -> SqlError:
     return StatementTooComplexError("stack depth limit exceeded", hint="Nest fewer calls or statements.")
 
@@ -135,7 +130,7 @@ async def check(routine: RoutineDescriptor, execution: Execution) -> None:
     if routine.result == TRIGGER and routine.arguments:
         hint = "The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead."
         raise condition_error("invalid_function_definition", "trigger functions cannot have declared arguments", hint=hint)
-    call = RoutineCall(routine, tuple([_example_of(argument.type) for argument in routine.arguments]), _example_of(routine.result))
+    call = RoutineCall(routine, tuple([example_of(argument.type) for argument in routine.arguments]), example_of(routine.result))
     binder = StatementBinder(execution.catalog, execution.session, (), 0)
 
     def check_all() -> Unit:

@@ -66,6 +66,10 @@ SIGNATURES = """
     currval(text) -> int8
     format_type(oid, int4) -> text
     getdatabaseencoding() -> name
+    inet_client_addr() -> inet
+    inet_client_port() -> int4
+    inet_server_addr() -> inet
+    inet_server_port() -> int4
     lastval() -> int8
     obj_description(oid) -> text
     obj_description(oid, text) -> text

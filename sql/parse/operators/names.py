@@ -1,4 +1,4 @@
-"""Parses the operators of JSON and arrays, which sqlglot knows only in part, and at other precedences.
+"""Parses the operators of JSON, arrays and ranges, which sqlglot knows only in part, and at other precedences.
 
     a ->> 'x'                   ─▶  a #> '->>' #>> 'x'  ─▶  JSONExtractScalar(a, 'x')
     a OPERATOR(pg_catalog.->) b ─▶  a -> b
@@ -40,10 +40,11 @@ IMAGE_OPERATORS: dict[str, type[exp.Expr]] = {"*=": exp.EQ, "*<>": exp.NEQ, "*<"
 """The operators that compare rows by how they are stored, each with its comparison."""
 DISTANCE_OPERATORS = frozenset({"<->", "<#>", "<=>", "<+>", "<~>", "<%>"})
 _TRIGRAM_OPERATORS = ("<%", "%>", "<<%", "%>>", "<<->", "<->>", "<<<->", "<->>>")
-_SPLIT = {*_TRIGRAM_OPERATORS, *DISTANCE_OPERATORS, "@@@"}
+_RANGE_OPERATORS = ("&<", "&>", "-|-")
+_SPLIT = {"<<=", ">>=", *_TRIGRAM_OPERATORS, *DISTANCE_OPERATORS, "@@@"}
 """Operators that the tokenizer may read as several tokens."""
 _SPLIT_BEGINNINGS = frozenset({name[:length] for name in _SPLIT for length in range(1, len(name))})
-_NAMES = frozenset({*_NODES, *IMAGE_OPERATORS, *_SPLIT, "?", "@@"})
+_NAMES = frozenset({*_NODES, *IMAGE_OPERATORS, *_SPLIT, *_RANGE_OPERATORS, "?", "@@"})
 _TYPES = Dialect.get_or_raise("postgres").parser_class.TYPE_TOKENS - {TokenType.NULL, TokenType.INTERVAL}
 _NAMED = _TYPES | {TokenType.VAR, TokenType.IDENTIFIER, TokenType.STRING, TokenType.NUMBER}
 _ENDS_VALUE = _NAMED | {TokenType.R_PAREN, TokenType.R_BRACKET}

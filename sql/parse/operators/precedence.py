@@ -16,7 +16,6 @@ from collections.abc import Iterator, Sequence
 from sqlglot import exp
 from sqlglot.tokenizer_core import Token, TokenType
 
-from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.operators.names import OPERATOR_NODES
 from dsdb.sql.parse.word_reader import keyword
 
@@ -32,7 +31,7 @@ _LEVELS: dict[type[exp.Expr], int] = {
 _OPERAND_LEVELS: dict[type[exp.Expr], int] = {exp.Neg: _SIGN, **dict.fromkeys((exp.BitwiseNot, exp.Sqrt, exp.Cbrt), _SUM)}
 """Lowest precedence of the infix operators that the operand of each prefix operator can contain without parentheses."""
 _NEGATED_TOKENS = {TokenType.RLIKE: TokenType.AMP_LT, TokenType.IRLIKE: TokenType.AMP_GT}
-"""Tokens that represent `!~` and `!~*`, which sqlglot lacks.  They belong to range operators, which dsdb does not support."""
+"""Tokens that represent `!~` and `!~*`, which sqlglot lacks.  Those of `&<` and `&>` are free, because `names` replaces them."""
 _NEGATED: dict[type[exp.Expr], type[exp.Expr]] = {exp.ExtendsLeft: exp.RegexpLike, exp.ExtendsRight: exp.RegexpILike}
 _MISREAD_TOKENS = frozenset(
     {TokenType.RLIKE, TokenType.IRLIKE, TokenType.TILDE, TokenType.PIPE_SLASH, TokenType.DPIPE_SLASH, *_NEGATED_TOKENS.values()}
@@ -41,13 +40,9 @@ _MISREAD = frozenset({exp.BitwiseNot, exp.Sqrt, exp.Cbrt, exp.RegexpLike, exp.Re
 
 
 def join_negated_matches(tokens: list[Token]) -> list[Token]:
-    """Join each `!~` and `!~*` into one token.  `!!` becomes `~ ||/`, which has its precedence and suits no type.
-
-    Raises FeatureNotSupportedError for range operators."""
+    """Join each `!~` and `!~*` into one token.  `!!` becomes `~ ||/`, which has its precedence and suits no type."""
     joined: list[Token] = []
     for token in tokens:
-        if token.token_type in _NEGATED_TOKENS.values():
-            raise FeatureNotSupportedError(f"the operator {token.text} is not supported", position=token.start + 1)
         if token.token_type in _NEGATED_TOKENS and joined and keyword(joined[-1]) == "!" and joined[-1].end + 1 == token.start:
             bang = joined.pop()
             token = Token(_NEGATED_TOKENS[token.token_type], f"!{token.text}", bang.line, bang.col, bang.start, token.end)

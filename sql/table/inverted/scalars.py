@@ -13,7 +13,11 @@ _EMPTY = b""
 
 def scalar_class(type_: SqlType) -> InvertedClass:
     """Return the class in which a value is its only entry."""
-    key = value_encoder(type_)
+    return ordered_class(value_encoder(type_))
+
+
+def ordered_class(key: Callable[[Any], bytes]) -> InvertedClass:
+    """Return the class in which the only entry of a value is made by a function that keeps their order."""
 
     def below(value: Any) -> Need:
         return Between(b"", key(value) + b"\0")

@@ -1,11 +1,11 @@
-"""MACADDR.  A value is its text in lower case with colons, which sorts as the six bytes do."""
+"""MACADDR and MACADDR8.  A value is its text in lower case with colons, which sorts as its six or eight bytes do."""
 
 import re
 from collections.abc import Callable
 from typing import Any
 
 from dsdb.sql.errors import NumericOutOfRangeError
-from dsdb.sql.types.sql_type import SqlType, TypeDefinition, TypeName, define_types, invalid_text
+from dsdb.sql.types.sql_type import Cast, CastContext, SqlType, TypeDefinition, TypeName, define_casts, define_types, invalid_text
 from dsdb.storage.datum import Datum
 
 ADDRESS_BYTES = 6
@@ -16,6 +16,9 @@ _FORMS = (
     *[form.replace(".", r"\.").replace("x", "([0-9a-f]{1,2}+)") for form in _GROUPED],
 )
 """The spellings that PostgreSQL reads, with a group for each byte."""
+_LONG_FORM = re.compile(r"[0-9a-f]{2}(?:[:.-]?[0-9a-f]{2}){5}(?:(?:[:.-]?[0-9a-f]{2}){2})?[:.-]?")
+_FILLER = b"\xff\xfe"
+"""Stands in the middle of a MACADDR8 that is made of six bytes."""
 
 
 class _MacAddress(TypeDefinition):
@@ -38,8 +41,35 @@ class _MacAddress(TypeDefinition):
         return address_of
 
 
+class _LongMacAddress(_MacAddress):
+    engine_pattern = "[0-9a-f]{2}(:[0-9a-f]{2}){7}"
+
+    def parse(self, text: str, type_: SqlType) -> str:
+        word = text.strip().lower()
+        if not _LONG_FORM.fullmatch(word) or len(set(word) & set(":.-")) > 1:
+            raise invalid_text(text, type_)
+        return _long_address_of(bytes.fromhex(re.sub("[:.-]", "", word)))
+
+    def receiver(self, type_: SqlType) -> Callable[[bytes], Datum]:
+        return _long_address_of
+
+
+def _long_address_of(data: bytes) -> str:
+    if len(data) not in (ADDRESS_BYTES, ADDRESS_BYTES + len(_FILLER)):
+        raise ValueError("no MAC address")
+    return (data[:3] + _FILLER + data[3:] if len(data) == ADDRESS_BYTES else data).hex(":")
+
+
+def _shortened(address: str) -> str:
+    data = bytes_of(address)
+    if data[3:5] != _FILLER:
+        hint = "Only addresses that have FF and FE as their 4th and 5th bytes can be converted."
+        raise NumericOutOfRangeError("macaddr8 data out of range to convert to macaddr", hint=hint)
+    return address_of(data[:3] + data[5:])
+
+
 def bytes_of(address: str) -> bytes:
-    """Return the six bytes of an address."""
+    """Return the bytes of an address."""
     return bytes.fromhex(address.replace(":", ""))
 
 
@@ -50,4 +80,11 @@ def address_of(data: bytes) -> str:
     return data.hex(":")
 
 
-define_types(_MacAddress(TypeName.MACADDR, "macaddr", "macaddr 829 1040 6 U f i p 0 436 437 2494 2495"))
+define_types(
+    _MacAddress(TypeName.MACADDR, "macaddr", "macaddr 829 1040 6 U f i p 0 436 437 2494 2495"),
+    _LongMacAddress(TypeName.MACADDR8, "macaddr8", "macaddr8 774 775 8 U f i p 0 4110 4111 3446 3447"),
+)
+define_casts(
+    Cast(TypeName.MACADDR, TypeName.MACADDR8, CastContext.IMPLICIT, lambda _, __: lambda value: _long_address_of(bytes_of(value)), "{udf}"),
+    Cast(TypeName.MACADDR8, TypeName.MACADDR, CastContext.ASSIGNMENT, lambda _, __: _shortened, "{udf}"),
+)

@@ -34,5 +34,9 @@ define_types(
     _Polymorphic(TypeName.ANYCOMPATIBLE, "anycompatible", "anycompatible 5077 0 4 P f i p 0 5086 5087 0 0"),
     _Polymorphic(TypeName.ANYCOMPATIBLEARRAY, "anycompatiblearray", "anycompatiblearray 5078 0 -1 P f d x 0 5088 5089 5090 5091"),
     _Polymorphic(TypeName.ANYCOMPATIBLENONARRAY, "anycompatiblenonarray", "anycompatiblenonarray 5079 0 4 P f i p 0 5092 5093 0 0"),
+    _Polymorphic(TypeName.ANYRANGE, "anyrange", "anyrange 3831 0 -1 P f d x 0 3832 3833 0 0"),
+    _Polymorphic(TypeName.ANYMULTIRANGE, "anymultirange", "anymultirange 4537 0 -1 P f d x 0 4229 4230 0 0"),
+    _Polymorphic(TypeName.ANYCOMPATIBLERANGE, "anycompatiblerange", "anycompatiblerange 5080 0 -1 P f d x 0 5094 5095 0 0"),
+    _Polymorphic(TypeName.ANYCOMPATIBLEMULTIRANGE, "anycompatiblemultirange", "anycompatiblemultirange 4538 0 -1 P f d x 0 4226 4227 0 0"),
 )
 define_casts(Cast(TypeName.VOID, TypeName.TEXT, CastContext.IMPLICIT))

@@ -62,9 +62,9 @@ CREATE INDEX ON t (b) WITH (buckets = 70);
 22023 unrecognized parameter "buckets"
 hint: Hash indexes have the parameter buckets.
 
-CREATE INDEX ON t USING spgist (b);
+CREATE INDEX ON t USING bloom (b);
 ---
-0A000 access method "spgist" is not supported
+0A000 access method "bloom" is not supported
 
 CREATE INDEX ON t (nothing);
 ---

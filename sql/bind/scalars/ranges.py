@@ -1,0 +1,49 @@
+"""Binds the constructors of ranges and multiranges, which have the names of their types, and unnest() of a multirange.
+
+int4range(a, b)  ─▶  RANGE_OF(a, b, '[)')              int4multirange(r, s)  ─▶  MULTIRANGE_OF(ARRAY[r, s])
+"""
+
+from collections.abc import Sequence
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import call, constant, nullable_of, type_of
+from dsdb.sql.bind.scalars.arrays import array_of_items
+from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
+from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.functions.casts import CastContext, cast_context
+from dsdb.sql.types.builtin.ranges import family_of
+from dsdb.sql.types.sql_type import TEXT, SqlType, array_of
+
+
+def constructed(target: SqlType, arguments: Sequence[exp.Expr]) -> exp.Expr | None:
+    """Call the constructor of a range or multirange type with bound arguments; None if it does not take them."""
+    family = family_of(target)
+    if target.definition.is_multirange:
+        wanted = [family.single] * len(arguments)
+    elif len(arguments) in (2, 3):
+        arguments, wanted = [*arguments, constant("[)", TEXT)][:3], [family.subtype, family.subtype, TEXT]
+    else:
+        return None
+    if not all(is_unknown(node) or cast_context(type_of(node), type_) is CastContext.IMPLICIT for node, type_ in zip(arguments, wanted)):
+        return None
+    given = list(map(coerce, arguments, wanted))
+    if not target.definition.is_multirange:
+        return call(exp.Anonymous(this="RANGE_OF", expressions=given), "RANGE_OF(each,each,text)", target, nullable=False)
+    if len(given) < 2:
+        return make_call("multirange", given, None) if given else constant("{}", target)
+    return multirange_of(array_of_items(given, None, lambda item: item), target)
+
+
+def multirange_of(ranges: exp.Expr, target: SqlType) -> exp.Expr:
+    """Make the union of a bound array of ranges."""
+    given = coerce(ranges, array_of(family_of(target).single))
+    return call(exp.Anonymous(this="MULTIRANGE_OF", expressions=[given]), "MULTIRANGE_OF(each)", target, nullable=nullable_of(given))
+
+
+def as_array_of_ranges(node: exp.Expr) -> exp.Expr:
+    """Convert a bound multirange to the array of its ranges.  Other values stay as they are."""
+    if not type_of(node).definition.is_multirange:
+        return node
+    result = array_of(family_of(type_of(node)).single)
+    return call(exp.Anonymous(this="RANGES_OF", expressions=[node]), "RANGES_OF(each)", result, nullable=nullable_of(node))

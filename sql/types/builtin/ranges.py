@@ -1,0 +1,122 @@
+"""The range types and their multiranges.  A value is its canonical text.
+
+Not here: the forms, which all of them share (`dsdb.sql.types.ranges`).
+"""
+
+import functools
+from collections.abc import Callable
+from typing import Any, NamedTuple
+
+from dsdb.sql.errors import NumericOutOfRangeError
+from dsdb.sql.types.calendar import DATE_INFINITY, check_date
+from dsdb.sql.types.ranges.forms import RangeForms
+from dsdb.sql.types.ranges.values import EMPTY
+from dsdb.sql.types.sql_type import (
+    BIGINT,
+    DATE,
+    INT,
+    NUMERIC,
+    TIMESTAMP,
+    TIMESTAMPTZ,
+    Cast,
+    CastContext,
+    Conversion,
+    SqlType,
+    TypeDefinition,
+    TypeName,
+    define_casts,
+    define_types,
+)
+from dsdb.storage.datum import INT32_MAX, INT64_MAX, Datum
+
+MULTIRANGE_READER = 4231
+"""Oid of the function multirange_in."""
+_TYPES_CACHED_MAX = 256
+
+
+class RangeFamily(NamedTuple):
+    """A range type with its multirange type.  following: as in `RangeForms`."""
+
+    subtype: SqlType
+    single: SqlType
+    multiple: SqlType
+    following: Conversion | None = None
+
+
+class _Range(TypeDefinition):
+    def subtype(self, type_: SqlType) -> SqlType:
+        return family_of(type_).subtype
+
+    def parse(self, text: str, type_: SqlType) -> str:
+        forms = forms_of(type_)
+        return forms.text(forms.parse(text))
+
+    def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
+        return forms_of(type_).send
+
+    def receiver(self, type_: SqlType) -> Callable[[bytes], Datum]:
+        return forms_of(type_).receive
+
+    def key_bytes(self, type_: SqlType) -> Callable[[Any], bytes]:
+        return forms_of(type_).key
+
+    def loader(self, type_: SqlType) -> Conversion | None:
+        return forms_of(type_).load
+
+
+class _Multirange(_Range):
+    is_multirange = True
+
+
+def family_of(type_: SqlType) -> RangeFamily:
+    """Return the family of a range or multirange type."""
+    return _FAMILY_OF[type_.name]
+
+
+@functools.lru_cache(_TYPES_CACHED_MAX)
+def forms_of(type_: SqlType) -> RangeForms:
+    """Return the forms of a range or multirange type."""
+    family = family_of(type_)
+    return RangeForms(family.subtype, family.following, is_multirange=type_.definition.is_multirange)
+
+
+def as_multirange(datum: str) -> str:
+    """Return the multirange with the values of a range."""
+    return "{}" if datum == EMPTY else f"{{{datum}}}"
+
+
+def _next_integer(type_: SqlType, greatest: int) -> Conversion:
+    def following(value: int) -> int:
+        if value == greatest:
+            raise NumericOutOfRangeError(f"{type_} out of range")
+        return value + 1
+
+    return following
+
+
+def _next_day(day: int) -> int | None:
+    return None if abs(day) == DATE_INFINITY else check_date(day + 1)
+
+
+def _define(word: str, subtype: SqlType, oid: int, multirange_oids: str, following: Conversion | None = None) -> RangeFamily:
+    single, multiple = [TypeName[f"{word}{kind}".upper()] for kind in ("range", "multirange")]
+    traits = f"-1 R f {'d' if subtype in (BIGINT, TIMESTAMP, TIMESTAMPTZ) else 'i'} x 0"
+    define_types(
+        _Range(single, f"{word}range", f"{word}range {oid} {oid + 1} {traits} 3834 3835 3836 3837"),
+        _Multirange(multiple, f"{word}multirange", f"{word}multirange {multirange_oids} {traits} {MULTIRANGE_READER} 4232 4233 4234"),
+    )
+    engine = f"('{{{{' || CASE WHEN {{0}} = '{EMPTY}' THEN '' ELSE {{0}} END || '}}}}')"
+    define_casts(Cast(single, multiple, CastContext.EXPLICIT, lambda _, __: as_multirange, engine))
+    return RangeFamily(subtype, SqlType(single), SqlType(multiple), following)
+
+
+RANGE_FAMILIES = (
+    _define("int4", INT, 3904, "4451 6150", _next_integer(INT, INT32_MAX)),
+    _define("num", NUMERIC, 3906, "4532 6151"),
+    _define("ts", TIMESTAMP, 3908, "4533 6152"),
+    _define("tstz", TIMESTAMPTZ, 3910, "4534 6153"),
+    _define("date", DATE, 3912, "4535 6155", _next_day),
+    _define("int8", BIGINT, 3926, "4536 6157", _next_integer(BIGINT, INT64_MAX)),
+)
+"""The built-in ones."""
+_FAMILY_OF = {type_.name: family for family in RANGE_FAMILIES for type_ in (family.single, family.multiple)}
