@@ -27,6 +27,7 @@ from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, IndexDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.roles import RoleDescriptor
+from dsdb.sql.functions.python_udfs import ColumnCall
 from dsdb.sql.notifications import ChannelCommands, ListenChange, Notification
 from dsdb.sql.python.vector_functions import VectorFunction
 from dsdb.sql.stage_reports import NO_REPORTS, StageReport
@@ -90,6 +91,7 @@ class LeafStage(msgspec.Struct, frozen=True, kw_only=True):
     """Small tables that the query also reads."""
     functions: tuple[VectorFunction, ...] = ()
     """The functions of plpyarrow that it calls."""
+    calls: tuple[ColumnCall, ...] = ()
 
 
 class PartitionOrder(msgspec.Struct, frozen=True, array_like=True):

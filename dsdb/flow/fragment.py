@@ -24,6 +24,7 @@ from dsdb.flow.scanning import Piece, Scanner, ScanSource, input_table
 from dsdb.kv.ids import AttemptId, RangeId
 from dsdb.rpc import Method, MethodKind
 from dsdb.sql.errors import SqlError
+from dsdb.sql.execute.engine.column_calls import with_calls
 from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.ports import LeafStage
 from dsdb.sql.stage_reports import FragmentCounts
@@ -234,7 +235,7 @@ class FragmentRunner:
 
     async def _query(self, sql: str, request: FragmentRequest, batches: list[pa.RecordBatch], meter: Meter) -> list[pa.RecordBatch]:
         begun = time.perf_counter()
-        inputs = {ENGINE_INPUT: input_table(batches, request.stage.scan)}
+        inputs = {ENGINE_INPUT: await with_calls(input_table(batches, request.stage.scan), request.stage.calls, self._engine.threads)}
         inputs |= {side.name: pa.ipc.open_stream(side.data).read_all() for side in request.stage.beside}
         # The slices of a row-wise query are bounded, and so are the tables that it joins.
         table = await self._engine.run(sql, inputs, is_bounded=request.stage.is_rowwise, functions=request.stage.functions)

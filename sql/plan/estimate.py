@@ -265,21 +265,22 @@ class LeafEstimate:
 
     def _given(self) -> float:
         leaf = self._leaf
-        if leaf.partial is not None:
+        tail = leaf.tail if leaf.partial is None else leaf.partial.tail
+        if leaf.partial is not None and tail is None:
             group = leaf.partial.query.args.get("group")
             return 1.0 if group is None else self._groups(group.expressions)
-        if leaf.tail is None:
+        if tail is None:
             return self.rows
-        if leaf.tail.is_distinct:
+        if tail.is_distinct:
             return self._groups([exp.column(name) for name in leaf.shipped])
-        window = None if leaf.tail.first is None else leaf.tail.first.find(exp.Window)
+        window = None if tail.first is None else tail.first.find(exp.Window)
         if window is not None:
             return self._groups(window.args.get("partition_by") or ())
         try:
-            counts = [0 if node is None else _number(node, self._parameters) for node in (leaf.tail.limit, leaf.tail.offset)]
+            counts = [0 if node is None else _number(node, self._parameters) for node in (tail.limit, tail.offset)]
         except (SqlError, UnclearError):
             return self.rows
-        return float(sum(counts)) if leaf.tail.limit is not None else self.rows
+        return float(sum(counts)) if tail.limit is not None else self.rows
 
     def _groups(self, expressions: Sequence[exp.Expr]) -> float:
         groups = 1.0

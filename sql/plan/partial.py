@@ -16,6 +16,8 @@
         leaf t1     SELECT n_name, sum(l_price) AS p1 FROM input AS t1 CROSS JOIN t2 … GROUP BY n_name          (of each part of lineitem)
         gateway     SELECT n_name, sum(p1) FROM t1 GROUP BY n_name
 
+A join with ORDER BY and LIMIT is split in the same way: the leaf gives the first of its joined rows.
+
 The gateway's query combines the results.  It is right for any number of parts of any size, also for none.  For an aggregate over DISTINCT
 values, the leaf also groups by these values.  Grouping sets are computed from the finest groups.
 
@@ -35,6 +37,7 @@ from dsdb.sql.bind.bound import call_of, column, engine_text, mark, type_of
 from dsdb.sql.bind.engine_casts import engine_type
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.render import render
+from dsdb.sql.bind.rewriting import is_volatile
 from dsdb.sql.bind.scalars.calls import contains_aggregate, is_aggregate, is_windowed
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.overloads import arguments_of, make_call
@@ -91,6 +94,8 @@ class PartialQuery(msgspec.Struct, frozen=True, kw_only=True):
     edges: tuple[KeyEdge, ...] = ()
     hash_join: KeyEdge | None = None
     partitioning: Partitioning | None = None
+    tail: "LeafTail | None" = None
+    """Of a join without aggregates: the joined rows that suffice."""
 
 
 class LeafTail(msgspec.Struct, frozen=True, kw_only=True):
@@ -136,8 +141,10 @@ def split(tree: exp.Query, sources: Sequence[BaseSource], driver: str | None = N
             if partial is not None:
                 partials[name] = partial
             continue
-        tail = _tail(block)
-        if tail is not None:
+        if len(rows.sources) > 1:
+            if (partial := _first_joined(block, rows, name)) is not None:
+                partials[name] = partial
+        elif (tail := _tail(block)) is not None:
             tails[name] = tail
     return SplitQuery(partials=partials, tails=tails)
 
@@ -169,6 +176,34 @@ def _tail(block: exp.Select) -> LeafTail | None:
     distinct = block.args.get("distinct")
     if distinct is not None:
         return LeafTail(is_distinct=True) if distinct.args.get("on") is None else None
+    return _top_rows(block)
+
+
+def _first_joined(block: exp.Select, rows: BlockRows, driver: str) -> PartialQuery | None:
+    """Split a sorted join with a LIMIT, in place: the driver joins its rows, and gives the first of them."""
+    if block.args.get("distinct") or not block.args.get("order") or any(part.find(exp.Query, exp.Window) for part in _parts(block)):
+        return None
+    tail = _top_rows(block)
+    used = {node.name: node for part in _parts(block) for node in part.find_all(exp.Column) if node.name in rows.columns}
+    if tail is None or not used or any(type_of(node).name is TypeName.INTERVAL for node in used.values()):
+        return None
+    if any(is_volatile(node) for key in tail.order for node in key.walk()):
+        return None
+    joined = {name: block.args.get(name) for name in ("from_", "joins", "where")}
+    query = exp.Select(expressions=[exp.alias_(node.copy(), name, copy=False) for name, node in used.items()], **joined)
+    _read_from(block, driver)
+    columns = tuple([(name, type_of(node)) for name, node in used.items()])
+    return PartialQuery(query=query, columns=columns, broadcast=tuple([name for name in rows.sources if name != driver]), tail=tail)
+
+
+def _read_from(block: exp.Select, driver: str) -> None:
+    """Let a block read what a leaf gives, in place of its joins and conditions."""
+    block.set("where", None)
+    block.set("joins", None)
+    block.set("from_", exp.From(this=exp.Table(this=exp.to_identifier(driver))))
+
+
+def _top_rows(block: exp.Select) -> LeafTail | None:
     limit, offset, order = (block.args.get(name) for name in ("limit", "offset", "order"))
     if limit is None or has_query(limit) or has_query(offset):
         return None
@@ -213,9 +248,7 @@ class _Splitter:
         for name, part in changed.items():
             block.set(name, part)
         block.set("expressions", expressions)
-        block.set("where", None)
-        block.set("joins", None)
-        block.set("from_", exp.From(this=exp.Table(this=exp.to_identifier(self._driver))))
+        _read_from(block, self._driver)
         columns = [(node.name, type_of(node)) for node in groups.values()]
         broadcast = tuple(name for name in self._rows.sources if name != self._driver)
         columns += [(output.alias, type_) for output, type_ in self._outputs]

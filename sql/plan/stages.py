@@ -23,6 +23,8 @@ from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError, NumericOutOfRangeError
 from dsdb.sql.functions import decimals
+from dsdb.sql.plan.estimate import StatisticsOf
+from dsdb.sql.plan.hoisted_calls import hoist_in_leaf
 from dsdb.sql.plan.partial import LeafTail, PartialQuery
 from dsdb.sql.plan.select import LeafPlan, SelectPlan
 from dsdb.sql.ports import ExchangeStage, LeafStage, PartitionedLeaf, SideTable, TableScan
@@ -51,17 +53,19 @@ def leaf_stage(
     beside: Mapping[str, pa.Table] = NO_TABLES,
     looked_up_max: int = 0,
     ordered: bool = False,
+    statistics_of: StatisticsOf | None = None,
 ) -> LeafStage:
     """Return the stage of a leaf for these parameters.
 
     limit: rows of its result that suffice; keys: for a semi-join, the values that columns must have, by engine name; beside: rows of the
     leaves that it joins; looked_up_max: up to so many keys are looked up one by one, if they begin the primary key; ordered: the rows must
-    come in key order.
+    come in key order; statistics_of: if given, the scan may compute calls of the query (`hoisted_calls`).
 
     Raises SqlErrors about a parameter's value.
     """
+    printed, calls = (leaf, ()) if statistics_of is None or keys else hoist_in_leaf(leaf, parameters, statistics_of)
     with large_values_as_tables() as large_values:
-        query = leaf_query(leaf, parameters, is_bare_wanted=bool(keys))
+        query = leaf_query(printed, parameters, is_bare_wanted=bool(keys))
     for column_name in keys:
         assert query is not None, "as wanted"
         chosen = exp.Select(expressions=[exp.column("k")], from_=exp.From(this=exp.Table(this=exp.to_identifier(_keys_name(column_name)))))
@@ -76,7 +80,7 @@ def leaf_stage(
     tables = {_keys_name(column_name): pa.table({"k": values}) for column_name, values in keys.items()} | dict(beside) | large_values
     sides = tuple(SideTable(name, streamed(table)) for name, table in tables.items())
     sql = None if query is None else query.sql(dialect="duckdb")
-    return LeafStage(scan=scan, sql=sql, is_partial=is_partial, beside=sides, ordered=ordered, functions=functions_in(sql))
+    return LeafStage(scan=scan, sql=sql, is_partial=is_partial, beside=sides, ordered=ordered, functions=functions_in(sql), calls=calls)
 
 
 def leaf_scan(leaf: LeafPlan, parameters: Sequence[Datum], *, spans: tuple[Span, ...] = (), limit: int | None = None) -> TableScan:
@@ -214,6 +218,8 @@ def _partial_outputs(partial: PartialQuery, parameters: Sequence[Datum]) -> exp.
     query = _engine(partial.query, parameters)
     query.set("expressions", outputs)
     assert isinstance(query, exp.Select), "a partial query is a SELECT"
+    if partial.tail is not None:
+        _set_tail(query, partial.tail, parameters)
     return query
 
 

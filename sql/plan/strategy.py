@@ -23,8 +23,10 @@ from typing import TypeAlias
 
 import msgspec
 
+from dsdb.sql.functions.python_udfs import ColumnCall
 from dsdb.sql.plan.distributed_joins import plan_distributed
 from dsdb.sql.plan.estimate import StatisticsOf
+from dsdb.sql.plan.hoisted_calls import hoist_in_query
 from dsdb.sql.plan.join_keys import KeyEdge
 from dsdb.sql.plan.late_materialisation import KeysFirst, plan_keys_first
 from dsdb.sql.plan.select import SelectPlan
@@ -54,6 +56,9 @@ class RunLocally(msgspec.Struct, frozen=True, kw_only=True, tag="local"):
 
     plan: SelectPlan
     scans: tuple[TableScan, ...]
+    printed: SelectPlan
+    """The plan whose query runs.  It reads the results of `calls` from the scans (`hoisted_calls`)."""
+    calls: Mapping[str, tuple[ColumnCall, ...]]
 
 
 class GatherLeaves(msgspec.Struct, frozen=True, kw_only=True, tag="gather"):
@@ -90,7 +95,7 @@ async def choose_strategy(query: SelectPlan, parameters: Sequence[Datum], runner
     by_keys = await run_in_thread_if_heavy(plan_by_keys, query, parameters, runner, statistics_of)
     if by_keys is not None:
         return await run_in_thread_if_heavy(_gather, by_keys.plan, parameters, runner, statistics_of, by_keys.looked_up)
-    return await _run_locally(query, parameters, runner) or await _distribute(query, parameters, runner, statistics_of)
+    return await _run_locally(query, parameters, runner, statistics_of) or await _distribute(query, parameters, runner, statistics_of)
 
 
 async def fallback(
@@ -114,12 +119,15 @@ async def fallback(
 def _stream(query: SelectPlan, parameters: Sequence[Datum], runner: StageRunner, statistics_of: StatisticsOf) -> StreamLeaf:
     limit, offset = row_count(query.limit, parameters, "LIMIT"), row_count(query.offset, parameters, "OFFSET")
     [leaf] = query.leaves
-    stage = leaf_stage(leaf, parameters, limit=None if limit is None else limit + (offset or 0), ordered=query.in_key_order)
+    enough = None if limit is None else limit + (offset or 0)
+    stage = leaf_stage(leaf, parameters, limit=enough, ordered=query.in_key_order, statistics_of=statistics_of)
     keys_first = plan_keys_first(leaf, parameters, statistics_of) if limit is None and stage.scan.spans else None
     return StreamLeaf(plan=query, stage=stage, limit=limit, offset=offset, keys_first=keys_first)
 
 
-async def _run_locally(query: SelectPlan, parameters: Sequence[Datum], runner: StageRunner) -> RunLocally | None:
+async def _run_locally(
+    query: SelectPlan, parameters: Sequence[Datum], runner: StageRunner, statistics_of: StatisticsOf
+) -> RunLocally | None:
     are_all_partial = all(leaf.partial is not None or leaf.tail is not None for leaf in query.leaves)
     if are_all_partial and runner.machines() > 1:
         # Each machine then does its part with its own processors.
@@ -128,7 +136,8 @@ async def _run_locally(query: SelectPlan, parameters: Sequence[Datum], runner: S
     scans = tuple([await run_in_thread_if_heavy(leaf_scan, leaf, parameters) for leaf in plan.leaves])
     if any(len(scan.spans) > LOCAL_SPANS_MAX for scan in scans) or not await runner.has_local_replicas(scans):
         return None
-    return RunLocally(plan=plan, scans=scans)
+    printed, calls = await run_in_thread_if_heavy(hoist_in_query, plan, parameters, statistics_of)
+    return RunLocally(plan=plan, scans=scans, printed=printed, calls=calls)
 
 
 async def _distribute(query: SelectPlan, parameters: Sequence[Datum], runner: StageRunner, statistics_of: StatisticsOf) -> GatherLeaves:
@@ -143,7 +152,7 @@ def _gather(
     statistics_of: StatisticsOf,
     expected_lookups: Mapping[str, float] = NO_LOOKUPS,
 ) -> GatherLeaves:
-    stages = {leaf.input_name: leaf_stage(leaf, parameters) for leaf in plan.leaves}
+    stages = {leaf.input_name: leaf_stage(leaf, parameters, statistics_of=statistics_of) for leaf in plan.leaves}
     known = estimates(plan, parameters, stages, runner, statistics_of)
     waits = plan_semi_joins(plan, known)
     return GatherLeaves(

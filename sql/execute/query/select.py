@@ -23,6 +23,7 @@ import trio
 from dsdb.sql.bind.large_values import large_values_as_tables
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import NumericOutOfRangeError
+from dsdb.sql.execute.engine.column_calls import with_calls
 from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.execute.query.leaves import gather
 from dsdb.sql.execute.query.local_semi_joins import reduce_scans
@@ -118,7 +119,10 @@ class QueryRun:
                 reduced = await reduce_scans(strategy.plan, self._parameters, scanned, self._engine)
                 encoded = await _encode_groups(strategy.plan, reduced)
                 inputs |= encoded.tables
-                printed = partial(local_sql, strategy.plan, self._parameters, encoded.tables, SELECTED, encoded=tuple(encoded.texts))
+                for leaf in strategy.plan.leaves:
+                    if calls := strategy.calls.get(leaf.input_name):
+                        inputs[scan_name(leaf)] = await with_calls(inputs[scan_name(leaf)], calls, self._engine.threads)
+                printed = partial(local_sql, strategy.printed, self._parameters, encoded.tables, SELECTED, encoded=tuple(encoded.texts))
         if isinstance(strategy, GatherLeaves):
             strategy, gathered = await self._gather(strategy, plan)
             inputs |= gathered

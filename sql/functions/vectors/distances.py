@@ -20,7 +20,7 @@ from dsdb.sql.types.vector_arrays import Matrix, item_type, matrix_of, with_null
 
 Kernel: TypeAlias = Callable[[Matrix, Matrix], Matrix]
 """(a matrix of singles, one of the same shape or a single vector) → a double for each row."""
-_PIECE_ITEMS = 1 << 16
+_PIECE_ITEMS = 1 << 17
 """Items that a kernel takes at once, so that its intermediate results stay in the processor's cache."""
 
 

@@ -29,6 +29,7 @@ from dsdb.sql.catalog.stored.corrected_functions import is_outdated
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.system_tables import virtual_schema
 from dsdb.sql.errors import UndefinedObjectError
+from dsdb.sql.functions.python_udfs import ColumnCall
 from dsdb.sql.plan.estimate import StatisticsOf, estimate_leaf, nothing_known
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.index_choice import NO_CHOICES, IndexChoice
@@ -75,6 +76,8 @@ class StageLines(msgspec.Struct, kw_only=True):
     """The stage that it joins by hash, and the columns."""
     partitioning: str = ""
     """How its rows are repartitioned."""
+    calls: tuple[str, ...] = ()
+    """The calls that are computed on whole columns of its scan."""
     index: str | None = None
     """The index that it reads, or that has found its keys."""
     unused: tuple[tuple[str, str], ...] = ()
@@ -156,6 +159,7 @@ async def explain_stages(
                     rows_given = min(rows_given, strategy.limit + (strategy.offset or 0))
             case RunLocally():
                 stage.kind, stage.sql = "scan", _printed(partial(view_sql, leaf, parameters))
+                stage.calls = _spelled_calls(strategy.calls.get(leaf.input_name, ()))
                 stage.nodes = [(runner.node_id, sum(ranges for _, ranges in placement))]
                 rows_given = estimate.rows_given
             case GatherLeaves():
@@ -207,6 +211,11 @@ def _add_query(stage: StageLines, leaf: LeafPlan, run: LeafStage) -> None:
     """Add the query of a leaf."""
     stage.sql = run.sql or f"SELECT {', '.join(name for name, _ in leaf.columns)} FROM {INPUT}"
     stage.cut = "" if run.scan.limit is None else f", at most {run.scan.limit} of each node"
+    stage.calls = _spelled_calls(run.calls)
+
+
+def _spelled_calls(calls: Sequence[ColumnCall]) -> tuple[str, ...]:
+    return tuple([f"{call.name} = {call.function} of {call.column}" for call in calls])
 
 
 def _add_inputs(stage: StageLines, leaf: LeafPlan, strategy: GatherLeaves) -> None:
@@ -291,6 +300,7 @@ def text_lines(stages: Sequence[StageLines]) -> list[str]:
             lines.append(f"  columns: {', '.join(stage.columns or ())}")
         elif stage.columns is not None:
             lines.append(f"  columns: {', '.join(f'{name} = {column}' for name, column in stage.columns.items())}")
+        lines += [f"  on whole columns: {call}" for call in stage.calls]
         if stage.index is not None:
             lines.append(f"  by index: {stage.index}")
         lines += [f"  not by index {name}: {reason}" for name, reason in stage.unused]

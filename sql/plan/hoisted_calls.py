@@ -1,0 +1,136 @@
+"""Takes calls of a column and constants out of the engine's query, if their function computes whole columns (`Overload.on_columns`).
+
+    SELECT c1 FROM input ORDER BY c4 <-> $1 LIMIT 5
+
+        scan      c1, c4, and c4_1 = c4 <-> $1                    (`dsdb.sql.execute.engine.column_calls`)
+        query     SELECT c1 FROM input ORDER BY CASE WHEN c4_1 IS NULL AND c4 IS NOT NULL THEN c4 <-> $1 ELSE c4_1 END LIMIT 5
+
+Invariants:
+- The results and the errors of a query stay the same.
+- The changed plans serve only to print the queries of one run.  Their leaves ship columns that no table has.
+"""
+
+import functools
+from collections.abc import Mapping, Sequence
+from typing import TypeVar
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import call_of, column, mark, type_of
+from dsdb.sql.bind.rewriting import column_names
+from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
+from dsdb.sql.bind.scalars.overloads import arguments_of
+from dsdb.sql.errors import SqlError
+from dsdb.sql.functions import OVERLOADS, TYPE_CODES
+from dsdb.sql.functions.python_udfs import ColumnCall
+from dsdb.sql.plan.estimate import StatisticsOf, estimate_leaf
+from dsdb.sql.plan.partial import LeafTail
+from dsdb.sql.plan.select import LeafPlan, SelectPlan
+from dsdb.sql.types.sql_type import BOOL, TypeName
+from dsdb.storage.datum import Datum
+
+PASSING_SHARE_MIN = 1 / 8
+"""If the conditions of a leaf leave fewer of its rows, the engine computes the calls for these faster than the scan does for all."""
+Tree = TypeVar("Tree", bound=exp.Expr)
+
+
+def hoist_in_leaf(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: StatisticsOf) -> tuple[LeafPlan, tuple[ColumnCall, ...]]:
+    """Return a leaf whose query reads the results of calls from its scan, and these calls."""
+    if not (names := _candidates(leaf)):
+        return leaf, ()
+    hoister = _Hoister(names, parameters, None if leaf.partial is None else leaf.partial.query)
+    replace = msgspec.structs.replace
+    changed = replace(leaf, filters=tuple(map(hoister.rewrite, leaf.filters)), texts={})
+    if not hoister.calls and not _passes_many(leaf, parameters, statistics_of):
+        return leaf, ()
+    if leaf.outputs is not None:
+        changed = replace(changed, outputs=tuple(map(hoister.rewrite, leaf.outputs)))
+    if leaf.partial is not None:
+        partial = replace(leaf.partial, query=hoister.rewrite(leaf.partial.query), tail=hoister.rewrite_tail(leaf.partial.tail))
+        changed = replace(changed, partial=partial)
+    changed = replace(changed, tail=hoister.rewrite_tail(leaf.tail))
+    return (changed, tuple(hoister.calls.values())) if hoister.calls else (leaf, ())
+
+
+def hoist_in_query(
+    plan: SelectPlan, parameters: Sequence[Datum], statistics_of: StatisticsOf
+) -> tuple[SelectPlan, Mapping[str, tuple[ColumnCall, ...]]]:
+    """Do the same for a whole query whose leaves only scan and filter.  The calls are by the input names of leaves."""
+    gateway, leaves, calls = plan.gateway, list(plan.leaves), {}
+    assert gateway is not None, "a streaming plan has only a leaf"
+    for place, leaf in enumerate(leaves):
+        if not (names := _candidates(leaf)):
+            continue
+        hoister = _Hoister(names, parameters, gateway)
+        filters = tuple(map(hoister.rewrite, leaf.filters))
+        if hoister.calls or _passes_many(leaf, parameters, statistics_of):
+            gateway = hoister.rewrite(gateway)
+        if hoister.calls:
+            calls[leaf.input_name] = tuple(hoister.calls.values())
+            shipped = (*leaf.shipped, *[call.name for call in calls[leaf.input_name]])
+            leaves[place] = msgspec.structs.replace(leaf, filters=filters, shipped=shipped, texts={})
+    return msgspec.structs.replace(plan, gateway=gateway, leaves=tuple(leaves), texts={}) if calls else plan, calls
+
+
+@functools.cache
+def _taken_types() -> frozenset[TypeName | None]:
+    return frozenset({TYPE_CODES.get(code) for each in OVERLOADS.values() if each.on_columns is not None for code in each.arguments})
+
+
+def _candidates(leaf: LeafPlan) -> set[str]:
+    """Return the columns of a leaf that some function could take."""
+    return {name for name, position in leaf.columns if leaf.table.columns[position].type.name in _taken_types()}
+
+
+def _passes_many(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: StatisticsOf) -> bool:
+    if not leaf.filters or (statistics := statistics_of(leaf.table)) is None:
+        return True
+    known = estimate_leaf(leaf, parameters, statistics, None)
+    return known.rows >= PASSING_SHARE_MIN * known.rows_read
+
+
+class _Hoister:
+    """Replaces the calls on some columns.  query: the columns by which it groups stay, because a group has no further ones."""
+
+    def __init__(self, names: set[str], parameters: Sequence[Datum], query: exp.Expr | None) -> None:
+        self._names = names - column_names(() if query is None else query.find_all(exp.Group))
+        self._parameters = parameters
+        self.calls: dict[tuple[object, ...], ColumnCall] = {}
+        """By function, column and arguments."""
+
+    def rewrite(self, tree: Tree) -> Tree:
+        """Return a changed copy."""
+        changed: Tree = tree.transform(self._replaced)
+        return changed
+
+    def rewrite_tail(self, tail: LeafTail | None) -> LeafTail | None:
+        """Return a changed copy of the order by which a leaf drops rows."""
+        if tail is None:
+            return None
+        first = None if tail.first is None else self.rewrite(tail.first)
+        return msgspec.structs.replace(tail, order=tuple(map(self.rewrite, tail.order)), first=first)
+
+    def _replaced(self, node: exp.Expr) -> exp.Expr:
+        key = call_of(node)
+        if key is None or OVERLOADS[key].on_columns is None or not OVERLOADS[key].strict:
+            return node
+        arguments = arguments_of(node)
+        varying = [each for each in arguments if not is_fixed(each)]
+        if len(varying) != 1 or not isinstance(source := varying[0], exp.Column) or source.name not in self._names:
+            return node
+        try:
+            values = tuple([None if each is source else compile_scalar(each, {})((), self._parameters) for each in arguments])
+        except SqlError:
+            return node  # the query raises the error, if it needs the value
+        if values.count(None) > 1:
+            return node
+        new = ColumnCall(f"{source.name}_{len(self.calls) + 1}", key, source.name, values)
+        name = self.calls.setdefault((key, source.name, values), new).name
+        result = column(name, type_of(node), nullable=True, ordinal=0)
+        is_missing = mark(exp.And(this=_is_null(result), expression=mark(exp.Not(this=_is_null(source)), BOOL)), BOOL)
+        return mark(exp.Case(ifs=[exp.If(this=is_missing, true=node.copy())], default=result), type_of(node))
+
+
+def _is_null(node: exp.Expr) -> exp.Expr:
+    return mark(exp.Is(this=node.copy(), expression=exp.Null()), BOOL)
