@@ -155,6 +155,8 @@ def _dump_address(type_: SqlType, value: object) -> tuple[int, Any]:
 
 def _dump_list(value: Sequence[Any]) -> tuple[int, Any]:
     """Return an array.  Its type is that of the widest item; texts take the type that the statement needs."""
+    if set(map(type, value)) == {float}:
+        return _DOUBLE | ARRAY_BIT, list(value)
     dumped = [_dump_one(item) for item in value]
     numbers = {number for number, item in dumped if item is not None}
     if any(number & ARRAY_BIT for number in numbers):

@@ -21,8 +21,9 @@ from typing import Any
 
 from dsdb.protocol.errors import ProtocolError
 from dsdb.protocol.messages import Column
+from dsdb.sql.types.builtin.vectors import VectorType
 from dsdb.sql.types.record_format import shape_of
-from dsdb.sql.types.sql_type import DEFINITIONS, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import DEFINITIONS, SqlType, TypeDefinition, TypeName, array_of
 from dsdb.storage.arrays import from_nested, from_wire, map_items, shaped_like
 from dsdb.storage.datum import DAY_MICROSECONDS, INT64_MAX, INT64_MIN, Datum, Kind
 from dsdb.storage.encoding.composite_codec import composite_decoder, encode_composite
@@ -176,8 +177,13 @@ def _parsed(sql_type: SqlType, value: Any) -> Datum:
     return sql_type.definition.parse(_text(value), sql_type)
 
 
+def _is_sent_as_text(definition: TypeDefinition) -> bool:
+    """Tell whether a parameter is sent in its text form, because not every datum of its kind is a value of the type."""
+    return isinstance(definition, VectorType) or (definition.kind is Kind.TEXT and not definition.takes_any_text)
+
+
 _PARAMETER_FORMS: dict[TypeName, Callable[[Any], Datum]] = {
-    name: _PARAMETER_KINDS[each.kind] if each.kind is not Kind.TEXT or each.takes_any_text else functools.partial(_parsed, SqlType(name))
+    name: functools.partial(_parsed, SqlType(name)) if _is_sent_as_text(each) else _PARAMETER_KINDS[each.kind]
     for name, each in DEFINITIONS.items()
     if not each.is_generic
 }

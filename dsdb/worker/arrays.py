@@ -72,6 +72,8 @@ def _as_array(values: Any, wanted: pa.DataType) -> pa.Array:
             values = [None if type(value).__name__ in ("NAType", "NaTType") else value for value in values]  # pandas' missing values
             # pyarrow would cut the fractions off floats for a type of integers.
             values = pa.array(values, None if pa.types.is_integer(wanted) else wanted)
+        elif getattr(values, "ndim", 1) == 2 and pa.types.is_list(wanted):
+            values = pa.FixedSizeListArray.from_arrays(pa.array(values.reshape(-1)), values.shape[1])
         elif not isinstance(values, pa.Array):
             values = pa.array(values)
         return values if values.type == wanted else values.cast(wanted, safe=not pa.types.is_floating(wanted))

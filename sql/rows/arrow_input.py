@@ -33,6 +33,7 @@ from dsdb.sql.limits import COLUMNS_MAX
 from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.nested_values import JSON_TEXTS, jsonb_of
 from dsdb.sql.types.array_format import text_of_items
+from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import (
     BIGINT,
     BOOL,
@@ -54,6 +55,7 @@ from dsdb.sql.types.sql_type import (
     TypeName,
     array_of,
 )
+from dsdb.sql.types.vector_arrays import are_valid
 from dsdb.storage.datum import DAY_MICROSECONDS
 from dsdb.storage.encoding.array_header import unlisted
 from dsdb.storage.encoding.row_arrow import has_nul, with_items
@@ -213,6 +215,8 @@ def checked(array: pa.Array, sql_type: SqlType) -> pa.Array:
             raise ValueError("no time of day")
     elif sql_type.name is TypeName.INTERVAL and any(value is not None and value.nanoseconds % 1000 for value in array.to_pylist()):
         raise ValueError("an interval with nanoseconds")
+    elif vector_type(sql_type) and not are_valid(array, sql_type):
+        raise ValueError(f"no {sql_type}")
     return array
 
 

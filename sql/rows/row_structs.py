@@ -1,6 +1,6 @@
 """Converts the rows that are values in a result, which the node sends as bytes, to Arrow structs or to texts.
 
-A field has the Arrow type of a column of its type.  But an enum, an interval and a UUID are text, which Parquet holds and COPY reads back.
+A field has the Arrow type of a column of its type.  But an enum, an interval, a UUID and a vector are text, which COPY reads back.
 So is a row that no struct can be: one of the type `record`, one without fields, and one with two fields of the same name.
 """
 
@@ -11,6 +11,7 @@ import numpy as np
 import pyarrow as pa
 
 from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.text_format import text_writer
 from dsdb.storage.arrays import ShapedArray
@@ -47,6 +48,6 @@ def _nested(values: Sequence[Any], type_: SqlType) -> pa.Array:
     if fields is not None and len(set(fields.names)) == len(fields.names) > 0:
         columns = [_nested([row and row[place] for row in values], field) for place, field in enumerate(fields.types)]
         return pa.StructArray.from_arrays(columns, names=fields.names, mask=nulls)
-    if type_.labels is not None or type_.kind in (Kind.ROW, Kind.INTERVAL, Kind.UUID):
+    if type_.labels is not None or type_.kind in (Kind.ROW, Kind.INTERVAL, Kind.UUID) or vector_type(type_):
         return _texts(values, type_)
     return datums_to_arrow(layout_column(0, type_), values)

@@ -12,6 +12,7 @@ from typing import Any, TypeAlias
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from dsdb.sql.types.builtin.floats import format_real
 from dsdb.sql.types.builtin.vectors import DIMENSIONS_MAX, VectorType, vector_type
@@ -20,6 +21,8 @@ from dsdb.storage.datum import INT32_MAX
 from dsdb.storage.encoding.row_arrow import with_items
 
 Matrix: TypeAlias = npt.NDArray[Any]
+_HEADER_BYTES = 4
+"""Of the binary form."""
 _PLAIN_MIN, _PLAIN_MAX = 1.0001e-4, 1e6
 """Between these, Arrow prints a float as PostgreSQL does: without an exponent."""
 
@@ -90,7 +93,7 @@ def from_lists(lists: pa.Array, type_: SqlType) -> pa.Array | None:
     if own is None or not len(present) or items.null_count or not (pa.types.is_floating(items.type) or pa.types.is_integer(items.type)):
         return None
     counts = present.value_lengths().to_numpy()
-    if counts.min() < (type_.length or 1) or counts.max() > (type_.length or DIMENSIONS_MAX) or len(items) * own.item_bytes > INT32_MAX:
+    if not _have_dimensions(counts, type_) or len(items) * own.item_bytes > INT32_MAX:
         return None
     with np.errstate(over="ignore", under="ignore"):
         floats = items.to_numpy().astype(item_type(own), copy=False)
@@ -98,6 +101,36 @@ def from_lists(lists: pa.Array, type_: SqlType) -> pa.Array | None:
         return None
     offsets = np.concatenate([[0], np.cumsum(counts) * own.item_bytes]).astype(np.int32)
     return with_nulls(pa.Array.from_buffers(pa.binary(), len(present), [None, pa.py_buffer(offsets), pa.py_buffer(floats)]), lists)
+
+
+def _have_dimensions(counts: npt.NDArray[Any], type_: SqlType) -> bool:
+    return bool(((counts >= (type_.length or 1)) & (counts <= (type_.length or DIMENSIONS_MAX))).all())
+
+
+def are_valid(values: pa.Array, type_: SqlType) -> bool:
+    """Tell whether binary values are vectors of a type."""
+    own = vector_type(type_)
+    assert own is not None, type_
+    present = values.drop_null()
+    counts, rests = np.divmod(pc.binary_length(present).to_numpy(), own.item_bytes)
+    return not rests.any() and _have_dimensions(counts, type_) and bool(np.isfinite(_parts(present, item_type(own))[1]).all())
+
+
+def from_binary_forms(sent: pa.Array, own: VectorType) -> pa.Array | None:
+    """Read vectors in PostgreSQL's binary form.  Returns None unless all are valid and have the same dimensions."""
+    data = matrix_of(sent, np.dtype(np.uint8))
+    count, rest = (0, 0) if data is None else divmod(data.shape[1] - _HEADER_BYTES, own.item_bytes)
+    if data is None or rest or not 1 <= count <= DIMENSIONS_MAX or (data[:, :_HEADER_BYTES].view(">i2") != (count, 0)).any():
+        return None
+    items = data[:, _HEADER_BYTES:].view(f">{own.letter}").astype(item_type(own))
+    return values_of(items) if np.isfinite(items).all() else None
+
+
+def sortable_bytes(value: bytes, own: VectorType) -> bytes:
+    """Return bytes that sort as a vector does.  Negative floats have their order reversed, and −0 equals 0."""
+    width = own.item_bytes
+    bits, sign = np.frombuffer(value, f"<u{width}"), 1 << (8 * width - 1)
+    return np.where(bits > sign, ~bits, bits | sign).astype(f">u{width}").tobytes()
 
 
 def text_of(value: bytes, own: VectorType) -> str:

@@ -29,6 +29,7 @@ from dsdb.sql.cluster_ports import (
     StatementInfo,
     WaitInfo,
 )
+from dsdb.sql.execute.engine.column_calls import with_calls
 from dsdb.sql.execute.engine.engine_errors import sql_error
 from dsdb.sql.execute.engine.python_functions import EngineFunctions
 from dsdb.sql.execute.engine.query_engine import QueryEngine
@@ -412,16 +413,17 @@ class LocalRunner:
             for batch in batches:
                 yield batch
             return
+        scanned = await with_calls(pa.Table.from_batches(batches), stage.calls, 1)
         if stage.functions:
             inputs = {side.name: pa.ipc.open_stream(side.data).read_all() for side in stage.beside}
             assert self.engine is not None, "functions in Python need its workers"
-            found = await self.engine.run(stage.sql, {"input": pa.Table.from_batches(batches), **inputs}, functions=stage.functions)
+            found = await self.engine.run(stage.sql, {"input": scanned, **inputs}, functions=stage.functions)
             for batch in found.to_batches():
                 yield batch
             return
         self.functions.prepare(stage.sql)
         cursor = self.connection.cursor()
-        cursor.register("input", pa.Table.from_batches(batches))
+        cursor.register("input", scanned)
         for side in stage.beside:
             cursor.register(side.name, pa.ipc.open_stream(side.data).read_all())
         try:

@@ -21,6 +21,7 @@ from dsdb.sql.errors import DatetimeOverflowError, FeatureNotSupportedError, Inv
 from dsdb.sql.execute.engine.python_functions import EngineFunctions
 from dsdb.sql.functions import OVERLOADS, FunctionKind, Overload, Volatility
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS
+from dsdb.sql.types.builtin.vectors import VECTOR_TYPES
 from dsdb.sql.types.json_text import jsonb_text
 from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName, array_of
 from dsdb.storage.arrays import Array, make_array
@@ -88,6 +89,10 @@ VALUES: dict[str, st.SearchStrategy[Any]] = {
     "anyrange": _RANGES,
     "anymultirange": st.sampled_from(["{}", "{[1,2)}", "{(,-1),[0,2),[3,)}"]),
     "subtype": st.integers(-3, 3),
+    **{
+        own.sql_name: st.lists(st.sampled_from([0.0, -0.0, 1.0, -2.5, 0.1, 300.0]), min_size=2, max_size=3).map(own.packed)
+        for own in VECTOR_TYPES
+    },
     "bit": st.text("01", max_size=4),
     "varbit": st.text("01", max_size=4),
     "jsonb": (_DOCUMENTS | st.lists(_SCALARS, max_size=2) | _SCALARS).map(jsonb_text),
@@ -104,6 +109,7 @@ TYPES = {
         ("bit", "BIT"), ("varbit", "VARBIT"), ("bpchar", "CHAR"), ("jsonb", "JSONB"), ("macaddr", "MACADDR"),
         ("macaddr8", "MACADDR8"), ("inet", "INET"), ("cidr", "CIDR"),
         ("anyrange", "INT4RANGE"), ("anymultirange", "INT4MULTIRANGE"), ("subtype", "INT"),
+        ("vector", "VECTOR"), ("halfvec", "HALFVEC"),
     )
 }  # fmt: skip
 """One column type for each type code."""

@@ -20,6 +20,7 @@ from dsdb.driver.files.sheets import SheetWriter
 from dsdb.driver.files.uploads import uploaded
 from dsdb.protocol.messages import Column
 from dsdb.sql.types.builtin.arrays import has_list_items
+from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import TypeName
 from dsdb.storage.arrays import DIMENSIONS_MAX, ShapedArray, nested, shaped_like
 
@@ -209,7 +210,7 @@ def json_value(value: Any, sql_type: Any, *, is_read_back: bool = True) -> str:
     if sql_type.is_json and not (is_read_back and (text != text.strip() or text[:1] in ('"', "n") or "\n" in text or "\r" in text)):
         # Line breaks are blanks there, because strings in JSON hold none.  Each row has one line.
         return text.replace("\r", " ").replace("\n", " ")
-    if sql_type.is_numeric and text[-1].isdigit():
+    if (sql_type.is_numeric and text[-1].isdigit()) or vector_type(sql_type):
         return text
     return json.dumps(text, ensure_ascii=False)
 

@@ -8,6 +8,7 @@ used:
     floats with NULL                      float64 with NaN for NULL; Float64 if the column also has NaNs
     DECIMAL(p, s)                         Arrow decimals, which are exact, and some twenty times as fast as objects
     DECIMAL, UUID                         objects: Decimal, uuid.UUID
+    vectors                               objects: NumPy arrays, which are views of Arrow's memory
     all others                            the types that pyarrow chooses
 
 Polars has no type for INTERVAL.  Intervals without months become Durations.

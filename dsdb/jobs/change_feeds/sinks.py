@@ -24,6 +24,8 @@ from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.execute.changes import feed_commands
 from dsdb.sql.rows.row_structs import as_texts
 from dsdb.storage.encoding.array_lists import headers_in
+from dsdb.sql.types.builtin.vectors import vector_type
+from dsdb.sql.types.vector_arrays import as_lists
 
 FILE_BYTES = 64 << 20
 """Arrow bytes of one file.  A larger round becomes several files."""
@@ -56,11 +58,13 @@ def sink_of(feed: ChangeFeed) -> Sink:
 
 
 def _with_labels(batch: pa.RecordBatch, columns: Sequence[Column]) -> pa.RecordBatch:
-    """Return a batch in which enums and rows are texts, and so is a column with an array that is not flat."""
+    """Return a batch in which enums and rows are texts, and so is a column with an array that is not flat.  Vectors are lists."""
     for place, column in enumerate(columns):
         item = column.type.element or column.type
         if item.labels is not None or item.is_row or (column.type.is_array and headers_in(batch.column(place))):
             batch = batch.set_column(place, column.name, as_texts(batch.column(place), column.type))
+        elif vector_type(item):
+            batch = batch.set_column(place, column.name, as_lists(batch.column(place), column.type))
     return batch
 
 

@@ -15,7 +15,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb.sql.rows.result_columns import arrow_type
+from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.vector_arrays import from_binary_forms
 from dsdb.storage.datum import CALENDAR_BOUNDS, DAY_MICROSECONDS, Kind
 from dsdb.storage.encoding.row_arrow import has_nul
 
@@ -93,6 +95,8 @@ def decode_usual(values: Values, type_: SqlType, *, is_text: bool) -> pa.Array |
         return _decimal_texts(values)
     if is_text:
         return None
+    if (own := vector_type(type_)) is not None:
+        return from_binary_forms(values.binary(), own)
     if type_.kind is Kind.BYTES:
         return values.binary().cast(pa.binary())
     if (values.lengths != type_.definition.entry.size).any():

@@ -22,6 +22,7 @@ from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS
 from dsdb.sql.errors import SqlError
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows
 from dsdb.sql.table.table_rows import Row
+from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType, TypeName
 from dsdb.storage.datum import Datum
 from dsdb.storage.errors import ValueRangeError
@@ -153,8 +154,11 @@ def _decode_column(sent: ResultColumn, read: ResultColumn, decode: Callable[[byt
 
 def _decoder(type_: SqlType) -> tuple[SqlType, Callable[[bytes], Datum]]:
     """Return the type of the values to read for a column, and the function that reads them."""
-    decode = binary_decoder(type_)
     plain = type_.plain
+    if vector_type(type_):
+        # The assignment to the column checks the dimensions.
+        return plain, binary_decoder(plain)
+    decode = binary_decoder(type_)
     if type_ == plain and TypeName.DECIMAL not in (type_.name, type_.element and type_.element.name):
         return type_, decode
     encode = encoder(plain, DEFAULT_FORMATS, is_binary=False)

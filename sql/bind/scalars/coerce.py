@@ -91,6 +91,15 @@ def is_text_parameter(node: exp.Expr) -> bool:
     return "parameter" in node.meta and type_of(node).definition.entry.category in "IR"
 
 
+def lists_as_vectors(operands: Sequence[exp.Expr]) -> list[exp.Expr]:
+    """Convert a client's lists of numbers to the type of a vector among the operands.  Drivers send NumPy's arrays as such lists."""
+    target = next((type_of(node).plain for node in operands if vector_type(type_of(node))), None)
+    if target is None:
+        return list(operands)
+    are_lists = ["parameters" in node.meta and (type_of(node).element or TEXT).is_numeric for node in operands]
+    return [coerce(node, target, CastContext.ASSIGNMENT) if is_list else node for node, is_list in zip(operands, are_lists)]
+
+
 def coerce(node: exp.Expr, target: SqlType, context: CastContext = CastContext.IMPLICIT) -> exp.Expr:
     """Convert a node to `target` by a cast that is allowed in this context.
 

@@ -33,6 +33,7 @@ from dsdb.sql.bind.scalars.coerce import (
     is_text_list,
     is_text_parameter,
     is_unknown,
+    lists_as_vectors,
     refuse_equality,
     refuse_order,
     unify,
@@ -97,6 +98,7 @@ def comparable(left: exp.Expr, right: exp.Expr, position: int | None = None, sym
     if is_unknown(left):
         right, left = comparable(right, left, position, symbol)
         return left, right
+    left, right = lists_as_vectors((left, right))
     one, other = type_of(left), type_of(right)
     if TypeName.CHAR not in (one.name, other.name):
         left, right = without_relabelling(left), without_relabelling(right)

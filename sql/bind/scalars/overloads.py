@@ -17,6 +17,7 @@ from dsdb.sql.bind.scalars.coerce import (
     common_type,
     is_text_list,
     is_unknown,
+    lists_as_vectors,
     refuse_equality,
     refuse_order,
     unify,
@@ -164,6 +165,8 @@ def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None, *,
 
     Raises: UndefinedFunctionError, FeatureNotSupportedError, DatatypeMismatchError.
     """
+    if any(type_of(node).is_array for node in arguments) and choose(name, tuple(map(type_of, arguments))) is None:
+        arguments = lists_as_vectors(arguments)
     overload = choose_overload(name, arguments, position)
     fitted, common = fit_arguments(overload, arguments)
     zone = session_zone()

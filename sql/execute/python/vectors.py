@@ -27,7 +27,9 @@ from dsdb.sql.python.port import WorkerLostError
 from dsdb.sql.python.vector_functions import VectorFunction
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows, rows_of_batch
 from dsdb.sql.table.table_rows import Row
+from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.text_format import format_text, parse_text
+from dsdb.sql.types.vector_arrays import as_lists, from_lists
 from dsdb.storage.datum import CALENDAR_BOUNDS, INFINITIES, Datum
 from dsdb.storage.encoding.array_lists import headers_in
 
@@ -44,8 +46,10 @@ class Messages:
         self.name, self.digest = function.source.name, function.digest
         self.arguments = [ResultColumn(f"a{at}", type_) for at, type_ in enumerate(function.arguments)]
         self.result = ResultColumn("result", function.result)
-        self.schema, self._result_schema = arrow_schema(self.arguments), arrow_schema([self.result])
-        schemas = [schema.serialize().to_pybytes() for schema in (self.schema, self._result_schema)]
+        self.schema = arrow_schema(self.arguments)
+        self._result_schema = _for_worker(batch_of_rows([], [self.result]), [self.result]).schema
+        given = _for_worker(batch_of_rows([], self.arguments), self.arguments).schema
+        schemas = [schema.serialize().to_pybytes() for schema in (given, self._result_schema)]
         self._function = encode(ArrowSource(function.source, schemas[0], schemas[1], function.is_strict))
 
     def call(self, batch: pa.RecordBatch) -> bytes:
@@ -53,7 +57,7 @@ class Messages:
         if any(column.type.is_array and headers_in(values) for column, values in zip(self.arguments, batch.columns)):
             message = f"{self.name} cannot take an array that has several dimensions, or does not begin at subscript 1"
             raise FeatureNotSupportedError(message, hint="Pass ARRAY(SELECT unnest(a)), or use the language plpython3u.")
-        return encode(ArrowCall(self._function, memoryview(batch.serialize())))
+        return encode(ArrowCall(self._function, memoryview(_for_worker(batch, self.arguments).serialize())))
 
     def values(self, data: bytearray) -> pa.Array:
         """Return the results in an answer.  Raises SqlErrors, WorkerLostError."""
@@ -72,6 +76,10 @@ class Messages:
     def _checked(self, values: pa.Array) -> pa.Array:
         """Refuse values that their type does not have, and give the others their usual form."""
         type_ = self.result.type
+        if (own := vector_type(type_)) is not None:
+            if (vectors := from_lists(values, type_)) is not None:
+                return vectors
+            return pa.array([None if each is None else own.of_array(each) for each in values.to_pylist()], pa.binary())
         items, kind = values.flatten() if type_.is_array else values, (type_.element or type_).kind
         if items.type == pa.string() and pc.any(pc.match_substring(items, "\0")).as_py():
             raise CharacterError(f"{self.name} has returned a text with a NUL character")
@@ -83,6 +91,14 @@ class Messages:
         if type_ not in CHECKED_TEXTS:
             return values
         return pa.array([None if text is None else format_text(parse_text(text, type_), type_) for text in values.to_pylist()], pa.string())
+
+
+def _for_worker(batch: pa.RecordBatch, columns: Sequence[ResultColumn]) -> pa.RecordBatch:
+    """Return a batch in which vectors are lists."""
+    for place, column in enumerate(columns):
+        if vector_type(column.type):
+            batch = batch.set_column(place, column.name, as_lists(batch.column(place), column.type))
+    return batch
 
 
 messages_of = lru_cache(FUNCTIONS_MAX)(Messages)

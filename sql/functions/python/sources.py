@@ -5,6 +5,7 @@ from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
 from dsdb.sql.python.messages import Source
 from dsdb.sql.python.vector_functions import VECTOR_LANGUAGE, VectorFunction, code_digest, registered
+from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import (
     BIGINT,
     BOOL,
@@ -64,4 +65,5 @@ def vector_function(call: RoutineCall) -> VectorFunction:
 
 def _has_arrow_form(type_: SqlType) -> bool:
     item = type_.element or type_
-    return type_.domain is None and item.domain is None and (item.plain in _ARROW_TYPES or type_.plain in CHECKED_TEXTS)
+    has_form = item.plain in _ARROW_TYPES or type_.plain in CHECKED_TEXTS or vector_type(type_) is not None
+    return type_.domain is None and item.domain is None and has_form

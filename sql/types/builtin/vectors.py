@@ -45,7 +45,6 @@ class VectorType(TypeDefinition):
     engine = "BLOB"
     is_key_order = False
     extension = "vector"
-    key_hint = "Use an index of the method hnsw."
 
     def __init__(self, name: TypeName, entry: str, letter: str) -> None:
         super().__init__(name, entry.split()[0], entry)
@@ -166,9 +165,14 @@ class VectorType(TypeDefinition):
     def _swapped(self, value: bytes) -> bytes:
         return memoryview(value[::-1]).cast("I" if self.item_bytes == 4 else "H")[::-1].tobytes()
 
-    def sort_key(self, type_: SqlType) -> Conversion | None:
-        """Return the items, which compare one by one."""
-        return self.items
+    def key_bytes(self, type_: SqlType) -> Callable[[Any], bytes]:
+        """Return the function whose bytes compare item by item."""
+        return self._key
+
+    def _key(self, value: bytes) -> bytes:
+        from dsdb.sql.types.vector_arrays import sortable_bytes
+
+        return sortable_bytes(value, self)
 
     def loader(self, type_: SqlType) -> Conversion | None:
         """Return the conversion to a list of floats."""
@@ -202,7 +206,7 @@ class VectorType(TypeDefinition):
 VECTOR_TYPE = VectorType(TypeName.VECTOR, "vector 13100 13101 -1 U f i e 0 13104 13105 13106 13107", "f")
 HALFVEC_TYPE = VectorType(TypeName.HALFVEC, "halfvec 13102 13103 -1 U f i e 0 13104 13105 13106 13107", "e")
 VECTOR_TYPES = (VECTOR_TYPE, HALFVEC_TYPE)
-_NUMBERS = frozenset({TypeName.INT, TypeName.REAL, TypeName.DOUBLE, TypeName.DECIMAL})
+_NUMBERS = frozenset({TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT, TypeName.REAL, TypeName.DOUBLE, TypeName.DECIMAL})
 """The items of arrays that cast to vectors."""
 
 
