@@ -28,7 +28,6 @@ from dsdb.sql.limits import KEY_BYTES_MAX, ROW_BYTES_MAX
 from dsdb.sql.ports import ColumnBound, TableScan
 from dsdb.sql.table.key_buckets import KeyBuckets
 from dsdb.sql.types.key_forms import key_form
-from dsdb.sql.types.record_format import shape_of
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.key_codec import KeyColumn, key_codec
@@ -85,7 +84,7 @@ class TableRows:
     @property
     def hides_values(self) -> bool:
         """Whether keys hold bytes from which their values cannot be decoded."""
-        return any(key_form(column.type).shape != shape_of(column.type) for column in self.key_columns())
+        return any(not key_form(column.type).has_value for column in self.key_columns())
 
     def decoder(self, wanted: Collection[int]) -> Callable[[bytes], Row]:
         """Return a function like `decode`, which may leave NULL in the columns at other positions than the wanted ones."""

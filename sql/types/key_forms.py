@@ -36,6 +36,11 @@ class KeyForm(NamedTuple):
     shape: ValueShape
     convert: Conversion | None = None
 
+    @property
+    def has_value(self) -> bool:
+        """Whether a key holds an equal value, not bytes that stand for it."""
+        return self.convert in (None, _unpadded)
+
 
 @functools.lru_cache(_TYPES_CACHED_MAX)
 def key_form(type_: SqlType) -> KeyForm:
@@ -79,7 +84,7 @@ def _array_bytes(item_form: KeyForm) -> Callable[[Array], bytes]:
 
 def key_text(held: Datum, type_: SqlType) -> str:
     """Return what a decoded key holds for a value, for messages: the value's text, or else the bytes as text or in hexadecimal."""
-    if key_form(type_).shape == shape_of(type_):
+    if key_form(type_).has_value:
         return format_text(held, type_)
     if isinstance(held, tuple) and type_.fields is not None:
         return f"({','.join(['' if item is None else key_text(item, field) for item, field in zip(held, type_.fields.types)])})"

@@ -59,10 +59,11 @@ def test_numpy_in_and_out(clients: Clients) -> None:
         own.execute(f"SET executor = {executor}")
         assert [id_ for (id_,) in own.execute("SELECT id FROM notes ORDER BY v <-> ? LIMIT 5", [POINTS[9]])] == nearest
     for wrong, message in (([1.0], "expected 16 dimensions, not 1"), ([np.nan] * 16, "NaN not allowed"), ([None] * 16, "nulls")):
-        with pytest.raises(dsdb.DataError, match=f"row 2.*{message}"):
+        with pytest.raises(dsdb.DataError, match=f"{message}.*\\n.*Row 2"):
             cursor.adbc_ingest("notes", pa.table({"id": [-1, -2], "v": [[0.0] * 16, wrong]}), "append")
 
 
+@pytest.mark.long
 def test_binary_form(clients: Clients) -> None:
     _, other = clients
     other.execute("CREATE TABLE notes (id int PRIMARY KEY, v vector(16), w vector)")
@@ -97,13 +98,13 @@ def test_files_backups_and_dumps(clients: Clients, tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_function_in_python(clients: Clients) -> None:
-    own, _ = clients
-    body = "import numpy; return numpy.stack(v.to_numpy(zero_copy_only=False)) * factor.to_numpy()[:, None]"
-    own.execute(f"CREATE FUNCTION scaled(v vector, factor real) RETURNS vector LANGUAGE plpyarrow IMMUTABLE STRICT AS '{body}'")
-    own.execute("CREATE TABLE notes (id int PRIMARY KEY, v vector(2)); INSERT INTO notes VALUES (1, '[1,2]'), (2, NULL)")
-    for executor in ("rows", "engine"):
-        own.execute(f"SET executor = {executor}")
-        assert own.execute("SELECT scaled(v, 2) FROM notes ORDER BY id").fetchall() == [([2, 4],), (None,)]
-        with pytest.raises(dsdb.DataError, match="NaN not allowed"):
-            own.execute("SELECT scaled(v, 'NaN') FROM notes").fetchall()
+def test_function_in_python() -> None:
+    with dsdb.connect(autocommit=True) as own:
+        body = "import numpy; return numpy.stack(v.to_numpy(zero_copy_only=False)) * factor.to_numpy()[:, None]"
+        own.execute(f"CREATE FUNCTION scaled(v vector, factor real) RETURNS vector LANGUAGE plpyarrow IMMUTABLE STRICT AS '{body}'")
+        own.execute("CREATE TABLE notes (id int PRIMARY KEY, v vector(2)); INSERT INTO notes VALUES (1, '[1,2]'), (2, NULL)")
+        for executor in ("rows", "engine"):
+            own.execute(f"SET executor = {executor}")
+            assert own.execute("SELECT scaled(v, 2) FROM notes ORDER BY id").fetchall() == [([2, 4],), (None,)]
+            with pytest.raises(dsdb.DataError, match="NaN not allowed"):
+                own.execute("SELECT scaled(v, 'NaN') FROM notes").fetchall()

@@ -113,7 +113,7 @@ def test_blocks_outside_a_condition_are_pruned(connection: Connection) -> None:
 
 
 def test_a_semi_join_reads_only_rows_with_matching_keys(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def nowhere(plan: SelectPlan, parameters: Sequence[Datum], runner: StageRunner) -> None:
+    async def nowhere(*_: object) -> None:
         """Refuse to run any query locally, as for tables that are too large."""
 
     monkeypatch.setattr(strategy, "_run_locally", nowhere)
@@ -129,7 +129,7 @@ def test_a_semi_join_reads_only_rows_with_matching_keys(connection: Connection, 
 
 
 def test_a_broadcast_join_runs_where_most_rows_are(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def nowhere(plan: SelectPlan, parameters: Sequence[Datum], runner: StageRunner) -> None:
+    async def nowhere(*_: object) -> None:
         """Refuse to run any query locally, as for tables that are too large."""
 
     monkeypatch.setattr(strategy, "_run_locally", nowhere)

@@ -182,11 +182,8 @@ def type_names(shown: ShownDatabase, type_: SqlType) -> tuple[str, str, str]:
     """Return data_type, udt_schema and udt_name."""
     named = named_type(type_)
     if named is None:
-        return (
-            "ARRAY" if type_.is_array else "USER-DEFINED" if type_.definition.extension else str(type_.plain),
-            PG_CATALOG,
-            short_name(type_),
-        )
+        name = "USER-DEFINED" if type_.definition.extension else str(type_.plain)
+        return "ARRAY" if type_.is_array else name, PG_CATALOG, short_name(type_)
     schema = shown.catalog.schema_by_id(named.schema_id)
     place = PUBLIC_SCHEMA if schema is None else schema.name
     return ("ARRAY", place, f"_{named.name}") if type_.is_array and type_.domain is None else ("USER-DEFINED", place, named.name)
