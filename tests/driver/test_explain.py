@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 import pyarrow as pa
 import pytest
@@ -10,9 +10,6 @@ import pytest
 import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.sql.plan import distributed_joins, strategy
-from dsdb.sql.plan.select import SelectPlan
-from dsdb.sql.ports import StageRunner
-from dsdb.storage.datum import Datum
 
 ROWS = 60_000
 

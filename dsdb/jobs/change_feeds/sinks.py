@@ -23,9 +23,9 @@ from dsdb.sql.catalog.change_feeds import ChangeFeed
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.execute.changes import feed_commands
 from dsdb.sql.rows.row_structs import as_texts
-from dsdb.storage.encoding.array_lists import headers_in
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.vector_arrays import as_lists
+from dsdb.storage.encoding.array_lists import headers_in
 
 FILE_BYTES = 64 << 20
 """Arrow bytes of one file.  A larger round becomes several files."""
