@@ -24,7 +24,18 @@ from dsdb.sql.errors import DataCorruptedError
 T = TypeVar("T")
 
 OBJECT_FIELDS = frozenset(
-    {"database_id", "schema_id", "table_id", "sequence_id", "type_id", "parent_id", "owner_table_id", "referenced_by", "routine_id"}
+    {
+        "database_id",
+        "schema_id",
+        "table_id",
+        "sequence_id",
+        "type_id",
+        "parent_id",
+        "owner_table_id",
+        "referenced_by",
+        "routine_id",
+        "collation_id",
+    }
 )
 """Fields with ids of objects of all kinds, which come from one counter.  0 stands for schema `public`."""
 ROLE_FIELDS = frozenset({"owner_id", "role_id", "role_ids", "grantor_id", "creator_id"})

@@ -40,6 +40,7 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
+from dsdb.sql.catalog.stored.collation_versions import without_versions
 from dsdb.sql.cluster_ports import ImportJob
 from dsdb.sql.errors import (
     DataCorruptedError,
@@ -213,7 +214,7 @@ class Restore:
         empty = set(contents.tables) - set(contents.rows)
         tables = [_replace(each, is_populated=False) if each.table_id in empty else each for each in definitions.tables]
         target = current_database(catalog, execution.session)
-        placing = Placing(_replace(definitions, tables=tuple(tables)), only, catalog, target, execution.access)
+        placing = Placing(_replace(definitions, tables=tuple(map(without_versions, tables))), only, catalog, target, execution.access)
         editor = CatalogEditor(catalog, execution.services.catalogs.take_id)
         await placing.edit(editor)
         placing.notices += check_restored(placing.routines, self._execution)

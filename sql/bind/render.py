@@ -313,11 +313,13 @@ def _render_call(node: exp.Expr, clause: str) -> str:
         return guarded_call(overload, arguments, [at for at, each in enumerate(nodes) if not is_flat(each)], types, type_of(node))
     if node.meta.get("distinct") and overload.name == "array_agg" and (types[0].has_spellings or types[0].is_array):
         return engine_collected(_render_distinct_items(node, clause), types[0])
-    if node.meta.get("distinct") and types[0].has_spellings:
+    if node.meta.get("distinct") and not types[0].has_plain_equality:
         if overload.name in ("sum", "avg"):
             return engine_distinct(overload.name, arguments[0], clause)
         if overload.name == "count":
             arguments[0] = engine_sort_key(arguments[0], types[0])
+        elif overload.name == "string_agg":
+            raise FeatureNotSupportedError("string_agg(DISTINCT ...) with a nondeterministic collation is not supported in this query")
     template = overload.engine
     if callable(template):
         if overload.kind is FunctionKind.SCALAR:

@@ -254,7 +254,7 @@ class Catalog:
         if (table := self.table_by_id(named.type_id)) is not None:
             return replace(type_, fields=with_each_type(row_type_of(table).fields, self.present_type))
         member = self._member(named.type_id)
-        return type_ if member is None else member.defined_type or type_
+        return type_ if member is None else (member.defined_type or type_).with_collation(type_.item_collation)
 
     def is_relation(self, schema_id: int, name: str) -> bool:
         """Tell whether a table, sequence, index or composite type of a schema has a name.  schema_id: as of `table`."""

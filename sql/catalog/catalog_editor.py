@@ -13,6 +13,7 @@ from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.row_layouts import with_present_shapes
 from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.catalog.sequence_rows import Mark, Position, write_mark
+from dsdb.sql.catalog.stored.collation_versions import with_versions
 from dsdb.sql.catalog.stored.indexed_routines import changed_code, check_indexed_routines
 from dsdb.sql.ports import Transaction
 from dsdb.storage.keys import system_key
@@ -148,7 +149,7 @@ class CatalogEditor:
     def add_table(self, table: TableDescriptor) -> None:
         """Add a table whose name is free."""
         check_key_types(table)
-        self.changes["table", table.table_id] = (None, table)
+        self.changes["table", table.table_id] = (None, with_versions(table, None))
 
     def replace_table(self, old: TableDescriptor, new: TableDescriptor) -> None:
         """Replace a table by its next version.  The caller has checked that a new name is free.
@@ -157,7 +158,7 @@ class CatalogEditor:
         """
         assert (new.table_id, new.version) == (old.table_id, old.version + 1), (old, new)
         check_key_types(new)
-        new = with_present_shapes(old, new)
+        new = with_versions(with_present_shapes(old, new), old)
         first = self.changes.get(("table", new.table_id), (old, new))[0]
         self.changes["table", new.table_id] = (first, new)
         self._discard_indexes(old, new)

@@ -161,6 +161,8 @@ class IndexDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Whether that constraint is the PRIMARY KEY.  The rows are then stored by a hidden row id, because their keys may repeat."""
     method: str = ""
     """Its access method (`options.access_methods`), unless that is an ordered one."""
+    collation_version: str = ""
+    """The version of ICU that it was built with, if it needs that (`stored.collation_versions`)."""
 
     @property
     def refuses_duplicates(self) -> bool:

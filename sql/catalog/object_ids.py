@@ -20,6 +20,7 @@ from dsdb.sql.catalog.code.triggers import TRIGGERS_MAX, TriggerDescriptor
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, RoleDescriptor
+from dsdb.sql.types.collation import built_in_oid
 from dsdb.sql.types.sql_type import RowFields, SqlType, TypeName, array_of
 from dsdb.sql.types.type_ids import entry_of
 
@@ -173,3 +174,11 @@ def _oids(table_id: int, numbers: Iterable[int]) -> list[int]:
             slot += 1
         taken[slot] = None
     return [begin + slot for slot in taken]
+
+
+def collation_oid(type_: SqlType) -> int:
+    """Return the oid of a type's collation; 0 if it can have none."""
+    found = type_.item_collation
+    if found is None:
+        return entry_of(type_).collation
+    return object_oid(found.collation_id) if found.collation_id else built_in_oid(found.name)

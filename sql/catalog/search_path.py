@@ -15,6 +15,7 @@ import re
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
 
+from dsdb.sql.catalog.code.collations import CollationDescriptor, of_stored_name
 from dsdb.sql.catalog.code.extensions import ExtensionDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
@@ -25,15 +26,18 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS, read_only_error
 from dsdb.sql.errors import (
+    DatatypeMismatchError,
     FeatureNotSupportedError,
     InvalidParameterError,
     InvalidSchemaNameError,
     UndefinedColumnError,
+    UndefinedObjectError,
     UndefinedTableError,
     WrongObjectTypeError,
 )
 from dsdb.sql.names import hint_of_like, quoted_name
 from dsdb.sql.ports import CatalogSnapshot
+from dsdb.sql.types.collation import DEFAULT_NAME, Collation, built_in_collation
 from dsdb.sql.types.sql_type import SqlType, TypeName
 
 PUBLIC_SCHEMA = "public"
@@ -163,6 +167,37 @@ class Names:
         schema = self.catalog.schema_by_id(named.schema_id) if named.schema_id else None
         return (PUBLIC_SCHEMA if schema is None else schema.name, named.name)
 
+    def collation(self, parts: Sequence[str]) -> Collation | None:
+        """Find a collation, None for the default.  Raises UndefinedObjectError."""
+        return find_collation(parts, self)
+
+    def user_collation(self, parts: Sequence[str]) -> CollationDescriptor | None:
+        """Find a collation that a user has created; None if there is none."""
+        named = (each for schema_id in self._schema_ids(parts) for each in self.catalog.members_named(schema_id, parts[-1]))
+        return next((each for each in named if isinstance(each, CollationDescriptor)), None)
+
+    def collation_parts(self, collation: Collation) -> tuple[str, ...]:
+        """Return the present name of a collation, with its schema unless the path finds it."""
+        held = self.catalog.member(collation.collation_id) if collation.collation_id else None
+        if held is None:
+            return (str(collation),)
+        is_visible = self.user_collation((held.name,)) == held and held.name != DEFAULT_NAME and built_in_collation(held.name) is None
+        return (held.name,) if is_visible else (self.schema_of(held), held.name)
+
+    def collated(self, type_: SqlType, parts: Sequence[str] | None) -> SqlType:
+        """Return the type of a definition with its clause COLLATE, if it has one.  Raises DatatypeMismatchError, UndefinedObjectError."""
+        if parts is not None and not type_.is_collatable:
+            raise DatatypeMismatchError(f"collations are not supported by type {type_}")
+        return type_ if parts is None else type_.with_collation(self.collation(parts))
+
+    def collate_clause(self, type_: SqlType) -> str:
+        """Return the clause for a column or domain of a type, with a blank before it; nothing if the type implies the collation."""
+        own, domain = type_.item_collation, (type_.domain or (type_.element or type_).domain)
+        implied = None if domain is None else self.type_by_id(domain.type_id)
+        if own == (None if implied is None else implied.item_collation):
+            return ""
+        return f" COLLATE {'.'.join(map(quoted_name, (DEFAULT_NAME,) if own is None else self.collation_parts(own)))}"
+
     def extension_schema(self, name: str | None) -> str | None:
         """Return the schema that CREATE EXTENSION has given an extension; None if its members are in pg_catalog."""
         for member in self.catalog.members(self.database_id) if name is not None else ():
@@ -284,6 +319,21 @@ class Names:
         for name in self.path if len(parts) == 1 else parts[-2:-1]:
             if (schema_id := self.schema_id(name)) is not None:
                 yield schema_id
+
+
+def find_collation(parts: Sequence[str], names: Names | None) -> Collation | None:
+    """Find a collation by its name or its stored name, None for the default.  Raises UndefinedObjectError, FeatureNotSupportedError."""
+    if (stored := of_stored_name(parts)) is not None:
+        held = None if names is None else names.catalog.member(stored.collation_id)
+        if names is None or (isinstance(held, CollationDescriptor) and held.collation == stored):
+            return stored
+    elif tuple(parts[-2:-1]) in ((), ("pg_catalog",)) and parts[-1] == DEFAULT_NAME:
+        return None
+    elif tuple(parts[-2:-1]) in ((), ("pg_catalog",)) and (found := built_in_collation(parts[-1])) is not None:
+        return found
+    elif names is not None and (own := names.user_collation(parts)) is not None:
+        return own.collation
+    raise UndefinedObjectError(f'collation "{".".join(parts)}" for encoding "UTF8" does not exist')
 
 
 def refuse_system(parts: Sequence[str]) -> None:

@@ -29,7 +29,7 @@ from dsdb.sql.functions.arrays import search as array_search
 from dsdb.sql.functions.arrays import subscripts
 from dsdb.sql.functions.arrays import texts as array_texts
 from dsdb.sql.functions.domains import checks
-from dsdb.sql.functions.extensions import accents, digests, uuids
+from dsdb.sql.functions.extensions import accents, citext, digests, uuids
 from dsdb.sql.functions.network import inet, macaddr
 from dsdb.sql.functions.postgres_only import POSTGRES_FUNCTIONS
 from dsdb.sql.functions.ranges import operations as range_operations
@@ -58,6 +58,7 @@ TABLES = (
     vectors,
     checks,
     accents,
+    citext,
     digests,
     uuids,
     catalog_functions,

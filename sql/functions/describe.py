@@ -48,8 +48,9 @@ Some have their own syntax:
 | other effects | `set_config`, `pg_sleep`, `pg_cancel_backend`, `pg_terminate_backend`, `setseed` (which no `DEFAULT` follows) |
 | catalogue | PostgreSQL's functions for clients: `format_type`, `pg_get_…def`, `obj_description`, `to_regclass`, `has_…_privilege`, … |
 
-Text is ordered by code points (collation `C`). `upper`, `lower`, `initcap` and `ILIKE` change letters of every script one by one, as
-PostgreSQL does in a database with a UTF-8 locale: `upper('ß')` is `ß`, `lower('İ')` is `i`.
+Without a [collation](collations.md), text is ordered by code points, and `upper`, `lower`, `initcap` and `ILIKE` change letters
+of every script one by one, as PostgreSQL does in a database with a UTF-8 locale:
+`upper('ß')` is `ß`, `lower('İ')` is `i`.
 """
 _SECTIONS = (
     (FunctionKind.SCALAR, "Functions and operators of values", "They can be used in every expression, also in `CHECK` and `DEFAULT`."),

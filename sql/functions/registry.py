@@ -301,4 +301,4 @@ def _matches(code: str, type_: SqlType) -> bool:
     name = TYPE_CODES.get(code)
     if type_.name in (TypeName.OID, *OBJECT_NAMES):
         return name in (TypeName.BIGINT, TypeName.OID, *OBJECT_NAMES)
-    return name is (TypeName.TEXT if type_.is_text and type_.name is not TypeName.CHAR else type_.name)
+    return name is (TypeName.TEXT if type_.is_text and type_.name not in (TypeName.CHAR, TypeName.CITEXT) else type_.name)

@@ -14,13 +14,16 @@ from dsdb.sql.functions.arrays.engine import engine_array_key
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.rows.general import engine_row_key, ordered_bytes
-from dsdb.sql.types.sql_type import BYTEA, DEFINITIONS, SqlType
+from dsdb.sql.types.collation import collation_key
+from dsdb.sql.types.sql_type import BOOL, BYTEA, DEFINITIONS, TEXT, SqlType
 
 _KEY_UDFS = {
     name: define_udf(f"{definition.sql_name} key", [SqlType(name)], BYTEA, key)
     for name, definition in DEFINITIONS.items()
     if not definition.is_generic and (key := definition.key_bytes(SqlType(name))) is not None
 }
+
+define_udf("collation key", [TEXT, BOOL, TEXT], BYTEA, collation_key)
 
 
 def engine_sort_key(text: str, type_: SqlType) -> str:
@@ -33,6 +36,8 @@ def engine_sort_key(text: str, type_: SqlType) -> str:
 
 
 def _engine_bytes(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
+    if (printed := types[0].definition.engine_key(arguments[0], types[0])) is not None:
+        return printed
     udf = _KEY_UDFS.get(types[0].name)
     return engine_row_key(arguments, types, result) if udf is None else f"{udf}({arguments[0]})"
 
@@ -47,7 +52,7 @@ define("KEY_BYTES(each) -> bytea", engine=_engine_bytes, evaluate=_bytes, typed=
 
 def engine_equality_key(text: str, type_: SqlType) -> str:
     """Print a key that only tells which values are equal.  For most arrays it costs less than the key of their order."""
-    return engine_sort_key(text, type_) if type_.has_spellings else text
+    return text if type_.has_plain_equality else engine_sort_key(text, type_)
 
 
 def engine_item_keys(items: str, element: SqlType) -> str:

@@ -1,6 +1,6 @@
 """Functions of text and bytea, LIKE, and the functions that use regular expressions.
 
-Positions and lengths count code points.  The collation is "C".
+Positions and lengths count code points.
 
 Not here: how regular expressions are matched (`regex`).
 """
@@ -23,13 +23,9 @@ from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.regex import Options, matches, read_options, regexp_like, regexp_replace, regexp_substring, translate
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.result_length import RESULT_CHARS_MAX, check_length
+from dsdb.sql.types.builtin.strings import lower as lower
 from dsdb.sql.types.sql_type import BOOL, BYTEA, TEXT, SqlType
 from dsdb.sql.types.text_format import parse_text
-
-
-def lower(text: str) -> str:
-    """Convert to lower case character by character, as Postgres does: İ becomes i, and Σ becomes σ even at the end of a word."""
-    return text.lower() if text.isascii() else text.replace("İ", "i").replace("Σ", "σ").lower()
 
 
 def upper(text: str) -> str:

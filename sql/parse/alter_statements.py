@@ -18,6 +18,7 @@ from dsdb.sql.catalog.code.triggers import FIRING_WORDS, Firing
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.errors.definitions import INHERITANCE_HINT, PARTITION_HINT
 from dsdb.sql.parse.constraint_words import parse_timing
+from dsdb.sql.parse.objects.collation_statements import collation_parts
 from dsdb.sql.parse.sequence_options import parse_identity_changes, parse_identity_options
 from dsdb.sql.parse.tables.alter_actions import (
     AddElement,
@@ -280,12 +281,11 @@ def _alter_column(words: Words, column: str, parse: Parse) -> AlterAction:
         expression = _expression(rest[using + 1 :], words, parse) if using < len(rest) else None
         if not isinstance(definition, exp.ColumnDef) or definition.kind is None:
             raise words.error()
-        for constraint in definition.args.get("constraints") or ():
-            if not isinstance(constraint.kind, exp.CollateColumnConstraint):
-                raise words.error()
-            if constraint.kind.name.upper() not in ("C", "POSIX", "DEFAULT"):
-                raise FeatureNotSupportedError(f'collation "{constraint.kind.name}" is not supported')
-        return SetType(column=column, type=definition.kind, using=expression)
+        clauses = [constraint.kind for constraint in definition.args.get("constraints") or ()]
+        if not all(isinstance(clause, exp.CollateColumnConstraint) for clause in clauses) or len(clauses) > 1:
+            raise words.error()
+        collation = collation_parts(clauses[0].this) if clauses else None
+        return SetType(column=column, type=definition.kind, using=expression, collation=collation)
     raise _unsupported(words, "TABLE ... ALTER COLUMN")
 
 

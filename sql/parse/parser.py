@@ -48,6 +48,7 @@ from dsdb.sql.parse.missing_syntax import (
     without_read_only,
 )
 from dsdb.sql.parse.object_statements import OBJECT_VERBS, ObjectStatement, parse_object
+from dsdb.sql.parse.objects.collation_statements import join_collation_names
 from dsdb.sql.parse.objects.definition import Definition
 from dsdb.sql.parse.objects.statements import parse_definition
 from dsdb.sql.parse.operators.names import join_operators, mark_operators, name_operators
@@ -400,6 +401,7 @@ _INSERT_HEAD_TOKENS_MAX = 10
 
 
 def _parse_tree(tokens: list[Token], sql: str) -> exp.Expr:
+    tokens = join_collation_names(tokens)
     tokens, has_forms = (formed := with_normal_forms(tokens)), formed is not tokens
     tokens = with_bit_types(with_array_brackets(with_values_in_parentheses(without_read_only(tokens))))
     qualified = with_argument_names(rewrite_typed_literals(join_negated_matches(without_lateral_rows(tokens))))

@@ -34,6 +34,7 @@ from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS, in_formats
 from dsdb.sql.bind.stored.reading import stored_tree
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, IndexExpression, IndexState, TableDescriptor
 from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.catalog.stored.collation_versions import has_other_version
 from dsdb.sql.catalog.stored.corrected_functions import is_outdated
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import UndefinedObjectError
@@ -115,7 +116,7 @@ def bound_index(
     table: TableDescriptor, index: IndexDescriptor, conjuncts: Sequence[exp.Expr], positions: Mapping[str, int], names: Names | None
 ) -> BoundIndex | None:
     """Bind the expressions of an index.  Return None if it may lack rows that satisfy some conditions."""
-    if index.state is not IndexState.PUBLIC or is_outdated(index):
+    if index.state is not IndexState.PUBLIC or is_outdated(index) or has_other_version(index):
         return None
     if index.predicate is None and not index.expressions:
         return BoundIndex()

@@ -27,11 +27,12 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.python_udfs import UDF_CALLS
 from dsdb.sql.plan.index_paths import bound_index
-from dsdb.sql.plan.spans import has_same_keys, is_value, keeps_order
+from dsdb.sql.plan.spans import is_value, keeps_order
 from dsdb.sql.table.index_table import index_table, is_inverted
 from dsdb.sql.table.inverted.operator_class import EVERYTHING, NOTHING, AtLeast, Between, InvertedClass, Need, all_of, any_of
 from dsdb.sql.table.inverted.stored_entries import classes_of, stored_bounds
 from dsdb.sql.table.table_rows import TableRows, rows_of
+from dsdb.sql.types.key_forms import compare_alike
 from dsdb.storage.datum import Datum
 from dsdb.storage.errors import ValueRangeError
 from dsdb.storage.keys import prefix_end
@@ -140,7 +141,7 @@ def _of_operator(name: str, operands: Sequence[exp.Expr], values: Sequence[_Inde
         others = [*operands[:place], *operands[place + 1 :]]
         if not all(is_value(other) and not any(map(is_volatile, other.walk())) for other in others):
             continue
-        if name in _COMPARISONS.values() and not has_same_keys(type_of(operand), type_of(others[0])):
+        if name in _COMPARISONS.values() and not compare_alike(type_of(operand), type_of(others[0])):
             continue
         for value in values:
             if (name, place) in value.operator_class.searches and value.is_operand(operand):

@@ -148,4 +148,4 @@ def _only_column(query: exp.Expr | None) -> exp.Expr | None:
 
 
 def _is_key(type_: SqlType) -> bool:
-    return type_.name in _KEY_TYPES
+    return type_.name in _KEY_TYPES and type_.has_plain_equality

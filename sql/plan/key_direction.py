@@ -11,8 +11,11 @@ from collections.abc import Mapping, Sequence
 
 from sqlglot import exp
 
+from dsdb.sql.bind.bound import type_of
+from dsdb.sql.catalog.stored.collation_versions import has_other_version
 from dsdb.sql.plan.spans import Items, KeyAccess
 from dsdb.sql.table.table_rows import rows_of
+from dsdb.sql.types.key_forms import compare_alike
 
 
 def key_direction(order: Sequence[exp.Expr], positions: Mapping[str, int], access: KeyAccess) -> bool | None:
@@ -20,7 +23,7 @@ def key_direction(order: Sequence[exp.Expr], positions: Mapping[str, int], acces
 
     order: its elements, without names of outputs (`block_rows.written_out`); positions: of the table's columns, by engine name.
     """
-    if any(len(values) > 1 or isinstance(values[0], Items) for values in access.equal):
+    if has_other_version(access.table.primary) or any(len(values) > 1 or isinstance(values[0], Items) for values in access.equal):
         return None
     table, rows, pinned = access.table, rows_of(access.table), len(access.equal)
     # Rows with a NULL in a unique key may have the same one, and follow each other by the suffix.
@@ -29,6 +32,8 @@ def key_direction(order: Sequence[exp.Expr], positions: Mapping[str, int], acces
     for element in order:
         position = positions.get(element.this.name) if isinstance(element.this, exp.Column) else None
         if position is None or not table.columns[position].type.definition.is_key_order:
+            return None
+        if not compare_alike(type_of(element.this), table.columns[position].type):
             return None
         if position in rows.key_positions[:pinned] or not left:
             # The column is the same in all rows, or follows a whole key.

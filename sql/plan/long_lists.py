@@ -41,7 +41,12 @@ def _scanning(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: Statis
     if not access.equal or access.lower or access.upper or access.is_present or access.listed or rows.buckets:
         return leaf
     (items, *others), column = access.equal[-1], rows.key_columns()[len(access.equal) - 1]
-    if others or not isinstance(items, Items) or not (column.type.is_integer or column.type.name in _ORDERED_TYPES):
+    if (
+        others
+        or not isinstance(items, Items)
+        or column.type.has_key_bytes
+        or not (column.type.is_integer or column.type.name in _ORDERED_TYPES)
+    ):
         return leaf
     keys: list[Any] = [key for key in values_for(items, parameters) if key is not None]
     if len(keys) < KEYS_MIN:

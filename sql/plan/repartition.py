@@ -28,7 +28,7 @@ from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.plan.block_rows import BlockRows, block_rows, has_query, written_out
 from dsdb.sql.plan.partial import PartialQuery, Partitioning
-from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.sql_type import TypeName
 
 HASHED_TYPES = (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT, TypeName.TEXT, TypeName.DATE)
 SORTED_TYPES = (*HASHED_TYPES, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ)
@@ -92,7 +92,7 @@ def _parting(block: exp.Select, source: BaseSource) -> Partitioning | None:
     if not together:
         return None
     shared = set.intersection(*({node.name for node in nodes if isinstance(node, exp.Column)} for nodes in together))
-    columns = tuple(name for name in source.positions if name in shared and _type(source, name).name in HASHED_TYPES)
+    columns = tuple(name for name in source.positions if name in shared and _is_among(source, name, HASHED_TYPES))
     return Partitioning(columns=columns) if columns else None
 
 
@@ -103,15 +103,16 @@ def _sorting(block: exp.Select, source: BaseSource) -> Partitioning | None:
         return None
     first = order.expressions[0]
     by = written_out(first.this, block)
-    if not isinstance(by, exp.Column) or by.name not in source.positions or _type(source, by.name).name not in SORTED_TYPES:
+    if not isinstance(by, exp.Column) or by.name not in source.positions or not _is_among(source, by.name, SORTED_TYPES):
         return None
     return Partitioning(
         columns=(by.name,), is_sorted=True, descending=bool(first.args.get("desc")), nulls_first=bool(first.args.get("nulls_first"))
     )
 
 
-def _type(source: BaseSource, name: str) -> SqlType:
-    return source.table.columns[source.positions[name]].type
+def _is_among(source: BaseSource, name: str, types: Collection[TypeName]) -> bool:
+    type_ = source.table.columns[source.positions[name]].type
+    return type_.name in types and not type_.has_key_bytes
 
 
 def _taken_out(block: exp.Select, name: str, partitioning: Partitioning) -> PartialQuery:

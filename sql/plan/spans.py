@@ -26,7 +26,8 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.ports import ColumnBound
 from dsdb.sql.table.table_rows import TableRows, rows_of
-from dsdb.sql.types.sql_type import CASTS, SqlType, TypeName
+from dsdb.sql.types.key_forms import compare_alike, keeps_keys
+from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.key_codec import Bound
 from dsdb.storage.errors import ValueRangeError
@@ -358,7 +359,7 @@ def _condition(conjunct: exp.Expr, table: TableDescriptor, columns: Mapping[str,
         sides = ((conjunct.this, operator, conjunct.expression), (conjunct.expression, _MIRRORED[operator], conjunct.this))
         for column, seen_from_it, value in sides:
             position = _column_position(column, columns)
-            if position is not None and _is_comparable(value, table.columns[position].type):
+            if position is not None and _is_comparable(value, table.columns[position].type, operator):
                 return _Condition(position, seen_from_it, (compile_scalar(value, {}),))
         return None
     if isinstance(conjunct, exp.In) and conjunct.expressions:
@@ -370,7 +371,12 @@ def _condition(conjunct: exp.Expr, table: TableDescriptor, columns: Mapping[str,
     if (conjunct.meta.get("call") if conjunct._meta else None) == "=ANY(any,anyarray)":
         column, array = conjunct.expressions
         position, element = _column_position(column, columns), type_of(array).element
-        if position is not None and element is not None and has_same_keys(element, table.columns[position].type) and is_value(array):
+        if (
+            position is not None
+            and element is not None
+            and compare_alike(element, table.columns[position].type, only_equality=True)
+            and is_value(array)
+        ):
             return _Condition(position, "=", (Items(compile_scalar(array, {}), conjunct),))
         return None
     if isinstance(conjunct, exp.Is) and isinstance(conjunct.expression, exp.Null):
@@ -395,7 +401,7 @@ def _column_position(node: exp.Expr, columns: Mapping[str, int]) -> int | None:
 
 def keeps_order(source: SqlType, target: SqlType) -> bool:
     """Return whether a cast changes no datum, or no key."""
-    if _keeps_keys(source, target):
+    if keeps_keys(source, target):
         return True
     if source.is_integer and target.is_integer:
         return target.name >= source.name
@@ -404,25 +410,12 @@ def keeps_order(source: SqlType, target: SqlType) -> bool:
     if source.name is TypeName.DECIMAL and target.name is TypeName.DECIMAL:
         return target.precision is None
     texts = (TypeName.TEXT, TypeName.VARCHAR)
-    return source == target or (source.name in texts and target.name in texts and target.length is None)
+    return source == target or (source.name in texts and target.name in texts and target.length is None and compare_alike(source, target))
 
 
-def _keeps_keys(source: SqlType, target: SqlType) -> bool:
-    return (cast := CASTS.get((source.name, target.name))) is not None and cast.keeps_keys
-
-
-def _is_comparable(value: exp.Expr, column_type: SqlType) -> bool:
+def _is_comparable(value: exp.Expr, column_type: SqlType, operator: str = "=") -> bool:
     """Return whether a side is a value that our evaluator can compute, and that is compared as the column's keys are."""
-    return has_same_keys(type_of(value), column_type) and is_value(value)
-
-
-def has_same_keys(one: SqlType, other: SqlType) -> bool:
-    """Return whether equal values of two types have the same bytes in keys."""
-    if one.element is not None and other.element is not None:
-        return has_same_keys(one.element, other.element)
-    if _keeps_keys(one, other) or _keeps_keys(other, one):
-        return True
-    return one.base.plain == other.base.plain if one.has_key_bytes or other.has_key_bytes else one.kind is other.kind
+    return compare_alike(type_of(value), column_type, only_equality=operator == "=") and is_value(value)
 
 
 def is_value(node: exp.Expr) -> bool:

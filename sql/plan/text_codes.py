@@ -87,7 +87,7 @@ def _only_grouped(plan: SelectPlan) -> dict[str, list[int]]:
     for name in _names(group.expressions):
         places = [place for place, output in enumerate(outputs) if output == name]
         aliases = [tree.expressions[place].alias for place in places]
-        are_texts = all(plan.columns[place].type.name in _TEXTS for place in places)
+        are_texts = all(type_.name in _TEXTS and not type_.has_key_bytes for type_ in [plan.columns[place].type for place in places])
         is_plain = uses[name] == 1 + len(places) and all(uses[alias] == sorted_by[alias] for alias in aliases)
         if places and are_texts and is_plain and name in shipped:
             found[name] = places

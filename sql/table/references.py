@@ -22,7 +22,7 @@ from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.column_changes import datum_rows, differing, first_of_each, only_columns
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.table_rows import Row, TableRows, rows_of
-from dsdb.sql.types.key_forms import key_form
+from dsdb.sql.types.key_forms import compare_alike, key_form
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.errors import ValueRangeError
@@ -150,9 +150,8 @@ def is_exact(type_: SqlType) -> bool:
 
 
 def _are_alike(one: SqlType, other: SqlType) -> bool:
-    if one.has_key_bytes or other.has_key_bytes or one.is_array:
-        return one.base.plain == other.base.plain
-    return one.kind is other.kind and one.definition.is_padded == other.definition.is_padded
+    is_stored_alike = one.base.plain == other.base.plain if one.is_array else one.definition.is_padded == other.definition.is_padded
+    return is_stored_alike and compare_alike(one, other, only_equality=True)
 
 
 def _converter(child_type: SqlType, parent_type: SqlType) -> Callable[[Any], Datum]:

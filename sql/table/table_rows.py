@@ -15,14 +15,15 @@ Invariants:
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial, reduce
 from operator import itemgetter
-from typing import TypeAlias
+from typing import NoReturn, TypeAlias
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexColumn, TableDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.key_types import check_key_type
 from dsdb.sql.catalog.row_layouts import layout_column, row_layout
+from dsdb.sql.catalog.stored.collation_versions import has_other_version, other_version_error
 from dsdb.sql.errors import DatetimeOverflowError, NumericOutOfRangeError, ProgramLimitError, SqlError
 from dsdb.sql.limits import KEY_BYTES_MAX, ROW_BYTES_MAX
 from dsdb.sql.ports import ColumnBound, TableScan
@@ -30,7 +31,7 @@ from dsdb.sql.table.key_buckets import KeyBuckets
 from dsdb.sql.types.key_forms import key_form
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
-from dsdb.storage.encoding.key_codec import KeyColumn, key_codec
+from dsdb.storage.encoding.key_codec import KeyCodec, KeyColumn, key_codec
 from dsdb.storage.encoding.row_codec import codec_for, decode_batches, decode_datum, row_decoder
 from dsdb.storage.errors import TimeRangeError, ValueRangeError
 from dsdb.storage.keys import Span, index_prefix, prefix_span
@@ -45,6 +46,24 @@ def picker(positions: Sequence[int]) -> Callable[[Sequence[Datum]], Row]:
     if positions:
         return itemgetter(slice(positions[0], positions[0] + 1))
     return lambda row: ()
+
+
+class _RefusingCodec(KeyCodec):
+    """The codec of an index whose keys another version of ICU has made.  It only decodes."""
+
+    def __init__(self, columns: Sequence[KeyColumn], index: IndexDescriptor) -> None:
+        super().__init__(columns)
+        self._index = index
+        self.encode = self._refuse
+
+    def encode_prefix(self, values: Sequence[Datum], prefix: bytes = b"") -> bytes:
+        return self._refuse() if values else prefix
+
+    def encode_batch(self, columns: Sequence[pa.Array], prefix: bytes = b"") -> list[bytes]:
+        self._refuse()
+
+    def _refuse(self, *_: object) -> NoReturn:
+        raise other_version_error(self._index, is_primary=not self._index.rows_id)
 
 
 class TableRows:
@@ -63,6 +82,8 @@ class TableRows:
         self.key_positions = tuple(positions[part.column_id] for part in table.primary.columns)
         self.key_codec = key_codec(_key_columns(table, table.primary.columns))
         primary = table.primary
+        if has_other_version(primary):
+            self.key_codec = _RefusingCodec(self.key_codec.columns, primary)
         self.buckets = (
             KeyBuckets(self.key_codec, self.prefix, primary.buckets, primary.hashed or len(primary.columns)) if primary.buckets else None
         )

@@ -5,6 +5,7 @@ from dsdb.sql.types.builtin import (  # noqa: F401
     bits,
     boolean,
     bytea,
+    citext,
     documents,
     enums,
     floats,

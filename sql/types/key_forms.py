@@ -2,7 +2,7 @@
 
     INT, TEXT, DECIMAL, …      the datum, as `key_parts` encodes it
     CHAR                       the text without its padding
-    JSONB, CITEXT, …           `TypeDefinition.key_bytes`
+    JSONB, a collation, …      `TypeDefinition.key_bytes`
     an array                   item | item | … | 01 | its shape        item = 02 <its key>  |  03, for NULL
     a row                      a row of what keys hold for its fields
 
@@ -16,8 +16,9 @@ import struct
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
+from dsdb.sql.types.collation import order_of
 from dsdb.sql.types.record_format import shape_of
-from dsdb.sql.types.sql_type import Conversion, SqlType
+from dsdb.sql.types.sql_type import CASTS, Conversion, SqlType
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.arrays import Array, shape_key
 from dsdb.storage.datum import Datum, Kind
@@ -80,6 +81,25 @@ def _array_bytes(item_form: KeyForm) -> Callable[[Array], bytes]:
         return b"".join([*items, _END, struct.pack(f">{len(shape)}I", *shape)])
 
     return array_bytes
+
+
+def keeps_keys(source: SqlType, target: SqlType) -> bool:
+    """Tell whether a cast leaves the keys of values as they are."""
+    return (cast := CASTS.get((source.name, target.name))) is not None and cast.keeps_keys
+
+
+def compare_alike(one: SqlType, other: SqlType, *, only_equality: bool = False) -> bool:
+    """Tell whether the keys of one type compare values as another type does.  only_equality: their order does not matter."""
+    if one.element is not None and other.element is not None:
+        return compare_alike(one.element, other.element, only_equality=only_equality)
+    if only_equality and one.has_plain_equality and other.has_plain_equality:
+        return one.kind is other.kind
+    if keeps_keys(one, other) or keeps_keys(other, one):
+        return True
+    if order_of(one.collation) != order_of(other.collation):
+        return False
+    one, other = one.base.plain, other.base.plain
+    return one == other if one.has_key_bytes or other.has_key_bytes else one.kind is other.kind
 
 
 def key_text(held: Datum, type_: SqlType) -> str:

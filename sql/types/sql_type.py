@@ -35,6 +35,7 @@ import msgspec
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError
 from dsdb.sql.names import quoted_name, quoted_text
+from dsdb.sql.types.collation import Collation
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.type_entry import read_entry
 from dsdb.sql.types.utf8 import decode_value
@@ -101,6 +102,7 @@ class TypeName(enum.IntEnum):
     MACADDR = 47
     INET = 48
     CIDR = 49
+    CITEXT = 51
     TSVECTOR = 52
     TSQUERY = 53
     REGCONFIG = 54
@@ -163,6 +165,7 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
     element: the type of an ARRAY's items, which is no ARRAY; None for other types.
     labels: of an ENUM, which also name it.
     fields: of a RECORD, if they are known.  Its value is a tuple with an item for each.
+    collation: of a text; None for the default.  An array has it in its `element`.
     domain: if the type is a domain.  The other fields then describe its base type.
     """
 
@@ -174,6 +177,7 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
     labels: EnumLabels | None = None
     fields: RowFields | None = None
     domain: DomainName | None = None
+    collation: Collation | None = None
 
     def __str__(self) -> str:
         """Return the type's name in Postgres."""
@@ -264,13 +268,37 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
         """Return whether the datums alone do not tell which values are equal, or less (`TypeDefinition.key_bytes`)."""
         return DEFINITIONS[self.name].key_bytes(self) is not None
 
+    @property
+    def has_plain_equality(self) -> bool:
+        """Return whether the engine can test values for equality without keys, as under a deterministic collation."""
+        item = self.element or self
+        return not item.has_spellings or (item.collation is not None and item.collation.is_deterministic and not item.plain.has_spellings)
+
+    @property
+    def is_collatable(self) -> bool:
+        """Return whether the type, or that of its items, can have a collation."""
+        return bool((self.element or self).definition.entry.collation)
+
+    @property
+    def item_collation(self) -> Collation | None:
+        """The collation of a text, or of the items of an array."""
+        return (self.element or self).collation
+
+    def with_collation(self, collation: Collation | None) -> "SqlType":
+        """Return the type with another collation, if it can have one."""
+        if collation == self.item_collation or not self.is_collatable:
+            return self
+        if self.element is not None:
+            return msgspec.structs.replace(self, element=self.element.with_collation(collation))
+        return msgspec.structs.replace(self, collation=collation)
+
     def is_other_enum(self, other: "SqlType") -> bool:
         """Return whether both types are enums, but not the same."""
         return self.labels is not None and other.labels is not None and self.labels.type_id != other.labels.type_id
 
     @property
     def plain(self) -> "SqlType":
-        """Return the type without its length or precision."""
+        """Return the type without its length, precision or collation."""
         if self.name is TypeName.ARRAY and self.element is not None:
             return array_of(self.element.plain)
         return self if self.labels is not None or self.element is not None or self.fields is not None else SqlType(self.name)
@@ -439,6 +467,10 @@ class TypeDefinition:
         """Return the engine's name with its modifiers."""
         return self.engine
 
+    def engine_key(self, text: str, type_: SqlType) -> str | None:
+        """Print the `key_bytes` of a value; None if the engine is to call that function."""
+        return None
+
     def engine_constant(self, value: Any, type_: SqlType) -> str:
         """Print a value for the engine."""
         text, name = quoted_text(self.writer(type_)(value)), self.engine_type(type_)
@@ -568,4 +600,8 @@ def plain_type(type_: SqlType) -> SqlType:
     """Return the type that stands for one of PostgreSQL's catalogue in tables and in dsdb's own protocol; other types as they are."""
     if type_.domain is not None:
         return type_
-    return (type_.definition.column_type or type_) if type_.element is None else array_of(plain_type(type_.element))
+    return (
+        (type_.definition.column_type or type_).with_collation(type_.collation)
+        if type_.element is None
+        else array_of(plain_type(type_.element))
+    )

@@ -31,7 +31,7 @@ _replace = msgspec.structs.replace
 def new_domain(name: str, schema_id: int, written: TypeText, binder: StatementBinder) -> DomainDescriptor:
     """Return a domain without an id and constraints.  It has the present default of its base.  Raises SqlErrors."""
     try:
-        base = binder.type_named(parse_type(written.text))
+        base = binder.names.collated(binder.type_named(parse_type(written.text)), written.collation)
     except SqlError as error:
         error.position = None  # it is one in another text
         raise
@@ -122,7 +122,9 @@ def check_text(domain: DomainDescriptor, check: DomainCheck, display: Display) -
 def create_domain_text(domain: DomainDescriptor, names: Names) -> str:
     """Return CREATE DOMAIN, without the constraints that are NOT VALID."""
     display = Display(names)
-    clauses = [f"CREATE DOMAIN {qualified_type(domain.defined_type, names)} AS {qualified_type(domain.base, names)}"]
+    clauses = [
+        f"CREATE DOMAIN {qualified_type(domain.defined_type, names)} AS {qualified_type(domain.base, names)}{names.collate_clause(domain.base)}"
+    ]
     if domain.default is not None or any(below.default is not None for below in domains_of(domain.base, names.catalog)[:1]):
         clauses.append(f"DEFAULT {'NULL' if domain.default is None else display.of_domain(domain.default, domain.base, Level.SUM)}")
     clauses += ["NOT NULL"] * domain.is_required

@@ -12,6 +12,7 @@ from functools import partial
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.definitions.constraints import ColumnName, column_names
 from dsdb.sql.bind.definitions.default_names import default_name, index_words
 from dsdb.sql.bind.definitions.expressions import key_type, stored_expression
@@ -19,6 +20,7 @@ from dsdb.sql.bind.queries.output_names import output_name
 from dsdb.sql.bind.queries.state import refuse_clauses
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.session import find_table
+from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.descriptors import IndexColumn, IndexDescriptor, IndexExpression, IndexState, TableDescriptor
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
@@ -36,6 +38,7 @@ from dsdb.sql.parse.parser import position_of, table_parts
 from dsdb.sql.parse.tables.storage_clauses import StorageParameter, parameters_of
 from dsdb.sql.parse.word_reader import TableName
 from dsdb.sql.table.key_buckets import BUCKETS_MAX
+from dsdb.sql.types.key_forms import compare_alike
 
 BUCKETS_DEFAULT = 8
 """Buckets of USING HASH without a number."""
@@ -192,21 +195,27 @@ def _read_key(part: exp.Expr, method: str) -> IndexKey:
     node, order = (part.this, part.args) if isinstance(part, exp.Ordered) else (part, {})
     name = node.args["expression"].name if isinstance(node, exp.Opclass) else ""
     return IndexKey(
-        value=_without_order(node),
+        value=_without_class(node),
         is_descending=bool(order.get("desc")),
         has_other_nulls=bool(order.get("nulls_first")) != bool(order.get("desc")),
         operator_class=re.sub("_(minmax|minmax_multi|bloom)_ops$", "_ops", name) if method == _BRIN else name,
     )
 
 
-def _without_order(node: exp.Expr) -> exp.Expr:
-    """Return the key of an index without operator class and collation.  All texts are ordered by code point."""
+def _without_class(node: exp.Expr) -> exp.Expr:
+    """Return the key of an index without its operator class."""
     if isinstance(node, exp.Opclass):
         node = node.this
-    if isinstance(node, exp.Paren) and isinstance(node.unnest(), exp.Column):
-        node = node.unnest()
-    is_plain = isinstance(node, exp.Collate) and node.args["expression"].name in ("C", "POSIX", "default")
-    return node.this if is_plain else node
+    return node.unnest() if isinstance(node, exp.Paren) and isinstance(node.unnest(), exp.Column | exp.Collate) else node
+
+
+def _without_own_collation(node: exp.Expr, table: TableDescriptor, binder: StatementBinder) -> exp.Expr:
+    """Return a key without a clause COLLATE that does not change its order.  With another, a column is indexed as an expression."""
+    if not isinstance(node, exp.Collate):
+        return node
+    scope = Target(table, binder.database.name, schema=binder.names.schema_of(table)).scope
+    types = [type_of(binder.bind_for(each.copy(), Use.INDEX_KEY, scope)) for each in (node, node.this)]
+    return _without_class(node.this) if compare_alike(*types) else node
 
 
 def _bound_keys(
@@ -215,7 +224,7 @@ def _bound_keys(
     keys: list[IndexColumn] = []
     expressions: list[IndexExpression] = []
     for key in given:
-        node, descending = key.value, key.is_descending
+        node, descending = _without_own_collation(key.value, table, binder), key.is_descending
         if isinstance(node, exp.Column):
             keys.append(IndexColumn(_column_id(table, *column_names([node])), descending))
             continue

@@ -30,6 +30,7 @@ from dsdb.sql.catalog.descriptors import (
 )
 from dsdb.sql.catalog.kinds.named_types import named_type
 from dsdb.sql.catalog.options.storage_parameters import parameter_texts, with_clause
+from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.sequence_owners import has_default_name
 from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import SqlType
@@ -132,7 +133,11 @@ def type_name(type_: SqlType, catalog: Catalog) -> str:
 
 def create_composite_text(composite: CompositeDescriptor, catalog: Catalog) -> str:
     """Return the statement that creates a composite type."""
-    attributes = [f"{quoted_name(name)} {type_name(type_, catalog)}" for name, type_ in zip(composite.names, composite.types)]
+    names = Names(catalog, composite.database_id, "", ())
+    attributes = [
+        f"{quoted_name(name)} {type_name(type_, catalog)}{names.collate_clause(type_)}"
+        for name, type_ in zip(composite.names, composite.types)
+    ]
     return f"CREATE TYPE {type_name(composite.defined_type, catalog)} AS ({', '.join(attributes)})"
 
 
@@ -140,9 +145,10 @@ def _column_text(table: TableDescriptor, column: ColumnDescriptor, catalog: Cata
     sequence = declared_sequence(table, column, catalog)
     is_serial = sequence is not None and column.identity is not None and column.identity.is_default
     words = [quoted_name(column.name), SERIALS[column.type.name] if is_serial else type_name(column.type, catalog)]
+    display = display_for_dumps(catalog, table)
+    words[-1] += display.names.collate_clause(column.type)
     if not column.nullable:
         words.append("NOT NULL")
-    display = display_for_dumps(catalog, table)
     default = display.default(column, table)
     if sequence is not None and not is_serial:
         always = column.identity is not None and column.identity.always

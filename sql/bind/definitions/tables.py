@@ -49,11 +49,13 @@ from dsdb.sql.errors import (
     UndefinedColumnError,
 )
 from dsdb.sql.limits import COLUMNS_MAX
+from dsdb.sql.parse.objects.collation_statements import collation_parts
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.sequence_options import SequenceOptions, identity_options
 from dsdb.sql.parse.tables.alter_actions import AddElement
 from dsdb.sql.parse.tables.storage_clauses import COMPRESSION, parameters_of
 from dsdb.sql.parse.word_reader import DESCENDING
+from dsdb.sql.types.collation import INDETERMINATE, IndeterminateCollationError
 from dsdb.sql.types.sql_type import BIGINT, INT, SMALLINT, SqlType
 from dsdb.sql.types.type_ids import entry_of
 
@@ -219,6 +221,10 @@ class _Reader:
                 )
                 key.meta.update(kind.meta)
                 later.append((name, key))
+            case exp.DefaultColumnConstraint() if isinstance(kind.this, exp.Collate):
+                # sqlglot takes the column's clause for a part of the expression.
+                self._column_constraint(column, exp.CollateColumnConstraint(this=kind.this.expression), None, later)
+                self._default(column, kind.this.this)
             case exp.DefaultColumnConstraint():
                 self._default(column, kind.this)
             case exp.CheckColumnConstraint():
@@ -233,8 +239,8 @@ class _Reader:
                 later.append((name, kind))
             case exp.Reference():
                 later.append((name, exp.ForeignKey(expressions=[exp.to_identifier(column_name, quoted=True)], reference=kind)))
-            case exp.CollateColumnConstraint() if kind.name.upper() in ("C", "POSIX", "DEFAULT"):
-                pass
+            case exp.CollateColumnConstraint():
+                column.change(type=self._binder.names.collated(column.descriptor.type, collation_parts(kind.this)))
             case _:
                 what = kind.sql(dialect="postgres")
                 raise FeatureNotSupportedError(f'column constraint "{what}" is not supported', hint=f"Supported are {_KINDS}.")
@@ -363,6 +369,9 @@ def check_storable(name: str, type_: SqlType) -> None:
     """Raise InvalidTableDefinitionError if no column of a table or view can have the type."""
     if type_.is_pseudo:
         raise InvalidTableDefinitionError(f'column "{name}" has pseudo-type {type_}')
+    if type_.item_collation == INDETERMINATE:
+        message = f'no collation was derived for column "{name}" with collatable type {type_}'
+        raise IndeterminateCollationError(message, hint="Use the COLLATE clause to set the collation explicitly.")
 
 
 def checked_parts(parts: Sequence[str], binder: StatementBinder, *, is_temporary: bool) -> tuple[str, ...]:

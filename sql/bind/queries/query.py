@@ -190,8 +190,8 @@ def _combined(state: QueryState, node: exp.SetOperation, left: BoundQuery, right
     if node.args.get("distinct") or not isinstance(node, exp.Union):
         for found in left.columns:
             refuse_equality(column(found.engine_name, found.type, nullable=True, ordinal=0))
-    is_spelled = isinstance(node, exp.Union) and node.args.get("distinct") and any(type_.has_spellings for type_ in types)
-    if not isinstance(node, exp.Union) and any(type_.has_spellings for type_ in types):
+    is_spelled = isinstance(node, exp.Union) and node.args.get("distinct") and not all(type_.has_plain_equality for type_ in types)
+    if not isinstance(node, exp.Union) and not all(type_.has_plain_equality for type_ in types):
         return spelled_set_operation(state, node, left, right)
     is_distinct = node.args.get("distinct") and not is_spelled
     tree = type(node)(this=_operand(left.tree), expression=_operand(right.tree), distinct=is_distinct)
@@ -315,7 +315,7 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
     tree = exp.Union(this=_operand(start.tree), expression=_operand(step.tree), distinct=query.args.get("distinct"))
     if query.args.get("distinct"):
         # The row executor compares keys, but the engine only datums.
-        spelled = [found.type for found in columns if found.type.has_spellings]
+        spelled = [found.type for found in columns if not found.type.has_plain_equality]
         tree.meta["needs_keys"] = next(
             (each for each in spelled if canonical_value(column("v", each, nullable=True, ordinal=0)) is None), None
         )

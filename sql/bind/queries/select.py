@@ -330,7 +330,7 @@ def _grouping(state: QueryState, select: exp.Select, scope: QueryScope, items: S
 
 
 def _add_key(state: QueryState, grouping: Grouping, bound: exp.Expr, *, is_computed: bool = False) -> GroupKey:
-    has_spellings = type_of(bound).has_spellings
+    has_spellings = not type_of(bound).has_plain_equality
     if isinstance(bound, exp.Column) and not has_spellings and not is_computed:
         key = GroupKey(bound.copy(), bound.copy())
     else:
@@ -362,7 +362,7 @@ def _set_outputs(
     distinct = select.args.get("distinct")
     for item in items if distinct is not None and not distinct_on else ():
         refuse_equality(item.bound)
-    if distinct is not None and not distinct_on and any(item.column.type.has_spellings for item in items):
+    if distinct is not None and not distinct_on and not all(item.column.type.has_plain_equality for item in items):
         # Equal DECIMALs can have different digits (1.5 and 1.50).  DISTINCT ON keeps the digits of one of them.
         distinct_on = [item.bound.copy() for item in items]
     if distinct is not None and not items:

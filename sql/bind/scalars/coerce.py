@@ -31,6 +31,7 @@ from dsdb.sql.bind.bound import (
     type_of,
 )
 from dsdb.sql.bind.literal_parameters import UnfitLiteralError
+from dsdb.sql.bind.scalars.collations import common_collation, has_collation
 from dsdb.sql.bind.scalars.domains import checked
 from dsdb.sql.bind.scalars.row_conversions import common_row_type, has_json, with_open_fields
 from dsdb.sql.bind.scalars.row_values import items_of_row, make_row
@@ -42,6 +43,7 @@ from dsdb.sql.functions.decimals import decimal_of, precision_and_scale
 from dsdb.sql.functions.registry import TYPE_CODES
 from dsdb.sql.functions.rows.casts import cannot_cast_row
 from dsdb.sql.types.builtin.vectors import vector_type
+from dsdb.sql.types.collation import Collation, merged, order_of
 from dsdb.sql.types.sql_type import BIT, BOOL, CLOCK_TYPES, INT, NUMERIC, RECORD, TEXT, UNKNOWN, VARBIT, SqlType, TypeName, array_of, row_of
 from dsdb.sql.types.text_format import parse_text, text_reader
 from dsdb.sql.types.time_format import CLOCK_WORDS
@@ -115,6 +117,7 @@ def coerce(node: exp.Expr, target: SqlType, context: CastContext = CastContext.I
 
 def to_domain(node: exp.Expr, target: SqlType, convert: Callable[[exp.Expr, SqlType], exp.Expr]) -> exp.Expr:
     """Convert a node to a type that has domains, and check their constraints.  convert: converts it to the base type."""
+    target = _keeping_collation(type_of(node), target)
     if declared_type(node) == target:
         return node
     base = target.base
@@ -127,8 +130,27 @@ def to_domain(node: exp.Expr, target: SqlType, convert: Callable[[exp.Expr, SqlT
     return checked(_cast(node, NUMERIC, False) if base == NUMERIC else node, target)
 
 
+def _keeping_collation(source: SqlType, target: SqlType) -> SqlType:
+    """Return the type of a cast, which keeps the collation of its value unless its target has one."""
+    return target if source.item_collation is None or target.item_collation is not None else target.with_collation(source.item_collation)
+
+
+def collated(node: exp.Expr, collation: Collation | None) -> exp.Expr:
+    """Give a node another collation, if it can have one."""
+    type_ = type_of(node)
+    if isinstance(node, exp.Column) and order_of(type_.item_collation) is None is order_of(collation):
+        return mark(node, type_.with_collation(collation), nullable=nullable_of(node))  # it stays a column, for the planner
+    return _cast(node, type_.with_collation(collation), False)
+
+
+def in_order_of(collation: Collation | None, nodes: Sequence[exp.Expr]) -> list[exp.Expr]:
+    """Give operands a collation, except those whose own one compares in the same way."""
+    return [node if order_of(type_of(node).item_collation) == order_of(collation) else collated(node, collation) for node in nodes]
+
+
 def _coerce(node: exp.Expr, target: SqlType, context: CastContext) -> exp.Expr:
     source = type_of(node)
+    target = _keeping_collation(source, target)
     if source == target:
         return node
     if source.name is TypeName.UNKNOWN:
@@ -190,6 +212,7 @@ def cast(node: exp.Expr, target: SqlType, *, explicit: bool) -> exp.Expr:
 
 def _cast_in_formats(node: exp.Expr, target: SqlType, explicit: bool) -> exp.Expr:
     source = type_of(node)
+    target = _keeping_collation(source, target)
     if source != source.shown and (target.element or target).is_text:
         return cast(_object_name(node), target, explicit=explicit)
     if target != target.shown and (source.element or source).is_text:
@@ -260,7 +283,7 @@ _JSON_HINT = "Cast it to jsonb."
 def with_blanks(node: exp.Expr) -> exp.Expr:
     """Convert a CHAR column or constant to TEXT but keep its trailing blanks, which a cast would remove: LIKE and concat() include them."""
     is_char = type_of(node).name is TypeName.CHAR and (isinstance(node, exp.Column) or (is_constant(node) and "parameter" not in node.meta))
-    return mark(node.copy(), TEXT, nullable=nullable_of(node)) if is_char else node
+    return mark(node.copy(), TEXT.with_collation(type_of(node).collation), nullable=nullable_of(node)) if is_char else node
 
 
 _RELABELLED = (TypeName.TEXT, TypeName.VARCHAR, TypeName.NAME, TypeName.INTERNAL_CHAR)
@@ -272,16 +295,20 @@ def without_relabelling(node: exp.Expr) -> exp.Expr:
 
     So `lower((name)::text)`, as pg_dump writes it, is `lower(name)`.
     """
-    while isinstance(node, exp.Cast) and not is_constant(node) and type_of(node.this).name in _RELABELLED and type_of(node) == TEXT:
+    while isinstance(node, exp.Cast) and not is_constant(node) and _is_relabelling(type_of(node.this), type_of(node)):
         node = node.this
     return node
+
+
+def _is_relabelling(source: SqlType, target: SqlType) -> bool:
+    return source.name in _RELABELLED and target.name is TypeName.TEXT and order_of(source.collation) == order_of(target.collation)
 
 
 def _is_same_value(source: SqlType, target: SqlType) -> bool:
     """Return whether all values of `source` are valid values of `target`, so that no cast is needed."""
     if source.element is not None and target.element is not None:
         return _is_same_value(source.element, target.element)
-    if target == RECORD:
+    if target == RECORD or source.collation != target.collation:
         return source.is_row
     if target.name in (TypeName.TEXT, TypeName.NAME):
         return source.name is not target.name and source.name in _RELABELLED
@@ -402,6 +429,8 @@ def common_type(types: Sequence[SqlType], what: str = "UNION") -> SqlType:
 
     Raises: DatatypeMismatchError.
     """
+    if (collation := merged([type_.item_collation for type_ in types])) is not None:
+        return common_type([type_.with_collation(None) for type_ in types], what).with_collation(collation)
     known = [type_.base for type_ in types if type_.name is not TypeName.UNKNOWN]
     if not known:
         return TEXT
@@ -467,12 +496,19 @@ def unify(nodes: Sequence[exp.Expr], what: str) -> tuple[list[exp.Expr], SqlType
         is_unknown(node) and is_constant(node) and _is_too_long(constant_of(node), type_) for node in nodes
     ):
         type_ = without_fixed_length(type_)
+    if has_collation(nodes):
+        type_ = type_.with_collation(collation := common_collation(nodes))
+        nodes = in_order_of(collation, nodes)
     return [coerce_exactly(node, type_) for node in nodes], type_
 
 
 def without_fixed_length(type_: SqlType) -> SqlType:
     """Return TEXT for CHAR(n), VARBIT for BIT(n), and other types as they are.  PostgreSQL has CHAR and BIT without a length instead."""
-    return {TypeName.CHAR: TEXT, TypeName.BIT: VARBIT}.get(type_.name, type_) if type_.length is not None else type_
+    return (
+        {TypeName.CHAR: TEXT.with_collation(type_.collation), TypeName.BIT: VARBIT}.get(type_.name, type_)
+        if type_.length is not None
+        else type_
+    )
 
 
 def _is_too_long(value: Datum, type_: SqlType) -> bool:

@@ -103,7 +103,13 @@ def bind_test(type_: SqlType, binder: DomainBinder, *, is_for_engine: bool = Fal
 
 def with_value(test: exp.Expr, value: exp.Expr) -> exp.Expr:
     """Return a test for a bound expression."""
-    return test.transform(lambda node: value.copy() if isinstance(node, exp.Column) and node.name == TESTED else node)
+
+    def replaced(node: exp.Expr) -> exp.Expr:
+        if not isinstance(node, exp.Column) or node.name != TESTED:
+            return node
+        return mark(value.copy(), type_of(value).with_collation(type_of(node).item_collation), nullable=nullable_of(value))
+
+    return test.transform(replaced)
 
 
 def _rules(type_: SqlType, value: exp.Expr, binder: DomainBinder, is_for_engine: bool) -> Iterator[exp.Expr]:

@@ -30,6 +30,7 @@ from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import (
     cast,
     coerce,
+    in_order_of,
     is_text_list,
     is_text_parameter,
     is_unknown,
@@ -40,6 +41,7 @@ from dsdb.sql.bind.scalars.coerce import (
     with_blanks,
     without_relabelling,
 )
+from dsdb.sql.bind.scalars.collations import common_collation, has_collation
 from dsdb.sql.bind.scalars.overloads import arguments_of, make_call
 from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.bind.scalars.row_conversions import check_comparable
@@ -54,6 +56,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.functions.extensions.citext import IGNORING_CASE
 from dsdb.sql.functions.strings import similar_pattern
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.builtin.vectors import vector_type
@@ -93,10 +96,20 @@ def comparable(left: exp.Expr, right: exp.Expr, position: int | None = None, sym
 
     Raises: UndefinedFunctionError, and the errors of `parse_text` for a literal.
     """
+    if not has_collation((left, right)):
+        return _of_comparable_types(left, right, position, symbol)
+    collation, nodes = common_collation((left, right)), _of_comparable_types(left, right, position, symbol)
+    # All deterministic collations agree on what is equal.  Without a cast, the index of either operand can serve the comparison.
+    is_alike = symbol in ("=", "<>") and all(type_of(node).with_collation(collation).has_plain_equality for node in nodes)
+    left, right = nodes if is_alike and all(type_of(node).has_plain_equality for node in nodes) else in_order_of(collation, nodes)
+    return left, right
+
+
+def _of_comparable_types(left: exp.Expr, right: exp.Expr, position: int | None, symbol: str) -> tuple[exp.Expr, exp.Expr]:
     if is_unknown(left) and is_unknown(right):
         return coerce(left, TEXT), coerce(right, TEXT)
     if is_unknown(left):
-        right, left = comparable(right, left, position, symbol)
+        right, left = _of_comparable_types(right, left, position, symbol)
         return left, right
     left, right = lists_as_vectors((left, right))
     one, other = type_of(left), type_of(right)
@@ -160,7 +173,7 @@ def _compare_alike(one: SqlType, other: SqlType) -> bool:
         return True
     if (one.is_float and other.is_float) or (one.is_bits and other.is_bits) or (one.name is other.name and vector_type(one)):
         return True
-    return TypeName.CHAR not in (one.name, other.name) and one.is_text and other.is_text
+    return _plain(one) == _plain(other) == TEXT
 
 
 def _as_date(node: exp.Expr) -> exp.Expr:
@@ -179,12 +192,12 @@ def _coerce_unknown(node: exp.Expr, type_: SqlType) -> exp.Expr:
         return coerce(node, NUMERIC)
     if type_.name is TypeName.CHAR:
         return _pad_to_length(coerce(node, SqlType(TypeName.CHAR)), type_)
-    return coerce(node, TEXT if type_.is_text else VARBIT if type_.is_bits else type_.plain if type_.length else type_)
+    return coerce(node, _plain(type_) if type_.is_text else VARBIT if type_.is_bits else type_.plain if type_.length else type_)
 
 
 def _plain(type_: SqlType) -> SqlType:
     """Return a type without length and digits, which would change the values that are compared with it."""
-    return TEXT if type_.is_text and type_.name is not TypeName.CHAR else type_.plain
+    return TEXT if type_.is_text and type_.name not in (TypeName.CHAR, TypeName.CITEXT) else type_.plain
 
 
 def _pad_to_length(node: exp.Expr, type_: SqlType) -> exp.Expr:
@@ -555,7 +568,8 @@ def _match_items(node: exp.Expr, operand: exp.Expr, array: exp.Expr, position: i
     is_negated = bool(node.args.get("negate"))
     word = "ALL" if every is not is_negated else "ANY"  # NOT LIKE ALL is NOT (… LIKE ANY)
     operands = [coerce(operand, TEXT), coerce(as_array(array, operand), array_of(TEXT))]
-    matched = make_call(f"{_PATTERNS[type(node)]}{word}", operands, position)
+    name = _PATTERNS[type(node)]
+    matched = make_call(f"{IGNORING_CASE.get(name, name) if type_of(operand).name is TypeName.CITEXT else name}{word}", operands, position)
     return negated(matched) if is_negated else matched
 
 

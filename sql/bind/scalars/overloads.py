@@ -15,6 +15,7 @@ from dsdb.sql.bind.scalars.coerce import (
     coerce,
     coerce_exactly,
     common_type,
+    in_order_of,
     is_text_list,
     is_unknown,
     lists_as_vectors,
@@ -23,6 +24,7 @@ from dsdb.sql.bind.scalars.coerce import (
     unify,
     without_relabelling,
 )
+from dsdb.sql.bind.scalars.collations import common_collation, has_collation
 from dsdb.sql.bind.scalars.session_formats import call_in_zone, session_zone
 from dsdb.sql.catalog.kinds.named_types import types_within
 from dsdb.sql.errors import AmbiguousFunctionError, DatatypeMismatchError, FeatureNotSupportedError, UndefinedFunctionError
@@ -30,6 +32,8 @@ from dsdb.sql.functions import BY_NAME, NOT_CONSTANT, OVERLOADS, POSTGRES_FUNCTI
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.ranges.signatures import RANGE_CODES, family_of_call, type_in_family
 from dsdb.sql.functions.registry import type_of_code
+from dsdb.sql.functions.texts.letter_cases import IN_LOCALE
+from dsdb.sql.types.collation import INDETERMINATE, Collation, order_of, sort_key_of
 from dsdb.sql.types.sql_type import NUMERIC, TEXT, SqlType, TypeName, array_of
 
 
@@ -168,7 +172,15 @@ def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None, *,
     if any(type_of(node).is_array for node in arguments) and choose(name, tuple(map(type_of, arguments))) is None:
         arguments = lists_as_vectors(arguments)
     overload = choose_overload(name, arguments, position)
+    is_collated = has_collation(arguments)
+    collation = common_collation(arguments) if is_collated else None
+    if collation is not None and order_of(collation) is not None:
+        _check_collation(name, collation)
+        if name in IN_LOCALE and overload.arguments == ("text",):
+            return make_call(IN_LOCALE[name], [*arguments, constant(collation.locale, TEXT)], position)
     fitted, common = fit_arguments(overload, arguments)
+    if is_collated and common is not None:
+        fitted = in_order_of(collation, fitted)
     zone = session_zone()
     if zone is not None and (zoned := call_in_zone(overload.key, fitted, zone, lambda name, nodes: make_call(name, nodes, position))):
         return zoned
@@ -184,7 +196,7 @@ def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None, *,
             node.set("expression", fitted[1])
     may_be_null = overload.may_add_null or overload.reads_catalog or any(nullable_of(argument) for argument in fitted)
     nullable = not overload.never_null and may_be_null
-    result = call(node, overload.key, result_type(overload, fitted, common), nullable=nullable)
+    result = call(node, overload.key, result_type(overload, fitted, common).with_collation(collation), nullable=nullable)
     if overload.has_effect:
         result.meta["origin"] = object()
     if position is not None:
@@ -195,6 +207,23 @@ def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None, *,
 def without_longer_cast(node: exp.Expr) -> exp.Expr:
     """Convert a bound value, or array, to the text that clients get, if its cast to TEXT would add to that."""
     return make_call("AS_SHOWN", [node], None) if (type_of(node).element or type_of(node)).definition.has_longer_cast else node
+
+
+_SEARCHES = {
+    **dict.fromkeys(("~~", "~~ANY", "~~ALL"), "LIKE"),
+    **dict.fromkeys(("~~*", "~~*ANY", "~~*ALL"), "ILIKE"),
+    **dict.fromkeys(("~", "~*", "~ANY", "~ALL", "~*ANY", "~*ALL", "ALL_MATCHES"), "regular expressions"),
+    **dict.fromkeys(("strpos", "position", "replace", "split_part", "starts_with", "^@", "string_to_array"), "substring searches"),
+}
+"""The functions that look for a part of a text, which cannot do so by a nondeterministic collation."""
+
+
+def _check_collation(name: str, collation: Collation) -> None:
+    search = "regular expressions" if name.startswith("regexp_") else _SEARCHES.get(name)
+    if search is None or collation.is_deterministic or (collation == INDETERMINATE and search == "LIKE"):
+        return
+    sort_key_of(collation.locale)  # the error for an indeterminate one
+    raise FeatureNotSupportedError(f"nondeterministic collations are not supported for {search}", hint='Add COLLATE "default".')
 
 
 def equality_key(node: exp.Expr) -> exp.Expr:

@@ -5,11 +5,13 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import constant, constant_of, is_constant, is_literal, mark, nullable_of, type_of
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import Binder, rule
-from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, to_domain, unify
+from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, to_domain, unify
+from dsdb.sql.bind.scalars.collations import EXPLICIT
 from dsdb.sql.bind.scalars.operators import compare
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.session_formats import ZONE_FIELDS, zone_field
 from dsdb.sql.bind.scalars.type_names import type_from
+from dsdb.sql.catalog.search_path import find_collation
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     FeatureNotSupportedError,
@@ -17,6 +19,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.decimals import decimal_of
+from dsdb.sql.parse.objects.collation_statements import collation_parts
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.sql_type import (
     BIT,
@@ -228,13 +231,13 @@ def setting(name: str, binder: Binder) -> exp.Expr:
 
 @rule(exp.Collate)
 def _bind_collate(node: exp.Expr, binder: Binder) -> exp.Expr:
-    name = node.args["expression"].name
-    if name not in ("C", "POSIX", "default", "ucs_basic"):
-        raise FeatureNotSupportedError(f'collation "{name}" is not supported', hint='text sorts by code point: COLLATE "C"')
     operand = binder.bind(node.this)
-    if not type_of(operand).is_text and not is_unknown(operand):
+    if not type_of(operand).is_collatable and not is_unknown(operand):
         raise DatatypeMismatchError(f"collations are not supported by type {type_of(operand)}", position=position_of(node))
-    return operand
+    collation = find_collation(collation_parts(node.args["expression"]), binder.context.names)
+    result = collated(coerce(operand, TEXT) if is_unknown(operand) else operand, collation)
+    result.meta[EXPLICIT] = True
+    return result
 
 
 @rule(exp.HexString, exp.BitString)

@@ -261,8 +261,8 @@ class StatementBinder:
 
 
 def value_scope(type_: SqlType) -> Scope:
-    """Return the scope of a domain's constraint, which has only the value."""
-    columns = (RelationColumn(name=VALUE, engine_name=TESTED, type=type_),)
+    """Return the scope of a domain's constraint, which has only the value.  As in PostgreSQL, that lacks the domain's collation."""
+    columns = (RelationColumn(name=VALUE, engine_name=TESTED, type=type_.with_collation(None)),)
     return QueryScope((Relation(alias="", columns=columns),), columns)
 
 

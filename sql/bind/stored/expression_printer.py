@@ -20,6 +20,7 @@ from dsdb.sql.bind.scalars.type_names import type_from
 from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.errors import SqlError
 from dsdb.sql.names import quoted_name, quoted_text
+from dsdb.sql.parse.objects.collation_statements import collation_parts
 from dsdb.sql.parse.operators.names import OPERATOR_NODES
 
 
@@ -206,7 +207,9 @@ class ExpressionPrinter:
             case exp.AtTimeZone():
                 return Printed(f"({self.operand(node.this)} AT TIME ZONE {self.operand(node.args['zone'])})")
             case exp.Collate():
-                return Printed(f'{self.operand(node.this)} COLLATE "{node.expression.name}"', Level.OPERATOR)
+                return Printed(
+                    f"{self.operand(node.this)} COLLATE {'.'.join(map(quoted_name, collation_parts(node.expression)))}", Level.OPERATOR
+                )
         return None
 
     def _infix(self, left: exp.Expr, symbol: str, right: exp.Expr) -> Printed:

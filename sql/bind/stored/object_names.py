@@ -18,6 +18,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.scalars.type_names import is_resolved, type_from, type_node
 from dsdb.sql.bind.stored.expression_printer import without_parentheses
+from dsdb.sql.catalog.code.collations import of_stored_name, stored_name
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.kinds.named_types import id_of_type, types_within
 from dsdb.sql.catalog.object_ids import descriptor_id
@@ -25,6 +26,7 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.texts import LABEL_SCHEMA, TYPE_SCHEMA
 from dsdb.sql.errors import SqlError, UndefinedObjectError
 from dsdb.sql.names import quoted_name
+from dsdb.sql.parse.objects.collation_statements import collation_node, collation_parts
 from dsdb.sql.types.array_format import items_of_text
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.sql_type import BIGINT, TEXT, SqlType, TypeName, array_of
@@ -101,6 +103,20 @@ def put_type_names(tree: exp.Expr, names: Names) -> None:
     """Put names in the place of the users' types of a resolved tree: with a schema, unless `names` finds the type without."""
     for node, type_ in _resolved_types(tree):
         node.replace(_type_name(*names.type_parts(type_)))
+
+
+def put_collation_ids(tree: exp.Expr, names: Names) -> None:
+    """Put stored names in the place of the names of collations.  Raises UndefinedObjectError."""
+    for node in tree.find_all(exp.Collate):
+        found = names.collation(parts := collation_parts(node.expression))
+        node.set("expression", collation_node(parts[-1:] if found is None else stored_name(found)))
+
+
+def put_collation_names(tree: exp.Expr, names: Names) -> None:
+    """Undo `put_collation_ids`: with a schema, unless `names` finds the collation without."""
+    for node in tree.find_all(exp.Collate):
+        if (found := of_stored_name(collation_parts(node.expression))) is not None:
+            node.set("expression", collation_node(names.collation_parts(found)))
 
 
 def put_constant_names(tree: exp.Expr, names: Names) -> None:

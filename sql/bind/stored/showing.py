@@ -21,7 +21,14 @@ from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.routines.arguments import call_in
 from dsdb.sql.bind.stored.expression_printer import IS_DOMAIN_VALUE, IS_JSON_PATH, QUALIFIERS, Level, Style
 from dsdb.sql.bind.stored.implicit_casts import put_implicit_casts
-from dsdb.sql.bind.stored.object_names import put_constant_names, put_type_names, resolve_types, stored_types, type_of_name
+from dsdb.sql.bind.stored.object_names import (
+    put_collation_names,
+    put_constant_names,
+    put_type_names,
+    resolve_types,
+    stored_types,
+    type_of_name,
+)
 from dsdb.sql.bind.stored.printer import expression_text, query_text
 from dsdb.sql.bind.stored.reading import (
     body_statements,
@@ -159,6 +166,7 @@ class Display(NamedTuple):
                 cast.this.set("this", text_in_zone(f":{self.zone}", moment_in_zone(":UTC", cast.this.name)))
         put_constant_names(tree, self.names)
         put_type_names(tree, self.names)
+        put_collation_names(tree, self.names)
         _Tables(tree, self.names).put_names()
         if self.style is not Style.PLAIN:
             _cast_json_paths(tree)

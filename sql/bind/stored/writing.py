@@ -25,7 +25,7 @@ from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.scalars.type_names import type_node
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
 from dsdb.sql.bind.stored.notes import Notes, noting
-from dsdb.sql.bind.stored.object_names import put_ids, put_type_names, resolve_types
+from dsdb.sql.bind.stored.object_names import put_collation_ids, put_ids, put_type_names, resolve_types
 from dsdb.sql.bind.stored.printer import exact_text
 from dsdb.sql.bind.stored.reading import own_columns
 from dsdb.sql.bind.stored.routine_names import put_routine_id
@@ -101,6 +101,7 @@ def resolved(
             node.set("catalog", None)
             node.set("db", identifier(names.schema_of(tables[position].table)))
     resolve_types(root, names.type)
+    put_collation_ids(root, names)
     for node in root.walk():
         node.meta.pop("start", None)
     found: exp.Expr = root.this.pop()

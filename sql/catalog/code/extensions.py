@@ -83,7 +83,13 @@ _ALL = (
             uuid_ns_url uuid_ns_x500""",
     ),
     Extension(_OPTIONAL_FROM + 6, "btree_gin", "1.3", "support for indexing common datatypes in GIN"),
-    Extension(_OPTIONAL_FROM + 7, "citext", "1.6", "data type for case-insensitive character strings"),
+    Extension(
+        _OPTIONAL_FROM + 7,
+        "citext",
+        "1.6",
+        "data type for case-insensitive character strings",
+        operator_classes="citext_ops citext_pattern_ops",
+    ),
     Extension(
         _OPTIONAL_FROM + 8,
         "pg_trgm",

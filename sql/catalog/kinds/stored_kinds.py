@@ -5,6 +5,7 @@ import operator
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, TypeAlias
 
+from dsdb.sql.catalog.code.collations import CollationDescriptor
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.extensions import ExtensionDescriptor
@@ -12,6 +13,7 @@ from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.kinds.member import Member
 
 _DESCRIPTORS: tuple[type[Member], ...] = (
+    CollationDescriptor,
     CompositeDescriptor,
     DomainDescriptor,
     ExtensionDescriptor,

@@ -1,7 +1,6 @@
 """PostgreSQL's operator classes for dsdb's types.  An index keeps the ones that it names.
 
-Those of ordered indexes have no effect.  All texts are ordered by code point, so every such index serves LIKE as one with
-`text_pattern_ops` does.
+Those of ordered indexes have no effect.  Their order is always that of their types and collations.
 
 Not here: what the classes of inverted indexes do (`dsdb.sql.table.inverted`).
 """
@@ -12,7 +11,7 @@ from typing import NamedTuple
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.errors import DatatypeMismatchError, UndefinedObjectError
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.sql_type import TEXT, SqlType
 from dsdb.sql.types.type_ids import entry_of
 
 
@@ -33,6 +32,9 @@ _CLASSES = """
     10004 btree bpchar_ops 1042 t
     4219 btree bpchar_pattern_ops 1042 f
     10006 btree bytea_ops 17 t
+    13110 btree citext_ops 13110 t
+    13111 btree citext_pattern_ops 13110 f
+    13112 hash citext_ops 13110 t
     10007 btree char_ops 18 t
     3122 btree date_ops 1082 t
     10069 btree enum_ops 3500 t
@@ -174,6 +176,7 @@ def checked_class(name: str, method: str, type_: SqlType) -> str:
         raise UndefinedObjectError(f'operator class "{name}" does not exist for access method "{method}"')
     ordering = ordering_class(type_)
     is_alike = entry_of(type_).name in _TEXTS and (name.startswith("bpchar") or name == "varchar_ops")
+    is_alike |= entry_of(type_).name == "citext" and found.type_oid == entry_of(TEXT).oid
     if not is_alike and found.type_oid not in (entry_of(type_).oid, ordering and ordering.type_oid, default and default.type_oid):
         raise DatatypeMismatchError(f'operator class "{name}" does not accept data type {type_.plain}')
     return "" if found is default else name

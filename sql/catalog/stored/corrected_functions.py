@@ -28,4 +28,4 @@ def is_outdated(index: IndexDescriptor) -> bool:
 
 def newly_filled(index: IndexDescriptor) -> IndexDescriptor:
     """Return an index whose entries this version computes.  The mark keeps older nodes from it, so only indexes that need it get it."""
-    return msgspec.structs.replace(index, has_corrected_entries=_uses_corrected(index))
+    return msgspec.structs.replace(index, has_corrected_entries=_uses_corrected(index), collation_version="")

@@ -1,6 +1,7 @@
 """Finds the ids of the objects that a table or a member needs: in its types, its stored texts, its references and its triggers."""
 
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.code.collations import collation_ids_of
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.kinds.named_types import id_of_type, type_ids_of
@@ -11,8 +12,9 @@ def needed_ids(held: TableDescriptor | Member) -> list[int]:
     """Return the ids in ascending order, without that of its schema, and those of the tables that a table's queries and keys name."""
     if isinstance(held, TableDescriptor):
         found = {*[id_of_type(column.type) for column in held.columns], *[trigger.routine_id for trigger in held.triggers]}
+        found.update(collation_ids_of(tuple([column.type.item_collation for column in held.columns])))
         return sorted(found.union(*[ids_in(stored.text) for stored in texts_of(held)]) - {0, held.table_id})
-    found = {*type_ids_of(held), *[reference.table_id for reference in held.table_references]}
+    found = {*type_ids_of(held), *collation_ids_of(held), *[reference.table_id for reference in held.table_references]}
 
     def note(text: str) -> str:
         found.update(ids_in(text))

@@ -5,6 +5,7 @@ A stored text is SQL in which ids stand for the objects that a user can rename:
     pg_type."57"                     the enum type with id 57
     '8589934592'::pg_enum."57"       its label with that number; for an array, '{8589934592}'::pg_enum."57"[]
     pg_proc."57".gross(price)        a call of the function with id 57, which was then called gross
+    COLLATE pg_collation."57".…      the collation with id 57 (`code.collations`)
     '16390'::regclass                the relation with that oid; regtype and regnamespace likewise
 
 Columns of the table itself have their names, and change with the same descriptor.  The tables of a query have `ViewReference`s.
@@ -19,6 +20,7 @@ from typing import NamedTuple, TypeAlias, TypeVar, cast
 
 import msgspec
 
+from dsdb.sql.catalog.code.collations import COLLATION_SCHEMA
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.member import Member
@@ -33,7 +35,8 @@ OID_END = 1 << 30
 """Oids from here on belong to array types, indexes and constraints, which have no ids of their own."""
 
 _ID = re.compile(
-    rf"""'(?P<oid>\d+)'::reg(?:class|type|namespace)\b|\b(?:{TYPE_SCHEMA}|{LABEL_SCHEMA}|(?P<routine>{ROUTINE_SCHEMA}))\."(?P<type>\d+)"|"""
+    r"""'(?P<oid>\d+)'::reg(?:class|type|namespace)\b|"""
+    rf"""\b(?:{TYPE_SCHEMA}|{LABEL_SCHEMA}|{COLLATION_SCHEMA}|(?P<routine>{ROUTINE_SCHEMA}))\."(?P<type>\d+)"|"""
     r"""'(?:[^']|'')*'|"(?:[^"]|"")*\""""
 )
 """An id, or a literal or quoted name, inside which nothing is an id."""
@@ -127,7 +130,7 @@ def routine_ids_in(text: str) -> set[int]:
 
 
 def type_ids_in(text: str) -> set[int]:
-    """Return the ids that stand for the names of types in a stored text.  Such a text needs FORMAT_OF_TYPE_IDS."""
+    """Return the ids that stand for the names of types and collations in a stored text.  Such a text needs FORMAT_OF_TYPE_IDS."""
     return {int(match["type"]) for match in _ID.finditer(text) if match["type"] and not match["routine"]} if "pg_" in text else set()
 
 

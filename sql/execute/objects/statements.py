@@ -10,6 +10,7 @@ from dsdb.sql.execute.objects.domains import DomainPlan
 from dsdb.sql.execute.objects.enum_types import plan_alter_type, plan_create_type
 from dsdb.sql.execute.objects.extensions import plan_extension
 from dsdb.sql.execute.objects.kind_plans import plan_alter, plan_comment, plan_drop
+from dsdb.sql.execute.objects.kinds.collations import plan_collation
 from dsdb.sql.execute.objects.routines.create import CreateRoutinePlan, plan_alter_routine
 from dsdb.sql.execute.objects.schemas import (
     plan_alter_database,
@@ -30,6 +31,7 @@ from dsdb.sql.parse.object_statements import (
     ObjectStatement,
     TruncateStatement,
 )
+from dsdb.sql.parse.objects.collation_statements import CollationStatement
 from dsdb.sql.parse.objects.composite_statements import CompositeStatement
 from dsdb.sql.parse.objects.definition import Definition
 from dsdb.sql.parse.objects.domain_statements import DomainStatement
@@ -42,6 +44,7 @@ PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
     DropObjects: plan_drop,
     AlterObject: plan_alter,
     CommentOnObject: plan_comment,
+    CollationStatement: plan_collation,
     CompositeStatement: CompositePlan,
     DomainStatement: DomainPlan,
     CreateRoutineStatement: CreateRoutinePlan,

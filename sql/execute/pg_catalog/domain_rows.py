@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from dsdb.sql.bind.definitions.domains import check_text
 from dsdb.sql.catalog.code.domains import DomainCheck, DomainDescriptor
-from dsdb.sql.catalog.object_ids import domain_check_oids, schema_oid, table_ids_of_part, type_oid
+from dsdb.sql.catalog.object_ids import collation_oid, domain_check_oids, schema_oid, table_ids_of_part, type_oid
 from dsdb.sql.execute.pg_catalog.shown import Shown
 from dsdb.sql.types.type_ids import type_modifier
 from dsdb.storage.datum import Datum
@@ -30,6 +30,7 @@ def domain_fields(shown: Shown, domain: DomainDescriptor) -> dict[str, Datum]:
         "typbasetype": type_oid(base),
         "typtypmod": type_modifier(base),
         "typndims": int(base.is_array and base.domain is None),
+        "typcollation": collation_oid(base),
         "typnotnull": domain.is_required,
         "typdefault": default,
         "typdefaultbin": default,

@@ -16,6 +16,7 @@ from dsdb.sql.catalog.descriptors import (
     TableDescriptor,
 )
 from dsdb.sql.catalog.object_ids import (
+    collation_oid,
     default_oid,
     object_oid,
     role_oid,
@@ -186,7 +187,7 @@ def _type_columns(type_: SqlType) -> Fields:
         "attbyval": 0 < entry.size <= 8,
         "attalign": entry.alignment,
         "attstorage": entry.storage,
-        "attcollation": entry.collation,
+        "attcollation": collation_oid(type_),
         "attndims": int(type_.is_array),
         "attislocal": True,
         "attcacheoff": -1,
@@ -238,7 +239,7 @@ def _index(found: Index, display: Display) -> Fields:
         "indisready": True,
         "indislive": True,
         "indkey": tuple([numbers.get(column_id, 0) for column_id in (*keys, *index.stored)]),
-        "indcollation": tuple([entry_of(types[column_id]).collation for column_id in keys]),
+        "indcollation": tuple([collation_oid(types[column_id]) for column_id in keys]),
         "indclass": class_oids(found.table, index),
         "indoption": tuple([part.descending + 2 * (part.descending != (at in index.other_nulls)) for at, part in enumerate(index.columns)]),
         "indexprs": ", ".join([display.expression(each.text, found.table) for each in index.expressions]) or None,

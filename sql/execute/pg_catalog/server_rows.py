@@ -4,8 +4,9 @@ import datetime
 import functools
 import zoneinfo
 
+from dsdb.sql.catalog.code.collations import CollationDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
-from dsdb.sql.catalog.object_ids import DATABASE_OWNER, PUBLIC_OID, ROOT_OID, object_oid, role_oid
+from dsdb.sql.catalog.object_ids import DATABASE_OWNER, PUBLIC_OID, ROOT_OID, object_oid, role_oid, schema_oid
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right
@@ -17,6 +18,16 @@ from dsdb.sql.execute.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
 from dsdb.sql.functions import FunctionKind
 from dsdb.sql.names import KEYWORDS
 from dsdb.sql.types.calendar import SECOND_MICROSECONDS
+from dsdb.sql.types.collation import (
+    DEFAULT_NAME,
+    DEFAULT_OID,
+    Collation,
+    built_in_collations,
+    built_in_oid,
+    icu_version,
+    is_of_icu,
+    order_of,
+)
 from dsdb.sql.types.sql_type import TypeName
 from dsdb.sql.types.type_ids import TYPE_ENTRIES, TYPE_IDS
 
@@ -27,7 +38,6 @@ _UTF8 = 6
 TABLESPACE = "pg_default"
 _TABLESPACE_ID = 1_663
 _ACCESS_METHODS = (("heap", 2, "t"), *[(name, method.oid, "i") for name, method in ACCESS_METHODS.items()])
-_COLLATIONS = (("default", 100, "d"), ("C", 950, "c"), ("POSIX", 951, "c"))
 
 _OPERATORS_FROM = 12_400
 
@@ -107,12 +117,39 @@ def access_method_rows(_: Shown, __: Wanted) -> Rows:
         yield {"oid": oid, "amname": name, "amtype": kind}
 
 
-def collation_rows(_: Shown, __: Wanted) -> Rows:
+def collation_rows(shown: Shown, wanted: Wanted) -> Rows:
     """Yield pg_collation."""
-    for name, oid, provider in _COLLATIONS:
-        common: Fields = {"collnamespace": _CATALOG_ID, "collowner": ROOT_OID, "collisdeterministic": True, "collencoding": -1}
-        locale = None if provider == "d" else name
-        yield common | {"oid": oid, "collname": name, "collprovider": provider, "collcollate": locale, "collctype": locale}
+    names, oids = wanted.get("collname"), wanted.get("oid")
+    yield from (
+        row for row in _built_in_collations() if (names is None or row["collname"] in names) and (oids is None or row["oid"] in oids)
+    )
+    for each in shown.catalog.members(shown.database.database_id):
+        if isinstance(each, CollationDescriptor):
+            place: Fields = {"collnamespace": schema_oid(each.schema_id), "collowner": role_oid(each.owner_id)}
+            yield place | {"oid": object_oid(each.collation_id), "collname": each.name} | _collation(each.collation, each.libc_locale)
+
+
+@functools.cache
+def _built_in_collations() -> list[Fields]:
+    place: Fields = {"collnamespace": _CATALOG_ID, "collowner": ROOT_OID}
+    rows = [place | {"oid": DEFAULT_OID, "collname": DEFAULT_NAME, "collprovider": "d", "collisdeterministic": True, "collencoding": -1}]
+    for each in built_in_collations():
+        rows.append(
+            place | {"oid": built_in_oid(each.name), "collname": each.name} | _collation(each, None if is_of_icu(each.name) else each.name)
+        )
+    return rows
+
+
+def _collation(collation: Collation, libc_locale: str | None) -> Fields:
+    return {
+        "collprovider": "i" if libc_locale is None else "c",
+        "collisdeterministic": collation.is_deterministic,
+        "collencoding": -1,
+        "collcollate": libc_locale,
+        "collctype": libc_locale,
+        "colliculocale": collation.locale if libc_locale is None else None,
+        "collversion": None if order_of(collation) is None else icu_version(),
+    }
 
 
 def aggregate_rows(_: Shown, __: Wanted) -> Rows:

@@ -5,13 +5,12 @@ from functools import lru_cache, partial
 from dsdb.sql.bind.scalars.type_names import type_from
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.stored.row_types import row_type_of
-from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlError, SqlSyntaxError, UndefinedTableError
+from dsdb.sql.errors import FeatureNotSupportedError, SqlError, SqlSyntaxError, UndefinedTableError
 from dsdb.sql.execute.plpgsql.scopes import Scope
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.types.sql_type import SqlType
 
-_COLLATIONS = frozenset({"default", "C", "POSIX", "ucs_basic"})
 """Those that sort by code point, as dsdb does."""
 _parsed_type = lru_cache(maxsize=256)(parse_type)
 
@@ -26,12 +25,16 @@ def declared_type(declaration: syntax.Variable, scope: Scope) -> SqlType:
     type_ = _resolved(declaration.type, scope)
     if not is_supported(type_):
         raise FeatureNotSupportedError(f'variable "{declaration.name}" has pseudo-type {type_}')
-    if (collation := declaration.collation) is not None:
-        if not (type_.element or type_).is_text:
-            raise DatatypeMismatchError(f"collations are not supported by type {type_}", position=collation.offset + 1)
-        if collation.parts[-1] not in _COLLATIONS:
-            raise FeatureNotSupportedError(f'collation "{collation}" is not supported', hint='text sorts by code point: COLLATE "C"')
-    return type_
+    if declaration.collation is None:
+        return type_
+    assert scope.unit.binder is not None
+    lookup = partial(_collated, type_, declaration.collation.parts)
+    scope.unit.lookups.append((lookup, collated := lookup(scope.unit.binder)))
+    return collated
+
+
+def _collated(type_: SqlType, parts: tuple[str, ...], binder: StatementBinder) -> SqlType:
+    return binder.names.collated(type_, parts)
 
 
 def _resolved(written: syntax.Sql | syntax.CopiedType, scope: Scope) -> SqlType:

@@ -16,6 +16,7 @@ from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.bind.stored.showing import Display
 from dsdb.sql.bind.writes.simple_views import writable_columns
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.code.collations import CollationDescriptor
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
@@ -44,7 +45,8 @@ from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA
 from dsdb.sql.execute.sequences.show_sequences import owner_of, type_of_sequence
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.collation import DEFAULT_NAME, built_in_collations
+from dsdb.sql.types.sql_type import TEXT, SqlType
 from dsdb.sql.types.type_ids import short_name
 from dsdb.storage.datum import Datum
 
@@ -170,7 +172,7 @@ def _columns(shown: ShownDatabase) -> Iterator[Row]:
             yield (
                 *(*shown.place(table), column.name, position, _default(column, table, shown), _yes(is_nullable)),
                 *(shown_type, *_sizes(column.type)),
-                *(None,) * 6,  # character sets and collations
+                *(None, None, None, *_collation_place(shown, column.type)),
                 *((None,) * 3 if domain is None else _domain_place(shown, domain)),
                 *(shown.name, place, short, None, None, None, None, str(position), "NO"),
                 *_identity(column, shown.catalog),
@@ -181,6 +183,9 @@ def _columns(shown: ShownDatabase) -> Iterator[Row]:
 def type_names(shown: ShownDatabase, type_: SqlType) -> tuple[str, str, str]:
     """Return data_type, udt_schema and udt_name."""
     named = named_type(type_)
+    if named is None and (extension := (type_.element or type_).definition.extension) is not None:
+        place = shown.display.names.extension_schema(extension) or PG_CATALOG
+        return "ARRAY" if type_.is_array else "USER-DEFINED", place, short_name(type_)
     if named is None:
         name = "USER-DEFINED" if type_.definition.extension else str(type_.plain)
         return "ARRAY" if type_.is_array else name, PG_CATALOG, short_name(type_)
@@ -203,8 +208,21 @@ def _domains(shown: ShownDatabase) -> Iterator[Row]:
     for domain in _listed_domains(shown):
         (shown_type, place, short), sizes = type_names(shown, domain.base), _sizes(domain.base)
         default = None if domain.default is None else shown.display.of_domain(domain.default, domain.base)
-        described = (shown_type, *sizes[:2], *(None,) * 6, *sizes[2:], default)
+        described = (shown_type, *sizes[:2], None, None, None, *_collation_place(shown, domain.base), *sizes[2:], default)
         yield (*_domain_place(shown, domain), *described, shown.name, place, short, None, None, None, None, "1")
+
+
+def _collation_place(shown: ShownDatabase, type_: SqlType) -> Row:
+    if (found := type_.item_collation) is None:
+        return (None,) * 3
+    own = shown.catalog.member(found.collation_id)
+    return (shown.name, PG_CATALOG, found.name) if own is None else (shown.name, shown.display.names.schema_of(own), own.name)
+
+
+def _collations(shown: ShownDatabase) -> Iterator[Row]:
+    own = [each.collation for each in shown.catalog.members(shown.database_id) if isinstance(each, CollationDescriptor)]
+    yield (shown.name, PG_CATALOG, DEFAULT_NAME, "NO PAD")
+    yield from ((*_collation_place(shown, TEXT.with_collation(each)), "NO PAD") for each in (*built_in_collations(), *own))
 
 
 def _domain_constraints(shown: ShownDatabase) -> Iterator[Row]:
@@ -512,7 +530,7 @@ _TABLES: dict[str, Callable[[ShownDatabase], Iterator[Row]]] = {
     "character_sets": lambda shown: iter([(None, None, "UTF8", "UCS", "UTF8", shown.name, None, None)]),
     "check_constraint_routine_usage": _check_routines,
     "check_constraints": _check_constraints,
-    "collations": lambda shown: iter([(shown.name, PG_CATALOG, name, "NO PAD") for name in ("default", "C", "POSIX")]),
+    "collations": _collations,
     "column_domain_usage": _column_domains,
     "column_privileges": _column_privileges,
     "column_udt_usage": _column_types,

@@ -102,9 +102,10 @@ def _define_patterns_of_text() -> None:
 _define_patterns_of_text()
 
 
-def _matches_text(text: str, pattern: str, letters: str = "") -> str:
+def matches_text(text: str, pattern: str, letters: str = "") -> str:
+    """Return the result of regexp_matches() as JSON."""
     return json.dumps(all_matches(text, pattern, letters), ensure_ascii=False)
 
 
 for _arguments in ("text, text", "text, text, text"):
-    define(f"ALL_MATCHES({_arguments}) -> text", engine="{udf}", evaluate=_matches_text)  # a JSON array of arrays
+    define(f"ALL_MATCHES({_arguments}) -> text", engine="{udf}", evaluate=matches_text)  # a JSON array of arrays

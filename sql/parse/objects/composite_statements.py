@@ -9,7 +9,6 @@ from typing import Literal
 
 import msgspec
 
-from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.objects.definition import Definition
 from dsdb.sql.parse.objects.type_syntax import TypeText, single_words, take_type
 from dsdb.sql.parse.word_reader import TableName, Words
@@ -83,6 +82,4 @@ def _take_attribute_type(words: Words, sql: str) -> TypeText:
     if found.column:
         words.index -= 2
         raise words.error()
-    if words.take("COLLATE") and (name := words.name()[-1]) not in ("C", "POSIX", "default", "ucs_basic"):
-        raise FeatureNotSupportedError(f'collation "{name}" is not supported', hint='text sorts by code point: COLLATE "C"')
-    return found
+    return TypeText(found.text, collation=words.name()) if words.take("COLLATE") else found

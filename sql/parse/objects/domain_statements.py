@@ -96,8 +96,7 @@ def _create(words: Words, sql: str) -> DomainStatement:
     while words.peek():
         constraint = words.word() if words.take("CONSTRAINT") else None
         if words.take("COLLATE"):
-            if (collation := words.name()[-1]) not in ("C", "POSIX", "default"):
-                raise FeatureNotSupportedError(f'collation "{collation}" is not supported', hint='Text is ordered as with "C".')
+            base = msgspec.structs.replace(base, collation=words.name())
         elif words.take("DEFAULT"):
             actions.append(SetDefault(_take_expression(words, sql, _CLAUSES)))
         elif (is_required := words.take("NOT", "NULL")) or words.take("NULL"):

@@ -23,7 +23,7 @@ class Naming(enum.Enum):
 
 NAMINGS = {
     **dict.fromkeys(("DATABASE", "SCHEMA", "ROLE"), Naming.PLAIN),
-    **dict.fromkeys(("TABLE", "VIEW", "MATERIALIZED VIEW", "SEQUENCE", "TYPE", "DOMAIN", "EXTENSION"), Naming.DOTTED),
+    **dict.fromkeys(("TABLE", "VIEW", "MATERIALIZED VIEW", "SEQUENCE", "TYPE", "DOMAIN", "EXTENSION", "COLLATION"), Naming.DOTTED),
     **dict.fromkeys(("FUNCTION", "PROCEDURE", "ROUTINE"), Naming.SIGNATURE),
     **dict.fromkeys(("POLICY", "TRIGGER"), Naming.ON_TABLE),
 }

@@ -1,5 +1,6 @@
 """Finds the parser of a statement that is a `Definition`."""
 
+from dsdb.sql.parse.objects.collation_statements import parse_collation
 from dsdb.sql.parse.objects.composite_statements import parse_composite
 from dsdb.sql.parse.objects.definition import Definition
 from dsdb.sql.parse.objects.domain_statements import parse_domain
@@ -12,5 +13,5 @@ from dsdb.sql.parse.word_reader import Words
 
 def parse_definition(words: Words, verb: str, sql: str) -> Definition | None:
     """Parse a statement of this folder; None if the statement is another one.  Raises SqlErrors."""
-    found = parse_domain(words, verb, sql) or parse_extension(words, verb) or parse_common(words, verb, sql)
+    found = parse_domain(words, verb, sql) or parse_extension(words, verb) or parse_collation(words, verb) or parse_common(words, verb, sql)
     return found or parse_routine(words, verb, sql) or parse_composite(words, verb, sql) or parse_create_trigger(words, verb, sql)

@@ -26,10 +26,11 @@ _MODES = {"IN": ArgumentMode.IN, "OUT": ArgumentMode.OUT, "INOUT": ArgumentMode.
 
 
 class TypeText(msgspec.Struct, frozen=True):
-    """The name of a type as it was written.  column: the dotted name before %TYPE, if it has that."""
+    """The name of a type as it was written.  column: the dotted name before %TYPE, if it has that; collation: that after COLLATE."""
 
     text: str
     column: tuple[str, ...] = ()
+    collation: tuple[str, ...] | None = None
 
 
 class Argument(msgspec.Struct, frozen=True, kw_only=True):

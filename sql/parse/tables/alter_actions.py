@@ -81,11 +81,12 @@ class SetNotNull(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SetType(msgspec.Struct, frozen=True, kw_only=True):
-    """ALTER COLUMN column [SET DATA] TYPE type [USING using]."""
+    """ALTER COLUMN column [SET DATA] TYPE type [COLLATE collation] [USING using]."""
 
     column: str
     type: exp.DataType
     using: exp.Expr | None = None
+    collation: tuple[str, ...] | None = None
 
 
 class AddIdentity(msgspec.Struct, frozen=True, kw_only=True):

@@ -25,6 +25,7 @@ from dsdb.sql.bind.rewriting import column_names
 from dsdb.sql.bind.stored.printer import expression_text
 from dsdb.sql.bind.stored.reading import stored_tree
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.stored.collation_versions import has_other_version
 from dsdb.sql.catalog.stored.corrected_functions import is_outdated
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.system_tables import virtual_schema
@@ -98,6 +99,8 @@ def unusable_indexes(
     wanted = {table.columns[positions[name]].column_id for name in column_names(conditions) if name in positions}
 
     def reason(index: IndexDescriptor) -> str | None:
+        if has_other_version(index):
+            return "it was built with another version of ICU; REINDEX corrects it"
         if is_outdated(index):
             return "an older version filled it with other results of a function; REINDEX corrects it"
         if index.predicate is None or index.method or index.index_id in whole or index.columns[0].column_id not in wanted:

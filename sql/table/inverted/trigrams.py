@@ -98,12 +98,13 @@ def _of_any(search: Search) -> Callable[[Sequence[str | None]], Need]:
     return lambda patterns: any_of([search(pattern) for pattern in patterns if pattern is not None])
 
 
-def _trigram_class(_: SqlType) -> InvertedClass:
+def _trigram_class(type_: SqlType) -> InvertedClass:
     patterns: dict[str, Search] = {"~~": _like, "~~*": _like, "~": _matches, "~*": _matches}
     searches = {(name, 0): search for name, search in patterns.items()}
     searches |= {(f"{name}ANY", 0): _of_any(search) for name, search in patterns.items()}
-    searches |= dict.fromkeys([("=", 0), ("=", 1)], lambda text: all_of(trigrams_of(text)))
-    searches["=ANY", 0] = _of_any(searches["=", 0])
+    if type_.collation is None or type_.collation.is_deterministic:
+        searches |= dict.fromkeys([("=", 0), ("=", 1)], lambda text: all_of(trigrams_of(text)))
+        searches["=ANY", 0] = _of_any(searches["=", 0])
     searches |= dict.fromkeys([("^@", 0), ("starts_with", 0)], lambda text: _of_texts([f" {text}"]))
     searches |= dict.fromkeys([("%", 0), ("%", 1), ("<%", 1), ("%>", 0), ("<<%", 1), ("%>>", 0)], _is_similar)
     return InvertedClass(trigrams_of, searches)

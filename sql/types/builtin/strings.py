@@ -2,9 +2,12 @@
 
 import re
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any
 
 from dsdb.sql.errors import CharacterError, InvalidParameterError, StringTruncationError
+from dsdb.sql.names import quoted_text
+from dsdb.sql.types.collation import collation_key, order_of
 from dsdb.sql.types.sql_type import LENGTH_BYTES, TEXT, Conversion, SqlType, TypeDefinition, TypeName, TypeSizes, define_types
 from dsdb.sql.types.utf8 import decode_value
 from dsdb.storage.datum import Datum
@@ -32,14 +35,29 @@ class _Literal(TypeDefinition):
         return text
 
 
-class _Text(_Literal):
+class Text(_Literal):
+    """A type of texts, which can have a collation."""
+
     is_text = True
 
+    def key_bytes(self, type_: SqlType) -> Callable[[Any], bytes] | None:
+        """Return the key of the collation, unless that orders by code point."""
+        if (order := order_of(type_.collation)) is None:
+            return None
+        return (lambda text: collation_key(*order, text.rstrip(" "))) if self.is_padded else partial(collation_key, *order)
+
+    def engine_key(self, text: str, type_: SqlType) -> str | None:
+        """Print the same."""
+        if (order := order_of(type_.collation)) is None:
+            return None
+        return f'"py collation key"({quoted_text(order[0])}, {order[1]}, {self.engine_to_text(text, type_, "")})'
+
     def sizes(self, type_: SqlType) -> TypeSizes:
+        """Return the length in characters and in bytes."""
         return TypeSizes(type_.length, _TEXT_BYTES_MAX if type_.length is None else type_.length * _CHARACTER_BYTES_MAX)
 
 
-class _Varchar(_Text):
+class _Varchar(Text):
     def with_arguments(self, arguments: Sequence[int]) -> SqlType:
         return with_length(self.name, arguments)
 
@@ -69,13 +87,18 @@ class _Char(_Varchar):
         return f"rtrim({text}, ' ')"
 
 
-class _Name(_Text):
+class _Name(Text):
     column_type = TEXT
 
 
 class _Byte(_Name):
     def fitter(self, type_: SqlType, *, explicit: bool) -> Conversion | None:
         return _one_byte
+
+
+def lower(text: str) -> str:
+    """Convert to lower case character by character, as Postgres does: İ becomes i, and Σ becomes σ even at the end of a word."""
+    return text.lower() if text.isascii() else text.replace("İ", "i").replace("Σ", "σ").lower()
 
 
 def with_length(name: TypeName, arguments: Sequence[int]) -> SqlType:
@@ -109,7 +132,7 @@ def _one_byte(text: str) -> str:
 
 
 define_types(
-    _Text(TypeName.TEXT, "text", "text 25 1009 -1 S t i x 100 46 47 2414 2415"),
+    Text(TypeName.TEXT, "text", "text 25 1009 -1 S t i x 100 46 47 2414 2415"),
     _Varchar(TypeName.VARCHAR, "character varying", "varchar 1043 1015 -1 S f i x 100 1046 1047 2432 2433"),
     _Char(TypeName.CHAR, "character", "bpchar 1042 1014 -1 S f i x 100 1044 1045 2430 2431"),
     _Name(TypeName.NAME, "name", "name 19 1003 64 S f c p 950 34 35 2422 2423"),

@@ -27,6 +27,7 @@ from dsdb.sql.execute.roles.policies import compile_condition
 from dsdb.sql.execute.triggers.definitions import check_no_trigger_uses
 from dsdb.sql.parse.tables.alter_actions import SetType
 from dsdb.sql.table.index_table import index_table, is_inverted
+from dsdb.sql.types.key_forms import compare_alike
 from dsdb.sql.types.sql_type import BIGINT, SqlType
 from dsdb.storage.encoding.row_codec import decode_datum, encode_datum
 
@@ -48,7 +49,7 @@ def set_type(action: SetType, alteration: Alteration) -> None:
     _check_unused(column, alteration.table)
     check_no_view_uses(alteration, column)
     check_no_trigger_uses(alteration, column)
-    new_type = binder.type_named(action.type)
+    new_type = binder.names.collated(binder.type_named(action.type), action.collation)
     check_storable(column.name, new_type)
     _check_made_values(action, column, new_type)
     using = bind_conversion(action, column, new_type, alteration.first, binder)
@@ -100,7 +101,7 @@ def _retype_index_expressions(column: ColumnDescriptor, new_type: SqlType, alter
         indexes.append(msgspec.structs.replace(index, columns=tuple(keys), expressions=tuple(parts)))
     alteration.table = msgspec.structs.replace(table, indexes=tuple(indexes))
     is_used = any(stored.use in _OF_INDEXES and column.name in columns_in(stored.text) for stored in texts_of(table))
-    if is_used and layout_column(0, column.type) != layout_column(0, new_type):
+    if is_used and (layout_column(0, column.type) != layout_column(0, new_type) or not compare_alike(column.type, new_type)):
         alteration.is_rewritten = True
 
 

@@ -12,6 +12,7 @@ from dsdb.sql.bind.statements.session import find_table, names_of
 from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.stored.collation_versions import has_other_version, other_version_error
 from dsdb.sql.catalog.stored.corrected_functions import newly_filled
 from dsdb.sql.errors import (
     DependentObjectsError,
@@ -171,6 +172,8 @@ class ReindexPlan:
 
     async def _add_new(self, editor: CatalogEditor) -> TableChange:
         table, chosen = self._chosen(editor.catalog)
+        if has_other_version(table.primary):
+            raise other_version_error(table.primary, is_primary=True)
         self._replaced = {index.index_id: table.next_index_id + at for at, index in enumerate(chosen)}
         new = [
             _replace(newly_filled(index), index_id=self._replaced[index.index_id], name=f"{index.name}{_NEW_SUFFIX}", is_constraint=False)

@@ -23,6 +23,7 @@ from dsdb.sql.catalog.code.triggers import Firing
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.row_layouts import known_layouts
 from dsdb.sql.catalog.search_path import schema_name
+from dsdb.sql.catalog.stored.collation_versions import without_versions
 from dsdb.sql.errors import CheckViolationError, NotNullViolationError, SqlError, UniqueViolationError
 from dsdb.sql.execute.copy.ingest import write_new
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
@@ -42,7 +43,7 @@ _ROW = re.compile(r"^Row \d+ of what was given(, column .*?)?\.( |$)")
 
 def with_new_indexes(table: TableDescriptor) -> TableDescriptor:
     """Return a table with new, empty indexes for its rows and entries."""
-    first = table.next_index_id
+    table, first = without_versions(table), table.next_index_id
     indexes = [_replace(index, index_id=first + 1 + at) for at, index in enumerate(table.indexes)]
     return _replace(
         table,

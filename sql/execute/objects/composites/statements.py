@@ -120,7 +120,7 @@ def _changed(old: CompositeDescriptor, changes: Sequence[AttributeChange], names
         elif taken in types:
             raise DuplicateColumnError(f'column "{taken}" of relation "{old.name}" already exists')
         elif change.type is not None:
-            types[change.name] = _attribute_type(change.name, change.type.text, names)
+            types[change.name] = names.collated(_attribute_type(change.name, change.type.text, names), change.type.collation)
         elif change.verb == "DROP":
             del types[change.name]
             comments.pop(change.name, None)

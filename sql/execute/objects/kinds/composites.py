@@ -7,6 +7,7 @@ import msgspec
 
 from dsdb.sql.bind.definitions.table_text import create_composite_text
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.code.collations import collation_ids_of
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.catalog.object_ids import object_oid
@@ -37,7 +38,7 @@ class Composite(MemberType[CompositeDescriptor]):
 
 
 class Attribute(CatalogObject):
-    """An attribute of a composite type.  Only those with a named type or a comment are listed."""
+    """An attribute of a composite type.  Only those with a named type, a collation or a comment are listed."""
 
     def __init__(self, composite: Composite, number: int) -> None:
         self.composite, self.number = composite, number
@@ -48,7 +49,7 @@ class Attribute(CatalogObject):
     def every(cls, place: Place) -> Iterable[Self]:
         """List those of all composite types."""
         found = [(cls(each, at), type_) for each in Composite.every(place) for at, type_ in enumerate(each.held.types, start=1)]
-        return [attribute for attribute, type_ in found if id_of_type(type_) or attribute.comment is not None]
+        return [attribute for attribute, type_ in found if id_of_type(type_) or type_.item_collation or attribute.comment is not None]
 
     @property
     def key(self) -> tuple[object, ...]:
@@ -74,6 +75,7 @@ class Attribute(CatalogObject):
         yield Need(self.composite.object_id, INTERNAL)
         if id_of_type(own := self.composite.held.types[self.number - 1]):
             yield need_of(own)
+        yield from map(Need, collation_ids_of(own.item_collation))
 
     def remove(self, editor: CatalogEditor) -> None:
         """Remove it.  Raises FeatureNotSupportedError if a table stores values of the composite type."""

@@ -14,6 +14,7 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.execute.objects.kinds.catalog_object import NORMAL, CatalogObject, Place, check_schema_right
+from dsdb.sql.execute.objects.kinds.collations import UserCollation
 from dsdb.sql.execute.objects.kinds.composites import Attribute, Composite
 from dsdb.sql.execute.objects.kinds.containers import Database, PublicSchema, Schema
 from dsdb.sql.execute.objects.kinds.domains import Domain, DomainConstraint
@@ -30,6 +31,7 @@ KINDS: tuple[type[CatalogObject], ...] = (
     PublicSchema,
     Schema,
     InstalledExtension,
+    UserCollation,
     Enum,
     Composite,
     Domain,

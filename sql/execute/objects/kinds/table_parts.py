@@ -14,6 +14,7 @@ import msgspec
 
 from dsdb.sql.bind.definitions.used_columns import columns_in
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.code.collations import collation_ids_of
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
     ColumnDescriptor,
@@ -151,8 +152,9 @@ class Column(TablePart[ColumnDescriptor]):
         return f"column {quoted_name(self.name)} of {Table(self.place, self.table).description}"
 
     def needs(self) -> Iterator[Need]:
-        """Yield its table and its type."""
-        return iter((Need(self.table.table_id, INTERNAL), need_of(self.held.type)))
+        """Yield its table, its type and its collation."""
+        collations = map(Need, collation_ids_of(self.held.type.item_collation))
+        return iter((Need(self.table.table_id, INTERNAL), need_of(self.held.type), *collations))
 
     def remove(self, editor: CatalogEditor) -> None:
         """Remove it from its table.  Raises FeatureNotSupportedError for one of the primary key, by which the rows are stored."""

@@ -1,0 +1,48 @@
+"""Derives the collation of an expression from those of its operands, by PostgreSQL's rules.
+
+    a COLLATE "x" || b     x                explicit: it wins, and two different ones are an error
+    a || 'text'            that of a        implicit: a column's wins over the default
+    a || b                 indeterminate    if the columns have different ones: an error once the value is compared
+
+The collation is part of a node's type, and casts between texts keep it.  It is explicit up to the output of its query.
+
+Not here: the clause COLLATE (`special_syntax`).
+"""
+
+from collections.abc import Sequence
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import type_of
+from dsdb.sql.errors import SqlError
+from dsdb.sql.types.collation import DEFAULT_NAME, Collation, merged
+
+EXPLICIT = "is collated"
+"""Mark of the result of COLLATE."""
+
+
+class CollationMismatchError(SqlError):
+    """Operands have different explicit collations."""
+
+    sqlstate = "42P21"
+
+
+def has_collation(nodes: Sequence[exp.Expr]) -> bool:
+    """Tell whether one of some bound nodes has another collation than the default."""
+    return any(type_of(node).item_collation is not None for node in nodes)
+
+
+def common_collation(nodes: Sequence[exp.Expr]) -> Collation | None:
+    """Return the collation that follows from some bound operands; None for the default.  Raises CollationMismatchError."""
+    explicit = list(dict.fromkeys([type_of(node).item_collation for node in nodes if _is_explicit(node)]))
+    if len(explicit) > 1:
+        one, other = (each or DEFAULT_NAME for each in explicit[:2])
+        raise CollationMismatchError(f'collation mismatch between explicit collations "{one}" and "{other}"')
+    return explicit[0] if explicit else merged([type_of(node).item_collation for node in nodes])
+
+
+def _is_explicit(node: exp.Expr) -> bool:
+    def ends_search(part: exp.Expr) -> bool:
+        return isinstance(part, exp.Query | exp.Order) or ("type" in part.meta and not type_of(part).is_collatable)
+
+    return any(EXPLICIT in part.meta for part in node.walk(prune=ends_search))
