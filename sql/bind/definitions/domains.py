@@ -122,9 +122,8 @@ def check_text(domain: DomainDescriptor, check: DomainCheck, display: Display) -
 def create_domain_text(domain: DomainDescriptor, names: Names) -> str:
     """Return CREATE DOMAIN, without the constraints that are NOT VALID."""
     display = Display(names)
-    clauses = [
-        f"CREATE DOMAIN {qualified_type(domain.defined_type, names)} AS {qualified_type(domain.base, names)}{names.collate_clause(domain.base)}"
-    ]
+    base = qualified_type(domain.base, names) + names.collate_clause(domain.base)
+    clauses = [f"CREATE DOMAIN {qualified_type(domain.defined_type, names)} AS {base}"]
     if domain.default is not None or any(below.default is not None for below in domains_of(domain.base, names.catalog)[:1]):
         clauses.append(f"DEFAULT {'NULL' if domain.default is None else display.of_domain(domain.default, domain.base, Level.SUM)}")
     clauses += ["NOT NULL"] * domain.is_required
