@@ -172,11 +172,12 @@ class VersionBatch(NamedTuple):
 
 
 class SpanScan(NamedTuple):
-    """A read of the first rows of a span, or backwards of its last ones."""
+    """A read of the first rows of a span, or backwards of its last ones.  only_keys: the values may be empty."""
 
     span: Span
     limit: int
     reverse: bool = False
+    only_keys: bool = False
 
 
 class Transaction(Protocol):

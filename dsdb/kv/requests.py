@@ -73,6 +73,8 @@ class ScanRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """As in ReadRequest."""
     more: tuple[tuple[Span, int, bool], ...] = ()
     """Span, `rows_max` and `reverse` of further scans, which share `bytes_max`.  Older nodes ignore this."""
+    only_keys: bool = False
+    """Whether the values in the reply may be empty, which saves building them from blocks."""
 
 
 class ScanReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

@@ -12,6 +12,7 @@ from typing import Any, Protocol
 from dsdb.sql.ports import SpanScan
 from dsdb.storage.keys import Span
 from dsdb.txn.buffer import Mark, Overlay
+from dsdb.txn.span_scans import ScanAsked
 
 
 class ReadsAtMarks(Protocol):
@@ -23,7 +24,7 @@ class ReadsAtMarks(Protocol):
     async def get(self, keys: Sequence[bytes], mark: Mark) -> list[bytes | None]:
         """Read values by key."""
 
-    async def scan_many(self, scans: Sequence[tuple[Span, int | None, bool]], mark: Mark) -> list[list[tuple[bytes, bytes]]]:
+    async def scan_many(self, scans: Sequence[ScanAsked], mark: Mark) -> list[list[tuple[bytes, bytes]]]:
         """Read spans."""
 
 

@@ -51,7 +51,7 @@ from dsdb.txn.port_errors import (
 )
 from dsdb.txn.read_spans import UnrecordedReadSpans
 from dsdb.txn.sender import FEW_ITEMS
-from dsdb.txn.span_scans import Cursor, SpanScans
+from dsdb.txn.span_scans import Cursor, ScanAsked, SpanScans
 from dsdb.txn.writes import TxnWrites
 
 MOVES_MAX = 20
@@ -342,13 +342,13 @@ class TxnReads(TxnWrites, eq=False):
         """Read keys and values of a span, in ascending or descending key order."""
         return (await self.scan_many([(span, limit, reverse)]))[0]
 
-    async def scan_many(self, scans: Sequence[tuple[Span, int | None, bool]], mark: Mark | None = None) -> list[list[tuple[bytes, bytes]]]:
+    async def scan_many(self, scans: Sequence[ScanAsked], mark: Mark | None = None) -> list[list[tuple[bytes, bytes]]]:
         """Read spans, each with a limit and a direction.  mark: see only the writes up to it."""
         if self._flushed is not None or self._past is not None:
-            await self.begin_read([span for span, _, _ in scans])
+            await self.begin_read([scan[0] for scan in scans])
         snapshot = self._snapshot
         overlay, ts = self._buffer.overlay, snapshot.ts
-        cursors = [Cursor(span, limit, reverse, overlay((span,), mark)) for span, limit, reverse in scans]
+        cursors = [Cursor(overlay(scan[:1], mark), *scan) for scan in scans]
         if wanted := [cursor for cursor in cursors if cursor.limit != 0 and cursor.span.start < cursor.span.end]:
             try:
                 ts = await SpanScans(self._sender, self.owner, ts, None if mark is None else mark.sequence).run(wanted)

@@ -31,14 +31,17 @@ SCAN_BYTES_MAX = 4 * 1024 * 1024
 SCAN_ROWS_MAX = 10_000
 """Rows in one reply."""
 
+ScanAsked: TypeAlias = tuple[Span, int | None, bool] | tuple[Span, int | None, bool, bool]
+"""The arguments of a `Cursor` after its overlay."""
+
 
 class Cursor:
     """The progress of one scan."""
 
-    __slots__ = ("limit", "overlay", "piece", "rest", "reverse", "rows", "span")
+    __slots__ = ("limit", "only_keys", "overlay", "piece", "rest", "reverse", "rows", "span")
 
-    def __init__(self, span: Span, limit: int | None, reverse: bool, overlay: Overlay) -> None:
-        self.span, self.limit, self.reverse, self.overlay = span, limit, reverse, overlay
+    def __init__(self, overlay: Overlay, span: Span, limit: int | None, reverse: bool, only_keys: bool = False) -> None:
+        self.span, self.limit, self.reverse, self.overlay, self.only_keys = span, limit, reverse, overlay, only_keys
         self.rows: list[tuple[bytes, bytes]] = []
         self.rest = span
         """The part of the span that is not read yet."""
@@ -146,9 +149,10 @@ class SpanScans:
             (each.piece, SCAN_ROWS_MAX if each.limit is None else min(each.limit - len(each.rows), SCAN_ROWS_MAX), each.reverse)
             for each in cursors
         ]
-        owner = self._owner
+        owner, range_id = self._owner, entry.desc.range_id
+        only_keys = cursors[0].only_keys and all(each.only_keys for each in cursors)
         return ScanRequest(
-            entry.desc.range_id, span, self._ts, rows_max, SCAN_BYTES_MAX, reverse, owner, owner is None, self._sequence, tuple(more)
+            range_id, span, self._ts, rows_max, SCAN_BYTES_MAX, reverse, owner, owner is None, self._sequence, tuple(more), only_keys
         )
 
 

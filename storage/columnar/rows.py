@@ -47,8 +47,10 @@ class Rows(Protocol):
     def changes(self, span: Span, low: Timestamp, view: View) -> Iterator[Change | None]:
         """Search as `changed` does, in steps.  Yields None after a step without a change.  Raises IntentsFoundError."""
 
-    def scan(self, span: Span, view: View, *, reverse: bool = False, chunk_rows: int = SCAN_CHUNK_ROWS) -> Iterator[RowChunk]:
-        """Return the visible rows of a span in chunks, in ascending or descending order.
+    def scan(
+        self, span: Span, view: View, *, reverse: bool = False, chunk_rows: int = SCAN_CHUNK_ROWS, only_keys: bool = False
+    ) -> Iterator[RowChunk]:
+        """Return the visible rows of a span in chunks, in ascending or descending order.  only_keys: values may be empty.
 
         Raises IntentsFoundError at a chunk with conflicting intents.  Earlier chunks are valid.
         """
@@ -86,7 +88,9 @@ class DeltaRows:
         source = Skipping(known, None, view.ts).entries
         return _up_to_change(mvcc.changes(self._reader, part, low, view, source) for part in known.remaining(span, low))
 
-    def scan(self, span: Span, view: View, *, reverse: bool = False, chunk_rows: int = SCAN_CHUNK_ROWS) -> Iterator[RowChunk]:
+    def scan(
+        self, span: Span, view: View, *, reverse: bool = False, chunk_rows: int = SCAN_CHUNK_ROWS, only_keys: bool = False
+    ) -> Iterator[RowChunk]:
         """Read the rows of a span."""
         known = self._dead.known()
         source = Skipping(known, None, view.ts).entries
@@ -126,12 +130,16 @@ class FoldedRows:
         source = Skipping(known, self._blocks, view.ts).entries
         return _up_to_change(point_reads.changes(self._blocks, part, low, view, source) for part in known.remaining(span, low))
 
-    def scan(self, span: Span, view: View, *, reverse: bool = False, chunk_rows: int = SCAN_CHUNK_ROWS) -> Iterator[RowChunk]:
+    def scan(
+        self, span: Span, view: View, *, reverse: bool = False, chunk_rows: int = SCAN_CHUNK_ROWS, only_keys: bool = False
+    ) -> Iterator[RowChunk]:
         """Read the rows of a span."""
         known = self._dead.known()
         source = Skipping(known, self._blocks, view.ts).entries
         for part in known.remaining(span, view.ts, reverse=reverse):
-            yield from row_scan.scan_rows(self._blocks, part, view, reverse=reverse, chunk_rows=chunk_rows, source=source)
+            yield from row_scan.scan_rows(
+                self._blocks, part, view, reverse=reverse, chunk_rows=chunk_rows, source=source, only_keys=only_keys
+            )
 
 
 def _up_to_change(searches: Iterator[Iterator[Change | None]]) -> Iterator[Change | None]:

@@ -244,7 +244,7 @@ class LocalTransaction:
         return rows[:limit]
 
     async def scan_many(self, scans):
-        return [await self.scan(span, limit=limit, reverse=reverse) for span, limit, reverse in scans]
+        return [await self.scan(span, limit=limit, reverse=reverse) for span, limit, reverse, *_ in scans]
 
     @property
     def read_ts(self) -> Timestamp | None:

@@ -236,7 +236,7 @@ def scan(replica: Replica, request: ScanRequest, ts: Timestamp) -> ScanReply:
         try:
             if not is_past:
                 replica.machine.provisional.check_span_read(span, view)
-            keys, values, size, is_over = _first_rows(replica, span, view, reverse, min(rows_max, rows_left), bytes_left)
+            keys, values, size, is_over = _first_rows(replica, span, view, reverse, min(rows_max, rows_left), bytes_left, request.only_keys)
         except IntentsFoundError as error:
             raise IntentsMet(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None
         if size > bytes_left and replies:
@@ -253,20 +253,22 @@ def scan(replica: Replica, request: ScanRequest, ts: Timestamp) -> ScanReply:
 
 
 def _first_rows(
-    replica: Replica, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int
+    replica: Replica, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int, only_keys: bool
 ) -> tuple[list[bytes], list[bytes], int, bool]:
     """Return keys and values up to the limits, but at least one row; the bytes of the values; and whether it has reached the end."""
     keys: list[bytes] = []
     values: list[bytes] = []
     size = 0
     # A scan backwards knows the newest version of a row only when it has met the next one.
-    rows = rows_seen_by(replica, view, span)
-    for chunk_keys, chunk_values in rows.scan(span, view, reverse=reverse, chunk_rows=min(rows_max + 1, SCAN_CHUNK_ROWS)):
+    rows, chunk_rows = rows_seen_by(replica, view, span), min(rows_max + 1, SCAN_CHUNK_ROWS)
+    for chunk_keys, chunk_values in rows.scan(span, view, reverse=reverse, chunk_rows=chunk_rows, only_keys=only_keys):
         keys += chunk_keys
         values += chunk_values
         size += sum(map(len, chunk_values))
         if len(keys) >= rows_max or (size > bytes_max and len(keys) > 1):
-            while len(keys) > rows_max or (size > bytes_max and len(keys) > 1):
+            size -= sum(map(len, values[rows_max:]))
+            del keys[rows_max:], values[rows_max:]
+            while size > bytes_max and len(keys) > 1:
                 keys.pop()
                 size -= len(values.pop())
             return keys, values, size, False

@@ -25,6 +25,7 @@ from dsdb.sql.catalog.dependencies import RecordingCatalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import SqlError, StatementTooComplexError
 from dsdb.sql.fingerprint import Literals, literal_nodes
+from dsdb.sql.parse.operators.names import OPERATOR_NODES
 from dsdb.sql.parse.parser import ParsedStatement, parse_expression, parse_general
 from dsdb.storage.datum import Datum
 
@@ -136,11 +137,19 @@ def _indexed(nodes: list[tuple[int, exp.Literal]], tables: Iterable[TableDescrip
 
     for slot, node in nodes if in_predicates or in_keys else ():
         operand: exp.Expr = node
-        while isinstance(operand.parent, exp.Condition | exp.Tuple) and not isinstance(operand.parent, exp.Predicate | exp.Connector):
+        while isinstance(operand.parent, exp.Condition | exp.Tuple) and not (
+            _is_test(operand.parent) or isinstance(operand.parent, exp.Connector)
+        ):
             operand = operand.parent
-        condition = operand.parent if isinstance(operand.parent, exp.Predicate) else operand
+        condition = operand.parent if operand.parent is not None and _is_test(operand.parent) else operand
         if not isinstance(condition.parent, exp.Update) and (may_name(operand, in_keys) or may_name(condition, in_predicates)):
             yield slot
+
+
+def _is_test(node: exp.Expr) -> bool:
+    """Tell whether a parsed node is a comparison, or an operator that an inverted index serves."""
+    name = node.args["operator"] if isinstance(node, exp.Operator) else OPERATOR_NODES.get(type(node))
+    return isinstance(node, exp.Predicate) or name in ("@>", "<@", "&&", "?", "?|", "?&", "@@", "<%", "%>", "<<%", "%>>")
 
 
 def _beside_literals(text: str | None) -> set[str]:

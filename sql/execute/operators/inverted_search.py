@@ -14,7 +14,7 @@ Invariants:
 
 from bisect import bisect_left, bisect_right
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from typing import TypeAlias
 
@@ -29,12 +29,17 @@ STEP_ROWS_MAX = 16_384
 """Rows of all leaders in one step."""
 REQUEST_ROWS_MAX = 16_384
 SPANS_AT_ONCE = 64
-ENTRIES_OF_ROW = 20
-"""Reading so many entries costs as much as reading and testing one row."""
-ENTRIES_OF_COST = 4
-"""Reading so many entries has a cost of 1."""
-TESTED_ROWS_MAX = 4
-"""So few candidates are tested at once, because a request for entries costs more."""
+FIRST_ENTRIES = 3
+"""Entries whose first rows are read in the first request.  Each further request has twice as many."""
+ENTRIES_OF_ROW = 100
+ENTRIES_OF_SPAN = 300
+"""Reading so many keys of entries costs as much as reading and testing one row, and as beginning to read an entry."""
+ENTRIES_OF_COST = 10
+"""Reading so many has a cost of 1."""
+DROPPED_SHARE_MIN = 0.1
+"""Least share of the candidates that a further entry is expected to drop."""
+_AMONG_MIN = 0.25
+"""Stands for none of the rows of a rare entry among the first rows of another."""
 
 _Entries: TypeAlias = bytes | Between
 
@@ -55,7 +60,7 @@ class _Postings:
         self.rows: list[bytes] = []
         """Read and not yet used.  They ascend if the keys are sorted or all read."""
         self.weight = 0.0
-        """Estimate of the number of its rows, relative to those of other entries."""
+        """Estimate of the number of its rows, relative to those of other entries; in the end, to those of the leaders."""
 
     @property
     def is_complete(self) -> bool:
@@ -69,6 +74,11 @@ class _Postings:
         self.rest = Span(end, self.rest.end)
         if self.is_complete and not self.is_sorted:
             self.rows = sorted(set(self.rows))
+
+    def times(self, rarer: Iterable[Sequence[bytes]]) -> float:
+        """Estimate how many times as many rows it has as other entries, from how many of their first rows lie among its own."""
+        among = sum(bisect_right(rows, self.rows[-1]) for rows in rarer) if self.is_sorted and self.rows else 0
+        return FIRST_ROWS / max(among, _AMONG_MIN)
 
     def skip_to(self, row: bytes) -> None:
         """Forget the rows before one, and do not read them."""
@@ -100,11 +110,19 @@ class InvertedSearch:
     async def begin(self) -> None:
         """Choose the leaders.  Raises OverBudgetError."""
         postings = list(self._postings.values())
-        await self._read([each for each in postings if not each.is_complete], FIRST_ROWS)
-        _weigh(postings)
-        self._leaders = list(dict.fromkeys(self._cover(self._need)))
+        # Adjacent entries, such as trigrams, tend to have the same rows.
+        unread, count = [*postings[::3], *postings[2::3], *postings[1::3]], FIRST_ENTRIES
+        while True:
+            await self._read([each for each in unread[:count] if not each.is_complete], FIRST_ROWS)
+            unread, count = unread[count:], 2 * count
+            _weigh(postings)
+            self._leaders = list(dict.fromkeys(self._cover(self._need)))
+            if not unread or all(each.is_complete for each in self._leaders):
+                break
         leading = set(self._leaders)
         self._others = sorted([each for each in postings if each not in leading], key=lambda each: each.weight)
+        for each in self._others:
+            each.weight = 0.0 if each.is_complete else each.times([leader.rows for leader in self._leaders if leader.is_sorted])
         while unsorted := [each for each in self._leaders if not each.is_sorted and not each.is_complete]:
             await self._read(unsorted, REQUEST_ROWS_MAX)
 
@@ -132,17 +150,18 @@ class InvertedSearch:
     async def _narrowed(self, candidates: set[bytes], known: dict[_Entries, set[bytes]]) -> set[bytes]:
         """Drop candidates by the other entries: by one, then by two more, then by four."""
         first, last = min(candidates), max(candidates)
-        rows_of_weight = sum(map(len, known.values())) / max(sum(each.weight for each in self._leaders), 1)
-        waiting, count = self._others, 1
+        leading, waiting, count, dropped = len(candidates), self._others, 1, 1.0
         while True:
             for each in self._others:
                 if each.entries not in known and each.has_read(last):
                     each.skip_to(first)
-                    known[each.entries] = set(each.rows[: bisect_right(each.rows, last)])
-            candidates = _matching(self._need, candidates, known)
-            limit = len(candidates) * ENTRIES_OF_ROW
-            waiting = [each for each in waiting if each.entries not in known and each.weight * rows_of_weight < limit]
-            if not waiting or len(candidates) <= TESTED_ROWS_MAX:
+                    known[each.entries] = candidates.intersection(each.rows)
+            before, candidates = len(candidates), _matching(self._need, candidates, known)
+            if count > 1:
+                dropped = max(1 - len(candidates) / before, DROPPED_SHARE_MIN)
+            limit = int(len(candidates) * dropped * ENTRIES_OF_ROW) - ENTRIES_OF_SPAN
+            waiting = [each for each in waiting if each.entries not in known and each.weight * leading < limit]
+            if not waiting:
                 return candidates
             some, waiting, count = waiting[:count], waiting[count:], 2 * count
             for each in some:
@@ -161,7 +180,7 @@ class InvertedSearch:
         for begin in range(0, len(postings), at_once):
             some = postings[begin : begin + at_once]
             spans = [each.rest_until(last) for each in some]
-            found = await self._run.reader.scan_many([SpanScan(span, limit) for span in spans])
+            found = await self._run.reader.scan_many([SpanScan(span, limit, only_keys=True) for span in spans])
             for each, span, pairs in zip(some, spans, found):
                 each.add(pairs, key_after(pairs[-1][0]) if len(pairs) == limit else span.end)
             if self._run.meter.spend(len(some) + sum(map(len, found)) // ENTRIES_OF_COST):
@@ -177,11 +196,11 @@ def _leaves(need: Need) -> Iterator[_Entries]:
 
 
 def _weigh(postings: Sequence[_Postings]) -> None:
-    """Estimate the sizes of entries from their first rows.  The fewer rows of the rarest entry lie among these, the more it has."""
-    rarest = max([each.rows for each in postings if each.is_sorted and not each.is_complete], key=lambda rows: rows[-1], default=[])
+    """Estimate the sizes of entries from their first rows."""
+    begun = [each.rows for each in postings if each.is_sorted and each.rows and not each.is_complete]
+    rarest = max(begun, key=lambda rows: rows[-1], default=[])
     for each in postings:
-        among = bisect_right(rarest, each.rows[-1]) if each.is_sorted and not each.is_complete else 0
-        each.weight = len(each.rows) if each.is_complete else 2 * FIRST_ROWS * FIRST_ROWS / max(among, 0.5)
+        each.weight = len(each.rows) if each.is_complete else 2 * FIRST_ROWS * each.times([rarest])
 
 
 def _matching(need: Need, candidates: set[bytes], known: Mapping[_Entries, set[bytes]]) -> set[bytes]:

@@ -9,6 +9,7 @@ element of the table.
 Not here: which parameters exist (`catalog.options.storage_parameters`).
 """
 
+import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
@@ -21,6 +22,7 @@ from dsdb.sql.parse.word_reader import Words, keywords
 UNLOGGED, COMPRESSION, DELETE_COLUMNS, _PARAMETERS = "unlogged", "compression", "delete_columns", "parameters"
 """Keys in the `meta` of a CREATE, a column's definition, and REFERENCES; the last one also of keys."""
 _KEYS = (exp.PrimaryKey, exp.PrimaryKeyColumnConstraint, exp.UniqueColumnConstraint)
+_SIGNATURE_BYTES_MAX = 2_024
 _BEFORE_NAMES = frozenset({"(", ",", ".", "::", "CONSTRAINT", "REFERENCES", "LIKE", "INCLUDING", "EXCLUDING", "COLLATE"})
 """After these words, `compression` is a name."""
 
@@ -118,6 +120,8 @@ class StorageClauses:
                 words.index += 1  # tables have no partitions
             elif depth == 1 and is_table:
                 self._take_of_element()
+            elif depth == 1 and word == "(" and self.tokens[-1].text.lower().endswith("_ops") and words.after(2) == "=":
+                _check_class_options(self.tokens[-1].text.lower(), parse_parameters(words))
             if words.index == begin:
                 depth += (word in ("(", "[")) - (word in (")", "]"))
                 self.tokens.append(words.tokens[begin])
@@ -150,6 +154,17 @@ class StorageClauses:
             _update(tree.this.expressions, self._of_elements)
             _update(tree.this.find_all(*_KEYS, bfs=False), self._of_keys)
             _update(tree.this.find_all(exp.Reference, bfs=False), self._of_references)
+
+
+def _check_class_options(operator_class: str, options: Iterable[StorageParameter]) -> None:
+    """Check the options of an operator class.  The only one is the size of GiST's signatures, which inverted indexes do not have."""
+    if operator_class not in ("gist_trgm_ops", "tsvector_ops"):
+        raise InvalidParameterError(f"operator class {operator_class} has no options")
+    for name, value in options:
+        if name != "siglen":
+            raise InvalidParameterError(f'unrecognized parameter "{name}"')
+        if not re.fullmatch("[0-9]{1,4}", value or "") or not 1 <= int(value or 0) <= _SIGNATURE_BYTES_MAX:
+            raise InvalidParameterError(f'value {value} out of bounds for option "siglen"')
 
 
 def _names(words: Words) -> tuple[str, ...]:

@@ -160,7 +160,8 @@ class KeyRun:
         if self._ends is not None:
             shared, rests = self._shared, self._rests
             return [shared + rests[start:end] for start, end in pairwise(self._ends.tolist())]
-        rows = None if rows is None else np.asarray(rows, np.int64)
+        if rows is not None:
+            rows = np.arange(rows.start, rows.stop, rows.step) if isinstance(rows, range) else np.asarray(rows, np.int64)
         assert self._differing is not None
         width, length = len(self._differing), len(self._shared)
         words = self.words if rows is None else self.words[rows]

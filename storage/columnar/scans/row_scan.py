@@ -37,8 +37,9 @@ def scan_rows(
     reverse: bool = False,
     chunk_rows: int = SCAN_CHUNK_ROWS,
     source: mvcc.EntrySource = mvcc.entries,
+    only_keys: bool = False,
 ) -> Iterator[_Chunk]:
-    """Return the visible rows of a span, as `mvcc.scan` does, in chunks of about `chunk_rows`.
+    """Return the visible rows of a span, as `mvcc.scan` does, in chunks of about `chunk_rows`.  only_keys: values may be empty.
 
     Raises IntentsFoundError and CorruptionError.
     """
@@ -47,7 +48,7 @@ def scan_rows(
     pieces = _pieces_backwards if reverse else _pieces
     merged = _merged_backwards if reverse else _merged
     for part, over in pieces(blocks.reader, span, view, chunk_rows, source):
-        for keys, values in merged(blocks, part, over, view, min(max(chunk_rows, len(over[0])), ROWS_AT_ONCE)):
+        for keys, values in merged(blocks, part, over, view, min(max(chunk_rows, len(over[0])), ROWS_AT_ONCE), only_keys):
             if None in values:
                 # Leave out deleted rows.
                 keys = [key for key, value in zip(keys, values) if value is not None]
@@ -118,7 +119,7 @@ def _pieces_backwards(reader: Reader, span: Span, view: View, chunk_rows: int, s
 # ---- Blocks ----
 
 
-def _merged(blocks: Blocks, part: Span, over: Layer, view: View, rows_max: int) -> Iterator[Layer]:
+def _merged(blocks: Blocks, part: Span, over: Layer, view: View, rows_max: int, only_keys: bool) -> Iterator[Layer]:
     """Yield the visible rows of a part of the span in ascending pieces; None as value means deleted."""
     at = part.start
     for entry in blocks.entries(part):
@@ -126,12 +127,12 @@ def _merged(blocks: Blocks, part: Span, over: Layer, view: View, rows_max: int) 
         for first in range(low, max(high, low + 1), rows_max):
             last = min(first + rows_max, high)
             end = min(key_after(entry.last_key), part.end) if last == high else blocks.keys(entry).key(last)
-            yield _piece(blocks, entry, (first, last), view, history, cut_layer(over, at, end), Span(at, end))
+            yield _piece(blocks, entry, (first, last), view, history, cut_layer(over, at, end), Span(at, end), only_keys)
             at = end
     yield cut_layer(over, at, part.end)
 
 
-def _merged_backwards(blocks: Blocks, part: Span, over: Layer, view: View, rows_max: int) -> Iterator[Layer]:
+def _merged_backwards(blocks: Blocks, part: Span, over: Layer, view: View, rows_max: int, only_keys: bool) -> Iterator[Layer]:
     """Yield the pieces of `_merged` in descending order.  The rows of each piece ascend."""
     at = part.end
     for entry in blocks.entries(part, reverse=True):
@@ -139,7 +140,7 @@ def _merged_backwards(blocks: Blocks, part: Span, over: Layer, view: View, rows_
         for last in range(high, min(low, high - 1), -rows_max):
             first = max(last - rows_max, low)
             start = max(entry.first_key, part.start) if first == low else blocks.keys(entry).key(first)
-            yield _piece(blocks, entry, (first, last), view, history, cut_layer(over, start, at), Span(start, at))
+            yield _piece(blocks, entry, (first, last), view, history, cut_layer(over, start, at), Span(start, at), only_keys)
             at = start
     yield cut_layer(over, part.start, at)
 
@@ -156,7 +157,9 @@ def _seen(blocks: Blocks, entry: BlockEntry, part: Span, view: View) -> tuple[in
     return low, high, VersionPicker(View(view.ts)).take(*blocks.history(entry))
 
 
-def _piece(blocks: Blocks, entry: BlockEntry, bounds: tuple[int, int], view: View, history: Layer, over: Layer, span: Span) -> Layer:
+def _piece(
+    blocks: Blocks, entry: BlockEntry, bounds: tuple[int, int], view: View, history: Layer, over: Layer, span: Span, only_keys: bool
+) -> Layer:
     """Merge the visible rows of a block's history, of its current rows, and of the delta."""
     rows: Sequence[int] = range(*bounds)
     if rows and view.ts < entry.max_ts:
@@ -167,5 +170,5 @@ def _piece(blocks: Blocks, entry: BlockEntry, bounds: tuple[int, int], view: Vie
         hidden = set(over[0])
         rows = [row for row, key in zip(rows, keys) if key not in hidden]
         keys = [key for key in keys if key not in hidden]
-    values: list[bytes | None] = [*blocks.row_values(entry, rows)]
+    values: list[bytes | None] = [b""] * len(keys) if only_keys else [*blocks.row_values(entry, rows)]
     return merge_layers(merge_layers(cut_layer(history, *span), (keys, values)), over)

@@ -9,6 +9,7 @@ from tests.lives.schema import Column, quoted
 TABLES_MAX = 6
 INDEX_NAMES = ("i", "j", "k", "My Index", "l", "m")
 KEY_SORTS = ("int", "text", "numeric", "date", "timestamptz", "timestamp", "uuid", "enum", "row", "bool", "bytea", "float")
+_SEARCHES = {"jsonb": ("@>",), "int[]": ("@>", "&&", "<@")}
 _ACTIONS = ("CASCADE", "CASCADE", "SET NULL", "RESTRICT", "NO ACTION")
 OBJECT_WORDS = {"r": "TABLE", "v": "VIEW", "m": "MATERIALIZED VIEW", "i": "INDEX", "S": "SEQUENCE"}
 
@@ -145,6 +146,21 @@ def create_index(draw: Draw) -> str:
     name = draw.maybe(quoted(draw.fresh(INDEX_NAMES, (each.name for each in draw.schema.relations))) + " ", 0.6)
     rest = draw.maybe(f" INCLUDE ({draw.pick(table.columns)})", 0.15) + draw.maybe(f" WHERE {draw.condition(table.columns)}", 0.25)
     return f"CREATE {draw.maybe('UNIQUE ', 0.25)}INDEX {name}ON {draw.name(table)} ({listed(keys)}){rest}"
+
+
+@kind(2)
+def create_inverted_index(draw: Draw) -> str:
+    table = draw.relation()
+    columns = draw.some(column for column in table.columns if column.sort in _SEARCHES)
+    keys = [f"{column}{draw.maybe(' jsonb_path_ops') if column.sort == 'jsonb' else ''}" for column in columns]
+    return f"CREATE INDEX ON {draw.name(table)} USING gin ({listed(keys)}){draw.maybe(f' WHERE {draw.condition(table.columns)}', 0.2)}"
+
+
+@kind(2)
+def search(draw: Draw) -> str:
+    table = draw.relation()
+    column = draw.pick(column for column in table.columns if column.sort in _SEARCHES)
+    return f"SELECT {column} FROM {draw.name(table)} WHERE {column} {draw.pick(_SEARCHES[column.sort])} {literal(draw.text_for(column))}"
 
 
 @kind()

@@ -187,8 +187,7 @@ CREATE INDEX ON t USING gin (doc) WITH (fillfactor = 50);
 
 CREATE INDEX ON t USING gist (title gist_trgm_ops (siglen = 32));
 ---
-42704 data type character varying has no default operator class for access method "gist"
-hint: You must specify an operator class for the index or define a default operator class for the data type.
+CREATE INDEX
 
 ALTER TABLE t CLUSTER ON t_doc_idx;
 ---
