@@ -18,7 +18,7 @@ RELATION_NAMES = ("t", "u", "v", "w", "x", "y", "z", "Order", "my table", "a.b",
 TYPES = (
     *("int", "int", "int", "bigint", "smallint", "numeric(8,2)", "numeric", "double precision", "text", "text", "varchar(3)"),
     *("varchar(20)", "bool", "date", "timestamp", "timestamptz", "timestamptz", "uuid", "bytea", "jsonb", "int[]", "timestamptz[]"),
-    *("macaddr", "inet", "int4range", "tstzrange", "vector(2)"),
+    *("macaddr", "inet", "int4range", "tstzrange", "vector(2)", "tsvector"),
 )
 TEXTS = ("", "a", "b", "ab", "Ab", "7", "12", "longer text", "it's", "(", "ß€", "a,b", '"', "--", "overriding", "value", "$1 ?", "\\")
 _TIMES = ("2020-03-01 00:00", "2020-02-29 20:30", "2020-03-08 12:00:00.5", "1999-12-31 23:59:59", "2090-07-01 06:00")
@@ -37,6 +37,7 @@ VALUES: dict[str, Sequence[str]] = {
     "inet": ("10.1.2.3", "10.1.2.3/8", "10.0.0.0/8", "9.255.0.1/32", "::1", "2001:DB8:0::1/64"),
     "int4range": ("empty", "[1,5)", "(0,4]", "[1,10]", "(,3)", "[2,)"),
     "tstzrange": ("empty", "[2020-03-01,2020-03-08 12:00:00.5)", "(,2020-03-01 08:00+09]", "[2020-02-29 20:30,)"),
+    "tsvector": ("", "a", "a:1 b:2A", "b:1 'it''s':3", "ab:2,5C größe"),
     "bytea": ("\\x", "\\x00", "\\x61ff", "abc"),
     "jsonb": ('{"k": 1}', '{"k": "a", "m": [1, 2]}', "{}", "[1]", '"12"', '{"k": null}'),
     "int[]": ("{}", "{1}", "{1,2,3}", "{2,NULL}", "{{1,2},{NULL,3}}", "[0:1]={1,2}"),
@@ -52,12 +53,14 @@ _EXPRESSIONS: dict[str, Sequence[tuple[str, str]]] = {
     "float": (("float", "({} / 2)"), ("int", "{}::float8")),
     "text": (("text", "lower({})"), ("text", "({} || 'x')"), ("text", "left({}, 2)"), ("int", "{}::text"), ("jsonb", "({} ->> 'k')"),
              ("enum", "{}::text"), ("timestamptz", "{}::text"), ("text", "nullif({}, '')")),
-    "bool": (("int", "({} > 2)"), ("text", "({} !~ 'a' IS NULL)"), ("bool", "(NOT {})"), ("jsonb", "({} ? E'k')")),
+    "bool": (("int", "({} > 2)"), ("text", "({} !~ 'a' IS NULL)"), ("bool", "(NOT {})"), ("tsvector", "({} @@ 'a:* & !b')"),
+             ("jsonb", "({} ? E'k')")),
     "date": (("date", "({} + 1)"), ("timestamp", "{}::date"), ("timestamptz", "{}::date")),
     "timestamp": (("timestamp", "({} + INTERVAL '1 day')"), ("timestamptz", "({} AT TIME ZONE 'UTC')"), ("timestamptz", "{}::timestamp")),
     "timestamptz": (("timestamptz", "date_trunc('day', {})"), ("timestamp", "{}::timestamptz"), ("date", "{}::timestamptz")),
     "jsonb": (("jsonb", "({} -> 'm')"),),
     "int[]": (("int[]", "array_replace({}, 2, 1)"), ("int[]", "({})[1:2]")),
+    "tsvector": (("text", "to_tsvector('english', {})"), ("tsvector", "setweight({}, 'B')")),
 }  # fmt: skip
 """For each class, expressions of it that cannot fail: the class of the argument, and the text."""
 

@@ -58,6 +58,7 @@ from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.extensions.citext import IGNORING_CASE
 from dsdb.sql.functions.strings import similar_pattern
+from dsdb.sql.parse.operators.precedence import PREFIX_SYMBOL
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import BOOL, DATE, DOUBLE, INT, NUMERIC, REAL, TEXT, VARBIT, SqlType, TypeName, array_of
@@ -513,7 +514,9 @@ def _bind_prefix(node: exp.Expr, binder: Binder) -> exp.Expr:
             return converted(operand, _negative, type_of(operand))
     if isinstance(node, exp.Sqrt | exp.Cbrt):
         operand = coerce(operand, DOUBLE)  # there is no |/ of a DECIMAL
-    name = _PREFIX[type(node)]
+    name = node.meta.get(PREFIX_SYMBOL, _PREFIX[type(node)])
+    if name == "!!" and type_of(operand) == BOOL:
+        return operand  # as in MySQL
     return make_call(name, [operand], position_of(node), node=type(node)() if name in ("neg", "~") else None)
 
 

@@ -102,7 +102,7 @@ def bind_set_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder)
     values = [value for _, value in columns]
     if len(columns) == 1:
         return values[0]
-    if name == UNNEST:
+    if name == UNNEST and len(arguments) > 1:
         raise _no_such_function(name, list(map(binder.bind, arguments)), position, "It takes several arrays only in FROM.")
     return make_row(values, row_of([field for field, _ in columns], map(type_of, values)), has_free_items=True)
 

@@ -22,6 +22,7 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.parse.objects.collation_statements import collation_parts
 from dsdb.sql.parse.operators.names import OPERATOR_NODES
+from dsdb.sql.parse.operators.precedence import PREFIX_SYMBOL
 
 
 class Style(enum.Enum):
@@ -227,7 +228,7 @@ class ExpressionPrinter:
                 return Printed(f"-{digits}", Level.CAST)
             name = "numeric" if not digits.isdigit() or int(digits) > 2**63 else "bigint" if int(digits) > 2**31 else "integer"
             return Printed(f"'-{digits}'::{name}", Level.CAST)
-        return Printed(f"{_PREFIXES[type(node)]} {self.operand(node.this, Level.ATOM)}", Level.OPERATOR)
+        return Printed(f"{node.meta.get(PREFIX_SYMBOL, _PREFIXES[type(node)])} {self.operand(node.this, Level.ATOM)}", Level.OPERATOR)
 
     # ---- Conditions ----
 

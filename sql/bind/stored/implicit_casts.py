@@ -19,6 +19,8 @@ from dsdb.sql.errors import SqlError, UndefinedColumnError
 from dsdb.sql.functions import BY_NAME
 from dsdb.sql.types.sql_type import DOUBLE, NUMERIC, TEXT, UNKNOWN, SqlType, TypeName, array_of
 
+TAKES_JSON_PATH = "takes_json_path"
+"""Key in the `meta` of the operator `@@`: whether it is that of JSON."""
 _NODES_MAX = 500
 """Larger trees stay as they are, because each operand is bound by itself."""
 _OF_NUMBERS = (exp.EQ, exp.NEQ, exp.LT, exp.LTE, exp.GT, exp.GTE, exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Mod, exp.Between, exp.In)
@@ -51,12 +53,17 @@ def put_implicit_casts(tree: exp.Expr, columns: Mapping[tuple[str, ...], SqlType
         except SqlError:
             return UNKNOWN
 
-    for node in reversed(nodes) if len(nodes) <= _NODES_MAX else ():
-        if not isinstance(node, _OF_TEXTS) and not _takes_text(node):
+    for node in reversed(nodes):
+        is_match = isinstance(node, exp.Operator) and node.args["operator"] == "@@"
+        if not is_match and (len(nodes) > _NODES_MAX or not (isinstance(node, _OF_TEXTS) or _takes_text(node))):
             continue
         operands = list(node.iter_expressions())
         types = [type_of_operand(operand) for operand in operands]
         names = {type_.name for type_ in types}
+        if is_match:
+            # Else it is full-text search.
+            left, right = type_of_operand(node.this), type_of_operand(node.expression)
+            node.meta[TAKES_JSON_PATH] = left.is_json or (left == UNKNOWN and right.is_text)
         if isinstance(node, exp.In) and len(node.expressions) > 1 and types[0].name is TypeName.VARCHAR:
             _put_array_of_texts(node)
         elif TypeName.VARCHAR in names and TypeName.CHAR not in names:

@@ -20,7 +20,7 @@ from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.routines.arguments import call_in
 from dsdb.sql.bind.stored.expression_printer import IS_DOMAIN_VALUE, IS_JSON_PATH, QUALIFIERS, Level, Style
-from dsdb.sql.bind.stored.implicit_casts import put_implicit_casts
+from dsdb.sql.bind.stored.implicit_casts import TAKES_JSON_PATH, put_implicit_casts
 from dsdb.sql.bind.stored.object_names import (
     put_collation_names,
     put_constant_names,
@@ -186,7 +186,7 @@ def _qualify_extensions(tree: exp.Expr, names: Names) -> None:
 def _cast_json_paths(tree: exp.Expr) -> None:
     """Give the paths of JSON functions and operators PostgreSQL's type.  In dsdb they are texts, which PostgreSQL would refuse."""
     paths = [node.expression for node in tree.find_all(exp.JSONBPathExists)]
-    paths += [node.expression for node in tree.find_all(exp.Operator) if node.args["operator"] == "@@"]
+    paths += [node.expression for node in tree.find_all(exp.Operator) if node.meta.get(TAKES_JSON_PATH)]
     paths += [path for node in tree.find_all(exp.Anonymous) if node.name.startswith("jsonb_path_") for path in node.expressions[1:2]]
     for path in paths:
         if not isinstance(path, exp.Kwarg):

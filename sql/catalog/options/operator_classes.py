@@ -109,6 +109,7 @@ _CLASSES = """
     10082 gist multirange_ops 4537 t
     10018 spgist inet_ops 869 t
     10079 spgist range_ops 3831 t
+    10075 gist tsquery_ops 3615 t
     13200 gin gin_trgm_ops 25 f
     13201 gist gist_trgm_ops 25 f
     13210 gin bit_ops 1560 t

@@ -149,6 +149,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "<->(tsquery, tsquery) -> tsquery": _joiner(PHRASE, 1),
     "tsquery_and(tsquery, tsquery) -> tsquery": _joiner(AND),
     "tsquery_or(tsquery, tsquery) -> tsquery": _joiner(OR),
+    "!!(tsquery) -> tsquery": _negated,
     "tsquery_not(tsquery) -> tsquery": _negated,
     "tsquery_phrase(tsquery, tsquery) -> tsquery": _joiner(PHRASE, 1),
     "tsquery_phrase(tsquery, tsquery, int4) -> tsquery": _joiner(PHRASE),

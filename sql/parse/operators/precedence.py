@@ -19,6 +19,8 @@ from sqlglot.tokenizer_core import Token, TokenType
 from dsdb.sql.parse.operators.names import OPERATOR_NODES
 from dsdb.sql.parse.word_reader import keyword
 
+PREFIX_SYMBOL = "prefix symbol"
+"""Key in the `meta` of a BitwiseNot that stands for another prefix operator, which sqlglot lacks."""
 _SUM, _SIGN = 7, 10
 _LEVELS: dict[type[exp.Expr], int] = {
     exp.Pow: 9,
@@ -67,7 +69,8 @@ def apply_precedence(tree: exp.Expr, tokens: Sequence[Token]) -> exp.Expr:
         node.replace(exp.Not(this=_NEGATED[type(node)](this=node.this, expression=node.args["expression"])))
     if any(token.text == "!!" for token in tokens):
         for node in reversed([node for node in tree.find_all(exp.BitwiseNot) if isinstance(node.this, exp.Cbrt)]):
-            node.replace(exp.Anonymous(this="tsquery_not", expressions=[node.this.this]))
+            node.set("this", node.this.this)
+            node.meta[PREFIX_SYMBOL] = "!!"
     return tree
 
 

@@ -1,8 +1,8 @@
-"""The operator class of TSVECTOR, for `@@`.  An entry is a lexeme; the test of each row looks at positions and weights."""
+"""The operator classes of TSVECTOR, for `@@`, and of TSQUERY, for `@>`.  An entry is a lexeme, without positions and weights."""
 
 from dsdb.sql.table.inverted.operator_class import EVERYTHING, INVERTED_CLASSES, NOTHING, InvertedClass, Need, all_of, any_of, starting_with
 from dsdb.sql.types.search.documents import words_of
-from dsdb.sql.types.search.queries import OR, Not, Query, Term
+from dsdb.sql.types.search.queries import OR, Not, Query, Term, terms_of
 from dsdb.sql.types.search.query_syntax import query_of
 from dsdb.sql.types.sql_type import SqlType
 
@@ -20,4 +20,11 @@ def _word_class(_: SqlType) -> InvertedClass:
     return InvertedClass(lambda document: map(str.encode, words_of(document)), dict.fromkeys(places, lambda query: _need(query_of(query))))
 
 
-INVERTED_CLASSES["tsvector_ops"] = _word_class
+def _query_class(_: SqlType) -> InvertedClass:
+    def entries(value: str) -> list[bytes]:
+        return [term.lexeme.encode() for term in terms_of(query_of(value))]
+
+    return InvertedClass(entries, dict.fromkeys([("@>", 0), ("<@", 1)], lambda value: all_of(entries(value))))
+
+
+INVERTED_CLASSES.update(tsvector_ops=_word_class, tsquery_ops=_query_class)

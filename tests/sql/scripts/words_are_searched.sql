@@ -285,3 +285,14 @@ ALTER TABLE
 INSERT INTO notes (id) VALUES (4);
 ---
 42703 column "body" does not exist
+
+# Views show the operators as PostgreSQL reads them.  Only that of JSON takes a path.
+CREATE VIEW found AS SELECT !! 'a'::tsquery && 'b' AS one, words @@ 'cat' AS two, '{}'::jsonb @@ '$.a' AS three, (unnest(words)).lexeme FROM posts WHERE id = 3;
+---
+CREATE VIEW
+
+SELECT *, replace(pg_get_viewdef('found', true), E'\n', '') FROM found;
+---
+one | two | three | lexeme | replace
+!'a' & 'b' | f | NULL | dog |  SELECT (!! ('''a'''::tsquery)) && '''b'''::tsquery AS one,    posts.words @@ '''cat'''::tsquery AS two,    '{}'::jsonb @@ '$.a'::jsonpath AS three,    (unnest(posts.words)).lexeme AS lexeme   FROM posts  WHERE posts.id = 3;
+SELECT 1
