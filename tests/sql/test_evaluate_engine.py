@@ -93,6 +93,12 @@ VALUES: dict[str, st.SearchStrategy[Any]] = {
         own.sql_name: st.lists(st.sampled_from([0.0, -0.0, 1.0, -2.5, 0.1, 300.0]), min_size=2, max_size=3).map(own.packed)
         for own in VECTOR_TYPES
     },
+    "tsvector": st.sampled_from(["", "'a'", "'a':1 'abc':2A,5", "'a b':3 'b':1C"]),
+    "tsquery": st.sampled_from(["", "'a'", "'a' <-> 'ab':*", "'b':C | 'abc'", "!'a'"]),
+    "regconfig": st.sampled_from(["simple", "english"]),
+    "char": st.sampled_from("Abx"),
+    "char[]": st.lists(st.sampled_from("Ad"), max_size=2).map(tuple),
+    "float4[]": st.just((0.25, 0.5, 0.5, 1.0)),
     "bit": st.text("01", max_size=4),
     "varbit": st.text("01", max_size=4),
     "jsonb": (_DOCUMENTS | st.lists(_SCALARS, max_size=2) | _SCALARS).map(jsonb_text),
@@ -106,6 +112,7 @@ TYPES = {
         ("bool", "BOOL"), ("int2", "SMALLINT"), ("int4", "INT"), ("int8", "BIGINT"), ("float4", "REAL"), ("float8", "DOUBLE"),
         ("numeric", "DECIMAL"), ("text", "TEXT"), ("bytea", "BYTEA"), ("date", "DATE"), ("time", "TIME"), ("timestamp", "TIMESTAMP"),
         ("timestamptz", "TIMESTAMPTZ"), ("interval", "INTERVAL"), ("uuid", "UUID"),
+        ("tsvector", "TSVECTOR"), ("tsquery", "TSQUERY"), ("regconfig", "REGCONFIG"), ("char", "INTERNAL_CHAR"),
         ("bit", "BIT"), ("varbit", "VARBIT"), ("bpchar", "CHAR"), ("jsonb", "JSONB"), ("macaddr", "MACADDR"),
         ("macaddr8", "MACADDR8"), ("inet", "INET"), ("cidr", "CIDR"),
         ("anyrange", "INT4RANGE"), ("anymultirange", "INT4MULTIRANGE"), ("subtype", "INT"),
@@ -114,6 +121,7 @@ TYPES = {
 }  # fmt: skip
 """One column type for each type code."""
 TYPES |= {"anyarray": array_of(TYPES["int4"]), "int4[]": array_of(TYPES["int4"]), "text[]": array_of(TEXT)}
+TYPES |= {"char[]": array_of(TYPES["char"]), "float4[]": array_of(TYPES["float4"])}
 
 FIELDS = [
     "year",
