@@ -32,6 +32,7 @@ from dsdb.sql.bind.bound import (
     vector_function_of,
 )
 from dsdb.sql.bind.engine_casts import engine_cast, engine_type
+from dsdb.sql.bind.filtered_calls import filtered_call
 from dsdb.sql.bind.large_values import large_values_in_text, move_to_table
 from dsdb.sql.bind.scalars.arrays import is_flat
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
@@ -412,7 +413,7 @@ def _direction(item: exp.Expr) -> str:
 
 
 def _render_filter(node: exp.Expr) -> str:
-    return _render_call(node.this, _filter_clause(node))
+    return _render_call(filtered_call(node), _filter_clause(node))
 
 
 def _filter_clause(node: exp.Expr) -> str:
@@ -422,7 +423,7 @@ def _filter_clause(node: exp.Expr) -> str:
 def _render_window(node: exp.Expr) -> str:
     call, clause = node.this, ""
     if isinstance(call, exp.Filter):
-        clause, call = _filter_clause(call), call.this
+        clause, call = _filter_clause(call), filtered_call(call)
     parts = []
     if node.args.get("partition_by"):
         parts.append("PARTITION BY " + ", ".join(_sort_key(item, render(item)) for item in node.args["partition_by"]))

@@ -198,3 +198,21 @@ SELECT (SELECT s.shop + 1), count(*) FROM sale s GROUP BY (SELECT s.shop + 1) OR
 2 | 2
 3 | 1
 SELECT 2
+
+# Arguments are not computed for the rows that FILTER drops, also in the engine.
+
+CREATE TABLE tens AS SELECT n, n % 10 AS ten FROM generate_series(1, 3000) AS g(n);
+---
+SELECT 3000
+
+SELECT sum(10 / ten) FILTER (WHERE ten > 0), array_agg(DISTINCT 9 / ten ORDER BY 9 / ten) FILTER (WHERE ten > 2), percentile_disc(0.5) WITHIN GROUP (ORDER BY 9 / ten) FILTER (WHERE ten > 0) FROM tens;
+---
+sum | array_agg | percentile_disc
+7800 | {1,2,3} | 1
+SELECT 1
+
+SELECT max(s) FROM (SELECT sum(10 / ten) FILTER (WHERE ten > 0) OVER (ORDER BY n) AS s FROM tens) AS sums;
+---
+max
+7800
+SELECT 1
