@@ -23,7 +23,8 @@ from sqlalchemy.engine.processors import to_decimal_processor_factory, to_float
 
 import dsdb
 from dsdb.driver.connection import Connection, connect
-from dsdb.sql.types.sql_type import TypeName
+from dsdb.sql.types.builtin.vectors import VectorType
+from dsdb.sql.types.sql_type import DEFINITIONS, SqlType, TypeName
 from dsdb.sqlalchemy.many_parameters import DsdbExecutionContext
 from dsdb.sqlalchemy.targets import target_of
 
@@ -67,12 +68,23 @@ class _Interval(INTERVAL):
         return lambda value: f"INTERVAL '{value.days} days {value.seconds}.{value.microseconds:06} seconds'"
 
 
+class _Context(DsdbExecutionContext):
+    def get_result_processor(self, type_: Any, colname: str, coltype: Any) -> Any:
+        """Return the conversion of a column's values.  The types of pgvector's package expect a vector's text, not the driver's list."""
+        process = super().get_result_processor(type_, colname, coltype)
+        own = DEFINITIONS.get(coltype)
+        if process is None or not isinstance(own, VectorType):
+            return process
+        write = own.writer(SqlType(own.name))
+        return lambda items: process(None if items is None else write(own.packed(items)))
+
+
 class DsdbDialect(PGDialect):
     """SQLAlchemy's dialect for `dsdb://` URLs."""
 
     driver = "dsdb"
     default_paramstyle = "qmark"
-    execution_ctx_cls = DsdbExecutionContext
+    execution_ctx_cls = _Context
     supports_statement_cache = True
     supports_native_json_deserialization = True
     colspecs = {  # noqa: RUF012 (SQLAlchemy declares it for instances)

@@ -1,6 +1,7 @@
 """Vectors on every way in and out: NumPy, Arrow, data frames, files, PostgreSQL's binary form, functions in Python, backups and dumps."""
 
 import struct
+from collections.abc import Callable
 from pathlib import Path
 
 import numpy as np
@@ -9,6 +10,8 @@ import psycopg
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+import sqlalchemy
+from sqlalchemy.types import UserDefinedType
 
 import dsdb
 from dsdb.driver.connection import Connection
@@ -108,3 +111,18 @@ def test_function_in_python() -> None:
             assert own.execute("SELECT scaled(v, 2) FROM notes ORDER BY id").fetchall() == [([2, 4],), (None,)]
             with pytest.raises(dsdb.DataError, match="NaN not allowed"):
                 own.execute("SELECT scaled(v, 'NaN') FROM notes").fetchall()
+
+
+def test_what_the_package_pgvector_needs(port: int) -> None:
+    class Vector(UserDefinedType[str]):
+        cache_ok = True
+
+        def result_processor(self, dialect: object, coltype: object) -> Callable[[str | None], str | None]:
+            return lambda text: text
+
+    engine = sqlalchemy.create_engine(f"dsdb://root@127.0.0.1:{port}/defaultdb")
+    with engine.connect() as connection:
+        query = sqlalchemy.text("SELECT '[0.1,2]'::vector AS v, NULL::vector AS w").columns(v=Vector(), w=Vector())
+        assert connection.execute(query).all() == [("[0.1,2]", None)]
+        assert connection.exec_driver_sql("SELECT to_regtype('_vector'), to_regtype('_sparsevec')").all() == [("vector[]", None)]
+    engine.dispose()

@@ -406,3 +406,12 @@ def test_a_directory_entry_under_a_wrong_key_is_refused() -> None:
     assert stored is not None
     with pytest.raises(CorruptionError, match="of another place"):
         decode_entry(b"l", stored)
+
+
+def test_a_column_of_vectors_is_an_aligned_matrix() -> None:
+    for rows in range(5, 9):
+        matrix = np.random.default_rng(rows).random((rows, 3), dtype=np.float32)
+        values = Chunk(encode_chunk(pa.array([row.tobytes() for row in matrix])), pa.binary()).array()
+        items = np.frombuffer(values.buffers()[2], np.float32)
+        assert items.flags.aligned
+        assert np.array_equal(items, matrix.reshape(-1))

@@ -18,7 +18,7 @@ from dsdb.sql.execute.pg_catalog.routine_names import read_function, read_signat
 from dsdb.sql.execute.pg_catalog.shown import USER_OID, Shown, relation_oid
 from dsdb.sql.names import name_parts, quoted_name
 from dsdb.sql.types.sql_type import array_of
-from dsdb.sql.types.type_ids import TYPE_ENTRIES, TYPE_IDS
+from dsdb.sql.types.type_ids import TYPE_ENTRIES, entry_of
 
 
 def relation_id(shown: Shown, text: str) -> int:
@@ -65,7 +65,7 @@ def _type_id(shown: Shown, text: str) -> int:
     if (found := shown.names.type(name_parts(name))) is not None:
         return type_oid(found)
     try:
-        return TYPE_IDS[built_in_type(name).name]
+        return entry_of(built_in_type(name)).oid
     except (SqlError, ValueError):
         raise UndefinedObjectError(f'type "{text}" does not exist') from None
 

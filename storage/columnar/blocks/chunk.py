@@ -247,6 +247,8 @@ class Chunk:
         self.type = data_type if self._list_type is None else pa.binary()
         """The type of the stored values."""
         self._parts = _opened(stored, flags, sizes)
+        if pa.types.is_binary(data_type):
+            self._parts = _aligned(self._parts)
         try:
             self.encoding = Encoding(encoding)
         except ValueError:
@@ -491,6 +493,14 @@ class Chunk:
 def _list_patch(patch: Patch) -> Patch:
     """Return a patch with lists as they are stored."""
     return Patch(patch.places, lists_to_bytes(patch.values).cast(pa.binary()))
+
+
+def _aligned(parts: list[Any]) -> list[Any]:
+    """Align the data of binary values that may be vectors of floats, because NumPy then reads them twice as fast."""
+    if len(parts[2]) % 2 or not pa.py_buffer(parts[2]).address % 4:
+        return parts
+    # Copy all parts, so that none keeps the stored bytes in memory.
+    return [memoryview(np.frombuffer(part, np.uint8).copy()) for part in parts]
 
 
 def _opened(stored: bytes, flags: int, sizes: list[int]) -> list[Any]:
