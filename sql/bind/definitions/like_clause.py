@@ -92,8 +92,9 @@ def _definitions(source: LikeSource, binder: StatementBinder) -> Iterator[str]:
 
 
 def _column_text(table: TableDescriptor, column: ColumnDescriptor, options: frozenset[str], binder: StatementBinder) -> str:
-    text = f"{quoted_name(column.name)} {type_name(column.type, binder.catalog)}" + ("" if column.nullable else " NOT NULL")
     display = display_for_dumps(binder.catalog, table)
+    text = f"{quoted_name(column.name)} {type_name(column.type, binder.catalog)}{display.names.collate_clause(column.type)}"
+    text += "" if column.nullable else " NOT NULL"
     if column.generated is not None:
         return f"{text} GENERATED ALWAYS AS ({display.expression(column.generated, table)}) STORED" if "generated" in options else text
     sequence = None if column.identity is None else binder.sequence(column.identity.sequence_id)

@@ -5,10 +5,11 @@ Not here: evaluating LIMIT and OFFSET, which happens when the query runs (`dsdb.
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import is_constant
+from dsdb.sql.bind.bound import is_constant, type_of
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
 from dsdb.sql.bind.scalars.coerce import coerce, refuse_order
+from dsdb.sql.bind.scalars.collations import refuse_conflict
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidColumnReferenceError, UndefinedColumnError, UndefinedTableError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import position_of
@@ -19,7 +20,7 @@ _NO_LIMIT = ("ALL", "all")
 
 def ordered(element: exp.Expr, node: exp.Expr) -> exp.Ordered:
     """Make an element of ORDER BY from a bound expression, with the direction and NULL order of the unbound element."""
-    refuse_order(node)
+    refuse_conflict(type_of(refuse_order(node)))
     if not isinstance(element, exp.Ordered):
         return exp.Ordered(this=node, desc=False, nulls_first=False)
     refuse_clauses(element, "this", "desc", "nulls_first")

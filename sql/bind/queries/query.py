@@ -25,6 +25,7 @@ from dsdb.sql.bind.queries.select import bind_select, filler
 from dsdb.sql.bind.queries.spelled_sets import spelled_set_operation
 from dsdb.sql.bind.queries.state import Clause, Cte, Environment, QueryState, UserName, refuse_clauses
 from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, refuse_equality, unify, without_fixed_length
+from dsdb.sql.bind.scalars.collations import CollationMismatchError, common_collation, refuse_conflict
 from dsdb.sql.bind.scalars.overloads import canonical_value
 from dsdb.sql.bind.writes.bound_write import holder_of
 from dsdb.sql.errors import (
@@ -182,8 +183,12 @@ def _combined(state: QueryState, node: exp.SetOperation, left: BoundQuery, right
     if len(left.columns) != len(right.columns):
         raise SqlSyntaxError(f"each {word} query must have the same number of columns", position=position_of(node.expression))
     types = []
-    for ours, theirs in zip(left.columns, right.columns):
+    for at, (ours, theirs) in enumerate(zip(left.columns, right.columns)):
         common = common_type([ours.type, theirs.type], word)
+        if common.item_collation is not None:
+            common = common.with_collation(common_collation([_output(left, at), _output(right, at)]))
+        if node.args.get("distinct") or not isinstance(node, exp.Union):
+            refuse_conflict(common)
         # A literal may be longer than the other side's CHAR(n).
         types.append(without_fixed_length(common) if UNKNOWN in (ours.type, theirs.type) else common)
     left, right = cast_query(state, left, types), cast_query(state, right, types)
@@ -204,6 +209,13 @@ def _combined(state: QueryState, node: exp.SetOperation, left: BoundQuery, right
         bound = _wrap(state, bound)
         bound.tree.set("distinct", exp.Distinct(on=exp.Tuple(expressions=[output.this.copy() for output in bound.tree.expressions])))
     return bound
+
+
+def _output(bound: BoundQuery, at: int) -> exp.Expr:
+    """Return the expression of an output, or else a column that stands for it."""
+    found = bound.columns[at]
+    own = next((each.this for each in bound.tree.expressions if each.alias == found.engine_name), None)
+    return column(found.engine_name, found.type, nullable=True, ordinal=0) if own is None else own
 
 
 def _canonical(state: QueryState, bound: BoundQuery) -> BoundQuery:
@@ -304,6 +316,11 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
     if len(step.columns) != len(columns):
         raise SqlSyntaxError("each UNION query must have the same number of columns", position=position_of(query.expression))
     for index, (ours, theirs) in enumerate(zip(columns, step.columns)):
+        if theirs.type.item_collation not in (None, ours.type.item_collation):
+            raise CollationMismatchError(
+                f'recursive query "{name}" column {index + 1} has another collation in its non-recursive term than overall',
+                hint="Use the COLLATE clause to set the collation of the non-recursive term.",
+            )
         if common_type([ours.type, theirs.type]) != ours.type:
             raise DatatypeMismatchError(
                 f'recursive query "{name}" column {index + 1} has type {ours.type} in non-recursive term but type {theirs.type} overall',

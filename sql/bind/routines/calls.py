@@ -19,7 +19,8 @@ from dsdb.sql.bind.routines.polymorphism import choice_for, is_polymorphic, item
 from dsdb.sql.bind.routines.resolution import Candidate, call_text, choose_candidate, no_such_routine, parameters
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import BindContext, Binder
-from dsdb.sql.bind.scalars.coerce import coerce, is_text_list
+from dsdb.sql.bind.scalars.coerce import coerce, in_order_of, is_text_list
+from dsdb.sql.bind.scalars.collations import common_collation, has_collation
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.bind.stored.reading import default_tree
 from dsdb.sql.bind.stored.routine_names import routine_id_of
@@ -185,7 +186,16 @@ def _fitted(routine: RoutineDescriptor, chosen: Candidate, bound: Sequence[exp.E
     # A parameter of the type `record` has the fields of its value.
     types = [(next(inputs) if each.is_input else None, choice.actual(each.type)) for each in routine.arguments]
     actual = tuple([type_of(value) if value is not None and type_ == RECORD else type_ for value, type_ in types])
-    return Resolved(RoutineCall(routine, actual, choice.actual(routine.result)), arguments)
+    resolved = Resolved(RoutineCall(routine, actual, choice.actual(routine.result)), arguments)
+    return _with_collation(resolved) if has_collation(arguments) else resolved
+
+
+def _with_collation(resolved: Resolved) -> Resolved:
+    """Give the inputs and the result of a call the collation of its arguments.  Raises CollationMismatchError."""
+    call, collation = resolved.call, common_collation(resolved.arguments)
+    types = [type_.with_collation(collation) if each.is_input else type_ for each, type_ in zip(call.routine.arguments, call.types)]
+    collated = RoutineCall(call.routine, tuple(types), call.result.with_collation(collation))
+    return Resolved(collated, in_order_of(collation, resolved.arguments))
 
 
 def _converted(value: exp.Expr, type_: SqlType) -> exp.Expr:

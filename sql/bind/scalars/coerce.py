@@ -31,7 +31,7 @@ from dsdb.sql.bind.bound import (
     type_of,
 )
 from dsdb.sql.bind.literal_parameters import UnfitLiteralError
-from dsdb.sql.bind.scalars.collations import common_collation, has_collation
+from dsdb.sql.bind.scalars.collations import common_collation, has_collation, is_explicit
 from dsdb.sql.bind.scalars.domains import checked
 from dsdb.sql.bind.scalars.row_conversions import common_row_type, has_json, with_open_fields
 from dsdb.sql.bind.scalars.row_values import items_of_row, make_row
@@ -118,6 +118,8 @@ def coerce(node: exp.Expr, target: SqlType, context: CastContext = CastContext.I
 def to_domain(node: exp.Expr, target: SqlType, convert: Callable[[exp.Expr, SqlType], exp.Expr]) -> exp.Expr:
     """Convert a node to a type that has domains, and check their constraints.  convert: converts it to the base type."""
     target = _keeping_collation(type_of(node), target)
+    if target.item_collation is not None and is_explicit(node):
+        target = target.with_collation(type_of(node).item_collation)
     if declared_type(node) == target:
         return node
     base = target.base

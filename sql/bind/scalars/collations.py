@@ -15,7 +15,8 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import type_of
 from dsdb.sql.errors import SqlError
-from dsdb.sql.types.collation import DEFAULT_NAME, Collation, merged
+from dsdb.sql.types.collation import DEFAULT_NAME, INDETERMINATE, Collation, merged
+from dsdb.sql.types.sql_type import SqlType
 
 EXPLICIT = "is collated"
 """Mark of the result of COLLATE."""
@@ -34,14 +35,23 @@ def has_collation(nodes: Sequence[exp.Expr]) -> bool:
 
 def common_collation(nodes: Sequence[exp.Expr]) -> Collation | None:
     """Return the collation that follows from some bound operands; None for the default.  Raises CollationMismatchError."""
-    explicit = list(dict.fromkeys([type_of(node).item_collation for node in nodes if _is_explicit(node)]))
+    explicit = list(dict.fromkeys([type_of(node).item_collation for node in nodes if is_explicit(node)]))
     if len(explicit) > 1:
         one, other = (each or DEFAULT_NAME for each in explicit[:2])
         raise CollationMismatchError(f'collation mismatch between explicit collations "{one}" and "{other}"')
     return explicit[0] if explicit else merged([type_of(node).item_collation for node in nodes])
 
 
-def _is_explicit(node: exp.Expr) -> bool:
+def refuse_conflict(type_: SqlType) -> None:
+    """Raise CollationMismatchError if values that are sorted or grouped come from columns with different collations."""
+    if type_.item_collation == INDETERMINATE:
+        hint = "You can choose the collation by applying the COLLATE clause to one or both expressions."
+        raise CollationMismatchError("collation mismatch between implicit collations", hint=hint)
+
+
+def is_explicit(node: exp.Expr) -> bool:
+    """Tell whether a clause COLLATE decides the collation of a bound node."""
+
     def ends_search(part: exp.Expr) -> bool:
         return isinstance(part, exp.Query | exp.Order) or ("type" in part.meta and not type_of(part).is_collatable)
 

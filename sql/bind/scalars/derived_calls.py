@@ -9,11 +9,14 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import constant, mark, type_of
 from dsdb.sql.bind.scalars.binder import Binder
-from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, with_blanks
+from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, with_blanks
 from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.errors import DatatypeMismatchError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.texts.trigrams import SIMILARITY_THRESHOLD
+from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.types.collation import DEFAULT_NAME, INDETERMINATE
 from dsdb.sql.types.sql_type import BOOL, BYTEA, DATE, INT, REAL, TEXT, TIMESTAMP, TIMESTAMPTZ
 from dsdb.sql.types.type_ids import entry_of
 
@@ -62,6 +65,23 @@ def _bind_column_size(node: exp.Expr, arguments: list[exp.Expr], binder: Binder)
     return make_call("+", [size, header], None)
 
 
+def _bind_collation_for(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+    """Bind pg_collation_for(): the name of an expression's collation, or NULL if it has none."""
+    bound, names = [binder.bind(argument) for argument in arguments], binder.context.names
+    if len(bound) != 1:
+        return make_call(node.name, bound, position_of(node))
+    found = type_of(bound[0]).item_collation
+    if is_unknown(bound[0]) or found == INDETERMINATE:
+        return constant(None, TEXT)
+    if not type_of(bound[0]).is_collatable:
+        raise DatatypeMismatchError(f"collations are not supported by type {type_of(bound[0])}", position=position_of(node))
+    parts = (str(found or DEFAULT_NAME),) if found is None or names is None else names.collation_parts(found)
+    # The argument stays, because an aggregate in it changes the number of rows.
+    is_computed = make_call("starts_with", [make_call("pg_typeof", [collated(bound[0], None)], None), constant("", TEXT)], None)
+    name = constant(".".join(map(quoted_name, parts)), TEXT)
+    return mark(exp.Case(ifs=[exp.If(this=is_computed, true=name)], default=name.copy()), TEXT)
+
+
 def _bind_quoting(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
     """Bind quote_literal() or quote_nullable(), which cast a value of any type to text."""
     return make_call(str(node.this), [coerce(binder.bind(each), TEXT, CastContext.ASSIGNMENT) for each in arguments], position_of(node))
@@ -83,6 +103,7 @@ DERIVED_CALLS: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]]
     "timeofday": _bind_time_of_day,
     "random": _bind_random,
     **dict.fromkeys(("show_limit", "set_limit"), _bind_trigram_limit),
+    "pg_collation_for": _bind_collation_for,
     "pg_column_size": _bind_column_size,
     **dict.fromkeys(("quote_literal", "quote_nullable"), _bind_quoting),
 }

@@ -148,6 +148,10 @@ def _needs_cast(array: SqlType) -> bool:
 
 
 def _comparable_arrays(left: exp.Expr, right: exp.Expr, symbol: str) -> tuple[exp.Expr, exp.Expr]:
+    if is_text_list(left) != is_text_list(right):
+        left, right = (
+            (left, _coerce_unknown(right, type_of(left))) if is_text_list(right) else (_coerce_unknown(left, type_of(right)), right)
+        )
     (left, right), common = unify([left, right], symbol)
     if common.element is not None and common.element.definition.is_padded:
         return coerce(left, array_of(TEXT), _ASSIGNMENT), coerce(right, array_of(TEXT), _ASSIGNMENT)  # without their trailing blanks

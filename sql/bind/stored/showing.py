@@ -119,8 +119,10 @@ class Display(NamedTuple):
 
     def key(self, text: str, table: TableDescriptor) -> str:
         """Show an expression as a key of an index, where PostgreSQL puts all but calls into parentheses."""
-        is_call = call_in(stored_tree(text, Use.DEFAULT, table, self.names)) is not None
-        shown = self.expression(text, table)
+        tree, shown = stored_tree(text, Use.DEFAULT, table, self.names), self.expression(text, table)
+        if isinstance(tree, exp.Collate) and isinstance(tree.this, exp.Column):
+            return shown.removeprefix("(").removesuffix(")")
+        is_call = call_in(tree) is not None
         return shown if is_call and self.style is not Style.PLAIN else f"({shown})"
 
     def policy(self, table: TableDescriptor, policy: PolicyDescriptor, *, of_new_rows: bool) -> str | None:

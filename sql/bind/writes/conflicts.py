@@ -8,6 +8,7 @@ from dsdb.sql.bind.implication import follows
 from dsdb.sql.bind.queries.scope import QueryScope, Relation
 from dsdb.sql.bind.queries.state import Clause, Environment, refuse_clauses
 from dsdb.sql.bind.rewriting import column_names, with_columns
+from dsdb.sql.bind.scalars.collations import EXPLICIT
 from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS, in_formats
 from dsdb.sql.bind.writes.actions import WriteBinder
 from dsdb.sql.bind.writes.bound_write import Conflict
@@ -97,5 +98,13 @@ def _matches(write: WriteBinder, entries: IndexEntries, wanted: set[int | exp.Ex
     scope = QueryScope((Relation(alias=table.name, columns=columns),), columns)
     computed = {each.column_id: write.binder.bind_stored(each.text, Use.INDEX_KEY, table, scope) for each in index.expressions}
     needed = None if index.predicate is None else write.binder.bind_stored(index.predicate, Use.INDEX_PREDICATE, table, scope)
-    is_of_keys = {computed.get(part.column_id, part.column_id) for part in index.columns} == wanted
-    return is_of_keys and all(follows(part, given) for part in conjuncts_of(needed))
+    keys = [computed.get(part.column_id, part.column_id) for part in index.columns]
+    ids = {name: table.columns[at].column_id for name, at in write.relation.source.positions.items()}
+
+    def uncollated(key: int | exp.Expr) -> int | exp.Expr:
+        """Return a key without its clause COLLATE, which ON CONFLICT need not repeat."""
+        if isinstance(key, int) or not isinstance(key, exp.Cast) or EXPLICIT not in key.meta or key in wanted:
+            return key
+        return ids[key.this.name] if isinstance(key.this, exp.Column) else key.this
+
+    return set(map(uncollated, keys)) == wanted and all(follows(part, given) for part in conjuncts_of(needed))

@@ -12,7 +12,7 @@ from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.parse.objects.definition import Definition
-from dsdb.sql.parse.word_reader import TableName, Words
+from dsdb.sql.parse.word_reader import TableName, Words, keywords
 
 _SEPARATOR = "\0"
 
@@ -65,7 +65,15 @@ def _options(words: Words) -> tuple[tuple[str, str], ...]:
 
 
 def join_collation_names(tokens: list[Token]) -> list[Token]:
-    """Make one quoted name of the dotted name after each COLLATE.  Raises SqlSyntaxError."""
+    """Make one quoted name of the dotted name after each COLLATE, and a call of COLLATION FOR.  Raises SqlSyntaxError."""
+    for at in reversed([at for at, token in enumerate(tokens) if token.token_type is TokenType.FOR]):
+        if at and keywords(tokens[at - 1 : at + 2]) == ["COLLATION", "FOR", "("]:
+            first = tokens[at - 1]
+            tokens = [
+                *tokens[: at - 1],
+                Token(TokenType.VAR, "pg_collation_for", first.line, first.col, first.start, first.end),
+                *tokens[at + 1 :],
+            ]
     for at in reversed([at for at, token in enumerate(tokens[:-1]) if token.token_type is TokenType.COLLATE]):
         if at and tokens[at - 1].token_type not in (TokenType.DOT, TokenType.ALIAS):
             words, first = Words(tokens), tokens[at + 1]

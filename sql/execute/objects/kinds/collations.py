@@ -10,6 +10,7 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.collations import CollationDescriptor
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import (
+    DependentObjectsError,
     DuplicateObjectError,
     FeatureNotSupportedError,
     InvalidObjectDefinitionError,
@@ -52,7 +53,7 @@ class UserCollation(MemberObject[CollationDescriptor]):
             place.names.collation(name.parts)
         except SqlError as error:
             return error
-        return FeatureNotSupportedError(f"cannot change or drop collation {name} because it is required by the database system")
+        return DependentObjectsError(f"cannot change or drop collation {name} because it is required by the database system")
 
     @property
     def is_visible(self) -> bool:
