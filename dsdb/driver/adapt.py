@@ -1,7 +1,7 @@
 """Conversion of Python values to parameters of a statement.
 
     bool       BOOL                                         date                          DATE
-    int        INT, BIGINT or NUMERIC, by its size          time                          TIME
+    int        INT, BIGINT or NUMERIC, by its size          time                          TIME, TIMETZ
     float      DOUBLE                                       datetime without a time zone  TIMESTAMP
     Decimal    NUMERIC                                      datetime with a time zone     TIMESTAMPTZ
     str        UNKNOWN: the statement determines the type   timedelta                     INTERVAL
@@ -127,8 +127,10 @@ def json_text(value: dict[Any, Any]) -> str:
 
 
 def _dump_time(value: datetime.time) -> tuple[int, Any]:
+    if value.utcoffset() is not None:
+        return int(TypeName.TIMETZ), value.isoformat()
     if value.tzinfo is not None:
-        raise DataError(f"a time with a time zone ({value}) has no type in dsdb", hint="Give a time without a time zone, or a datetime.")
+        raise DataError(f"the time {value} has no offset in the time zone {value.tzinfo}", hint="Give a fixed offset, or a datetime.")
     return _TIME, ((value.hour * 60 + value.minute) * 60 + value.second) * 1_000_000 + value.microsecond
 
 

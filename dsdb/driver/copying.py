@@ -40,6 +40,7 @@ from dsdb.driver.tables import TableSource, check_zone, time_zones
 from dsdb.sql.plurals import counted
 from dsdb.sql.scanner import MASKED_NAME, MASKED_STRING, masked, written
 from dsdb.sql.types.sql_type import TEXT
+from dsdb.sql.types.styles.formats import Formats
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -380,7 +381,7 @@ def _columns_of(connection: CopyConnection, table: str) -> list[WantedColumn]:
     rows = listed.rows if isinstance(listed, Inline) else [row for batch in _batches(listed) for row in batch.to_pylist()]
     nullable = {(row["column_name"], row["is_nullable"]) if isinstance(row, dict) else (row[0], row[2]) for row in rows}
     columns = [WantedColumn(column.name, column.type, (column.name, True) in nullable) for column in described.shape.columns]
-    zoned = {column.name for column in columns if (column.type.element or column.type).definition.is_utc}
+    zoned = {column.name for column in columns if column.type.definition.reader_in(column.type, Formats("GMT+1"))}
     zone = _session_zone(connection) if zoned else "UTC"
     return [column._replace(zone=zone) if column.name in zoned else column for column in columns]
 

@@ -55,7 +55,7 @@ class TypeObject:
 STRING = TypeObject("STRING", 8, 9, 10, 18, 19, 20, 21)
 BINARY = TypeObject("BINARY", 11)
 NUMBER = TypeObject("NUMBER", 2, 3, 4, 5, 6, 7)
-DATETIME = TypeObject("DATETIME", 12, 13, 14, 15, 16)
+DATETIME = TypeObject("DATETIME", 12, 13, 14, 15, 16, 50)
 ROWID = TypeObject("ROWID")
 
 

@@ -8,7 +8,7 @@
     JSON, JSONB                     dict, list, str, int, float, bool or None
     rows                            tuple               ranges        dsdb.Range, or a dsdb.Multirange of them
     INET, CIDR                      ipaddress's address or interface, and its network
-    VECTOR, HALFVEC                 list of floats
+    VECTOR, HALFVEC                 list of floats      TIMETZ        time with an offset
 
 A value that Python's type cannot hold, such as infinity, a year after 9999 or the time 24:00, raises DataError.
 """
@@ -19,6 +19,7 @@ from typing import Any, TypeAlias
 from dsdb.driver.errors import DataError
 from dsdb.protocol.messages import Column, decode_columns
 from dsdb.sql.errors import SqlError
+from dsdb.sql.types.builtin.numeric import declared_digits
 from dsdb.sql.types.sql_type import SqlType, TypeName
 
 Loader: TypeAlias = Callable[[Any], Any]
@@ -28,7 +29,7 @@ _SHAPES_CACHED_MAX = 1_024
 
 
 def _digits(type_: SqlType) -> tuple[int | None, int | None]:
-    return (type_.precision, type_.scale) if type_.precision is not None else (None, None)
+    return declared_digits(type_) or (None, None)
 
 
 def python_error(error: SqlError) -> DataError:

@@ -11,7 +11,7 @@
 
 Invariants:
 - Every scalar node of a bound tree has a type.  Only a NULL or quoted literal whose type no context has determined has UNKNOWN.
-- That type is no domain.  A node of a domain has its base type, and the domain as `declared`.
+- That type is no domain, and has no `modifier`.  A node of such a type has its `evaluated` type, and the other as `declared`.
 - A bound tree has no Paren, because `render` prints all parentheses that the engine needs.
 - `copy()` keeps meta.
 
@@ -41,9 +41,9 @@ def type_of(node: exp.Expr) -> SqlType:
 
 
 def declared_type(node: exp.Expr) -> SqlType:
-    """Return the domain, or the array of one, that a bound node is known to have; else its type."""
+    """Return the type of a bound node, with the domain or the modifier that it is known to have."""
     declared: SqlType | None = node.meta.get("declared")
-    return declared if declared is not None and declared.base == type_of(node) else type_of(node)
+    return declared if declared is not None and declared.evaluated == type_of(node) else type_of(node)
 
 
 def nullable_of(node: exp.Expr) -> bool:
@@ -112,8 +112,9 @@ class Marks(dict[str, Any]):
 
 def mark(node: exp.Expr, type_: SqlType, *, nullable: bool = True, **meta: Any) -> exp.Expr:
     """Set the type of a node in place.  Return the node."""
-    if type_.domain is not None or (type_.element is not None and type_.element.domain is not None):
-        meta["declared"], type_ = type_, type_.base
+    item = type_.element or type_
+    if type_.domain is not None or item.domain is not None or item.modifier is not None:
+        meta["declared"], type_ = type_, type_.evaluated
     node._meta = Marks(node._meta or (), type=type_, nullable=nullable, **meta)
     return node
 

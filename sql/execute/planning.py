@@ -20,7 +20,7 @@ from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTab
 from dsdb.sql.bind.definitions.indexes import CreateIndex
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.routines.procedure_call import ProcedureCall
-from dsdb.sql.bind.scalars.session_formats import Formats, formats_of, in_formats, text_parser
+from dsdb.sql.bind.scalars.session_formats import formats_of, in_formats, text_parser
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.bound_statement import BoundStatement, Declare, Explain, Prepare, PreparedStatement, bind_statement
 from dsdb.sql.bind.statements.session import names_of
@@ -107,6 +107,7 @@ from dsdb.sql.plurals import counted
 from dsdb.sql.sized_cache import SizedCache
 from dsdb.sql.types.long_arrays import parse_long_array
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType, TypeName
+from dsdb.sql.types.styles.formats import Formats
 from dsdb.sql.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread
 from dsdb.storage.datum import Datum
 

@@ -25,6 +25,7 @@ from dsdb.sql.memory_budget import ACCOUNT, FREE_BYTES, Account, Holding, Memory
 from dsdb.sql.ports import Transaction
 from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.transaction_status import TransactionStatus
+from dsdb.sql.types.styles.formats import read_date_style
 from dsdb.storage.datum import Datum
 from dsdb.storage.timestamp import Timestamp
 
@@ -244,6 +245,8 @@ class SessionState:
         if key in IDENTITY_SETTINGS:
             raise UnchangeableSettingError(f'parameter "{key}" cannot be changed like this', hint="Use SET ROLE.")
         checked = self.defaults.get(key, "") if value is None else kind.checked(key, value)
+        if key == "datestyle" and value is not None:
+            checked = read_date_style(value, self.settings[key], self.defaults[key])
         if key in self.memory_limits:
             check_within(self.memory_limits, key, int(checked))
         self._change({key: checked}, None, is_local=is_local)

@@ -23,6 +23,7 @@ from dsdb.sql.parse.transaction_statements import LEVELS
 from dsdb.sql.types.calendar import SECOND_MICROSECONDS
 from dsdb.sql.types.encodings import ENCODINGS
 from dsdb.sql.types.search.configurations import configuration_named
+from dsdb.sql.types.styles.formats import INTERVAL_STYLES, read_date_style
 from dsdb.sql.types.time_zone import fixed_zone, named_zone
 
 INTEGER_MAX = 2**31 - 1
@@ -121,14 +122,6 @@ def _switch(text: str) -> str | None:
     return "off" if word in ("0", "of", "off") or (word and any(whole.startswith(word) for whole in ("false", "no"))) else None
 
 
-def _date_style(text: str) -> str | None:
-    words = {word.strip().strip('"').lower() for word in text.split(",")} if text.strip() else set()
-    others = [word for word in words if word not in ("iso", "mdy", "us", "default") and not word.startswith("noneuro")]
-    if not others:
-        return "ISO, MDY"
-    return text if all(word in ("sql", "german", "dmy", "ymd") or word.startswith(("postgres", "euro")) for word in others) else None
-
-
 def _encoding(text: str) -> str | None:
     """Read the name of an encoding, of which only letters and digits count.  With SQL_ASCII the client takes the bytes as they are."""
     word = "".join(filter(str.isalnum, text.lower()))
@@ -193,7 +186,7 @@ SETTINGS: Mapping[str, Setting] = {
     ),
     "client_encoding": Setting("UTF8", "Encoding of text between client and node.", read=_encoding, allowed=("UTF8", "SQL_ASCII")),
     "client_min_messages": Setting("notice", "Least severity of messages to the client.", "enum", words=SEVERITIES),
-    "datestyle": Setting("ISO, MDY", "How dates are written and read.", read=_date_style, allowed=("ISO, MDY",)),
+    "datestyle": Setting("ISO, MDY", "How dates are written and read.", read=read_date_style),
     "default_table_access_method": _only("heap", "How tables are stored."),
     "default_tablespace": _only("", "Always the one of the nodes."),
     "default_text_search_config": Setting(
@@ -213,7 +206,7 @@ SETTINGS: Mapping[str, Setting] = {
     "idle_session_timeout": _timeout("Always 0: idle sessions stay.", allowed=("0",)),
     "in_hot_standby": _bool("off", "Every node takes writes.", is_fixed=True),
     "integer_datetimes": _bool("on", "Times are whole microseconds.", is_fixed=True),
-    "intervalstyle": _only("postgres", "How intervals are written.", "enum", ("postgres", "postgres_verbose", "sql_standard", "iso_8601")),
+    "intervalstyle": Setting("postgres", "How intervals are written.", "enum", words=INTERVAL_STYLES),
     "is_superuser": _bool("on", "Whether the user may do everything.", is_fixed=True),
     "isolation_mode": Setting(
         "strict", "strict: transactions are serializable at every level. postgres: levels as in PostgreSQL.", "enum", words=ISOLATION_MODES

@@ -4,8 +4,9 @@ from collections.abc import Mapping
 from functools import cached_property
 from typing import NamedTuple
 
-from dsdb.sql.bind.scalars.session_formats import Formats, formats_of
+from dsdb.sql.bind.scalars.session_formats import formats_of
 from dsdb.sql.ports import Isolation
+from dsdb.sql.types.styles.formats import FORMAT_SETTINGS, Formats
 
 REPLICATION_ROLE = "session_replication_role"
 
@@ -48,7 +49,7 @@ class Settings(dict[str, str]):
     @cached_property
     def of_plans(self) -> tuple[str, ...]:
         """The settings on which the plan of a statement depends."""
-        return tuple([self[name] for name in ("search_path", "timezone", "bytea_output", "row_security", "role", REPLICATION_ROLE)])
+        return tuple([self[name] for name in ("search_path", *FORMAT_SETTINGS, "row_security", "role", REPLICATION_ROLE)])
 
     @cached_property
     def formats(self) -> Formats:

@@ -28,6 +28,7 @@ from dsdb.sql.functions.arrays import building as array_building
 from dsdb.sql.functions.arrays import search as array_search
 from dsdb.sql.functions.arrays import subscripts
 from dsdb.sql.functions.arrays import texts as array_texts
+from dsdb.sql.functions.clocks import timetz
 from dsdb.sql.functions.domains import checks
 from dsdb.sql.functions.extensions import accents, citext, digests, uuids
 from dsdb.sql.functions.network import inet, macaddr
@@ -48,6 +49,7 @@ TABLES = (
     from_char,
     time_zones,
     times,
+    timetz,
     to_char,
     conditional,
     aggregates,

@@ -77,17 +77,18 @@ def cast_function(source: SqlType, target: SqlType, *, explicit: bool = True) ->
     if source.name is target.name:
         return fit
     if (cast := CASTS.get((source.name, target.name))) is not None:
-        return _chained(cast.conversion(source, target), fit)
+        return chained(cast.conversion(source, target), fit)
     if target.is_text:
         write = source.definition.text_cast(source)
-        return _chained(None if source.is_text and write is str else write, fit)
+        return chained(None if source.is_text and write is str else write, fit)
     if explicit and (target.element or target).length is not None:
         # The text form of a value that is too long is an error, whereas this cast truncates it.
-        return _chained(text_reader(target.plain), cast_function(target.plain, target))
+        return chained(text_reader(target.plain), cast_function(target.plain, target))
     return text_reader(target)
 
 
-def _chained(first: Conversion | None, second: Conversion | None) -> Conversion | None:
+def chained(first: Conversion | None, second: Conversion | None) -> Conversion | None:
+    """Return the conversion that applies one and then the other.  None keeps a value."""
     if first is None or second is None:
         return first or second
     return lambda value: None if (made := first(value)) is None else second(made)

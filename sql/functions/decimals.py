@@ -69,6 +69,14 @@ ENGINE_MACROS = (
     "numeric_special(a) AS CASE WHEN a IN ('NaN', 'Infinity', '-Infinity') THEN CAST(a AS DOUBLE) END",
     "numeric_total(special, finite) AS CASE WHEN special IS NULL THEN finite WHEN isnan(special) THEN 'NaN'"
     " WHEN special > 0 THEN 'Infinity' ELSE '-Infinity' END",
+    # Python adds the values that have too many digits for that.
+    f"numeric_is_long(a) AS strlen(a) > {SCALE_MAX} AND regexp_matches(a, '[0-9]{{{SCALE_MAX + 1}}}')",
+    "numeric_long(a) AS CASE WHEN numeric_is_long(a) THEN a END",
+    """numeric_short_whole(a) AS CASE WHEN numeric_is_long(a) THEN 0
+        ELSE CAST(split_part(numeric_finite(a), '.', 1) AS DECIMAL(38,0)) END""",
+    f"""numeric_short_fraction(a) AS CASE WHEN numeric_is_long(a) THEN 0
+        ELSE CAST((CASE WHEN starts_with(a, '-') THEN '-0.' ELSE '0.' END) || split_part(a, '.', 2) AS DECIMAL(38,{SCALE_MAX})) END""",
+    # Gateways of released versions send these two.
     "numeric_whole(a) AS CAST(split_part(a, '.', 1) AS DECIMAL(38,0))",
     f"""numeric_fraction(a) AS CASE WHEN numeric_scale(a) > {SCALE_MAX} THEN error('[22003] too many digits to be summed')
         ELSE CAST((CASE WHEN starts_with(a, '-') THEN '-0.' ELSE '0.' END) || split_part(a, '.', 2) AS DECIMAL(38,{SCALE_MAX})) END""",
@@ -178,9 +186,14 @@ def engine_sum(argument: str, type_: SqlType, clause: str = "") -> str:
     if type_ != NUMERIC:
         return f"CAST(sum({argument}){clause} AS {engine_name(sum_aggregate_type([type_], ()))})"
     # The engine's planning time grows with each use of the argument within a macro.
-    parts = (f"sum(numeric_whole(numeric_finite({argument})))", f"sum(numeric_fraction({argument}))", f"max(numeric_scale({argument}))")
-    whole, fraction, scale = (f"{part}{clause}" for part in parts)
-    total = f"{_SUM_UDF}(CAST({whole} AS VARCHAR), CAST({fraction} AS VARCHAR), CAST({scale} AS INTEGER))"
+    forms = (
+        "sum(numeric_short_whole({}))",
+        "sum(numeric_short_fraction({}))",
+        "max(numeric_scale({}))",
+        "string_agg(numeric_long({}), ' ')",
+    )
+    whole, fraction, scale, long = (form.format(argument) + clause for form in forms)
+    total = f"{_SUM_UDF}(concat_ws(' ', {whole}, {long}), CAST({fraction} AS VARCHAR), CAST({scale} AS INTEGER))"
     return f"numeric_total(sum(numeric_special({argument})){clause}, {total})"
 
 
@@ -215,8 +228,8 @@ _DISTINCT_UDF = define_udf("of distinct", [TEXT, TEXT], NUMERIC, _of_distinct)
 
 
 def add_sum_parts(whole: str, fraction: str, scale: int) -> Decimal:
-    """Add the two parts of a sum, the digits before and after the point."""
-    return EXACT.quantize(EXACT.add(Decimal(whole), Decimal(fraction)), unit_of(scale))
+    """Add the parts of a sum.  whole: the sum before the point, and each long value, with blanks between; fraction: the sum after it."""
+    return check_digits(EXACT.quantize(reduce(EXACT.add, map(Decimal, whole.split()), Decimal(fraction)), unit_of(scale)))
 
 
 _SUM_UDF = define_udf("total(text,text,int4)", [TEXT, TEXT, INT], NUMERIC, add_sum_parts)

@@ -34,7 +34,7 @@ Some have their own syntax:
 | | `quote_literal` and `quote_nullable` cast a value of any type to text |
 | | `show_limit()` and `set_limit(real)` read and change the setting `pg_trgm.similarity_threshold` |
 | time | `EXTRACT(… FROM …)`, `AT TIME ZONE '…'`, `(…, …) OVERLAPS (…, …)` |
-| clock | `'now'`, `'today'`, `'tomorrow'`, `'yesterday'`, `now()`, `CURRENT_DATE`, `CURRENT_TIMESTAMP`, `LOCALTIME`, `LOCALTIMESTAMP` |
+| clock | `'now'`, `'today'`, `'tomorrow'`, `'yesterday'`, `now()`, `CURRENT_DATE`, `CURRENT_TIME[STAMP]`, `LOCALTIME[STAMP]` |
 | | `age(x)`, `timeofday()`, `pg_postmaster_start_time()`, which is the start of the connected node |
 | | `now()` is the start of the transaction, `statement_timestamp()` that of the statement; `clock_timestamp()` advances within one |
 | Unicode | `normalize(…, NFC)`, `… IS [NOT] [NFC] NORMALIZED`, and the other forms |

@@ -23,6 +23,7 @@ from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.regex import Options, matches, read_options, regexp_like, regexp_replace, regexp_substring, translate
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.result_length import RESULT_CHARS_MAX, check_length
+from dsdb.sql.types.builtin.bytea import escaped
 from dsdb.sql.types.builtin.strings import lower as lower
 from dsdb.sql.types.sql_type import BOOL, BYTEA, TEXT, SqlType
 from dsdb.sql.types.text_format import parse_text
@@ -163,11 +164,6 @@ def _encode(data: bytes, form: str) -> str:
     if form == "escape":
         return "".join("\\\\" if byte == 92 else f"\\{byte:03o}" if byte == 0 or byte >= 128 else chr(byte) for byte in data)
     raise InvalidParameterError(f'unrecognized encoding: "{form}"')
-
-
-def escaped(data: bytes) -> str:
-    """Format a BYTEA as SET bytea_output = escape demands: bytes that are no printable ASCII in octal."""
-    return "".join("\\\\" if byte == 92 else chr(byte) if 32 <= byte < 127 else f"\\{byte:03o}" for byte in data)
 
 
 def _decode(text: str, form: str) -> bytes:
@@ -380,6 +376,7 @@ def _define_digests() -> None:
     define("md5(text) -> text", engine="md5({0})", evaluate=lambda text: hashlib.md5(text.encode(), usedforsecurity=False).hexdigest())
     define("md5(bytea) -> text", engine="md5({0})", evaluate=lambda data: hashlib.md5(data, usedforsecurity=False).hexdigest())
     define("sha256(bytea) -> bytea", engine="unhex(sha256({0}))", evaluate=lambda data: hashlib.sha256(data).digest())
+    # Gateways of version 86c58855 send it.
     define("ESCAPED(bytea) -> text", engine="{udf}", evaluate=escaped)
     define("encode(bytea, text) -> text", engine="(CASE WHEN {1} = 'hex' THEN lower(hex({0})) ELSE {udf} END)", evaluate=_encode)
     define("decode(text, text) -> bytea", engine="{udf}", evaluate=_decode)

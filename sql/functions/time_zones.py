@@ -13,15 +13,19 @@ from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.times import make_timestamp, truncate
 from dsdb.sql.functions.to_char import ShownZone, to_char
-from dsdb.sql.types.calendar import HOUR_MICROSECONDS, SECOND_MICROSECONDS, add_interval, check_timestamp, is_infinite_timestamp
+from dsdb.sql.types.calendar import HOUR_MICROSECONDS, SECOND_MICROSECONDS, add_interval, check_timestamp
 from dsdb.sql.types.moment_input import read_offset
 from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName
+from dsdb.sql.types.styles.date_styles import iso_in_zone
 from dsdb.sql.types.time_errors import ZoneOffsetError
 from dsdb.sql.types.time_fields import BadFormatError
-from dsdb.sql.types.time_format import format_interval, format_timestamp, parse_timestamp
-from dsdb.sql.types.time_zone import TimeZone, fixed_zone, offset_text, time_zone
+from dsdb.sql.types.time_format import format_interval, parse_timestamp
+from dsdb.sql.types.time_zone import TimeZone, fixed_zone, time_zone
 from dsdb.storage.arrays import Array, map_items
 from dsdb.storage.datum import Interval
+
+ZONE_FIELDS = frozenset({"timezone", "timezone_hour", "timezone_minute"})
+"""Fields of EXTRACT that describe a time zone."""
 
 
 def _to_local(zone: str, moment: int) -> int:
@@ -32,7 +36,8 @@ def _to_utc(zone: str, local: int) -> int:
     return time_zone(zone).to_utc(local)
 
 
-def _offset(zone: Interval) -> int:
+def interval_offset(zone: Interval) -> int:
+    """Return the offset for which an interval stands in AT TIME ZONE.  Raises InvalidParameterError."""
     if zone[0] or zone[1]:
         raise InvalidParameterError(f'interval time zone "{format_interval(zone)}" must not include months or days')
     return zone[2] // SECOND_MICROSECONDS * SECOND_MICROSECONDS
@@ -72,8 +77,12 @@ def _add_in(zone: str, moment: int, span: Interval) -> int:
 
 
 def _zone_field(field: str, zone: str, moment: int) -> int:
+    return offset_field(field, time_zone(zone).offset_at(moment))
+
+
+def offset_field(field: str, offset: int) -> int:
     """Return EXTRACT's timezone (in seconds), timezone_hour or timezone_minute."""
-    seconds = time_zone(zone).offset_at(moment) // SECOND_MICROSECONDS
+    seconds = offset // SECOND_MICROSECONDS
     if field == "timezone":
         return seconds
     sign, seconds = (-1 if seconds < 0 else 1), abs(seconds)
@@ -89,11 +98,7 @@ def _char_in_zone(zone: str, moment: int, pattern: str) -> str:
 
 def text_in_zone(zone: str, moment: int) -> str:
     """Format a TIMESTAMPTZ in a time zone: 2020-01-31 03:04:05+01."""
-    if is_infinite_timestamp(moment):
-        return format_timestamp(moment, with_zone=True)
-    offset = time_zone(zone).offset_at(moment)
-    text = format_timestamp(moment + offset, with_zone=False)
-    return text.removesuffix(" BC") + offset_text(offset) + (" BC" if text.endswith(" BC") else "")
+    return iso_in_zone(time_zone(zone), moment)
 
 
 def moment_in_zone(zone: str, text: str) -> int:
@@ -132,12 +137,14 @@ def _define_all() -> None:
     define("timezone(text, timestamp) -> timestamptz", engine=_engine_zone, evaluate=_to_utc)
     define("timezone(text, timestamptz) -> timestamp", engine=_engine_zone, evaluate=_to_local)
     define(
-        "timezone(interval, timestamp) -> timestamptz", engine="{udf}", evaluate=lambda zone, local: check_timestamp(local - _offset(zone))
+        "timezone(interval, timestamp) -> timestamptz",
+        engine="{udf}",
+        evaluate=lambda zone, local: check_timestamp(local - interval_offset(zone)),
     )
     define(
         "timezone(interval, timestamptz) -> timestamp",
         engine="{udf}",
-        evaluate=lambda zone, moment: check_timestamp(moment + _offset(zone)),
+        evaluate=lambda zone, moment: check_timestamp(moment + interval_offset(zone)),
     )
     define(
         "make_timestamptz(int4, int4, int4, int4, int4, float8, text) -> timestamptz",

@@ -14,12 +14,14 @@ from functools import partial
 from typing import Any
 
 from dsdb.sql.errors import DatetimeOverflowError, FeatureNotSupportedError, InvalidParameterError
-from dsdb.sql.functions.decimals import decimal_of, engine_name, unit_of
+from dsdb.sql.functions.decimals import decimal_of, engine_name, quotient, unit_of
 from dsdb.sql.functions.infinite_times import FINITE_ONLY, INFINITIES, with_infinities
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import TYPE_CODES, define
+from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.calendar import (
     HOUR_MICROSECONDS,
+    JULIAN_EPOCH,
     MINUTE_MICROSECONDS,
     SECOND_MICROSECONDS,
     TIMESTAMP_INFINITY,
@@ -36,14 +38,15 @@ from dsdb.sql.types.time_fields import UNITS
 from dsdb.sql.types.time_format import round_seconds
 from dsdb.storage.datum import DAY_MICROSECONDS, MONTH_DAYS, Interval
 
-_FRACTIONS = {"second": 6, "milliseconds": 3, "epoch": 6}
+FRACTIONS = {"second": 6, "milliseconds": 3, "epoch": 6}
 """Digits after the point of each field that has a fraction."""
-_GROWING = frozenset({"year", "decade", "century", "millennium", "isoyear", "epoch"})
+_GROWING = frozenset({"year", "decade", "century", "millennium", "isoyear", "epoch", "julian"})
 """The fields that are infinite for an infinite time.  The others repeat, and are NULL."""
 _NO_INFINITY = "EXTRACT of an infinite time is supported only for a literal; date_part returns infinity"
 
 
-def _field(name: str) -> str:
+def field_named(name: str) -> str:
+    """Return the canonical name of a field."""
     return UNITS.get(name.lower(), name.lower())
 
 
@@ -66,13 +69,15 @@ def _date_field(field: str, days: int) -> int | None:
         "isodow": lambda: (days + 3) % 7 + 1,
         "doy": lambda: days - days_from_civil(year, 1, 1) + 1,
         "week": lambda: iso_week(days)[1],
+        "julian": lambda: days + JULIAN_EPOCH,
         "isoyear": lambda: iso_week(days)[0] - (iso_week(days)[0] <= 0),
     }
     value = values.get(field)
     return None if value is None else value()
 
 
-def _clock_field(field: str, microseconds: int) -> Decimal | None:
+def clock_field(field: str, microseconds: int) -> Decimal | None:
+    """Return a field of a time of day; None for other fields than hours and less."""
     minute_part = microseconds % MINUTE_MICROSECONDS
     if field == "hour":
         return Decimal(microseconds // HOUR_MICROSECONDS)
@@ -92,18 +97,21 @@ def _unknown_field(field: str, type_name: str) -> InvalidParameterError:
 
 
 def _extract_timestamp(name: str, value: int) -> Decimal:
-    field = _field(name)
+    field = field_named(name)
     if field == "epoch":
         return Decimal(value).scaleb(-6)
+    if field == "julian":
+        days, time = divmod(value, DAY_MICROSECONDS)
+        return EXACT.add(days + JULIAN_EPOCH, quotient(Decimal(time), Decimal(DAY_MICROSECONDS)))
     found = _date_field(field, value // DAY_MICROSECONDS)
-    clock = Decimal(found) if found is not None else _clock_field(field, value % DAY_MICROSECONDS)
+    clock = Decimal(found) if found is not None else clock_field(field, value % DAY_MICROSECONDS)
     if clock is None:
         raise _unknown_field(name, "timestamp")
     return clock
 
 
 def _extract_date(name: str, value: int) -> Decimal:
-    field = _field(name)
+    field = field_named(name)
     found = value * 86_400 if field == "epoch" else _date_field(field, value)
     if found is None:
         raise _unknown_field(name, "date")
@@ -115,8 +123,8 @@ def _extract_date_part(name: str, value: int) -> Decimal:
 
 
 def _extract_time(name: str, value: int) -> Decimal:
-    field = _field(name)
-    found = Decimal(value).scaleb(-6) if field == "epoch" else _clock_field(field, value)
+    field = field_named(name)
+    found = Decimal(value).scaleb(-6) if field == "epoch" else clock_field(field, value)
     if found is None:
         raise _unknown_field(name, "time")
     return found
@@ -128,7 +136,7 @@ def _truncated(value: int, by: int) -> int:
 
 def _extract_interval(name: str, value: Interval) -> Decimal:
     months, days, microseconds = value
-    field = _field(name)
+    field = field_named(name)
     years = _truncated(months, 12)
     if field == "epoch":
         seconds = years * Decimal("31557600") + (months - years * 12) * 2_592_000 + days * 86_400
@@ -145,35 +153,36 @@ def _extract_interval(name: str, value: Interval) -> Decimal:
     if field in simple:
         return Decimal(simple[field])
     sign = -1 if microseconds < 0 else 1
-    clock = _clock_field(field, abs(microseconds))
+    clock = clock_field(field, abs(microseconds))
     if clock is None:
         raise _unknown_field(name, "interval")
     return clock * sign
 
 
-_CLOCK_FIELDS = frozenset({"hour", "minute", "second", "milliseconds", "microseconds", "epoch"})
+CLOCK_FIELDS = frozenset({"hour", "minute", "second", "milliseconds", "microseconds", "epoch"})
 _DAY_FIELDS = frozenset({"year", "month", "day", "decade", "century", "millennium", "quarter", "dow", "isodow", "doy", "week", "isoyear"})
-_UNSUPPORTED = frozenset({"julian", "timezone", "timezone_hour", "timezone_minute"})
-"""Further fields of Postgres, which are not supported."""
-_SPAN_FIELDS = frozenset({"year", "month", "day", "decade", "century", "millennium", "quarter"}) | _CLOCK_FIELDS
+_DAY_FIELDS |= {"julian"}
+_UNSUPPORTED = frozenset({"timezone", "timezone_hour", "timezone_minute"})
+"""Further fields, which only types with a zone have."""
+_SPAN_FIELDS = frozenset({"year", "month", "day", "decade", "century", "millennium", "quarter"}) | CLOCK_FIELDS
 _FIELDS = {
     TypeName.DATE: _DAY_FIELDS | {"epoch"},
-    TypeName.TIME: _CLOCK_FIELDS,
+    TypeName.TIME: CLOCK_FIELDS,
     TypeName.INTERVAL: _SPAN_FIELDS,
-    TypeName.TIMESTAMP: _DAY_FIELDS | _CLOCK_FIELDS,
-    TypeName.TIMESTAMPTZ: _DAY_FIELDS | _CLOCK_FIELDS,
+    TypeName.TIMESTAMP: _DAY_FIELDS | CLOCK_FIELDS,
+    TypeName.TIMESTAMPTZ: _DAY_FIELDS | CLOCK_FIELDS,
 }
 
 
-def _check_field(name: object, type_: SqlType) -> str:
-    """Return the canonical name of a field, if the type has it.
+def check_field(name: object, type_: SqlType, fields: frozenset[str] | None = None) -> str:
+    """Return the canonical name of a field, if the type has it.  fields: those of a type that this module lacks.
 
     Raises: InvalidParameterError, FeatureNotSupportedError (also if the field is not a literal).
     """
     if not isinstance(name, str):
         raise FeatureNotSupportedError("the field must be a literal")
-    field = _field(name)
-    if field in _FIELDS[type_.name]:
+    field = field_named(name)
+    if field in (fields or _FIELDS[type_.name]):
         return field
     shown = str(SqlType(type_.name))
     if field in _FIELDS[TypeName.TIMESTAMP] or field in _UNSUPPORTED:
@@ -182,9 +191,9 @@ def _check_field(name: object, type_: SqlType) -> str:
 
 
 def _extract_type(types: Sequence[SqlType], values: Sequence[Any]) -> SqlType:
-    field = _check_field(values[0], types[1])
-    scale = 0 if field == "epoch" and types[1].name is TypeName.DATE else _FRACTIONS.get(field, 0)
-    if field in _GROWING and _sign_of_infinity(values[1], types[1]):
+    field = check_field(values[0], types[1])
+    scale = 0 if field == "epoch" and types[1].name is TypeName.DATE else FRACTIONS.get(field, 0)
+    if (field in _GROWING and _sign_of_infinity(values[1], types[1])) or (field == "julian" and types[1].name is not TypeName.DATE):
         return NUMERIC
     return decimal_of(24 if field == "epoch" and types[1].name is TypeName.INTERVAL else 20, scale)
 
@@ -197,7 +206,7 @@ def _sign_of_infinity(value: object, type_: SqlType) -> int:
 
 def _part_type(types: Sequence[SqlType], values: Sequence[Any]) -> SqlType:
     # date_part() treats a date as a timestamp, EXTRACT does not.
-    _check_field(values[0], TIMESTAMP if types[1].name is TypeName.DATE else types[1])
+    check_field(values[0], TIMESTAMP if types[1].name is TypeName.DATE else types[1])
     return DOUBLE
 
 
@@ -208,8 +217,9 @@ def _field_function(function: Callable[[str, Any], Decimal], types: Sequence[Sql
     def evaluate(field: str, value: Any) -> Decimal | float | None:
         sign = _sign_of_infinity(value, types[1])
         if not sign:
-            return float(function(field, value)) if result == DOUBLE else function(field, value).quantize(unit)
-        if _field(field) not in _GROWING:
+            found = function(field, value)
+            return float(found) if result == DOUBLE else found if result == NUMERIC else found.quantize(unit)
+        if field_named(field) not in _GROWING:
             return None
         if result.precision is not None:
             raise FeatureNotSupportedError(_NO_INFINITY)
@@ -226,11 +236,15 @@ def _engine_span(value: str) -> str:
 
 
 def _engine_extract(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
-    field = _field(arguments[0].strip("'"))
+    field = field_named(arguments[0].strip("'"))
     value = arguments[1]
     name = types[1].name
     if name is TypeName.TIMESTAMPTZ or (name is TypeName.DATE and result.name is TypeName.DOUBLE):
         value = f"CAST({value} AS TIMESTAMP)"
+    if field == "julian":
+        return (
+            f"""CAST("py plain extract(text,timestamp)"('julian', CAST({value} AS TIMESTAMP)) AS {result.definition.engine_type(result)})"""
+        )
     if field == "epoch":
         if name is TypeName.DATE:
             value = f"CAST({value} AS TIMESTAMP)"
@@ -276,7 +290,7 @@ _TRUNCATIONS |= {"hour": HOUR_MICROSECONDS, "day": DAY_MICROSECONDS}
 
 def truncate(name: str, value: int) -> int:
     """Return the start of the unit that contains a timestamp.  Raises InvalidParameterError, DatetimeOverflowError."""
-    field = _field(name)
+    field = field_named(name)
     if field in _TRUNCATIONS:
         return check_timestamp(value // _TRUNCATIONS[field] * _TRUNCATIONS[field])
     days = value // DAY_MICROSECONDS
@@ -296,7 +310,7 @@ def truncate(name: str, value: int) -> int:
 
 
 def _untruncated(name: str, type_name: str) -> Exception:
-    is_unit = _field(name) in UNITS or _field(name) in _UNSUPPORTED
+    is_unit = field_named(name) in UNITS or field_named(name) in _UNSUPPORTED
     return FeatureNotSupportedError(f'unit "{name}" not supported for type {type_name}') if is_unit else _unknown_field(name, type_name)
 
 
@@ -304,7 +318,7 @@ _MONTH_TRUNCATIONS = {"month": 1, "quarter": 3, "year": 12, "decade": 120, "cent
 
 
 def _truncate_interval(name: str, value: Interval) -> Interval:
-    field, (months, days, microseconds) = _field(name), value
+    field, (months, days, microseconds) = field_named(name), value
     if field in _MONTH_TRUNCATIONS:
         return _truncated(months, _MONTH_TRUNCATIONS[field]) * _MONTH_TRUNCATIONS[field], 0, 0
     if field not in _TRUNCATIONS:
@@ -320,7 +334,7 @@ _TRUNCATED = {
 
 
 def _engine_truncate(arguments: Sequence[str], _: Sequence[SqlType], result: SqlType) -> str:
-    field = _field(arguments[0].strip("'"))
+    field = field_named(arguments[0].strip("'"))
     if field not in (*_TRUNCATIONS, "week", "month", "quarter", "year"):
         return f"{_TRUNCATED[result.name]}({arguments[0]}, {arguments[1]})"
     truncated = f"CAST(date_trunc('{field}', CAST({arguments[1]} AS TIMESTAMP)) AS TIMESTAMP)"
@@ -507,7 +521,7 @@ def _engine_overlaps(arguments: Sequence[str], _: Sequence[SqlType], __: SqlType
     return _OVERLAPS.format_map(bounds)
 
 
-def _overlaps(*ends: int | None) -> bool | None:
+def overlaps(*ends: int | None) -> bool | None:
     """Return whether two periods, each given by both ends in any order, have a moment in common; None if a missing end decides it."""
     (start, end), (other_start, other_end) = sorted(
         (_period(*ends[:2]), _period(*ends[2:])), key=lambda period: (period[0] is None, period[0])
@@ -528,7 +542,7 @@ for _code in ("time", "timestamp", "timestamptz"):
     define(
         f"OVERLAPS({_code}, {_code}, {_code}, {_code}) -> bool",
         engine=_engine_overlaps,
-        evaluate=_overlaps,
+        evaluate=overlaps,
         strict=False,
         takes_infinity=True,
     )

@@ -4,6 +4,7 @@
 
 A format consists of Postgres's template patterns ("words" here), and other text, which is copied, as is text in double quotes.  Each word
 has an implementation as engine SQL over a TIMESTAMP {0}, and one in Python over (days since 1970-01-01, microseconds of the day).
+The engine calls Python for formats that are not constant or have rare words.
 """
 
 import math
@@ -12,7 +13,8 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache, partial
 from typing import NamedTuple
 
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidDatetimeError
+from dsdb.sql.errors import InvalidDatetimeError
+from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.types.calendar import (
     HOUR_MICROSECONDS,
@@ -21,9 +23,10 @@ from dsdb.sql.types.calendar import (
     SECOND_MICROSECONDS,
     civil_from_days,
     days_from_civil,
+    is_infinite_timestamp,
     iso_week,
 )
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType
 from dsdb.storage.datum import DAY_MICROSECONDS, Interval
 
 _MONTHS = ("January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December")
@@ -169,46 +172,79 @@ _ZONES = {
     **dict.fromkeys(("TZM", "tzm"), _Zone(_zone_minutes)),
 }
 
-_WORDS: dict[str, _Number | _Name | _Zone] = {
+_ROMAN_MONTHS = ("I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII")
+
+
+class _Rare(NamedTuple):
+    """A word without engine SQL.  value: its text for (year, month, whether it is padded), where the month of an interval may be 0."""
+
+    value: Callable[[int, int, bool], str]
+    is_number: bool = True
+
+
+def _century(year: int, _: int, is_filled: bool) -> str:
+    century = (year - 1) // 100 + 1 if year > 0 else _whole(year, 100) - 1
+    return f"{century:0{2 + (century < 0) if is_filled else 0}d}"
+
+
+def _roman_month(_: int, month: int, is_filled: bool) -> str:
+    return _ROMAN_MONTHS[month - 1].ljust(4 * is_filled) if month else ""
+
+
+_RARE = {
+    **dict.fromkeys(("CC", "cc"), _Rare(_century)),
+    **dict.fromkeys(("Y,YYY", "y,yyy"), _Rare(lambda year, *_: "{},{:03d}".format(*divmod(_printed_year(year), 1000)))),
+    **dict.fromkeys(("FX", "fx"), _Rare(lambda *_: "", False)),
+    "RM": _Rare(_roman_month, False),
+    "rm": _Rare(lambda *given: _roman_month(*given).lower(), False),
+}
+
+_WORDS: dict[str, _Number | _Name | _Zone | _Rare] = {
+    **_RARE,
     **_NUMBERS,
     **{word.lower(): number for word, number in _NUMBERS.items()},
     **_names(),
     **_ZONES,
 }
-_REFUSED = ("CC", "FX", "RM", "TH", "TM", "Y,YYY")
-"""Postgres's template patterns that are not supported."""
 _TOKEN = re.compile(
-    r'"(?P<quoted>(?:[^"\\]|\\.)*)"?|(?P<bare>FM|fm)?(?P<word>'
-    + "|".join(re.escape(word) for word in sorted({*_WORDS, *_REFUSED, *map(str.lower, _REFUSED)}, key=lambda word: (-len(word), word)))
-    + r")|(?P<other>.)",
+    r'"(?P<quoted>(?:[^"\\]|\\.)*)"?|(?P<prefix>FM|fm|TM|tm)?(?:(?P<word>'
+    + "|".join(re.escape(word) for word in sorted(_WORDS, key=lambda word: (-len(word), word)))
+    + r')(?P<suffix>TH|th|SP)?|(?:\\(?="))?(?P<other>.)|$)',
     re.DOTALL,
 )
 
 
 class _Piece(NamedTuple):
-    """A part of a format: text, or a word, of which `text` is the name, and whether its output is padded."""
+    """A part of a format: text, or a word, of which `text` is the name, and whether its output is padded.  suffix: TH, th or empty."""
 
     text: str
-    word: _Number | _Name | _Zone | None
+    word: _Number | _Name | _Zone | _Rare | None
     is_filled: bool
+    suffix: str = ""
 
 
 @lru_cache(maxsize=256)
 def _pieces(pattern: str) -> tuple[_Piece, ...]:
-    """Parse a format.  Raises FeatureNotSupportedError."""
+    """Parse a format."""
     pieces = []
     for match in _TOKEN.finditer(pattern):
-        word = match["word"]
-        if word is None:
-            text = match["other"] if match["quoted"] is None else re.sub(r"\\(.)", r"\1", match["quoted"], flags=re.DOTALL)
+        name, prefix = match["word"], (match["prefix"] or "").upper()
+        if name is None:
+            text = (match["other"] or "") if match["quoted"] is None else re.sub(r"\\(.)", r"\1", match["quoted"], flags=re.DOTALL)
             pieces.append(_Piece(text, None, False))
             continue
-        if word not in _WORDS:
-            raise FeatureNotSupportedError(
-                f'"{word}" in a format of to_char is not supported', hint="Put it in double quotes to print it as text."
-            )
-        pieces.append(_Piece(word.upper(), _WORDS[word], match["bare"] is None or word.upper() in _FRACTIONS))
+        word = _WORDS[name]
+        # TM asks for the names of the locale, which are the English ones without padding.
+        is_bare = (prefix == "FM" and name.upper() not in _FRACTIONS) or (prefix == "TM" and isinstance(word, _Name))
+        is_number = isinstance(word, _Number) or (isinstance(word, _Rare) and word.is_number)
+        pieces.append(_Piece(name.upper(), word, not is_bare, match["suffix"] if is_number and match["suffix"] in ("TH", "th") else ""))
     return tuple(pieces)
+
+
+def _ordinal(digits: str, suffix: str) -> str:
+    """Add st, nd, rd or th to a number, in the case of the suffix."""
+    letters = "th" if digits[-2:-1] == "1" else {"1": "st", "2": "nd", "3": "rd"}.get(digits[-1], "th")
+    return digits + (letters.upper() if suffix == "TH" else letters)
 
 
 def shows_zone(pattern: str) -> bool:
@@ -217,18 +253,20 @@ def shows_zone(pattern: str) -> bool:
 
 
 def to_char(value: int, pattern: str, zone: ShownZone = _NO_ZONE) -> str:
-    """Format a timestamp, in microseconds since 1970-01-01.  Raises FeatureNotSupportedError."""
+    """Format a timestamp, in microseconds since 1970-01-01."""
     days, clock = divmod(value, DAY_MICROSECONDS)
     shown = []
-    for text, word, is_filled in _pieces(pattern):
+    for text, word, is_filled, suffix in _pieces(pattern):
         if isinstance(word, _Number):
             text = str(word.value(days, clock)).rjust(word.width if is_filled else 0, "0")
         elif isinstance(word, _Zone):
             text = word.value(zone)
+        elif isinstance(word, _Rare):
+            text = word.value(*civil_from_days(days)[:2], is_filled)
         elif word is not None:
             text = word.case(word.value(days, clock)[: word.letters])
             text = text.ljust(_NAME_WIDTH) if is_filled and word.letters is None else text
-        shown.append(text)
+        shown.append(_ordinal(text, suffix) if suffix else text)
     return "".join(shown)
 
 
@@ -260,33 +298,48 @@ def _whole(value: int, unit: int) -> int:
 def _interval_to_char(span: Interval, pattern: str) -> str:
     """Format an interval.  Raises InvalidDatetimeError for words that only times have."""
     shown = []
-    for text, word, is_filled in _pieces(pattern):
+    for text, word, is_filled, suffix in _pieces(pattern):
         if isinstance(word, _Number) and text in _SPANS:
             value = _SPANS[text](span)
             text = f"{value:0{word.width + (value < 0 and text in _WIDENED) if is_filled else 0}d}"
         elif isinstance(word, _Name) and text in ("AM", "PM", "A.M.", "P.M."):
             text = word.value(0, max(span[2], 0) % DAY_MICROSECONDS)
+        elif isinstance(word, _Rare) and not word.is_number:
+            # Negative months count back from December, and whole years are a December or a January.
+            years, months = _SPANS["YYYY"](span), _SPANS["MM"](span)
+            text = word.value(years, months + 13 * (months < 0) or (12 if years > 0 else 1 if years else 0), is_filled)
         elif word is not None:
             hint = "Intervals are not tied to specific calendar dates."
             raise InvalidDatetimeError("invalid format specification for an interval value", hint=hint)
-        shown.append(text)
+        shown.append(_ordinal(text, suffix) if suffix else text)
     return "".join(shown)
 
 
-def _engine(arguments: Sequence[str], types: Sequence[SqlType], _: SqlType) -> str:
+def _finite_to_char(zone: ShownZone, value: int, pattern: str) -> str | None:
+    return None if is_infinite_timestamp(value) else to_char(value, pattern, zone)
+
+
+_UDFS = {
+    zone: define_udf(f"to_char({type_},text)", [type_, TEXT], TEXT, partial(_finite_to_char, zone))
+    for zone, type_ in ((_NO_ZONE, TIMESTAMP), (_IN_UTC, TIMESTAMPTZ))
+}
+
+
+def _engine(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
     value, pattern = arguments
     zone = _IN_UTC if types[0].definition.is_utc else _NO_ZONE
-    if not re.fullmatch(r"'(?:[^']|'')*'", pattern):
-        raise FeatureNotSupportedError("to_char with a format that is not constant is not supported", hint="Write the format as a literal.")
+    pieces = _pieces(pattern[1:-1].replace("''", "'")) if re.fullmatch(r"'(?:[^']|'')*'", pattern) else None
+    if pieces is None or any(isinstance(piece.word, _Rare) or piece.suffix for piece in pieces):
+        return f"{_UDFS[zone]}({value}, {pattern})"
     value = f"CAST({value} AS TIMESTAMP)"
     shown = ["''"]
-    for text, word, is_filled in _pieces(pattern[1:-1].replace("''", "'")):
+    for text, word, is_filled, _ in pieces:
         if isinstance(word, _Number):
             number = f"CAST({word.engine.format(value)} AS BIGINT)"
             shown.append(f"format('{{:0{word.width}d}}', {number})" if is_filled else f"CAST({number} AS VARCHAR)")
         elif isinstance(word, _Zone):
             shown.append(f"'{word.value(zone)}'")
-        elif word is not None:
+        elif isinstance(word, _Name):
             name = word.engine.format(value)
             name = word.engine_case.format(name if word.letters is None else f"left({name}, {word.letters})")
             shown.append(f"rpad({name}, {_NAME_WIDTH}, ' ')" if is_filled and word.letters is None else name)

@@ -9,6 +9,8 @@
     WHERE CURRENT OF c    ─▶  WHERE "current of"(c)          sqlglot lacks it
     EXTRACT("year" …      ─▶  EXTRACT('year' …               sqlglot would change the case of a name
     INTERVAL '1-2' YEAR   ─▶  CAST('1 year' AS INTERVAL)     sqlglot would split the literal into a number and a unit
+    ::INTERVAL SECOND(3)  ─▶  ::INTERVAL(4096, 3)            sqlglot lacks the digits; these are the arguments of PostgreSQL's parser
+    NUMERIC(3, -2)        ─▶  the same with one token -2     sqlglot takes no sign
 
 Invariants:
 - Each token keeps its position in the text.  An inserted token has the position of the literal beside it.
@@ -26,7 +28,8 @@ from dsdb.sql.errors import NumericOutOfRangeError, SqlError, SqlSyntaxError
 from dsdb.sql.names import KEYWORDS
 from dsdb.sql.parse.word_reader import keyword, keywords, word_set
 from dsdb.sql.types.sql_type import DEFINITIONS
-from dsdb.sql.types.time_format import format_interval, parse_qualified_interval
+from dsdb.sql.types.styles.interval_fields import ALL_DIGITS, FIELD_MASKS, IntervalFields
+from dsdb.sql.types.time_format import format_interval
 
 _NUMBER = re.compile(
     r"0[xX](?:_?[0-9a-fA-F])+|0[oO](?:_?[0-7])+|0[bB](?:_?[01])+"
@@ -41,12 +44,6 @@ _TYPES = Dialect.get_or_raise("postgres").parser_class.TYPE_TOKENS - {TokenType.
 _TYPE_WORDS = frozenset({each.entry.name.upper() for each in DEFINITIONS.values() if not (each.is_pseudo or each.is_generic)})
 """sqlglot takes some of them for the names of columns."""
 _FIELDS = frozenset({"YEAR", "MONTH", "DAY", "HOUR", "MINUTE", "SECOND"})
-_SPANS = frozenset(
-    {
-        *(("YEAR", "MONTH"), ("DAY", "HOUR"), ("DAY", "MINUTE"), ("DAY", "SECOND")),
-        *(("HOUR", "MINUTE"), ("HOUR", "SECOND"), ("MINUTE", "SECOND")),
-    }
-)
 _BEFORE_OPERAND = word_set(
     "( [ , = <> != < > <= >= + - * / % || => := SELECT DISTINCT ALL WHERE HAVING ON WHEN THEN ELSE CASE AND OR NOT BETWEEN FROM "
     "LIKE ILIKE DEFAULT RETURNING USING LIMIT OFFSET VARIADIC"
@@ -132,16 +129,19 @@ def rewrite_typed_literals(tokens: list[Token]) -> list[Token]:
         elif token.token_type is TokenType.STRING and mended:
             start = _type_start(mended)
             if start is not None and mended[start].token_type is TokenType.INTERVAL:
-                text, index = _interval_text(token, mended[start + 1 :], tokens, index)
-                # The new text is not the literal as written, so it ends at once (`fingerprint.literal_nodes`).
-                rewritten = Token(TokenType.STRING, text, token.line, token.col, token.start, token.start)
-                mended[start:] = _cast(rewritten, text, [mended[start]])
+                mended[start:], index = _interval_literal(token, mended[start:], tokens, index)
                 continue
             is_cast = index < len(tokens) and tokens[index].token_type is TokenType.DCOLON
             start = start if (named := _named_type_start(mended)) is None else named
             if start is not None and (is_cast or mended[start].token_type in (TokenType.JSON, TokenType.JSONB, *_NAMES)):
                 mended[start:] = _cast(token, token.text, mended[start:])
                 continue
+        elif token.token_type is TokenType.INTERVAL and _word(tokens, index) in _FIELDS and keywords(mended[-1:]) not in (["("], [","]):
+            fields, index = _take_fields(tokens, index)
+            mended += _interval_type(token, fields)
+            continue
+        elif token.token_type is TokenType.NUMBER and len(mended) > 4 and _is_sign_of_scale(mended):
+            token = Token(TokenType.NUMBER, f"-{token.text}", token.line, token.col, mended.pop().start, token.end)
         elif token.token_type is TokenType.WHERE and keywords(tokens[index : index + 2]) == ["CURRENT", "OF"] and index + 2 < len(tokens):
             mended += [token, *_current_of(tokens[index + 2])]
             index += 3
@@ -200,26 +200,48 @@ def _before_length(tokens: Sequence[Token], at: int) -> int:
     return start - 1
 
 
-def _interval_text(literal: Token, length: Sequence[Token], tokens: Sequence[Token], index: int) -> tuple[str, int]:
-    """Parse an INTERVAL literal and the fields after it.  Return its text in Postgres's output format, and the index of the next token."""
-    digits = int(length[1].text) if length else None
-    fields: list[str] = []
-    if _word(tokens, index) in _FIELDS and not length:
-        fields.append(_word(tokens, index))
-        index += 1
-        if _word(tokens, index) == "TO" and (fields[0], _word(tokens, index + 1)) in _SPANS:
-            fields.append(_word(tokens, index + 1))
-            index += 2
-        opening, length_word, closing = (_word(tokens, index + place) for place in range(3))
-        if fields[-1] == "SECOND" and opening == "(" and length_word.isdecimal() and closing == ")":
-            digits = int(length_word)
-            index += 3
-    first, last = (fields[0].lower(), fields[-1].lower()) if fields else (None, None)
+def _is_sign_of_scale(before: Sequence[Token]) -> bool:
+    """Tell whether a list ends with `NUMERIC(3, -`."""
+    return (
+        before[-1].token_type is TokenType.DASH and before[-5].token_type is TokenType.DECIMAL and keywords(before[-4:-1:2]) == ["(", ","]
+    )
+
+
+def _take_fields(tokens: Sequence[Token], index: int) -> tuple[IntervalFields, int]:
+    """Read words such as DAY TO SECOND(3).  Also return the index of the next token."""
+    first = last = _word(tokens, index).lower()
+    index += 1
+    if _word(tokens, index) == "TO" and (first, other := _word(tokens, index + 1).lower()) in FIELD_MASKS and other != first:
+        last, index = other, index + 2
+    opening, digits, closing = (_word(tokens, index + place) for place in range(3))
+    if last == "second" and opening == "(" and digits.isdecimal() and closing == ")":
+        return IntervalFields(first, last, int(digits)), index + 3
+    return IntervalFields(first, last), index
+
+
+def _interval_type(word: Token, fields: IntervalFields) -> list[Token]:
+    digits = ALL_DIGITS if fields.digits is None else min(fields.digits, ALL_DIGITS - 1)
+    kinds = (TokenType.L_PAREN, TokenType.NUMBER, TokenType.COMMA, TokenType.NUMBER, TokenType.R_PAREN)
+    texts = ("(", str(FIELD_MASKS[fields.first, fields.last]), ",", str(digits), ")")
+    return [word, *[Token(kind, text, word.line, word.col, word.start, word.end) for kind, text in zip(kinds, texts)]]
+
+
+def _interval_literal(literal: Token, name: Sequence[Token], tokens: Sequence[Token], index: int) -> tuple[list[Token], int]:
+    """Return the cast for an INTERVAL literal and the fields after it, and the index of the next token.  name: INTERVAL or INTERVAL(3)."""
+    fields = IntervalFields(digits=int(name[2].text) if len(name) > 1 else None)
+    if len(name) == 1 and _word(tokens, index) in _FIELDS:
+        fields, index = _take_fields(tokens, index)
     try:
-        return format_interval(parse_qualified_interval(literal.text, first, last, digits)), index
+        value = fields.parse(literal.text)
+        if "-" in literal.text and fields.parse(literal.text, is_standard=True) != value:
+            # The binder reads it, because the value depends on IntervalStyle.
+            return _cast(literal, literal.text, _interval_type(name[0], fields) if fields.first else name), index
     except SqlError as error:
         error.position = literal.start + 1
         raise
+    # The new text is not the literal as written, so it ends at once (`fingerprint.literal_nodes`).
+    rewritten = Token(TokenType.STRING, format_interval(value), literal.line, literal.col, literal.start, literal.start)
+    return _cast(rewritten, rewritten.text, name[:1]), index
 
 
 def _word(tokens: Sequence[Token], index: int) -> str:

@@ -30,7 +30,7 @@ from dsdb.sql.bind.rewriting import is_effect
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.bind.scalars.coerce import coerce_condition
 from dsdb.sql.bind.scalars.scalar import bind_scalar
-from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS, in_formats
+from dsdb.sql.bind.scalars.session_formats import in_formats
 from dsdb.sql.bind.stored.reading import stored_tree
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, IndexExpression, IndexState, TableDescriptor
 from dsdb.sql.catalog.search_path import Names
@@ -40,6 +40,7 @@ from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.plan.spans import KeyAccess, key_access
 from dsdb.sql.table.index_table import index_table
+from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
 
 
 class IndexPath(msgspec.Struct, frozen=True, kw_only=True):

@@ -84,7 +84,7 @@ class LeafPlan(msgspec.Struct, frozen=True, kw_only=True):
 
     def is_numeric(self, position: int) -> bool:
         """Return whether a column is a DECIMAL without precision, which is stored as text."""
-        return self.table.columns[position].type == NUMERIC
+        return self.table.columns[position].type.evaluated == NUMERIC
 
 
 class GivenInput(msgspec.Struct, frozen=True, kw_only=True):

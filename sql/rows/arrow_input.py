@@ -5,7 +5,7 @@
     int8 int16 uint8 │ int32 uint16 │ int64 uint32     SMALLINT │ INT │ BIGINT
     uint64                                             DECIMAL(20,0)
     halffloat float │ double                           REAL │ DOUBLE PRECISION
-    decimal32 decimal64 decimal128 decimal256 (p, s)   DECIMAL(p,s), up to 38 digits
+    decimal32 decimal64 decimal128 decimal256 (p, s)   DECIMAL(p,s)
     string large_string string_view, arrow.json        TEXT
     binary large_binary binary_view, fixed size        BYTEA; of 16 bytes, as `arrow.uuid`: UUID
     date32 date64 │ time32 time64                      DATE │ TIME
@@ -33,6 +33,7 @@ from dsdb.sql.limits import COLUMNS_MAX
 from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.nested_values import JSON_TEXTS, jsonb_of
 from dsdb.sql.types.array_format import text_of_items
+from dsdb.sql.types.builtin.numeric import declared_digits, fitted_pattern
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import (
     BIGINT,
@@ -43,6 +44,7 @@ from dsdb.sql.types.sql_type import (
     INT,
     INTERVAL,
     JSONB,
+    NUMERIC,
     REAL,
     SMALLINT,
     TEXT,
@@ -59,8 +61,6 @@ from dsdb.sql.types.vector_arrays import are_valid
 from dsdb.storage.datum import DAY_MICROSECONDS
 from dsdb.storage.encoding.array_header import unlisted
 from dsdb.storage.encoding.row_arrow import has_nul, with_items
-
-DECIMAL_DIGITS_MAX = 38
 
 _PLAIN: tuple[tuple[Callable[[pa.DataType], bool], SqlType], ...] = (
     (pa.types.is_boolean, BOOL),
@@ -89,8 +89,8 @@ def type_of_arrow(arrow_type: pa.DataType) -> SqlType | None:
     if isinstance(arrow_type, pa.BaseExtensionType):
         return type_of_arrow(arrow_type.storage_type) if arrow_type.extension_name in ("arrow.uuid", "arrow.json") else None
     if pa.types.is_decimal(arrow_type):
-        fits = 0 <= arrow_type.scale <= arrow_type.precision <= DECIMAL_DIGITS_MAX
-        return SqlType(TypeName.DECIMAL, arrow_type.precision, arrow_type.scale) if fits else None
+        fits = 0 <= arrow_type.scale <= arrow_type.precision
+        return NUMERIC.definition.with_arguments([arrow_type.precision, arrow_type.scale]) if fits else None
     if pa.types.is_timestamp(arrow_type):
         return TIMESTAMP if arrow_type.tz is None else TIMESTAMPTZ
     if _is_list(arrow_type):
@@ -135,7 +135,7 @@ def _hint(arrow_type: pa.DataType) -> str:
     if pa.types.is_nested(arrow_type):
         return "Unnest or flatten it, or turn it into JSON text, or leave it out."
     if pa.types.is_decimal(arrow_type):
-        return f"At most {DECIMAL_DIGITS_MAX} digits, and none before the point that the scale leaves out: cast it."
+        return "The scale must be between 0 and the precision: cast it."
     return "Cast it to a type that has one, or leave it out."
 
 
@@ -181,6 +181,9 @@ def _plain(array: pa.Array, wanted: pa.DataType) -> pa.Array:
         return with_items(lists, _plain(lists.flatten(), wanted.value_type))
     if _is_list(arrow_type) and pa.types.is_string(wanted):
         return pa.array([None if items is None else text_of_items(unlisted(tuple(items))) for items in array.to_pylist()], wanted)
+    if pa.types.is_decimal(arrow_type) and pa.types.is_string(wanted):
+        # Arrow's cast would write small numbers with an exponent.
+        return pa.array([None if value is None else format(value, "f") for value in array.to_pylist()], wanted)
     if pa.types.is_duration(arrow_type):
         return _intervals(array)
     if pa.types.is_float16(arrow_type):
@@ -217,7 +220,17 @@ def checked(array: pa.Array, sql_type: SqlType) -> pa.Array:
         raise ValueError("an interval with nanoseconds")
     elif vector_type(sql_type) and not are_valid(array, sql_type):
         raise ValueError(f"no {sql_type}")
+    elif sql_type.modifier is not None and not _are_fitted(array, sql_type):
+        raise ValueError(f"no value of type {sql_type}")
     return array
+
+
+def _are_fitted(array: pa.Array, sql_type: SqlType) -> bool:
+    """Tell whether the texts of a wide DECIMAL have the digits of its type."""
+    digits = declared_digits(sql_type)
+    if digits is None or not 0 <= digits[1] <= digits[0]:
+        return True
+    return not pc.match_substring_regex(array, f"^{fitted_pattern(*digits)}$").false_count
 
 
 def _first_bad(array: pa.Array, check: Callable[[pa.Array], Any]) -> int:

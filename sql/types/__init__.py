@@ -18,6 +18,7 @@ from dsdb.sql.types.builtin import (  # noqa: F401
     records,
     strings,
     times,
+    timetz,
     uuids,
     vectors,
 )

@@ -79,8 +79,10 @@ class _Sum:
         return years * 12 + months, days, microseconds
 
 
-def read_interval(text: str, default_unit: str, *, is_minutes: bool) -> Interval:
+def read_interval(text: str, default_unit: str, *, is_minutes: bool, is_standard: bool) -> Interval:
     """Read an interval.  default_unit: of a last number without a unit.  is_minutes: whether 1:02 is minutes and seconds.
+
+    is_standard: a minus at the start counts for all fields if no other has a sign, as in IntervalStyle sql_standard.
 
     Raises: BadFormatError, FieldOverflowError.
     """
@@ -88,8 +90,11 @@ def read_interval(text: str, default_unit: str, *, is_minutes: bool) -> Interval
     if word.startswith(("p", "-p")):
         return _read_iso(word.removeprefix("-")[1:]).interval(is_negated=word[0] == "-")
     total, seen, unit, is_ago = _Sum(), set[str](), default_unit, False
+    fields = split_fields(text, UNITS)
+    if is_standard and fields and fields[0].text[0] == "-" and all(each.text[0] not in "+-" for each in fields[1:]):
+        fields[1:] = [each if each.kind is FieldKind.WORD else each._replace(text=f"-{each.text}") for each in fields[1:]]
     # A unit follows its number, so go from the end.  A number without a unit before a time or an hour counts days.
-    for kind, field in reversed(split_fields(text, UNITS)):
+    for kind, field in reversed(fields):
         if kind is FieldKind.WORD:
             if field != "ago" and field not in UNITS:
                 raise BadFormatError

@@ -1,9 +1,9 @@
-"""Finds the date, time of day and time zone in the fields of a text, as PostgreSQL does with DateStyle MDY.
+"""Finds the date, time of day and time zone in the fields of a text, as PostgreSQL does.
 
     2021-03-04 10:00+01      03/04/21 10:00 am CET      Thu Mar 4 10:00:00 2021      20210304T100000      2021.063      J2459278
 
-Each field sets some parts of the result.  A lone number sets the first part that is missing: month, day and year in this order, but a
-number of three or more digits at the start is the year, and then month and day follow.
+Each field sets some parts of the result.  A lone number sets the first part that is missing: month, day and year in the order of DateStyle,
+but a number of three or more digits at the start is the year, and then month and day follow.
 
 Invariants:
 - No part is set twice: that is a syntax error.
@@ -71,13 +71,13 @@ def read_offset(text: str) -> int:
 
 
 class MomentText:
-    """The parts of a text.  is_time: it is read as a time of day, so numbers are no date.
+    """The parts of a text.  is_time: it is read as a time of day, so numbers are no date.  order: MDY, DMY or YMD.
 
     The constructor raises BadFormatError, FieldOverflowError, ZoneOffsetError, InvalidParameterError (for an unknown time zone) and
     FeatureNotSupportedError (for `today` and its like).
     """
 
-    def __init__(self, text: str, *, is_time: bool = False) -> None:
+    def __init__(self, text: str, *, is_time: bool = False, order: str = "MDY") -> None:
         self.special: str | None = None
         """epoch, infinity or -infinity, if the text has this word."""
         self.days: int | None = None
@@ -86,6 +86,7 @@ class MomentText:
         """Microseconds since midnight, up to a whole day."""
         self.zone: TimeZone | None = None
         self._is_time = is_time
+        self._order = order
         self._parts: dict[str, int] = {}
         """The parts that were found, by name.  Those without a number have 0."""
         self._label: str | None = None
@@ -145,7 +146,9 @@ class MomentText:
         if (zone := abbreviated_zone(word)) is not None:
             self._set_zone(zone)
         elif word in CLOCK_WORDS and (word == "now" or not self._is_time):
-            raise FeatureNotSupportedError(f'"{word}" is supported only as a whole literal', hint="use now() or current_date")
+            raise FeatureNotSupportedError(
+                f'"{word}" is supported only in a literal of a date or timestamp', hint="use now() or current_date"
+            )
         elif word in ("am", "pm"):
             self._set(is_pm=word == "pm")
         elif word in ("ad", "bc"):
@@ -247,11 +250,14 @@ class MomentText:
             self._read_digits(digits, is_time=True)
         elif known == {"year"} and len(digits) == 3 and 1 <= number <= 366:
             self._set(month=1, day=1, day_of_year=number)
-        elif known == {"month", "day"} or (is_long and (not known or (known == {"month"} and has_month_name))):
+        elif known == {"month", "day"} or ((is_long or self._order == "YMD") and (not known or (known == {"month"} and has_month_name))):
             self._set(year=number)
             self._has_short_year = not is_long
+        elif known == {"year", "month"} and has_month_name and is_long and self._has_short_year:
+            self._set(day=self._parts.pop("year"), year=number)  # the first number in 08-Jan-1999 was no year
+            self._has_short_year = False
         else:
-            self._set(**{"day" if "month" in known else "month": number})
+            self._set(**{"day" if "month" in known or (not known and self._order == "DMY") else "month": number})
 
     def _read_digits(self, text: str, *, is_time: bool) -> None:
         """Read a date or a time without separators: 19990108, 990108, 040506.789 or 0405."""

@@ -11,6 +11,7 @@
     BYTEA                    BYTES            binary                     BLOB
     DATE TIME                DATE TIME        date32 time64[us]          DATE TIME
     TIMESTAMP TIMESTAMPTZ    TIMESTAMP        timestamp[us] (UTC)        TIMESTAMP TIMESTAMPTZ
+    TIMETZ                   TEXT             string                     VARCHAR
     INTERVAL                 INTERVAL         month_day_nano_interval    INTERVAL
     UUID                     UUID             fixed_size_binary(16)      UUID
     JSON JSONB               TEXT             string                     VARCHAR, see `json_text`
@@ -37,95 +38,12 @@ from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError
 from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.types.collation import Collation
 from dsdb.sql.types.enum_labels import EnumLabels
+from dsdb.sql.types.styles.formats import Formats
+from dsdb.sql.types.time_zone import TimeZone
 from dsdb.sql.types.type_entry import read_entry
+from dsdb.sql.types.type_name import TypeName as TypeName
 from dsdb.sql.types.utf8 import decode_value
 from dsdb.storage.datum import Datum, Kind
-
-
-class TypeName(enum.IntEnum):
-    """A SQL type without its length or precision.  Stored descriptors and messages contain the numbers, so they never change."""
-
-    BOOL = 1
-    SMALLINT = 2
-    INT = 3
-    BIGINT = 4
-    REAL = 5
-    DOUBLE = 6
-    DECIMAL = 7
-    TEXT = 8
-    VARCHAR = 9
-    CHAR = 10
-    BYTEA = 11
-    DATE = 12
-    TIME = 13
-    TIMESTAMP = 14
-    TIMESTAMPTZ = 15
-    INTERVAL = 16
-    UUID = 17
-    UNKNOWN = 18
-    """The type of a NULL or a quoted literal whose context has not determined it yet.  Never the type of a column."""
-    BIT = 19
-    VARBIT = 20
-    RECORD = 21
-    """A row as a value.  `SqlType.fields` describes it."""
-    ARRAY = 22
-    """An array of any shape.  `SqlType.element` is the type of its items."""
-    JSON = 23
-    JSONB = 24
-    ENUM = 25
-    OID = 26
-    NAME = 27
-    REGCLASS = 28
-    REGTYPE = 29
-    REGPROC = 30
-    REGNAMESPACE = 31
-    REGROLE = 32
-    INTERNAL_CHAR = 33
-    """PostgreSQL's "char": one character."""
-    INT2VECTOR = 34
-    """An array of SMALLINT in pg_catalog, which is written as `1 2` and begins at subscript 0."""
-    OIDVECTOR = 35
-    """The same of OID."""
-    VOID = 36
-    """The result of a function that has none.  Its value is the empty text."""
-    TRIGGER = 37
-    REFCURSOR = 38
-    REGPROCEDURE = 39
-    ANYELEMENT = 40
-    """Like the following ones, it stands in the signature of a function for a type that each call decides."""
-    ANYARRAY = 41
-    ANYNONARRAY = 42
-    ANYENUM = 43
-    ANYCOMPATIBLE = 44
-    ANYCOMPATIBLEARRAY = 45
-    ANYCOMPATIBLENONARRAY = 46
-    MACADDR = 47
-    INET = 48
-    CIDR = 49
-    CITEXT = 51
-    TSVECTOR = 52
-    TSQUERY = 53
-    REGCONFIG = 54
-    VECTOR = 55
-    HALFVEC = 56
-    MACADDR8 = 60
-    INT4RANGE = 61
-    INT8RANGE = 62
-    NUMRANGE = 63
-    TSRANGE = 64
-    TSTZRANGE = 65
-    DATERANGE = 66
-    INT4MULTIRANGE = 67
-    INT8MULTIRANGE = 68
-    NUMMULTIRANGE = 69
-    TSMULTIRANGE = 70
-    TSTZMULTIRANGE = 71
-    DATEMULTIRANGE = 72
-    ANYRANGE = 73
-    ANYMULTIRANGE = 74
-    ANYCOMPATIBLERANGE = 75
-    ANYCOMPATIBLEMULTIRANGE = 76
-
 
 CLOCK_TYPES = frozenset({TypeName.TIME, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, TypeName.INTERVAL})
 """Types with seconds."""
@@ -167,6 +85,8 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
     fields: of a RECORD, if they are known.  Its value is a tuple with an item for each.
     collation: of a text; None for the default.  An array has it in its `element`.
     domain: if the type is a domain.  The other fields then describe its base type.
+    modifier: PostgreSQL's type modifier, if it only limits the values, as in NUMERIC(78, 0), INTERVAL DAY and TIMETZ(3).  Storage and
+    expressions have the type without it.
     """
 
     name: TypeName
@@ -178,6 +98,7 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
     fields: RowFields | None = None
     domain: DomainName | None = None
     collation: Collation | None = None
+    modifier: int | None = None
 
     def __str__(self) -> str:
         """Return the type's name in Postgres."""
@@ -194,6 +115,13 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
         if self.element is not None and (element := self.element.base) is not self.element:
             return array_of(element)
         return self if self.domain is None else msgspec.structs.replace(self, domain=None)
+
+    @property
+    def evaluated(self) -> "SqlType":
+        """The type that expressions have: the base, without a `modifier`."""
+        if self.element is not None and self.element.modifier is not None:
+            return array_of(self.element.evaluated)
+        return self.base if self.modifier is None else SqlType(self.name)
 
     @property
     def has_domain(self) -> bool:
@@ -341,7 +269,7 @@ LENGTH_BYTES = 4
 
 
 class TypeSizes(NamedTuple):
-    """What information_schema says of a type, from character_maximum_length to datetime_precision."""
+    """What information_schema says of a type, from character_maximum_length to interval_type."""
 
     characters: int | None = None
     octets: int | None = None
@@ -349,6 +277,7 @@ class TypeSizes(NamedTuple):
     radix: int | None = None
     scale: int | None = None
     second_digits: int | None = None
+    interval_fields: str | None = None
 
 
 class TypeDefinition:
@@ -435,6 +364,14 @@ class TypeDefinition:
         """Return the function that writes the text form."""
         return str
 
+    def reader_in(self, type_: SqlType, formats: Formats) -> Callable[[str], Datum] | None:
+        """Return the function that reads the text form in a session's formats; None if `parse` does."""
+        return None
+
+    def writer_in(self, type_: SqlType, formats: Formats) -> Callable[[Any], str] | None:
+        """Return the function that writes the text form in a session's formats; None if that of `writer` does."""
+        return None
+
     def text_cast(self, type_: SqlType) -> Callable[[Any], str]:
         """Return the cast to TEXT."""
         return self.writer(type_)
@@ -507,6 +444,7 @@ class Cast(NamedTuple):
     engine: its SQL if that is not CAST, where {0} is the value and {udf} the call of that function.
     items: if the source or the target is ARRAY, the types of items for which the cast exists.
     keeps_keys: each value has the `key_bytes` of its result, and both types' functions for them take both.
+    in_zone: converts a value in a session whose time zone is not UTC, if that matters.
     """
 
     source: TypeName
@@ -516,6 +454,7 @@ class Cast(NamedTuple):
     engine: str | None = None
     items: frozenset[TypeName] = frozenset()
     keeps_keys: bool = False
+    in_zone: Callable[[TimeZone, Any], Any] | None = None
 
 
 DEFINITIONS: dict[TypeName, TypeDefinition] = {}

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import Any
 
 from dsdb.sql.types.sql_type import DEFINITIONS, SqlType
+from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 from dsdb.storage.datum import Datum
 
 
@@ -22,10 +23,11 @@ def parse_text(text: str, type_: SqlType) -> Datum:
     return DEFINITIONS[type_.name].parse(text, type_)
 
 
-def text_reader(type_: SqlType) -> Callable[[str], Datum]:
-    """Return the function that does what `parse_text` does, for one type."""
-    parse = DEFINITIONS[type_.name].parse
-    return lambda text: parse(text, type_)
+def text_reader(type_: SqlType, formats: Formats = DEFAULT_FORMATS) -> Callable[[str], Datum]:
+    """Return the function that does what `parse_text` does, for one type and in a session's formats."""
+    definition = DEFINITIONS[type_.name]
+    parse, read = definition.parse, None if formats == DEFAULT_FORMATS else definition.reader_in(type_, formats)
+    return read or (lambda text: parse(text, type_))
 
 
 def format_text(value: Datum, type_: SqlType) -> str:
@@ -33,9 +35,10 @@ def format_text(value: Datum, type_: SqlType) -> str:
     return DEFINITIONS[type_.name].writer(type_)(value)
 
 
-def text_writer(type_: SqlType) -> Callable[[Any], str]:
-    """Return the function that does what `format_text` does, for one type."""
-    return DEFINITIONS[type_.name].writer(type_)
+def text_writer(type_: SqlType, formats: Formats = DEFAULT_FORMATS) -> Callable[[Any], str]:
+    """Return the function that does what `format_text` does, for one type and in a session's formats."""
+    definition = DEFINITIONS[type_.name]
+    return (None if formats == DEFAULT_FORMATS else definition.writer_in(type_, formats)) or definition.writer(type_)
 
 
 def render_constant(value: Datum, type_: SqlType) -> str:

@@ -43,6 +43,12 @@ _SPELLINGS = {
 }
 UNITS = {spelling: unit for unit, others in _SPELLINGS.items() for spelling in (unit, *others)}
 """The unit of time for each spelling, in intervals, EXTRACT and date_trunc."""
+_CLOCK_WORD = re.compile(r"(?<![a-z])(?:today|tomorrow|yesterday)(?![a-z])|^\s*now\s*$", re.IGNORECASE | re.ASCII)
+
+
+def clock_word(text: str) -> re.Match[str] | None:
+    """Find one of CLOCK_WORDS in the text of a date or timestamp, as in 'tomorrow 10:00'."""
+    return _CLOCK_WORD.search(text) if len(text) <= TEXT_LENGTH_MAX else None
 
 
 class FieldKind(enum.Enum):

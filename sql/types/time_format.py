@@ -3,18 +3,15 @@
 Invariants:
 - `parse_*(format_*(x)) == x`.
 
-Not here: the forms of input (`moment_input`, `interval_input`); literals such as 'now' and 'today', which the binder replaces.
+Not here: the forms of input (`moment_input`, `interval_input`); other styles (`styles`); literals such as 'now', which the binder replaces.
 """
 
 import datetime
 import re
-from decimal import ROUND_HALF_UP, Decimal
 
 from dsdb.sql.errors import DatetimeOverflowError, InvalidDatetimeError
 from dsdb.sql.types.calendar import (
     DATE_INFINITY,
-    HOUR_MICROSECONDS,
-    MINUTE_MICROSECONDS,
     SECOND_MICROSECONDS,
     TIMESTAMP_INFINITY,
     check_date,
@@ -26,8 +23,7 @@ from dsdb.sql.types.calendar import (
 from dsdb.sql.types.interval_input import read_interval
 from dsdb.sql.types.moment_input import MomentText
 from dsdb.sql.types.sql_type import SqlType, TypeName
-from dsdb.sql.types.time_errors import IntervalOverflowError
-from dsdb.sql.types.time_fields import CLOCK_WORDS as CLOCK_WORDS
+from dsdb.sql.types.time_errors import IntervalOverflowError, ZoneOffsetError
 from dsdb.sql.types.time_fields import BadFormatError, FieldOverflowError
 from dsdb.sql.types.time_zone import UTC, TimeZone
 from dsdb.storage.datum import DAY_MICROSECONDS, Datum, Interval
@@ -58,40 +54,47 @@ def _read_iso(text: str) -> tuple[int, int | None] | None:
     return (found.replace(tzinfo=None) - _EPOCH) // _MICROSECOND, offset // _MICROSECOND
 
 
-def _read_moment(text: str, type_name: str) -> MomentText:
+def _read_moment(text: str, type_name: str, order: str) -> MomentText:
     try:
-        return MomentText(text, is_time=type_name == "time")
+        return MomentText(text, is_time=not type_name.startswith(("date", "timestamp")), order=order)
     except BadFormatError:
         raise _invalid(type_name, text) from None
     except FieldOverflowError:
         raise DatetimeOverflowError(f'date/time field value out of range: "{text}"') from None
+    except ZoneOffsetError:
+        raise ZoneOffsetError(f'time zone displacement out of range: "{text}"') from None
 
 
-def parse_date(text: str) -> int:
+def parse_date(text: str, order: str = "MDY") -> int:
     """Parse a DATE.  Ignores a time of day after it, as Postgres does."""
     if (usual := _read_iso(text)) is not None:
         return usual[0] // DAY_MICROSECONDS
-    found = _read_moment(text, "date")
+    found = _read_moment(text, "date", order)
     if found.special is not None:
         return _SPECIAL_SIGNS[found.special] * DATE_INFINITY
     assert found.days is not None, text
     return check_date(found.days)
 
 
-def parse_time(text: str) -> int:
-    """Parse a TIME.  Ignores a date before it."""
-    found = _read_moment(text, "time")
+def read_time(text: str, type_name: str, order: str = "MDY") -> MomentText:
+    """Find the parts of a time of day, which may have a date and a time zone."""
+    found = _read_moment(text, type_name, order)
     if found.zone is not None and found.zone.needs_date and found.days is None:
-        raise _invalid("time", text)
-    return found.time
+        raise _invalid(type_name, text)
+    return found
 
 
-def parse_timestamp(text: str, *, with_zone: bool, zone: TimeZone = UTC) -> int:
+def parse_time(text: str, order: str = "MDY") -> int:
+    """Parse a TIME.  Ignores a date before it."""
+    return read_time(text, "time", order).time
+
+
+def parse_timestamp(text: str, *, with_zone: bool, zone: TimeZone = UTC, order: str = "MDY") -> int:
     """Parse a TIMESTAMP, without its time zone, or a TIMESTAMPTZ, in `zone` if the text names none."""
     if (usual := _read_iso(text)) is not None:
         local, offset = usual
         return local if not with_zone else zone.to_utc(local) if offset is None else local - offset
-    found = _read_moment(text, "timestamp with time zone" if with_zone else "timestamp")
+    found = _read_moment(text, "timestamp with time zone" if with_zone else "timestamp", order)
     if found.special is not None:
         return _SPECIAL_SIGNS[found.special] * TIMESTAMP_INFINITY
     assert found.days is not None, text
@@ -109,50 +112,29 @@ def round_seconds(value: Datum, type_: SqlType) -> Datum:
     assert type_.scale is not None, type_
     unit = 10 ** (6 - type_.scale)
     if isinstance(value, tuple):
-        return check_interval((value[0], value[1], _rounded(value[2], unit)))
+        return check_interval((value[0], value[1], rounded(value[2], unit)))
     assert isinstance(value, int), value
     if type_.name is TypeName.TIME:
-        return _rounded(value, unit)
+        return rounded(value, unit)
     if is_infinite_timestamp(value):
         return value
-    return check_timestamp(_rounded(value - _YEAR_2000, unit) + _YEAR_2000)
+    return check_timestamp(rounded(value - _YEAR_2000, unit) + _YEAR_2000)
 
 
-def _rounded(microseconds: int, unit: int) -> int:
+def rounded(microseconds: int, unit: int) -> int:
+    """Round to a multiple of a unit, half away from zero."""
     size = (abs(microseconds) + unit // 2) // unit * unit
     return size if microseconds >= 0 else -size
 
 
-def parse_interval(text: str, default_unit: str = "second", *, is_minutes: bool = False) -> Interval:
-    """Parse an INTERVAL.  default_unit: the unit of a number without one.  is_minutes: whether 1:02 is minutes and seconds."""
+def parse_interval(text: str, default_unit: str = "second", *, is_minutes: bool = False, is_standard: bool = False) -> Interval:
+    """Parse an INTERVAL.  The other arguments are those of `read_interval`."""
     try:
-        return check_interval(read_interval(text, default_unit, is_minutes=is_minutes))
+        return check_interval(read_interval(text, default_unit, is_minutes=is_minutes, is_standard=is_standard))
     except BadFormatError:
         raise _invalid("interval", text) from None
     except FieldOverflowError:
         raise IntervalOverflowError(f'interval field value out of range: "{text}"') from None
-
-
-_FIELD_MICROSECONDS = {"hour": HOUR_MICROSECONDS, "minute": MINUTE_MICROSECONDS}
-
-
-def parse_qualified_interval(text: str, first: str | None, last: str | None, digits: int | None) -> Interval:
-    """Parse the text in INTERVAL '…' FIRST TO LAST(digits).
-
-    The last field is the unit of numbers without one, and smaller units are truncated.
-    """
-    months, days, microseconds = parse_interval(text, last or "second", is_minutes=(first, last) == ("minute", "second"))
-    if last in ("year", "month"):
-        months, days = (months if last == "month" else int(months / 12) * 12), 0
-    if last in ("year", "month", "day"):
-        microseconds = 0
-    elif last in _FIELD_MICROSECONDS:
-        unit = _FIELD_MICROSECONDS[last]
-        microseconds = int(Decimal(microseconds) / unit) * unit
-    if digits is not None and digits < 6:
-        unit = 10 ** (6 - digits)
-        microseconds = int((Decimal(microseconds) / unit).to_integral_value(ROUND_HALF_UP)) * unit
-    return check_interval((months, days, microseconds))
 
 
 def _format_year(days: int) -> tuple[str, str]:

@@ -79,7 +79,7 @@ class TimeZone:
     def abbreviation_at(self, moment: int) -> str:
         """Return the zone's abbreviation at a time in UTC, such as CEST."""
         if self._rules is None:
-            return self.name[1:].partition(">")[0] if self.name.startswith("<") else self.name
+            return self.name[1:].partition(">")[0] if self.name.startswith("<") else self.name.rstrip("+-:0123456789")
         return self._rules.fromutc(_calendar_time(moment).replace(tzinfo=self._rules)).tzname() or ""
 
     def to_local(self, moment: int) -> int:

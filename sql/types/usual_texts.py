@@ -15,6 +15,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb.sql.types.builtin.floats import REAL_MAX
+from dsdb.sql.types.builtin.numeric import declared_digits, fitted_pattern
 from dsdb.sql.types.builtin.times import SECOND_DIGITS_MAX
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.sql.types.time_zone import TimeZone
@@ -85,8 +86,12 @@ def _reals(texts: pa.Array, type_: SqlType) -> pa.Array:
 
 
 def _decimals(texts: pa.Array, type_: SqlType) -> pa.Array:
-    if type_.precision is None:
+    digits = declared_digits(type_)
+    if digits is None:
         return matching(texts, _STORED_DECIMAL)
+    if type_.precision is None:
+        fitting = matching(texts, fitted_pattern(*digits)) if 0 <= digits[1] <= digits[0] else pa.nulls(len(texts), pa.string())
+        return only(fitting, pc.invert(pc.match_substring_regex(texts, r"^-[0.]*$")))
     scale = type_.scale or 0
     whole = rf"\d{{1,{type_.precision - scale}}}" if type_.precision > scale else "0"
     return matching(texts, f"-?{whole}{_fraction(scale)}").cast(pa.decimal128(type_.precision, scale))

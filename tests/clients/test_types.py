@@ -1,7 +1,9 @@
 """A type works on every way in and out: both protocols, bulk paths, Arrow, files, backups and dumps."""
 
+import datetime
 import re
 from collections.abc import Iterator
+from decimal import Decimal
 from pathlib import Path
 
 import psycopg
@@ -157,3 +159,52 @@ def test_domain_validation_beside_a_writer(clients: tuple[Connection, psycopg.Co
     with pytest.raises((dsdb.Error, psycopg.Error)) as caught:
         second.execute("COMMIT")
     assert caught.value.sqlstate in ("40001", "23514")
+
+
+def test_times_and_wide_decimals(clients: tuple[Connection, psycopg.Connection], tmp_path: Path) -> None:
+    own, other = clients
+    own.execute("CREATE TABLE t (n numeric(60, 8) PRIMARY KEY, huge numeric(78), at timetz(1), span interval hour to minute)")
+    noon, hour = datetime.time(12, tzinfo=datetime.timezone(datetime.timedelta(hours=-3.5))), datetime.timedelta(hours=1)
+    late, more = noon.replace(microsecond=1), hour + datetime.timedelta(seconds=59)
+    own.cursor().executemany("INSERT INTO t VALUES (?, ?, ?, ?)", [(10**50 + n, 2**256, late, more) for n in range(MANY)])
+    given = {"n": pa.array([Decimal("1e-8")], pa.decimal256(60, 8)), "huge": [1], "at": ["12:00-03:30"], "span": [hour]}
+    own.cursor().adbc_ingest("t", pa.table(given), "append")
+    with other.cursor().copy("COPY t FROM STDIN") as copy:
+        copy.write("".join([f"{-n}\t1.4\t12:00:00.01-03:30\t60\n" for n in range(2, 202)]))
+    with other.cursor().copy("COPY t FROM STDIN (FORMAT BINARY)") as copy:
+        copy.write_row((Decimal("2.000000001"), Decimal("0.5"), late, more))
+    other.execute("INSERT INTO t VALUES (%b, %b, %b, %b)", (Decimal(3), Decimal("1.1"), late, more))
+    (tmp_path / "in.csv").write_text("4,0.9,12:00-0330,01:00:30\n")
+    own.execute(f"COPY t FROM '{tmp_path}/in.csv' (FORMAT csv, HEADER false)")
+
+    groups = "SELECT huge, at, span, count(*), min(n)::text, max(n)::text FROM t GROUP BY 1, 2, 3 ORDER BY 1"
+    rows = [
+        (1, noon, hour, 204, "-201.00000000", "4.00000000"),
+        (2**256, noon, hour, MANY, f"{10**50}.00000000", f"{10**50 + MANY - 1}.00000000"),
+    ]
+    assert own.execute(groups).fetchall() == other.execute(groups).fetchall() == other.execute(groups, binary=True).fetchall() == rows
+    table = own.execute("SELECT n, huge, at FROM t WHERE n >= 0 ORDER BY n").fetch_arrow_table()
+    assert (table.schema.types, table["n"][0].as_py()) == ([pa.decimal256(60, 8), pa.string(), pa.string()], Decimal("1e-8"))
+    assert own.execute("SELECT sum(n) FROM t WHERE n = ?", [10**50]).fetch_arrow_table()[0].to_pylist() == [10**50]
+    assert [(each.precision, each.scale) for each in other.execute("SELECT n, huge FROM t LIMIT 0").description] == [(60, 8), (78, 0)]
+    for copied in copies(own, tmp_path):
+        assert copied.execute(groups).fetchall() == rows
+        assert copied.execute("SHOW COLUMNS FROM t").fetchall() == own.execute("SHOW COLUMNS FROM t").fetchall()
+
+
+def test_styles_of_dates_and_intervals(clients: tuple[Connection, psycopg.Connection]) -> None:
+    own, other = clients
+    other.execute("CREATE TABLE t (d date PRIMARY KEY, i interval, many timestamp[])")
+    query = b"SELECT *, ROW(d) FROM t WHERE d = $1"
+    assert not other.pgconn.exec_params(query, [b"01/02/2003"]).ntuples
+    other.execute("SET DateStyle = German; SET IntervalStyle = sql_standard")
+    assert [other.info.parameter_status(name) for name in ("DateStyle", "IntervalStyle")] == ["German, DMY", "sql_standard"]
+    with other.cursor().copy("COPY t FROM STDIN") as copy:
+        copy.write("01/02/2003\t-1 2:00\t{01/02/2003}\n")
+    shown = [b"01.02.2003", b"-1 2:00:00", b'{"01.02.2003 00:00:00"}', b"(01.02.2003)"]
+    for types in (None, [1082]):
+        found = other.pgconn.exec_params(query, [b"01/02/2003"], types)
+        assert [found.get_value(0, place) for place in range(4)] == shown
+    with other.cursor().copy("COPY t TO STDOUT") as copy:
+        assert b"".join(copy) == b"\t".join(shown[:3]) + b"\n"
+    assert own.execute("SELECT d::text, i::text FROM t").fetchall() == [("2003-02-01", "-1 days -02:00:00")]

@@ -4,6 +4,7 @@ import datetime
 import decimal
 import enum
 import math
+import zoneinfo
 from collections.abc import Iterator
 from typing import Any
 
@@ -92,7 +93,7 @@ def test_an_aware_time_is_sent_in_utc() -> None:
     [
         ("a\0b", dsdb.DataError),
         (decimal.Decimal("sNaN"), dsdb.DataError),
-        (datetime.time(1, tzinfo=datetime.UTC), dsdb.DataError),
+        (datetime.time(1, tzinfo=zoneinfo.ZoneInfo("Europe/Berlin")), dsdb.DataError),
         (object(), dsdb.ProgrammingError),
         ([object()], dsdb.ProgrammingError),
     ],

@@ -19,6 +19,7 @@ TYPES = (
     *("int", "int", "int", "bigint", "smallint", "numeric(8,2)", "numeric", "double precision", "text", "text", "varchar(3)"),
     *("varchar(20)", "bool", "date", "timestamp", "timestamptz", "timestamptz", "uuid", "bytea", "jsonb", "int[]", "timestamptz[]"),
     *("macaddr", "inet", "int4range", "tstzrange", "vector(2)", "tsvector"),
+    *("timetz", "interval day to second(1)", "numeric(50,2)"),
 )
 TEXTS = ("", "a", "b", "ab", "Ab", "7", "12", "longer text", "it's", "(", "ß€", "a,b", '"', "--", "overriding", "value", "$1 ?", "\\")
 _TIMES = ("2020-03-01 00:00", "2020-02-29 20:30", "2020-03-08 12:00:00.5", "1999-12-31 23:59:59", "2090-07-01 06:00")
@@ -30,6 +31,8 @@ VALUES: dict[str, Sequence[str]] = {
     "bool": ("true", "false"),
     "date": ("2020-03-01", "2020-02-29", "1999-12-31", "2090-07-01"),
     "timestamp": _TIMES,
+    "timetz": ("10:00+01", "09:00+00", "23:59:59.5-03:30", "00:00+14"),
+    "interval": ("1 day", "24:00", "-1 days +02:00:00.26", "0"),
     "timestamptz": (*_TIMES, "2020-03-01 00:00+00", "2020-03-01 08:00+09"),
     "uuid": tuple(f"{digit * 8}-0000-4000-8000-00000000000{digit}" for digit in "01af"),
     "vector": ("[0,0]", "[1,2]", "[-1,0.1]", "[1,-3e20]"),

@@ -15,7 +15,7 @@ from dsdb.protocol.postgres.copy_rows import RowReader, RowWriter
 from dsdb.protocol.postgres.frames import HEAD_BYTES
 from dsdb.protocol.postgres.messages import copy_data, copy_row, joined_rows
 from dsdb.protocol.postgres.values import encoder
-from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS, in_formats
+from dsdb.sql.bind.scalars.session_formats import in_formats
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
@@ -23,12 +23,14 @@ from dsdb.sql.execute.dml import whole_rows
 from dsdb.sql.execute.dml.whole_rows import ColumnConverter
 from dsdb.sql.parse.copy_command import CopyFormat, parse_format
 from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
-from dsdb.sql.types.sql_type import UNKNOWN, SqlType, TypeName
+from dsdb.sql.types.sql_type import NUMERIC, UNKNOWN, SqlType, TypeName
+from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 from dsdb.sql.types.text_format import parse_text
 from dsdb.sql.types.time_zone import UTC
 from dsdb.sql.types.usual_texts import has_usual_texts, parse_usual
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import array_to_datums
+from dsdb.storage.errors import ValueRangeError
 
 SEEDS = [0, *[pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 3)]]
 NEVER = 1 << 60
@@ -45,6 +47,7 @@ EXAMPLES: dict[SqlType, Sequence[str]] = {
     **dict.fromkeys(map(SqlType, (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT)), INTEGERS),
     **dict.fromkeys(map(SqlType, (TypeName.REAL, TypeName.DOUBLE)), FLOATS),
     **dict.fromkeys([SqlType(TypeName.DECIMAL, *size) for size in ((), (5, 2), (3, 3), (4, 0), (38, 16))], DECIMALS),
+    **dict.fromkeys([NUMERIC.definition.with_arguments(size) for size in ((40, 2), (78,))], DECIMALS),
     SqlType(TypeName.DATE): ("2024-02-29", "1000-01-01", "9999-12-31", "0001-01-01", "1969-12-31", "-infinity", "12345-01-01"),
     **dict.fromkeys(
         [SqlType(TypeName.TIME, None, digits) for digits in (None, 0)], ("23:59:59.999999", "00:00:00", "24:00:00", "10:20:30.5")
@@ -80,6 +83,8 @@ def outcome(work: Callable[..., object], *arguments: object) -> str:
         return repr(work(*arguments))
     except SqlError as error:
         return f"{error.sqlstate} {error.message} {error.detail}"
+    except ValueRangeError as error:
+        return str(error)  # Arrow has no interval of more than 292 years in hours
 
 
 def some_values(type_: SqlType, chance: random.Random, count: int) -> list[Datum]:
@@ -95,7 +100,7 @@ def some_values(type_: SqlType, chance: random.Random, count: int) -> list[Datum
 def test_columns_of_texts_are_parsed_as_single_texts_are(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     def converted(type_: SqlType, texts: list[str | None], zone: str, least: int) -> list[Datum]:
         monkeypatch.setattr(whole_rows, "BULK_TEXTS_MIN", least)
-        with in_formats((zone, "hex")):
+        with in_formats(Formats(zone)):
             converter = ColumnConverter(UNKNOWN, ColumnDescriptor(column_id=1, name="c", type=type_), is_exact=True)
         array = converter.convert(pa.array(["", *texts], pa.string()).slice(1), 1)
         return [str(array.type), *array_to_datums(layout_column(0, type_), array)]
@@ -186,7 +191,10 @@ def test_columns_are_printed_as_single_rows_are(seed: int) -> None:
     for _ in range(2_000 if seed else 60):
         types = chance.choices(list(EXAMPLES), k=chance.randint(1, 3))
         rows = list(zip(*[some_values(type_, chance, 5) for type_ in types]))
-        writer, formats = RowWriter(chance.choice(forms), "abc"[: len(types)]), (chance.choice(("UTC", "UTC", "Asia/Kolkata")), "hex")
+        writer = RowWriter(chance.choice(forms), "abc"[: len(types)])
+        formats = chance.choice(
+            (DEFAULT_FORMATS, DEFAULT_FORMATS, Formats("Asia/Kolkata"), Formats("UTC", "escape", "SQL, DMY", "iso_8601"))
+        )
         encoders = [encoder(type_, formats, is_binary=False) for type_ in types]
         texts = [[None if value is None else encode(value).decode() for encode, value in zip(encoders, row)] for row in rows[1:]]
         batch = batch_of_rows(rows, [ResultColumn("c", type_) for type_ in types]).slice(1)

@@ -21,6 +21,7 @@ from dsdb.sql.errors import DatetimeOverflowError, FeatureNotSupportedError, Inv
 from dsdb.sql.execute.engine.python_functions import EngineFunctions
 from dsdb.sql.functions import OVERLOADS, FunctionKind, Overload, Volatility
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS
+from dsdb.sql.types.builtin.timetz import zoned_time
 from dsdb.sql.types.builtin.vectors import VECTOR_TYPES
 from dsdb.sql.types.json_text import jsonb_text
 from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName, array_of
@@ -78,6 +79,7 @@ VALUES: dict[str, st.SearchStrategy[Any]] = {
     "bytea": st.binary(max_size=5),
     "date": st.integers(-20_000, 40_000),
     "time": st.integers(0, DAY_MICROSECONDS - 1),
+    "timetz": st.builds(zoned_time, st.integers(0, DAY_MICROSECONDS), st.integers(-30, 30).map(lambda halves: halves * 1_800_000_000)),
     "timestamp": st.integers(-20_000 * DAY_MICROSECONDS, 40_000 * DAY_MICROSECONDS),
     "timestamptz": st.integers(-20_000 * DAY_MICROSECONDS, 40_000 * DAY_MICROSECONDS),
     "interval": st.tuples(st.integers(-30, 30), st.integers(-40, 40), st.integers(-(10**11), 10**11)),
@@ -117,6 +119,7 @@ TYPES = {
         ("macaddr8", "MACADDR8"), ("inet", "INET"), ("cidr", "CIDR"),
         ("anyrange", "INT4RANGE"), ("anymultirange", "INT4MULTIRANGE"), ("subtype", "INT"),
         ("vector", "VECTOR"), ("halfvec", "HALFVEC"),
+        ("timetz", "TIMETZ"),
     )
 }  # fmt: skip
 """One column type for each type code."""
@@ -141,6 +144,7 @@ FIELDS = [
 ]
 PATTERNS = (
     *("YYYY", "yy", "FMIYYY", "Q", "MM", "DDD", "DD", "D", "ID", "WW", "IW", "W", "J", "HH24", "hh12", "MI", "SS", "SSSS", "MS", "FMUS"),
+    *("CC", "FMRM", "Y,YYY", "DDth", "TMDay"),
     *("Month", "FMMONTH", "mon", "Day", "FMday", "DY", "AM", "pm", "-", " ", '"at"', "'", "{}"),
 )
 SPECIAL: dict[tuple[str | int, ...], st.SearchStrategy[Any]] = {

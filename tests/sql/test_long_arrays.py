@@ -10,7 +10,6 @@ import trio
 
 from dsdb.protocol.postgres.values import decode_parameter, encoder
 from dsdb.sql.bind import large_values
-from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS
 from dsdb.sql.errors import OutOfMemoryError, ProgramLimitError, SqlError
 from dsdb.sql.execute.result import Parameter
 from dsdb.sql.execute.session_state import SessionState
@@ -19,6 +18,7 @@ from dsdb.sql.memory_budget import ACCOUNT
 from dsdb.sql.plan import long_lists
 from dsdb.sql.types.long_arrays import parse_long_array
 from dsdb.sql.types.sql_type import INT, TEXT, SqlType, TypeName, array_of
+from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
 from dsdb.sql.types.text_format import parse_text
 from tests.sql.conformance import LocalDatabase
 

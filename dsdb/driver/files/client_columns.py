@@ -3,6 +3,7 @@
 an enum              int64, the numbers of its labels   ─▶  dictionary of its labels, in their order; pandas: an ordered categorical
     an array of an enum  lists of int64                     ─▶  lists of strings
 a computed DECIMAL   text                               ─▶  decimal128 (`computed_decimals`)
+a wide DECIMAL(p,s)  text                               ─▶  decimal256, up to 76 digits
 a row                binary                             ─▶  struct (`dsdb.sql.rows.row_structs`)
 several dimensions   lists with headers                 ─▶  nested lists, as deep as the arrays of the first batch
 a vector             binary                             ─▶  fixed-size list of floats (`dsdb.sql.types.vector_arrays`)
@@ -14,10 +15,11 @@ from itertools import chain
 from typing import TYPE_CHECKING
 
 from dsdb.driver.errors import DataError
-from dsdb.driver.files.computed_decimals import with_decimals
+from dsdb.driver.files.computed_decimals import WIDE_DIGITS_MAX, with_decimals
 from dsdb.protocol.messages import Column
 from dsdb.sql.plurals import counted
 from dsdb.sql.types.builtin.arrays import has_list_items
+from dsdb.sql.types.builtin.numeric import declared_digits
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
@@ -42,7 +44,7 @@ def for_clients(
 ) -> "tuple[pa.Schema, Iterator[pa.RecordBatch]]":
     """Return a result's schema and batches with the types for clients.  May read the first batch.  Raises ArrayShapeError, also later.
 
-    has_structs: False keeps every value exactly: rows as their texts, and arrays as lists with their headers.
+    has_structs: False keeps every value exactly: rows and wide decimals as their texts, and arrays as lists with their headers.
     has_nested_lists: False refuses all arrays that are not flat.
     """
     import pyarrow as pa
@@ -79,6 +81,8 @@ def _converter(type_: SqlType, has_structs: bool) -> "Callable[[pa.Array], pa.Ar
         return partial(as_structs if has_structs else as_texts, type_=type_)
     if vector_type(item):
         return partial(as_texts if type_.is_array and not has_structs else as_lists, type_=type_)
+    if has_structs and (wide := _wide_decimal(type_)) is not None:
+        return lambda texts: texts.cast(wide)
     return None
 
 
@@ -130,6 +134,17 @@ def given_type(found: SqlType, wanted: SqlType) -> SqlType:
     if found.element is not None and wanted.element is not None:
         return UNKNOWN if given_type(found.element, wanted.element) == UNKNOWN else found
     return UNKNOWN if found.is_text and not wanted.is_text else found
+
+
+def _wide_decimal(type_: SqlType) -> "pa.DataType | None":
+    """Return the Arrow type for a DECIMAL(p,s) that the node sends as text, or for its arrays, if there is one."""
+    import pyarrow as pa
+
+    item = type_.element or type_
+    digits = None if item.modifier is None else declared_digits(item)
+    if digits is None or not 0 <= digits[1] <= digits[0] <= WIDE_DIGITS_MAX:
+        return None
+    return pa.list_(pa.decimal256(*digits)) if type_.is_array else pa.decimal256(*digits)
 
 
 def _labelled(numbers: "pa.Array", labels: EnumLabels) -> "pa.Array":

@@ -3,6 +3,8 @@
     avg(price)        on the wire, and as tuples    2.5000000000000000   3.33333333333333333333     the digits of PostgreSQL
                       in Arrow                      decimal128(38, 20)                              one scale for all values
 
+If the first batch has a number with more than 38 digits before the point, as a sum of DECIMAL(78,0) may, the type is decimal256.
+
 A stored column of type DECIMAL without a scale stays text, so that its values keep their digits.
 
 Invariants:
@@ -21,7 +23,7 @@ from dsdb.sql.types.sql_type import COMPUTED_NUMERIC
 if TYPE_CHECKING:
     import pyarrow as pa
 
-DIGITS_MAX = 38
+DIGITS_MAX, WIDE_DIGITS_MAX = 38, 76
 _EXACT = Context(prec=2_100, rounding=ROUND_HALF_UP)
 
 
@@ -34,17 +36,18 @@ def with_decimals(
     places = [place for place, column in enumerate(columns) if column.type == COMPUTED_NUMERIC]
     first = next(batches, None) if places else None
     for place in places:
-        scale = _scale([] if first is None else first.column(place).to_pylist())
-        schema = schema.set(place, schema.field(place).with_type(pa.decimal128(DIGITS_MAX, scale)))
+        digits, scale = _digits([] if first is None else first.column(place).to_pylist())
+        schema = schema.set(place, schema.field(place).with_type((pa.decimal128 if digits == DIGITS_MAX else pa.decimal256)(digits, scale)))
     rest = batches if first is None else chain([first], batches)
     return schema, (_as_numbers(batch, places, schema) for batch in rest) if places else rest
 
 
-def _scale(texts: Sequence[str | None]) -> int:
-    """Return a scale that fits all numbers, and leaves room for their digits before the decimal point."""
+def _digits(texts: Sequence[str | None]) -> tuple[int, int]:
+    """Return a precision, and a scale that fits all numbers, and leaves room for their digits before the decimal point."""
     parts = [text.lstrip("-").partition(".") for text in texts if text is not None and text[-1].isdigit()]
     before = max((len(whole) for whole, _, _ in parts), default=1)
-    return max(min(max((len(fraction) for _, _, fraction in parts), default=COMPUTED_NUMERIC.scale or 0), DIGITS_MAX - before), 0)
+    digits = DIGITS_MAX if before <= DIGITS_MAX else WIDE_DIGITS_MAX
+    return digits, max(min(max((len(fraction) for _, _, fraction in parts), default=COMPUTED_NUMERIC.scale or 0), digits - before), 0)
 
 
 def _as_numbers(batch: "pa.RecordBatch", places: Sequence[int], schema: "pa.Schema") -> "pa.RecordBatch":

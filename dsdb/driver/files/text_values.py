@@ -70,14 +70,10 @@ def parse_column(array: "pa.Array", column: WantedColumn, options: FileOptions) 
 
 
 def _parser(column: WantedColumn) -> Callable[[str], Any]:
-    from dsdb.sql.types.text_format import parse_text
+    from dsdb.sql.types.styles.formats import Formats
+    from dsdb.sql.types.text_format import text_reader
 
-    if column.zone == "UTC":
-        return lambda text: parse_text(text, column.type)
-    from dsdb.sql.bind.scalars.session_formats import in_formats, text_parser
-
-    with in_formats((column.zone, "hex")):
-        return text_parser(column.type)
+    return text_reader(column.type, Formats(column.zone))
 
 
 def _object_parser(column: WantedColumn) -> Callable[[str], Any]:

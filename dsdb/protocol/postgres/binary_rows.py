@@ -18,12 +18,12 @@ import pyarrow as pa
 from dsdb.protocol.postgres.binary_columns import Values, decode_usual, find_rows, read_columns
 from dsdb.protocol.postgres.errors import BadCopyFormatError, InvalidBinaryError
 from dsdb.protocol.postgres.values import binary_decoder, encoder
-from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS
 from dsdb.sql.errors import SqlError
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType, TypeName
+from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
 from dsdb.storage.datum import Datum
 from dsdb.storage.errors import ValueRangeError
 

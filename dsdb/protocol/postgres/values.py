@@ -14,11 +14,8 @@ import numpy as np
 from dsdb.protocol.postgres.errors import InvalidBinaryError
 from dsdb.protocol.postgres.messages import ColumnDescription
 from dsdb.protocol.postgres.row_values import row_receiver, row_sender
-from dsdb.sql.bind.scalars.session_formats import Formats, in_formats, text_parser
 from dsdb.sql.catalog.object_ids import FIRST_OID, type_oid
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, ProtocolViolationError
-from dsdb.sql.functions.strings import escaped
-from dsdb.sql.functions.time_zones import text_in_zone
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.array_format import check_dimensions, check_shape, text_of_items
 from dsdb.sql.types.long_arrays import parse_long_array
@@ -35,7 +32,8 @@ from dsdb.sql.types.sql_type import (
     TypeName,
     array_of,
 )
-from dsdb.sql.types.text_format import format_text, parse_text, text_writer
+from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
+from dsdb.sql.types.text_format import format_text, parse_text, text_reader, text_writer
 from dsdb.sql.types.type_ids import entry_of, type_modifier
 from dsdb.sql.types.utf8 import decode_value
 from dsdb.storage.arrays import firsts_of, lengths_of, make_array, map_items
@@ -67,12 +65,11 @@ def describe_column(column: ResultColumn, *, is_binary: bool) -> ColumnDescripti
     """Describe a column of a result."""
     type_ = column.type
     entry = entry_of(type_)
-    modifier = -1 if type_.name is TypeName.INTERVAL else type_modifier(type_)
     return ColumnDescription(
         name=column.name,
         type_id=type_oid(type_),
         size=entry.size,
-        modifier=modifier,
+        modifier=type_modifier(type_),
         is_binary=is_binary,
         relation=column.relation,
         attribute=column.attribute,
@@ -88,18 +85,13 @@ def encoder(type_: SqlType, formats: Formats, *, is_binary: bool) -> Callable[[A
         return lambda value: format_text(value, type_).encode()
     if type_.element is not None:
         return _array_encoder(type_.element, formats, is_binary=is_binary)
-    name, (zone, output) = type_.name, formats
     if type_.is_row:
         return _row_encoder(type_, formats, is_binary=is_binary)
     if is_binary:
         return type_.definition.sender(type_)
-    if name is TypeName.TIMESTAMPTZ and zone != "UTC":
-        return lambda value: text_in_zone(f":{zone}", value).encode()
-    if name is TypeName.BYTEA and output == "escape":
-        return lambda value: escaped(value).encode()
     if type_.is_integer:
         return b"%d".__mod__
-    write = text_writer(type_)
+    write = text_writer(type_, formats)
     return str.encode if write is str else lambda value: write(value).encode()
 
 
@@ -145,10 +137,7 @@ def decode_parameter(data: bytes, type_: SqlType, formats: Formats, *, is_binary
         text = decode_value(data)
         if type_.element is not None and (items := parse_long_array(text, type_)) is not None:
             return items
-        if (type_.element or type_).name in (TypeName.TIMESTAMPTZ, TypeName.RECORD):
-            with in_formats(formats):
-                return text_parser(type_)(text)
-        return parse_text(text, type_)
+        return parse_text(text, type_) if formats == DEFAULT_FORMATS else text_reader(type_, formats)(text)
     try:
         return (_PLAIN_DECODERS.get(type_) or binary_decoder(type_))(data)
     except InvalidBinaryError:

@@ -13,7 +13,6 @@ import pyarrow as pa
 from dsdb.protocol.postgres.messages import COLUMNS_MAX, NO_DATA, Bind, data_rows, row_description
 from dsdb.protocol.postgres.values import check_binary_type, decode_parameter, describe_column, encoder
 from dsdb.session.postgres.prepared import Prepared
-from dsdb.sql.bind.scalars.session_formats import Formats
 from dsdb.sql.errors import ProgramLimitError, ProtocolViolationError
 from dsdb.sql.execute.cursors.cursor import Cursor
 from dsdb.sql.execute.result import Parameter, Result
@@ -23,6 +22,7 @@ from dsdb.sql.plurals import counted
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import UNKNOWN
+from dsdb.sql.types.styles.formats import Formats
 from dsdb.sql.worker_thread import BYTES_MAX
 
 PORTALS_MAX = 1_000

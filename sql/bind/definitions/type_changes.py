@@ -82,6 +82,8 @@ def is_readable_as(old: SqlType, new: SqlType) -> bool:
     """Tell whether rows with a column of the old type can be read as if it had the new one, without any change of a value."""
     if order_of(old.item_collation) != order_of(new.item_collation):
         return False  # keys and constraints depend on it
+    if new.modifier is not None:
+        return old.base == new.base
     if (old.name in _VARYING and new.name in _VARYING) or (old.is_bits and new.name is TypeName.VARBIT):
         return new.length is None or (old.length is not None and old.length <= new.length)
     if old.name is TypeName.DECIMAL and new.name is TypeName.DECIMAL and old.precision is not None and new.precision is not None:

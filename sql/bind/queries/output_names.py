@@ -33,6 +33,7 @@ _NODE_NAMES: tuple[tuple[type[exp.Expr], str], ...] = (
     (exp.Interval, "interval"),
     (exp.AtTimeZone, "timezone"),
     (exp.StrPosition, "position"),
+    (exp.Overlaps, "overlaps"),
 )
 
 

@@ -113,6 +113,12 @@ def cast_query(state: QueryState, bound: BoundQuery, types: Sequence[SqlType]) -
     return BoundQuery(tree=bound.tree, columns=tuple(columns))
 
 
+def _of_both(ours: RelationColumn, theirs: RelationColumn) -> RelationColumn:
+    """Return the column of a set operation.  It has a domain or a modifier only if both sides have."""
+    declared = ours.declared if ours.declared_type == theirs.declared_type else None
+    return msgspec.structs.replace(ours, nullable=ours.nullable or theirs.nullable, declared=declared)
+
+
 def _is_plain(bound: BoundQuery) -> bool:
     """Return whether casts can be added to the SELECT list itself, where they determine how a literal of type UNKNOWN is parsed."""
     return isinstance(bound.tree, exp.Select) and not bound.tree.args.get("distinct")
@@ -200,9 +206,7 @@ def _combined(state: QueryState, node: exp.SetOperation, left: BoundQuery, right
         return spelled_set_operation(state, node, left, right)
     is_distinct = node.args.get("distinct") and not is_spelled
     tree = type(node)(this=_operand(left.tree), expression=_operand(right.tree), distinct=is_distinct)
-    columns = tuple(
-        msgspec.structs.replace(ours, nullable=ours.nullable or theirs.nullable) for ours, theirs in zip(left.columns, right.columns)
-    )
+    columns = tuple(map(_of_both, left.columns, right.columns))
     bound = BoundQuery(tree=tree, columns=columns)
     if is_spelled:
         # Equal DECIMALs can have different digits (1.5 and 1.50).  DISTINCT ON keeps the digits of one of them.
@@ -337,4 +341,4 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
             (each for each in spelled if canonical_value(column("v", each, nullable=True, ordinal=0)) is None), None
         )
     tree.meta["is_endless"] = is_endless(query, name)
-    return BoundQuery(tree=tree, columns=start.columns)
+    return BoundQuery(tree=tree, columns=tuple(map(_of_both, start.columns, step.columns)))

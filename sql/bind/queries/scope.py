@@ -54,17 +54,17 @@ class RelationColumn(msgspec.Struct, frozen=True, kw_only=True):
     row_name: str | None = None
     """Its name in a whole row of a table or view, which has the present columns whatever an alias or a stored query calls them."""
     declared: SqlType | None = None
-    """The type that it was made with, if that is a domain or an array of one.  `type` then is the base."""
+    """The type that it was made with, if that has a domain or a modifier.  `type` then lacks these."""
 
     def __post_init__(self) -> None:
-        if (base := self.type.base) is not self.type:
+        if (base := self.type.evaluated) is not self.type:
             msgspec.structs.force_setattr(self, "declared", self.type)
             msgspec.structs.force_setattr(self, "type", base)
 
     @property
     def declared_type(self) -> SqlType:
-        """Its type with the domain, unless it has been converted since."""
-        return self.declared if self.declared is not None and self.declared.base == self.type else self.type
+        """Its type with the domain or the modifier, unless it has been converted since."""
+        return self.declared if self.declared is not None and self.declared.evaluated == self.type else self.type
 
     def scope_column(self) -> ScopeColumn:
         """Return the column in the form that the scalar binder uses."""

@@ -106,6 +106,8 @@ def whole_query(state: QueryState, bound: BoundQuery) -> WholeQuery:
         _with_origin(state, result_column(found.name, outputs[place]), outputs[place]) if is_plain else ResultColumn(found.name, found.type)
         for place, found in enumerate(bound.columns)
     )
+    limited = {at: type_ for at, found in enumerate(bound.columns) if (type_ := found.declared_type.base) != found.type}
+    columns = tuple([msgspec.structs.replace(each, type=limited[at]) if at in limited else each for at, each in enumerate(columns)])
     domains = {at: found.declared_type for at, found in enumerate(bound.columns) if found.declared is not None}
     return WholeQuery(
         domains=domains,

@@ -26,7 +26,7 @@ from dsdb.sql.bind.scalars.binder import BindContext, Binder, ScopeColumn
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown
 from dsdb.sql.bind.scalars.overloads import is_null_with
 from dsdb.sql.bind.scalars.row_values import field_of
-from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS, in_formats
+from dsdb.sql.bind.scalars.session_formats import in_formats
 from dsdb.sql.bind.scalars.variables import VARIABLE
 from dsdb.sql.bind.stored.reading import body_statements, with_present_types
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
@@ -43,6 +43,7 @@ from dsdb.sql.functions.sessions.routines import VECTOR_KEY
 from dsdb.sql.parse.writes.parts import writes_in
 from dsdb.sql.python.vector_functions import VECTOR_LANGUAGE
 from dsdb.sql.types.sql_type import BOOL, TEXT, VOID, SqlType
+from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
 
 DEPTH_MAX = 8
 """Inlined calls within each other."""

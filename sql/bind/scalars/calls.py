@@ -33,7 +33,7 @@ from dsdb.sql.bind.scalars.overloads import make_call, without_longer_cast
 from dsdb.sql.bind.scalars.ranges import constructed
 from dsdb.sql.bind.scalars.records import bind_with_field, place_of_field
 from dsdb.sql.bind.scalars.row_values import field_of
-from dsdb.sql.bind.scalars.session_formats import ZONE_FIELDS, zone_field
+from dsdb.sql.bind.scalars.session_formats import zone_field
 from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, bind_set_call, check_set_place
 from dsdb.sql.bind.scalars.special_syntax import cast_to, setting
 from dsdb.sql.bind.scalars.type_names import type_of_function
@@ -53,8 +53,10 @@ from dsdb.sql.functions import BY_NAME, OVERLOADS, FunctionKind, is_aggregate_na
 from dsdb.sql.functions.aggregates.general import OF_ARRAYS, ORDERED_SETS
 from dsdb.sql.functions.aggregates.statistics import SPREADS, is_exact_spread
 from dsdb.sql.functions.casts import CastContext, cast_context
+from dsdb.sql.functions.time_zones import ZONE_FIELDS
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.builtin.times import SECOND_DIGITS_MAX
+from dsdb.sql.types.builtin.timetz import TIMETZ
 from dsdb.sql.types.sql_type import (
     BOOL,
     DATE,
@@ -80,7 +82,7 @@ _SETTINGS = {
 }
 _HYPOTHETICAL = frozenset({"rank", "dense_rank", "percent_rank", "cume_dist"})
 """Window functions that are also aggregates in Postgres."""
-_CLOCKS = {"current_timestamp": TIMESTAMPTZ, "localtimestamp": TIMESTAMP, "localtime": TIME}
+_CLOCKS = {"current_timestamp": TIMESTAMPTZ, "localtimestamp": TIMESTAMP, "localtime": TIME, "current_time": TIMETZ}
 
 
 def is_aggregate(node: exp.Expr) -> bool:
@@ -162,7 +164,7 @@ def _bind_rounded_now(node: exp.Expr, arguments: list[exp.Expr], binder: Binder)
         raise SqlSyntaxError(f"{str(node.this).upper()} takes the number of digits of its seconds", position=position_of(node))
     type_ = _CLOCKS[str(node.this)]
     now = cast(binder.statement_value("now"), type_, explicit=True) if type_ != TIMESTAMPTZ else binder.statement_value("now")
-    return now if int(digits) >= SECOND_DIGITS_MAX else cast(now, SqlType(type_.name, None, int(digits)), explicit=True)
+    return now if int(digits) >= SECOND_DIGITS_MAX else cast(now, type_.definition.with_arguments([int(digits)]), explicit=True)
 
 
 def _bind_setting(node: exp.Expr, _: list[exp.Expr], binder: Binder) -> exp.Expr:
@@ -182,7 +184,8 @@ def _bind_as_cast(node: exp.Expr, arguments: list[exp.Expr], target: SqlType) ->
     if target.subtype is not None and (made := constructed(target, arguments)) is not None:
         return made
     if target.name in (TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ) and len(arguments) == 2:
-        arguments = [make_call("+", [coerce(arguments[0], DATE), coerce(arguments[1], TIME)], position_of(node))]
+        time = arguments[1] if types[1] == TIMETZ and target == TIMESTAMPTZ else coerce(arguments[1], TIME)
+        arguments = [make_call("+", [coerce(arguments[0], DATE), time], position_of(node))]
     elif len(types) != 1 or types[0].name is TypeName.RECORD or not (is_unknown(arguments[0]) or cast_context(types[0], target)):
         raise UndefinedFunctionError(f"function {node.this}({', '.join(map(str, types))}) does not exist", position=position_of(node))
     return cast_to(arguments[0], target)
@@ -196,7 +199,7 @@ def _bind_typeof(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> e
         return constant(str(type_of(value)), TEXT)
     # Keep the argument even though its type is known: an aggregate in it changes the number of rows.
     found = make_call("pg_typeof", [value], position_of(node))
-    if declared_type(value) == type_of(value):
+    if not declared_type(value).has_domain:
         return found
     name = constant(str(declared_type(value)), TEXT)
     return mark(

@@ -35,7 +35,7 @@ from dsdb.sql.bind.scalars.collations import common_collation, has_collation, is
 from dsdb.sql.bind.scalars.domains import checked
 from dsdb.sql.bind.scalars.row_conversions import common_row_type, has_json, with_open_fields
 from dsdb.sql.bind.scalars.row_values import items_of_row, make_row
-from dsdb.sql.bind.scalars.session_formats import cast_in_zone, escape, rows_in_formats, session_zone, text_parser
+from dsdb.sql.bind.scalars.session_formats import cast_in_formats, present_formats, text_parser
 from dsdb.sql.bind.stored.notes import note_type
 from dsdb.sql.errors import CannotCoerceError, DatatypeMismatchError, SqlError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
@@ -45,12 +45,13 @@ from dsdb.sql.functions.rows.casts import cannot_cast_row
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.collation import Collation, merged, order_of
 from dsdb.sql.types.sql_type import BIT, BOOL, CLOCK_TYPES, INT, NUMERIC, RECORD, TEXT, UNKNOWN, VARBIT, SqlType, TypeName, array_of, row_of
+from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 from dsdb.sql.types.text_format import parse_text, text_reader
-from dsdb.sql.types.time_format import CLOCK_WORDS
+from dsdb.sql.types.time_fields import clock_word
 from dsdb.storage.datum import Datum
 
-IN_UTC = "is read in UTC"
-"""Mark of a literal that does not take the session's time zone."""
+TAKES_ZONE = "takes the time zone"
+"""Mark of a literal of a stored text, which is read in the default formats.  True if it takes the session's time zone nevertheless."""
 
 
 class ParameterTypes:
@@ -219,16 +220,16 @@ def _cast_in_formats(node: exp.Expr, target: SqlType, explicit: bool) -> exp.Exp
         return cast(_object_name(node), target, explicit=explicit)
     if target != target.shown and (source.element or source).is_text:
         return _object_id(cast(node, target.shown, explicit=explicit), target)
-    if (formatted := rows_in_formats(node, target)) is not None:
-        return formatted
-    if target.has_second_digits and type_of(node).name is not target.name:
+    if (modifier := (target.element or target).modifier) is not None:
+        plain = target.evaluated
+        node = node if source == plain else _cast_in_formats(node, plain, explicit)
+        if is_literal(node) or is_constant(node):
+            return _cast(node, target, explicit)
+        fitting = exp.Anonymous(this="FITTED", expressions=[node, constant(modifier, INT)])
+        return call(fitting, "FITTED(each,int4)", target, nullable=nullable_of(node))
+    if target.has_second_digits and source.name is not target.name:
         node = cast(node, SqlType(target.name), explicit=explicit)
-    if type_of(node).name is TypeName.BYTEA and target.is_text:
-        node = escape(node)
-    zone = session_zone()
-    if zone is not None and (zoned := cast_in_zone(node, target, zone, lambda inner, type_: _cast(inner, type_, explicit))) is not None:
-        return zoned
-    return _cast(node, target, explicit)
+    return cast_in_formats(node, target, lambda inner, type_: _cast(inner, type_, explicit)) or _cast(node, target, explicit)
 
 
 def as_shown(node: exp.Expr) -> exp.Expr:
@@ -312,6 +313,8 @@ def _is_same_value(source: SqlType, target: SqlType) -> bool:
         return _is_same_value(source.element, target.element)
     if target == RECORD or source.collation != target.collation:
         return source.is_row
+    if target.modifier is not None:
+        return False
     if target.name in (TypeName.TEXT, TypeName.NAME):
         return source.name is not target.name and source.name in _RELABELLED
     if target.name in CLOCK_TYPES:
@@ -363,7 +366,7 @@ def _determine_type(node: exp.Expr, target: SqlType) -> exp.Expr:
             return constant(None, target)
         assert isinstance(value, str), node
         try:
-            datum = (text_reader if IN_UTC in node.meta else text_parser)(target)(value)
+            datum = text_reader(target, _formats_of(node))(value)
         except SqlError as error:
             raise _with_position(error, node) from None
         decided = datum_type(datum) if target == NUMERIC else target
@@ -372,12 +375,17 @@ def _determine_type(node: exp.Expr, target: SqlType) -> exp.Expr:
     return node
 
 
-_BY_CLOCK = (TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ)
+def _formats_of(literal: exp.Expr) -> Formats:
+    takes_zone = literal.meta.get(TAKES_ZONE)
+    return present_formats() if takes_zone is None else Formats(present_formats().zone_name) if takes_zone else DEFAULT_FORMATS
+
+
+_BY_CLOCK = (TypeName.DATE, TypeName.TIME, TypeName.TIMETZ, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ)
 """Types for which a word such as `today` is an expression."""
 
 
 def _without_clock(text: str) -> str:
-    if text.strip().lower() in CLOCK_WORDS:
+    if clock_word(text) is not None:
         raise UnfitLiteralError
     return text
 
@@ -433,7 +441,7 @@ def common_type(types: Sequence[SqlType], what: str = "UNION") -> SqlType:
     """
     if (collation := merged([type_.item_collation for type_ in types])) is not None:
         return common_type([type_.with_collation(None) for type_ in types], what).with_collation(collation)
-    known = [type_.base for type_ in types if type_.name is not TypeName.UNKNOWN]
+    known = [type_.evaluated for type_ in types if type_.name is not TypeName.UNKNOWN]
     if not known:
         return TEXT
     result = known[0]
@@ -450,7 +458,7 @@ def _without_largest_length(type_: SqlType) -> SqlType:
 
 
 def _common_pair(left: SqlType, right: SqlType, what: str) -> SqlType:
-    left, right = left.base, right.base
+    left, right = left.evaluated, right.evaluated
     if TypeName.UNKNOWN in (left.name, right.name):  # fields of rows
         return _without_largest_length(right if left.name is TypeName.UNKNOWN else left)
     if left == right:

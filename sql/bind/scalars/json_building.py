@@ -10,6 +10,7 @@ Invariants:
 """
 
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from typing import Any
 
 from sqlglot import exp
@@ -19,7 +20,7 @@ from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, refuse_equality, with_blanks
 from dsdb.sql.bind.scalars.overloads import make_call, without_longer_cast
 from dsdb.sql.bind.scalars.row_values import items_of_row, joined_row
-from dsdb.sql.bind.scalars.session_formats import define_formatted, formatted_call, text_printer
+from dsdb.sql.bind.scalars.session_formats import define_formatted, formatted_call, in_iso_style, text_printer
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.json.building import PIECES, json_array
@@ -69,7 +70,8 @@ def json_writer(type_: SqlType) -> Callable[[Any], str]:
         return lambda items: json_array(items, write)
     if type_.name is TypeName.BOOL:
         return lambda value: "true" if value else "false"
-    text_of, piece = text_printer(type_), PIECES[_piece_function(type_)]
+    with _in_style_of(type_):
+        text_of, piece = text_printer(type_), PIECES[_piece_function(type_)]
     return lambda value: piece(text_of(value))
 
 
@@ -92,11 +94,16 @@ def _piece(value: exp.Expr) -> exp.Expr:
     type_ = type_of(value)
     if (type_.element or type_).is_row:
         return _piece_of_rows(value)
+    with _in_style_of(type_.element or type_):
+        text = coerce(value, array_of(TEXT) if type_.is_array else TEXT, CastContext.ASSIGNMENT)
     if type_.element is not None:
-        return make_call("JSON_ITEMS", [coerce(value, array_of(TEXT), CastContext.ASSIGNMENT), _text(_piece_function(type_.element))], None)
-    text = value if type_ == TEXT else coerce(value, TEXT, CastContext.ASSIGNMENT)
+        return make_call("JSON_ITEMS", [text, _text(_piece_function(type_.element))], None)
     function = _piece_function(type_)
     return make_call(function, [text], None) if function else text
+
+
+def _in_style_of(type_: SqlType) -> AbstractContextManager[None]:
+    return in_iso_style() if type_.has_date else nullcontext()
 
 
 def _piece_function(type_: SqlType) -> str:

@@ -1,5 +1,6 @@
 """Rules that bind column names, literals, parameters and sub-queries."""
 
+import re
 from decimal import Decimal
 from functools import partial
 
@@ -8,9 +9,10 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import column, constant, decimal_type, integer_type
 from dsdb.sql.bind.literal_parameters import SLOT, Slot
 from dsdb.sql.bind.scalars.binder import Binder, parameter_node, rule
-from dsdb.sql.bind.scalars.coerce import IN_UTC, cast
+from dsdb.sql.bind.scalars.coerce import TAKES_ZONE, cast
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.records import call_on_row, whole_row
+from dsdb.sql.bind.scalars.session_formats import in_iso_style
 from dsdb.sql.bind.scalars.variables import VARIABLE, bind_variable
 from dsdb.sql.errors import (
     DatatypeMismatchError,
@@ -20,8 +22,9 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.builtin.numeric import EXACT
-from dsdb.sql.types.sql_type import BOOL, DATE, INT, UNKNOWN, SqlType
-from dsdb.sql.types.time_format import CLOCK_WORDS
+from dsdb.sql.types.sql_type import BOOL, DATE, INT, TEXT, UNKNOWN, SqlType
+from dsdb.sql.types.text_format import parse_text
+from dsdb.sql.types.time_fields import CLOCK_WORDS, clock_word
 
 
 @rule(exp.Column)
@@ -65,9 +68,9 @@ def _bind_literal(node: exp.Expr, binder: Binder) -> exp.Expr:
     position = position_of(node)
     if node.is_string:
         bound = constant(text, UNKNOWN, position=position)
-        if node._meta and IN_UTC in node._meta:
-            bound.meta[IN_UTC] = True
-        if (word := text.strip().lower()) in CLOCK_WORDS:
+        if node._meta and TAKES_ZONE in node._meta:
+            bound.meta[TAKES_ZONE] = node.meta[TAKES_ZONE]
+        if (word := clock_word(text)) is not None:
             bound.meta["by_clock"] = partial(_clock_value, word, binder)
         return bound
     if text.isascii() and text.isdigit():
@@ -80,13 +83,18 @@ def _bind_literal(node: exp.Expr, binder: Binder) -> exp.Expr:
     return constant(number, decimal_type(number), position=position)
 
 
-def _clock_value(word: str, binder: Binder, type_: SqlType) -> exp.Expr:
-    """Return the expression for a word such as `today`, as a DATE, TIMESTAMP or TIMESTAMPTZ."""
-    now = binder.statement_value("now")
+def _clock_value(found: re.Match[str], binder: Binder, type_: SqlType) -> exp.Expr:
+    """Return the expression for a text with a word such as `today`, as a date or a time."""
+    now, word = binder.statement_value("now"), found[0].strip().lower()
     if word == "now":
         return cast(now, type_, explicit=True)
-    day = make_call("+", [cast(now, DATE, explicit=True), constant(CLOCK_WORDS[word], INT)], None)
-    return cast(day, type_, explicit=True)
+    if not type_.has_date:
+        return constant(parse_text(found.string, type_), type_)  # raises an error: a time of day has no such word
+    value = make_call("+", [cast(now, DATE, explicit=True), constant(CLOCK_WORDS[word], INT)], None)
+    if others := f"{found.string[: found.start()]} {found.string[found.end() :]}".strip():
+        with in_iso_style():
+            value = make_call("||", [cast(value, TEXT, explicit=True), constant(f" {others}", TEXT)], None)
+    return cast(value, type_, explicit=True)
 
 
 @rule(exp.Boolean)

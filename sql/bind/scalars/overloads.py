@@ -25,7 +25,7 @@ from dsdb.sql.bind.scalars.coerce import (
     without_relabelling,
 )
 from dsdb.sql.bind.scalars.collations import common_collation, has_collation
-from dsdb.sql.bind.scalars.session_formats import call_in_zone, session_zone
+from dsdb.sql.bind.scalars.session_formats import call_in_zone, is_formatted, session_zone
 from dsdb.sql.catalog.kinds.named_types import types_within
 from dsdb.sql.errors import AmbiguousFunctionError, DatatypeMismatchError, FeatureNotSupportedError, UndefinedFunctionError
 from dsdb.sql.functions import BY_NAME, NOT_CONSTANT, OVERLOADS, POSTGRES_FUNCTIONS, TYPE_CODES, Overload, choose
@@ -117,7 +117,9 @@ def _fit_items(overload: Overload, arguments: list[exp.Expr]) -> tuple[list[exp.
         if item is not None and code in ("any", "anyarray") and not is_unknown(node) and not is_text_list(node)
     ]
     common = common_type(given, overload.name.removesuffix("_OF_ARRAYS"))
-    if overload.name == "array_to_string" and (common.labels is not None or common != common.shown or common.is_row):
+    if overload.name == "array_to_string" and (
+        common.labels is not None or common != common.shown or common.is_row or is_formatted(common)
+    ):
         common = TEXT
     if overload.name in _SORTING_ITEMS:
         refuse_order(arguments[0])

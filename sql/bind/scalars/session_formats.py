@@ -1,53 +1,49 @@
-"""The session's time zone and its format of BYTEA, to which the binder converts whatever depends on them.
+"""The session's formats (`dsdb.sql.types.styles.formats`), to which the binder converts whatever depends on them.
 
     SET TIME ZONE 'Europe/Berlin'
     CAST(moment AS date)           ─▶  CAST(timezone(':Europe/Berlin', moment) AS date)
     extract(hour FROM moment)      ─▶  extract(hour FROM timezone(':Europe/Berlin', moment))
 
-    SET bytea_output = escape
-    CAST(data AS text)             ─▶  ESCAPED(data)
+    SET DateStyle = German
+    CAST(day AS text)              ─▶  IN_FORMATS(day, 'UTC|hex|German, DMY|postgres')
 
-So neither the engine nor other nodes know sessions, and with the defaults nothing changes.
+So neither the engine nor other nodes know sessions, and with the defaults nothing changes.  IN_FORMATS takes all types.  The common casts
+of TIMESTAMPTZ have faster functions of their own.
 
 Invariants:
 - Indexes and generated columns are bound with the defaults, so that all sessions compute the same values.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call, constant, constant_of, is_constant, nullable_of, type_of
-from dsdb.sql.functions.casts import cast_context, cast_function
+from dsdb.sql.functions.casts import cast_context, cast_function, chained
 from dsdb.sql.functions.rows.casts import row_cast
 from dsdb.sql.functions.rows.general import define_of_rows
-from dsdb.sql.functions.strings import escaped
-from dsdb.sql.functions.time_zones import ZONE_CASTS, cast_items, moment_in_zone
+from dsdb.sql.functions.time_zones import ZONE_CASTS, cast_items
 from dsdb.sql.functions.to_char import shows_zone
-from dsdb.sql.types.array_format import items_of_text, text_of_items
-from dsdb.sql.types.record_format import row_reader, row_writer
-from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import CASTS, TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName, array_of
+from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, FORMAT_SETTINGS, Formats
 from dsdb.sql.types.text_format import text_reader, text_writer
-from dsdb.sql.types.time_format import round_seconds
-from dsdb.sql.types.time_zone import UTC, TimeZone, time_zone
+from dsdb.sql.types.time_zone import TimeZone
 from dsdb.storage.arrays import map_items
 from dsdb.storage.datum import Datum
 
-DEFAULT_FORMATS = ("UTC", "hex")
-Formats: TypeAlias = tuple[str, str]
-"""Values of the settings timezone and bytea_output."""
 _formats: ContextVar[Formats] = ContextVar("session formats", default=DEFAULT_FORMATS)
+present_formats = _formats.get
 enter_formats, leave_formats = _formats.set, _formats.reset
 """Do as `in_formats`, for a caller that runs for each statement.  The second takes the result of the first."""
 
 
 def formats_of(settings: Mapping[str, str]) -> Formats:
     """Return the formats of a session's settings."""
-    return settings["timezone"], settings["bytea_output"]
+    return Formats(*[settings[name] for name in FORMAT_SETTINGS])
 
 
 @contextmanager
@@ -60,28 +56,14 @@ def in_formats(formats: Formats) -> Iterator[None]:
         leave_formats(token)
 
 
-def _zone() -> TimeZone:
-    name = _formats.get()[0]
-    return UTC if name == "UTC" else time_zone(f":{name}")
-
-
-def _is_escaped() -> bool:
-    return _formats.get()[1] == "escape"
-
-
-def escape(node: exp.Expr) -> exp.Expr:
-    """Convert a BYTEA node to text with escapes, if that is the session's format."""
-    if not _is_escaped():
-        return node
-    if is_constant(node):
-        data = constant_of(node)
-        return constant(escaped(data) if isinstance(data, bytes) else None, TEXT)
-    return call(exp.Anonymous(this="ESCAPED", expressions=[node]), "ESCAPED(bytea)", TEXT, nullable=nullable_of(node))
+def in_iso_style() -> AbstractContextManager[None]:
+    """Bind with the default DateStyle, which JSON always has."""
+    return in_formats(_formats.get()._replace(dates=DEFAULT_FORMATS.dates))
 
 
 def session_zone() -> TimeZone | None:
     """Return the time zone to bind in, None if it is UTC."""
-    zone = _zone()
+    zone = _formats.get().zone
     return None if zone.is_utc else zone
 
 
@@ -107,120 +89,100 @@ def to_moment(node: exp.Expr, zone: TimeZone) -> exp.Expr:
     return call(exp.Anonymous(this="timezone", expressions=arguments), key, TIMESTAMPTZ, nullable=nullable_of(node))
 
 
-def parse_moment(text: str, zone: TimeZone) -> int:
-    """Parse a TIMESTAMPTZ, in the zone if the text names none."""
-    return moment_in_zone(f":{zone.name}", text)
-
-
 def text_parser(type_: SqlType) -> Callable[[str], Datum]:
-    """Return the function that parses text of a type, in the present zone if it is TIMESTAMPTZ."""
-    if type_.is_row:
-        return row_reader(type_, text_parser)
-    if type_.element is not None and type_.element.name in (TypeName.TIMESTAMPTZ, TypeName.RECORD):
-        parse = text_parser(type_.element)
-        return lambda text: map_items(parse, items_of_text(text))
-    zone = session_zone() if type_.name is TypeName.TIMESTAMPTZ else None
-    if zone is None:
-        return text_reader(type_)
-    if type_.has_second_digits:
-        return lambda text: round_seconds(parse_moment(text, zone), type_)
-    return lambda text: parse_moment(text, zone)
+    """Return the function that parses text of a type in the present formats."""
+    return text_reader(type_, _formats.get())
 
 
 def text_printer(type_: SqlType) -> Callable[[Any], str]:
     """Return the function that writes values of a type as clients get them, in the present formats."""
-    if type_.is_row:
-        return row_writer(type_, text_printer)
-    if type_.element is not None and type_.element.name in _FORMATTED:
-        write = text_printer(type_.element)
-        return lambda items: text_of_items(map_items(write, items))
-    return (assignment_function(type_, TEXT) if type_.name in _FORMATTED else None) or text_writer(type_)
+    return text_writer(type_, _formats.get())
 
 
-_FORMATTED = (TypeName.TIMESTAMPTZ, TypeName.BYTEA, TypeName.RECORD)
-"""Types whose texts can depend on the formats."""
+def is_formatted(type_: SqlType) -> bool:
+    """Tell whether the present formats change how a type is read or written."""
+    formats, definition = _formats.get(), type_.definition
+    return formats != DEFAULT_FORMATS and bool(definition.writer_in(type_, formats) or definition.reader_in(type_, formats))
 
 
-def _has_formatted_rows(source: SqlType, target: SqlType) -> bool:
-    """Tell whether a cast is from or to rows, and depends on formats other than the defaults."""
-    has_rows = (source.element or source).is_row or (target.element or target).is_row
-    return has_rows and source != target and _formats.get() != DEFAULT_FORMATS and (_is_formatted(source) or _is_formatted(target))
-
-
-def _is_formatted(type_: SqlType) -> bool:
-    item = type_.element or type_
-    return item.name in _FORMATTED if item.fields is None else any(map(_is_formatted, item.fields.types))
-
-
-def _row_assignment(source: SqlType, target: SqlType) -> Callable[[Any], Any]:
+def _formatted_cast(source: SqlType, target: SqlType) -> Callable[[Any], Any] | None:
+    """Return the function of an assignment cast that depends on the present formats; None for others, and for `_way_through_zone`."""
+    formats = _formats.get()
+    if formats == DEFAULT_FORMATS or source == target:
+        return None
     if source.element is not None and target.element is not None:
-        cast = _row_assignment(source.element, target.element)
-        return partial(map_items, cast)
+        of_item = _formatted_cast(source.element, target.element)
+        return None if of_item is None else partial(map_items, of_item)
+    if source.is_row and target.is_row:
+        return row_cast(source, target, assignment_function, cast_context) if is_formatted(source) or is_formatted(target) else None
     if source.is_text:
-        return text_parser(target)
-    if not target.is_text:
-        return row_cast(source, target, assignment_function, cast_context) or (lambda row: row)
-    write, fit = text_printer(source), cast_function(TEXT, target, explicit=False) or str
-    return lambda value: fit(write(value))
+        return target.definition.reader_in(target, formats)
+    convert: Callable[[Any], Any] | None = source.definition.writer_in(source, formats) if target.is_text else None
+    if (cast := CASTS.get((source.name, target.name))) is not None and cast.in_zone is not None and not formats.zone.is_utc:
+        convert = partial(cast.in_zone, formats.zone)
+    return None if convert is None else chained(convert, cast_function(TEXT if target.is_text else target.plain, target, explicit=False))
 
 
-def rows_in_formats(node: exp.Expr, target: SqlType) -> exp.Expr | None:
-    """Cast a node from or to rows in the present formats; None if the cast does not depend on them."""
-    return formatted_call("ROW_IN_FORMATS", node, target) if _has_formatted_rows(type_of(node), target) else None
+def cast_in_formats(node: exp.Expr, target: SqlType, cast: Callable[[exp.Expr, SqlType], exp.Expr]) -> exp.Expr | None:
+    """Cast a node in the present formats; None if the cast does not depend on them.  cast: the cast in the defaults."""
+    formats, source = _formats.get(), type_of(node)
+    if formats == DEFAULT_FORMATS:
+        return None
+    items = (source.element or source, target.element or target)
+    wide = target if not items[1].is_text else array_of(TEXT) if target.is_array else TEXT
+    function = _formatted_cast(source, wide)
+    has_own_call = formats.dates == DEFAULT_FORMATS.dates and any(item.is_text for item in items) and _way_through_zone(source, target)
+    if function is None or has_own_call:
+        return None if formats.zone.is_utc else _cast_in_zone(node, target, formats.zone, cast)
+    if is_constant(node):
+        return cast(constant(None if constant_of(node) is None else function(constant_of(node)), wide), target)
+    made = formatted_call("IN_FORMATS", node, wide)
+    return made if wide == target else cast(made, target)
 
 
 def formatted_call(name: str, node: exp.Expr, result: SqlType) -> exp.Expr:
     """Make a call of a function of `define_formatted`."""
-    arguments = [node, *(constant(setting, TEXT) for setting in _formats.get())]
-    return call(exp.Anonymous(this=name, expressions=arguments), f"{name}(each,text,text)", result, nullable=nullable_of(node))
+    arguments = [node, constant("|".join(_formats.get()), TEXT)]
+    return call(exp.Anonymous(this=name, expressions=arguments), f"{name}(each,text)", result, nullable=nullable_of(node))
 
 
 def define_formatted(name: str, make: Callable[[SqlType, SqlType], Callable[[Any], Any]]) -> None:
-    """Register a function of rows that depends on the formats.  make: returns it for (argument type, result type) in the present ones."""
+    """Register a function that depends on the formats.  make: returns it for (argument type, result type) in the present ones."""
 
     def typed(types: Sequence[SqlType], result: SqlType) -> Callable[..., Any]:
-        functions: dict[Formats, Callable[[Any], Any]] = {}
+        functions: dict[str, tuple[Formats, Callable[[Any], Any]]] = {}
 
-        def evaluate(value: Any, zone: str, output: str) -> Any:
+        def evaluate(value: Any, settings: str) -> Any:
+            if settings not in functions:
+                with in_formats(formats := Formats(*settings.split("|"))):
+                    functions[settings] = formats, make(types[0], result)
+            formats, function = functions[settings]
             # A value of RECORD has its own fields, whose functions are made when it is first seen.
-            token = enter_formats((zone, output))
+            token = enter_formats(formats)
             try:
-                return (functions.get((zone, output)) or functions.setdefault((zone, output), make(types[0], result)))(value)
+                return function(value)
             finally:
                 leave_formats(token)
 
         return evaluate
 
-    define_of_rows(f"{name}(each, text, text) -> any", typed)
-
-
-define_formatted("ROW_IN_FORMATS", _row_assignment)
-
-
-def _escaped_to(fit: Callable[[str], Any], data: bytes) -> Any:
-    return fit(escaped(data))
+    define_of_rows(f"{name}(each, text) -> any", typed)
 
 
 def assignment_function(source: SqlType, target: SqlType) -> Callable[[Any], Any] | None:
-    """Return the function that casts a value for an assignment, in the present zone; None if the value does not change."""
-    if _has_formatted_rows(source, target):
-        return _row_assignment(source, target)
+    """Return the function that casts a value for an assignment, in the present formats; None if the value does not change."""
+    if (formatted := _formatted_cast(source, target)) is not None:
+        return formatted
     zone = session_zone()
-    if _is_escaped() and source.name is TypeName.BYTEA and target.is_text:
-        fit = cast_function(TEXT, target, explicit=False)
-        return escaped if fit is None else partial(_escaped_to, fit)
     way = None if zone is None else _way_through_zone(source, target)
     if zone is None or way is None:
         return cast_function(source, target, explicit=False)
     before, after = way
-    steps = [cast_function(source, before, explicit=False), _zone_cast(before, after, zone), cast_function(after, target, explicit=False)]
+    to_zone = chained(cast_function(source, before, explicit=False), _zone_cast(before, after, zone))
+    return chained(to_zone, cast_function(after, target, explicit=False))
 
-    def convert(value: Any) -> Any:
-        for step in steps:
-            value = value if step is None else step(value)
-        return value
 
-    return convert
+define_formatted("IN_FORMATS", lambda source, target: assignment_function(source, target) or (lambda value: value))
 
 
 def _way_through_zone(source: SqlType, target: SqlType) -> tuple[SqlType, SqlType] | None:
@@ -248,7 +210,7 @@ def _zone_cast(before: SqlType, after: SqlType, zone: TimeZone) -> Callable[[Any
     return partial(cast_items, cast, f":{zone.name}") if before.is_array else partial(cast, f":{zone.name}")
 
 
-def cast_in_zone(node: exp.Expr, target: SqlType, zone: TimeZone, cast: Callable[[exp.Expr, SqlType], exp.Expr]) -> exp.Expr | None:
+def _cast_in_zone(node: exp.Expr, target: SqlType, zone: TimeZone, cast: Callable[[exp.Expr, SqlType], exp.Expr]) -> exp.Expr | None:
     """Cast a node to or from TIMESTAMPTZ or its array; None for a cast that does not depend on the zone.  cast: the cast without a zone."""
     way = _way_through_zone(type_of(node), target)
     if way is None:
@@ -266,13 +228,11 @@ def cast_in_zone(node: exp.Expr, target: SqlType, zone: TimeZone, cast: Callable
 
 MakeCall = Callable[[str, Sequence[exp.Expr]], exp.Expr]
 """Binds a call of a function."""
-ZONE_FIELDS = frozenset({"timezone", "timezone_hour", "timezone_minute"})
-"""Fields of EXTRACT that describe the session's time zone."""
 
 
 def zone_field(field: str, moment: exp.Expr, make: MakeCall) -> exp.Expr:
     """Return the call that computes one of ZONE_FIELDS for a TIMESTAMPTZ node."""
-    return make("ZONE_FIELD", [constant(field, TEXT), _name(_zone()), moment])
+    return make("ZONE_FIELD", [constant(field, TEXT), _name(_formats.get().zone), moment])
 
 
 def call_in_zone(key: str, arguments: Sequence[exp.Expr], zone: TimeZone, make: MakeCall) -> exp.Expr | None:
@@ -289,9 +249,6 @@ def call_in_zone(key: str, arguments: Sequence[exp.Expr], zone: TimeZone, make: 
             return make(name, [to_local(node, zone) if type_of(node).name is TypeName.TIMESTAMPTZ else node for node in arguments])
         case "to_timestamp(text,text)":
             return make("TIMESTAMP_IN_ZONE", [*arguments, _name(zone)])
-        case _ if name == "array_to_string" and type_of(arguments[0]).plain == array_of(TIMESTAMPTZ):
-            texts = cast_in_zone(arguments[0], array_of(TEXT), zone, lambda node, _: node)
-            return None if texts is None else make(name, [texts, *arguments[1:]])
         case "date_trunc(text,timestamptz)":
             return make(name, [*arguments, _name(zone)])
         case "+(timestamptz,interval)":

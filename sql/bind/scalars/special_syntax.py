@@ -9,7 +9,7 @@ from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, to_
 from dsdb.sql.bind.scalars.collations import EXPLICIT
 from dsdb.sql.bind.scalars.operators import compare
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.bind.scalars.session_formats import ZONE_FIELDS, zone_field
+from dsdb.sql.bind.scalars.session_formats import zone_field
 from dsdb.sql.bind.scalars.type_names import type_from
 from dsdb.sql.catalog.search_path import find_collation
 from dsdb.sql.errors import (
@@ -19,8 +19,10 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.decimals import decimal_of
+from dsdb.sql.functions.time_zones import ZONE_FIELDS
 from dsdb.sql.parse.objects.collation_statements import collation_parts
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.types.builtin.timetz import TIMETZ
 from dsdb.sql.types.sql_type import (
     BIT,
     BYTEA,
@@ -38,7 +40,6 @@ from dsdb.sql.types.sql_type import (
     array_of,
 )
 from dsdb.sql.types.text_format import parse_text
-from dsdb.sql.types.time_format import parse_qualified_interval
 
 
 @rule(exp.Case)
@@ -107,24 +108,8 @@ def cast_to(operand: exp.Expr, target: SqlType) -> exp.Expr:
 
 @rule(exp.Interval)
 def _bind_interval(node: exp.Expr, _: Binder) -> exp.Expr:
-    literal, unit = node.this, node.args.get("unit")
-    if not isinstance(literal, exp.Literal):
-        raise FeatureNotSupportedError("INTERVAL takes a quoted literal", position=position_of(node))
-    first, last, digits = _interval_fields(unit)
-    return constant(parse_qualified_interval(str(literal.this), first, last, digits), INTERVAL, position=position_of(node))
-
-
-def _interval_fields(unit: exp.Expr | None) -> tuple[str | None, str | None, int | None]:
-    """Return the first and last field after INTERVAL '…', and the number of digits of its seconds."""
-    if isinstance(unit, exp.IntervalSpan):
-        last, _, digits = _interval_fields(unit.args["expression"])
-        return unit.name.lower(), last, digits
-    if unit is None:
-        return None, None, None
-    if isinstance(unit, exp.Anonymous):
-        # sqlglot parses SECOND(2) as a function call.
-        return "second", "second", int(unit.expressions[0].name)
-    return unit.name.lower(), unit.name.lower(), None
+    # The parser has made casts of all that PostgreSQL takes.
+    raise FeatureNotSupportedError("INTERVAL takes a quoted literal", hint="Write n * INTERVAL '1 day'.", position=position_of(node))
 
 
 @rule(exp.Extract)
@@ -198,12 +183,16 @@ def _bind_zone(node: exp.Expr, binder: Binder) -> exp.Expr:
 
 @rule(exp.CurrentTimestamp, exp.CurrentDate, exp.CurrentTime, exp.Localtime, exp.Localtimestamp)
 def _bind_clock(node: exp.Expr, binder: Binder) -> exp.Expr:
-    if isinstance(node, exp.CurrentTime):
-        raise FeatureNotSupportedError("CURRENT_TIME is not supported", hint="use LOCALTIME", position=position_of(node))
     now = binder.statement_value("now")
-    if isinstance(node, exp.CurrentTimestamp):
-        return now
-    return cast(now, DATE if isinstance(node, exp.CurrentDate) else TIME if isinstance(node, exp.Localtime) else TIMESTAMP, explicit=True)
+    return now if isinstance(node, exp.CurrentTimestamp) else cast(now, _CLOCK_TYPES[type(node)], explicit=True)
+
+
+_CLOCK_TYPES: dict[type[exp.Expr], SqlType] = {
+    exp.CurrentDate: DATE,
+    exp.CurrentTime: TIMETZ,
+    exp.Localtime: TIME,
+    exp.Localtimestamp: TIMESTAMP,
+}
 
 
 @rule(exp.CurrentUser, exp.SessionUser, exp.CurrentSchema, exp.CurrentCatalog, exp.CurrentRole)

@@ -7,7 +7,7 @@ from sqlglot.dialects.postgres import Postgres
 
 from dsdb.sql.catalog.kinds.named_types import named_type
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlError, SqlSyntaxError, UndefinedObjectError
-from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.parser import parse_type, position_of
 from dsdb.sql.parse.word_reader import TYPE_MARK
 from dsdb.sql.types.sql_type import (
     DEFINITIONS,
@@ -26,7 +26,7 @@ _KEYWORDS = {
         "bool": "BOOLEAN", "int2": "SMALLINT", "int4": "INT", "int8": "BIGINT", "float4": "FLOAT", "float8": "DOUBLE", "numeric": "DECIMAL",
         "text": "TEXT", "varchar": "VARCHAR NVARCHAR", "bpchar": "CHAR NCHAR BPCHAR", "name": "NAME", "bytea": "VARBINARY BINARY BLOB",
         "date": "DATE", "time": "TIME", "timestamp": "TIMESTAMP TIMESTAMPNTZ", "timestamptz": "TIMESTAMPTZ TIMESTAMPLTZ",
-        "interval": "INTERVAL", "uuid": "UUID", "json": "JSON", "jsonb": "JSONB",
+        "timetz": "TIMETZ", "interval": "INTERVAL", "uuid": "UUID", "json": "JSON", "jsonb": "JSONB",
     }.items()
     for word in words.split()
 }  # fmt: skip
@@ -38,8 +38,8 @@ _BY_WORD["jsonpath"] = TEXT.definition
 _INTERNAL = frozenset(
     {"bool", "int2", "int4", "int8", "float4", "float8", "numeric", "text", "varchar", "bpchar", "bytea", "uuid", "jsonb", "json"}
 )
-_INTERNAL |= {"date", "time", "timestamp", "timestamptz", "interval"}
-_KNOWN_ELSEWHERE = frozenset({"money", "xml", "point", "timetz", "hstore", "geography", "geometry"})
+_INTERNAL |= {"date", "time", "timetz", "timestamp", "timestamptz", "interval"}
+_KNOWN_ELSEWHERE = frozenset({"money", "xml", "point", "hstore", "geography", "geometry"})
 
 
 def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | None] = lambda parts: None) -> SqlType:
@@ -58,7 +58,7 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
             raise FeatureNotSupportedError(f"arrays of {element}, which is an array itself, are not supported", position=position)
         # The number of dimensions and items means nothing, as in PostgreSQL.
         return element if element.is_array else array_of(element)
-    arguments = [int(argument.name) for argument in node.expressions if isinstance(argument, exp.DataTypeParam) and argument.name.isdigit()]
+    arguments = [int(argument.name) for argument in node.expressions if _is_number(argument)]
     if len(arguments) != len(node.expressions) or node.args.get("nested"):
         raise FeatureNotSupportedError(f"the type {_shown(node)} is not supported", position=position)
     kind = node.this
@@ -94,6 +94,10 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
     raise FeatureNotSupportedError(f"the type {name} is not supported", position=position)
 
 
+def _is_number(argument: exp.Expr) -> bool:
+    return isinstance(argument, exp.DataTypeParam) and argument.name.removeprefix("-").isdecimal()
+
+
 def _with_arguments(definition: TypeDefinition, arguments: list[int], position: int | None) -> SqlType:
     try:
         return definition.with_arguments(arguments)
@@ -123,6 +127,8 @@ def type_node(type_: SqlType) -> exp.DataType:
     named = named_type(type_)
     if type_.element is not None and type_ == array_of(type_.element):
         return exp.DataType(this=exp.DType.ARRAY, expressions=[type_node(type_.element)], nested=True)
+    if named is None and type_.modifier is not None:
+        return parse_type(str(type_))
     if named is None:
         return exp.DataType.build("varbit" if type_.is_bits else str(type_), dialect="postgres", udt=True)
     node = exp.DataType(this=exp.DType.USERDEFINED, kind=exp.to_identifier(named.name, quoted=True))
@@ -144,4 +150,5 @@ def _shown(node: exp.Expr) -> str:
 
 def built_in_type(name: str) -> SqlType:
     """Return the type that a text names.  Raises SqlErrors, ValueError."""
-    return type_from(exp.DataType.build(name, dialect="postgres", udt=True))
+    node = exp.DataType.build(name, dialect="postgres", udt=True)
+    return type_from(node if node.find(exp.Interval) is None else parse_type(name))

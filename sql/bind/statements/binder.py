@@ -21,7 +21,7 @@ from dsdb.sql.bind.scalars.coerce import ParameterTypes, coerce, coerce_conditio
 from dsdb.sql.bind.scalars.domains import checking_domains
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.scalars.scalar import bind_scalar
-from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS, Formats, formats_of, in_formats
+from dsdb.sql.bind.scalars.session_formats import formats_of, in_formats
 from dsdb.sql.bind.scalars.type_names import type_from
 from dsdb.sql.bind.statements.session import Session, current_database, names_of
 from dsdb.sql.bind.stored.reading import stored_tree, view_query
@@ -39,6 +39,7 @@ from dsdb.sql.names import name_parts
 from dsdb.sql.parse.parser import ParsedStatement, position_of
 from dsdb.sql.rows.client_tables import by_key
 from dsdb.sql.types.sql_type import DATE, TEXT, TIMESTAMP, TIMESTAMPTZ, UNKNOWN, SqlType, plain_type
+from dsdb.sql.types.styles.formats import Formats
 from dsdb.storage.datum import Datum
 
 Compiled: TypeAlias = Callable[[Sequence[Datum], Sequence[Datum]], Datum]
@@ -129,7 +130,7 @@ class StatementBinder:
     def in_zone(self, zone: str) -> "StatementBinder":
         """Return a binder of the same statement whose expressions take a time zone, instead of the session's settings."""
         binder = copy(self)
-        binder._fixed_formats = (zone, DEFAULT_FORMATS[1])
+        binder._fixed_formats = Formats(zone)
         return binder
 
     def sequence(self, sequence_id: int) -> SequenceDescriptor:

@@ -99,6 +99,7 @@ _WORDS: dict[type[exp.Expr], str] = {
     exp.Null: "NULL",
     exp.Star: "*",
     exp.CurrentDate: "CURRENT_DATE",
+    exp.CurrentTime: "CURRENT_TIME",
     exp.CurrentTimestamp: "CURRENT_TIMESTAMP",
     exp.Localtime: "LOCALTIME",
     exp.Localtimestamp: "LOCALTIMESTAMP",
@@ -108,7 +109,7 @@ _WORDS: dict[type[exp.Expr], str] = {
     exp.CurrentCatalog: "CURRENT_CATALOG",
 }
 _KEYWORD_CALLS = frozenset(
-    {"coalesce", "nullif", "greatest", "least", "row", "grouping", "current_timestamp", "localtimestamp", "localtime"}
+    {"coalesce", "nullif", "greatest", "least", "row", "grouping", "current_time", "current_timestamp", "localtimestamp", "localtime"}
 )
 """Calls that are keywords, so that quotes would change their meaning."""
 _KEYWORD_VALUES = frozenset({"user", "current_role", "default"})

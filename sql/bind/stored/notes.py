@@ -9,6 +9,7 @@ from contextvars import ContextVar
 
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.types.sql_type import SqlType
+from dsdb.storage.datum import Kind
 
 SELECTION = "selection"
 """Mark of `(row).field` in a stored text: its key in `Notes.selections`."""
@@ -56,4 +57,6 @@ def noting() -> Iterator[Notes]:
 def note_type(position: int | None, type_: SqlType) -> None:
     """Note the type that the context gives to a literal."""
     if position is not None and (notes := _notes.get()) is not None:
-        notes.types.setdefault(position, set()).add(type_.plain)
+        # The fields of an INTERVAL decide what its text means.
+        has_fields = type_.modifier is not None and type_.kind is Kind.INTERVAL
+        notes.types.setdefault(position, set()).add(type_.base if has_fields else type_.plain)

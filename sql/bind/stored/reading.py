@@ -12,7 +12,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import Marks
 from dsdb.sql.bind.queries.references import REFERENCE, named_tables
-from dsdb.sql.bind.scalars.coerce import IN_UTC
+from dsdb.sql.bind.scalars.coerce import TAKES_ZONE
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
 from dsdb.sql.bind.stored.notes import SELECTION
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types, used_types
@@ -146,9 +146,9 @@ def _parsed(text: str, use: Use) -> exp.Expr:
     for node in tree.walk():
         if node._meta:
             node._meta.pop("start", None)
-        if node.is_string and use in (Use.CHECK, Use.POLICY):
-            # Released versions stored times without a zone, and read those of these clauses in UTC.
-            node.meta[IN_UTC] = True
+        if node.is_string:
+            # Released versions stored literals as they were written, and read the times of these clauses in UTC.
+            node.meta[TAKES_ZONE] = use not in (Use.CHECK, Use.POLICY)
     for place, node in enumerate(tables):
         node.meta[_PLACE] = place
     return tree

@@ -59,7 +59,7 @@ from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.writes.parts import WRITES
 from dsdb.sql.types.sql_type import TEXT, TIMESTAMPTZ, SqlType
-from dsdb.sql.types.time_format import CLOCK_WORDS
+from dsdb.sql.types.time_fields import clock_word
 
 
 class Display(NamedTuple):
@@ -164,7 +164,7 @@ class Display(NamedTuple):
                     alias = item.replace(exp.Alias(alias=identifier(name)))
                     alias.set("this", item)
         for cast in tree.find_all(exp.Cast) if self.zone != "UTC" else ():
-            if cast.this.is_string and type_of_name(cast.to) == TIMESTAMPTZ and cast.this.name.strip().lower() not in CLOCK_WORDS:
+            if cast.this.is_string and type_of_name(cast.to) == TIMESTAMPTZ and clock_word(cast.this.name) is None:
                 cast.this.set("this", text_in_zone(f":{self.zone}", moment_in_zone(":UTC", cast.this.name)))
         put_constant_names(tree, self.names)
         put_type_names(tree, self.names)

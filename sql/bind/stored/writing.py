@@ -41,7 +41,7 @@ from dsdb.sql.names import name_parts, quoted_name
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.types.sql_type import BOOL, INT, OBJECT_NAMES, SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
-from dsdb.sql.types.time_format import CLOCK_WORDS
+from dsdb.sql.types.time_fields import clock_word
 
 Bind = Callable[[exp.Expr], Mapping[int, NamedTable] | None]
 """Binds a tree in its context.  Returns the tables that it names, by their positions."""
@@ -157,7 +157,7 @@ def _type_node(type_: SqlType) -> exp.DataType:
 def _final_text(text: str, type_: SqlType, names: Names, now: int | None) -> str:
     if type_.name in OBJECT_NAMES:
         return text if text.isdecimal() or text == "-" else _object_text(text, type_, names)
-    if type_.is_text or type_ != type_.shown or (now is None and text.strip().lower() in CLOCK_WORDS):
+    if type_.is_text or type_ != type_.shown or (now is None and clock_word(text) is not None):
         return text
     value = compile_scalar(bind_scalar(exp.Literal.string(text), QueryScope((), ()), BindContext(), expected=type_), {})((), (now, 0))
     return format_text(value, type_)

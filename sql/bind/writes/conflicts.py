@@ -9,7 +9,7 @@ from dsdb.sql.bind.queries.scope import QueryScope, Relation
 from dsdb.sql.bind.queries.state import Clause, Environment, refuse_clauses
 from dsdb.sql.bind.rewriting import column_names, with_columns
 from dsdb.sql.bind.scalars.collations import EXPLICIT
-from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS, in_formats
+from dsdb.sql.bind.scalars.session_formats import in_formats
 from dsdb.sql.bind.writes.actions import WriteBinder
 from dsdb.sql.bind.writes.bound_write import Conflict
 from dsdb.sql.catalog.policies import SELECT, UPDATE
@@ -18,6 +18,7 @@ from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import InvalidColumnReferenceError, ObjectNotInStateError, SqlSyntaxError, UndefinedObjectError
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.table.writer import IndexEntries
+from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
 
 EXCLUDED = "excluded"
 CHECKS_INSERTED_ONLY = "checks_inserted_only"
@@ -82,7 +83,7 @@ def _inferred(write: WriteBinder, node: exp.Expr) -> tuple[set[int | exp.Expr], 
     for key in raw:
         if isinstance(key, exp.Column):
             relation.column(key)
-    with in_formats(("UTC", DEFAULT_FORMATS[1])):  # as the expressions of indexes are
+    with in_formats(DEFAULT_FORMATS):  # as the expressions of indexes are
         keys = [state.scalar(key.unnest(), scope, Clause.CONFLICT) for key in raw]
         given = conjuncts_of(None if where is None else state.condition(where.this, scope, Clause.WHERE))
     relation.check_reads(column_names([*keys, *given]))

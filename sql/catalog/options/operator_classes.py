@@ -60,6 +60,7 @@ _CLASSES = """
     10038 btree time_ops 1083 t
     3128 btree timestamp_ops 1114 t
     3127 btree timestamptz_ops 1184 t
+    10041 btree timetz_ops 1266 t
     10074 btree tsquery_ops 3615 t
     10071 btree tsvector_ops 3614 t
     10065 btree uuid_ops 2950 t
@@ -96,6 +97,7 @@ _CLASSES = """
     10039 hash time_ops 1083 t
     10046 hash timestamp_ops 1114 t
     10040 hash timestamptz_ops 1184 t
+    10042 hash timetz_ops 1266 t
     10066 hash uuid_ops 2950 t
     10045 hash varchar_ops 25 f
     10057 hash varchar_pattern_ops 25 f

@@ -40,6 +40,7 @@ from dsdb.sql.plan.tree.queries import plan_tree
 from dsdb.sql.plan.tree.scope import Executor, Options
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.styles.formats import FORMAT_SETTINGS
 from dsdb.sql.worker_thread import without_threads
 from dsdb.storage.datum import Datum
 
@@ -115,8 +116,13 @@ def _session_for(routine: RoutineDescriptor, catalog: Catalog, caller: Session |
     session = SessionState(database=names.database, user=user)
     given = {"search_path": ", ".join(map(quoted_name, names.path))}
     if caller is not None:
-        given = {name: caller.settings[name] for name in ("search_path", "timezone", "bytea_output")}
-    session.settings = session.settings.with_values(given | dict(routine.settings), None)
+        given = {name: caller.settings[name] for name in ("search_path", *FORMAT_SETTINGS)}
+    session.settings = session.settings.with_values(
+        given | {name: value for name, value in routine.settings if name not in FORMAT_SETTINGS}, None
+    )
+    for name, value in routine.settings:
+        if name in FORMAT_SETTINGS:
+            session.change_setting(name, value)
     return session
 
 

@@ -293,7 +293,7 @@ def _default(column: ColumnDescriptor, table: TableDescriptor, shown: ShownDatab
 
 def _sizes(type_: SqlType) -> Row:
     """Return the columns from character_maximum_length to interval_precision."""
-    return (*type_.definition.sizes(type_), None, None)
+    return (*type_.definition.sizes(type_), None)
 
 
 def _identity(column: ColumnDescriptor, catalog: Catalog) -> Row:

@@ -5,7 +5,7 @@ Users cannot call these functions, because function names are folded to lower ca
 
 from collections.abc import Callable, Sequence
 from decimal import Decimal
-from functools import partial
+from functools import cache, partial
 from typing import Any
 
 from dsdb.sql.functions.casts import cast_function, comparison_key
@@ -14,7 +14,7 @@ from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.rows.engine import Maker, engine_rule, strict_maker
 from dsdb.sql.types.json_text import canonical_numbers
 from dsdb.sql.types.record_format import row_function
-from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.sql_type import SqlType, TypeName, array_of
 from dsdb.storage.arrays import map_items
 from dsdb.storage.encoding import key_parts
 from dsdb.storage.encoding.composite_codec import encode_composite
@@ -25,6 +25,21 @@ def define_of_rows(signature: str, make: Maker, *, strict: bool = True) -> None:
     """Register an overload that takes or returns rows.  make: returns its function for (argument types, result type)."""
     rule = engine_rule(signature.partition("(")[0], strict_maker(make) if strict else make)
     define(signature, engine=rule, evaluate=make, any_shape=None, typed=True, strict=strict)
+
+
+def _fitted(types: Sequence[SqlType], _: SqlType) -> Callable[[Any, int], Any]:
+    """Return the cast to a type that only adds a `modifier`."""
+    type_ = types[0]
+
+    @cache
+    def cast_for(modifier: int) -> Callable[[Any], Any]:
+        item = (type_.element or type_).definition.with_modifier(modifier)
+        return cast_function(type_, array_of(item) if type_.is_array else item) or (lambda value: value)
+
+    return lambda value, modifier: cast_for(modifier)(value)
+
+
+define_of_rows("FITTED(each, int4) -> any", _fitted)
 
 
 def _is_null(types: Sequence[SqlType], _: SqlType) -> Callable[[Any, bool], bool]:

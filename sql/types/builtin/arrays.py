@@ -9,6 +9,7 @@ from typing import Any
 from dsdb.sql.types.array_format import items_of_text, text_of_items
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import INT2VECTOR, OIDVECTOR, Conversion, SqlType, TypeDefinition, TypeName, define_types
+from dsdb.sql.types.styles.formats import Formats
 from dsdb.sql.types.text_format import render_constant
 from dsdb.storage.arrays import ShapedArray, from_wire, map_items, nested, shape_key
 from dsdb.storage.datum import Datum, Kind
@@ -44,6 +45,14 @@ class _Array(TypeDefinition):
     def writer(self, type_: SqlType) -> Callable[[Any], str]:
         write = _item(type_).definition.writer(_item(type_))
         return lambda items: text_of_items(map_items(write, items))
+
+    def reader_in(self, type_: SqlType, formats: Formats) -> Callable[[str], Datum] | None:
+        read = _item(type_).definition.reader_in(_item(type_), formats)
+        return None if read is None else lambda text: map_items(read, items_of_text(text))
+
+    def writer_in(self, type_: SqlType, formats: Formats) -> Callable[[Any], str] | None:
+        write = _item(type_).definition.writer_in(_item(type_), formats)
+        return None if write is None else lambda items: text_of_items(map_items(write, items))
 
     def sort_key(self, type_: SqlType) -> Conversion | None:
         key = _item(type_).definition.sort_key(_item(type_)) or (lambda item: item)

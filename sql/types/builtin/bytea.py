@@ -6,6 +6,7 @@ from typing import Any
 
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.types.sql_type import SqlType, TypeDefinition, TypeName, define_types, invalid_text
+from dsdb.sql.types.styles.formats import Formats
 from dsdb.storage.datum import Datum, Kind
 
 
@@ -40,6 +41,9 @@ class _Bytes(TypeDefinition):
     def writer(self, type_: SqlType) -> Callable[[Any], str]:
         return lambda value: "\\x" + value.hex()
 
+    def writer_in(self, type_: SqlType, formats: Formats) -> Callable[[Any], str] | None:
+        return escaped if formats.bytea == "escape" else None
+
     def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
         return bytes
 
@@ -51,6 +55,11 @@ class _Bytes(TypeDefinition):
 
     def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
         return f"('\\x' || lower(hex({text})))"
+
+
+def escaped(data: bytes) -> str:
+    """Format a BYTEA as SET bytea_output = escape demands: bytes that are no printable ASCII in octal."""
+    return "".join("\\\\" if byte == 92 else chr(byte) if 32 <= byte < 127 else f"\\{byte:03o}" for byte in data)
 
 
 define_types(_Bytes(TypeName.BYTEA, "bytea", "bytea 17 1001 -1 U f i x 0 1244 31 2412 2413"))

@@ -1,5 +1,8 @@
 """NUMERIC, with or without precision and scale.
 
+NUMERIC(p, s) with more digits than Arrow and the engine have, or a scale outside 0 to p, is a NUMERIC without precision whose
+`SqlType.modifier` limits the values.
+
 The binary form is: number of groups of four digits, weight of the first, sign, digits after the point, groups.
 
 Not here: arithmetic, and how the engine computes with a NUMERIC without precision, which it has as text (`functions.decimals`).
@@ -38,8 +41,9 @@ _ONE = Decimal(1)
 _INFINITY, _NEGATIVE_INFINITY = 0xD000, 0xF000
 _NEGATIVE, _NAN = 0x4000, 0xC000
 DECIMAL_PRECISION_MAX = 38
-"""Largest precision of DECIMAL(p, s): Arrow and the engine hold no more digits."""
-_POSTGRES_PRECISION_MAX = 1_000
+"""Largest `SqlType.precision`: Arrow and the engine hold no more digits."""
+_SCALE_BITS = 0x7FF
+"""Of a modifier, in two's complement."""
 
 
 class _Numeric(TypeDefinition):
@@ -48,33 +52,39 @@ class _Numeric(TypeDefinition):
     engine_pattern = r"[+-]?[0-9]{1,18}(\.[0-9]{1,18})?"
 
     def describe(self, type_: SqlType) -> str:
-        return self.sql_name if type_.precision is None else f"{self.sql_name}({type_.precision},{type_.scale or 0})"
+        digits = declared_digits(type_)
+        return self.sql_name if digits is None else f"{self.sql_name}({digits[0]},{digits[1]})"
 
     def with_arguments(self, arguments: Sequence[int]) -> SqlType:
         if not arguments:
             return NUMERIC
+        if len(arguments) > 2:
+            raise InvalidParameterError("invalid NUMERIC type modifier")
         precision, scale = arguments[0], arguments[1] if len(arguments) > 1 else 0
-        if len(arguments) > 2 or not 1 <= precision <= DECIMAL_PRECISION_MAX:
-            is_valid_elsewhere = len(arguments) <= 2 and 1 <= precision <= _POSTGRES_PRECISION_MAX
-            raise (FeatureNotSupportedError if is_valid_elsewhere else InvalidParameterError)(
-                f"NUMERIC precision {precision} must be between 1 and {DECIMAL_PRECISION_MAX}",
-                hint="NUMERIC without a precision holds more digits",
-            )
-        if scale > precision:
-            raise FeatureNotSupportedError(f"NUMERIC scale {scale} must be between 0 and precision {precision}")
-        return SqlType(self.name, precision, scale)
+        if not 1 <= precision <= DIGITS_MAX:
+            raise InvalidParameterError(f"NUMERIC precision {precision} must be between 1 and {DIGITS_MAX}")
+        if abs(scale) > DIGITS_MAX:
+            raise InvalidParameterError(f"NUMERIC scale {scale} must be between -{DIGITS_MAX} and {DIGITS_MAX}")
+        return self.with_modifier(_modifier(precision, scale))
 
     def modifier(self, type_: SqlType) -> int:
-        return -1 if type_.precision is None else (type_.precision << 16 | (type_.scale or 0)) + LENGTH_BYTES
+        digits = declared_digits(type_)
+        return -1 if digits is None else _modifier(*digits)
 
     def with_modifier(self, modifier: int) -> SqlType:
-        return SqlType(self.name, (modifier - LENGTH_BYTES) >> 16, (modifier - LENGTH_BYTES) & 0xFFFF)
+        precision, scale = _digits(modifier)
+        return (
+            SqlType(self.name, precision, scale)
+            if 0 <= scale <= precision <= DECIMAL_PRECISION_MAX
+            else SqlType(self.name, modifier=modifier)
+        )
 
     def fitter(self, type_: SqlType, *, explicit: bool) -> Conversion | None:
-        return None if type_.precision is None else lambda value: fit_decimal(value, type_)
+        return None if declared_digits(type_) is None else lambda value: fit_decimal(value, type_)
 
     def sizes(self, type_: SqlType) -> TypeSizes:
-        return TypeSizes(precision=type_.precision, radix=10, scale=None if type_.precision is None else type_.scale)
+        precision, scale = declared_digits(type_) or (None, None)
+        return TypeSizes(precision=precision, radix=10, scale=scale)
 
     def parse(self, text: str, type_: SqlType) -> Decimal:
         word = text.strip(BLANKS)
@@ -107,43 +117,64 @@ class _Numeric(TypeDefinition):
         return text if type_.precision is None else f"CAST(CAST({text} AS DECIMAL(38,{type_.scale or 0})) AS VARCHAR)"
 
 
+def _modifier(precision: int, scale: int) -> int:
+    return (precision << 16 | scale & _SCALE_BITS) + LENGTH_BYTES
+
+
+def _digits(modifier: int) -> tuple[int, int]:
+    scale = (modifier - LENGTH_BYTES) & _SCALE_BITS
+    return (modifier - LENGTH_BYTES) >> 16, scale if scale <= _SCALE_BITS // 2 else scale - _SCALE_BITS - 1
+
+
+def declared_digits(type_: SqlType) -> tuple[int, int] | None:
+    """Return p and s of NUMERIC(p, s); None for other types."""
+    if type_.precision is not None:
+        return type_.precision, type_.scale or 0
+    return _digits(type_.modifier) if type_.modifier is not None and type_.is_numeric else None
+
+
+def fitted_pattern(precision: int, scale: int) -> str:
+    """Return a regular expression for the texts of all values of NUMERIC(p, s), and of negative zero.  0 <= s <= p."""
+    whole = rf"(?:0|[1-9]\d{{0,{precision - scale - 1}}})" if precision > scale else "0"
+    return rf"-?{whole}\.\d{{{scale}}}" if scale else f"-?{whole}"
+
+
 def fit_decimal(value: Decimal, type_: SqlType) -> Decimal:
     """Round a DECIMAL to its type's scale, half away from zero.
 
     Raises: NumericOutOfRangeError.
     """
+    digits = declared_digits(type_)
     if not value.is_finite():
-        if type_.precision is None:
+        if digits is None:
             return Decimal("NaN") if value.is_nan() else value
         if value.is_nan():
             hint = "A column of type numeric, without precision, can hold it."
             raise FeatureNotSupportedError(f"NaN is not supported in {type_}", hint=hint)
         raise NumericOutOfRangeError("numeric field overflow", detail=f"A field of type {type_} cannot hold an infinite value.")
-    if type_.precision is None:
+    if digits is None:
         exponent = value.as_tuple().exponent
         assert isinstance(exponent, int)
         if value.adjusted() >= DIGITS_MAX or -exponent > DIGITS_MAX:
             raise NumericOutOfRangeError("value overflows numeric format")
         value = value.quantize(_ONE, context=EXACT) if exponent > 0 else value
         return value if value else value.copy_abs()  # there is no negative zero
-    scale = type_.scale or 0
+    precision, scale = digits
     try:
         rounded = value.quantize(Decimal((0, (1,), -scale)), context=EXACT)
     except InvalidOperation:
-        raise _overflow(type_) from None
-    if rounded and rounded.adjusted() >= type_.precision - scale:
-        raise _overflow(type_)
+        raise _overflow(precision, scale) from None
+    if rounded and rounded.adjusted() >= precision - scale:
+        raise _overflow(precision, scale)
+    if scale < 0:
+        return fit_decimal(rounded, NUMERIC)
     return rounded if rounded else abs(rounded)
 
 
-def _overflow(type_: SqlType) -> NumericOutOfRangeError:
-    assert type_.precision is not None
-    whole = type_.precision - (type_.scale or 0)
-    limit = f"10^{whole}" if whole else "1"
-    return NumericOutOfRangeError(
-        "numeric field overflow",
-        detail=f"A field with precision {type_.precision}, scale {type_.scale or 0} must round to an absolute value less than {limit}.",
-    )
+def _overflow(precision: int, scale: int) -> NumericOutOfRangeError:
+    limit = f"10^{precision - scale}" if precision != scale else "1"
+    detail = f"A field with precision {precision}, scale {scale} must round to an absolute value less than {limit}."
+    return NumericOutOfRangeError("numeric field overflow", detail=detail)
 
 
 def _format_decimal(value: Datum) -> str:

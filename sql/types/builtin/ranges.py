@@ -27,6 +27,7 @@ from dsdb.sql.types.sql_type import (
     define_casts,
     define_types,
 )
+from dsdb.sql.types.styles.formats import Formats
 from dsdb.storage.datum import INT32_MAX, INT64_MAX, Datum
 
 MULTIRANGE_READER = 4231
@@ -50,6 +51,16 @@ class _Range(TypeDefinition):
     def parse(self, text: str, type_: SqlType) -> str:
         forms = forms_of(type_)
         return forms.text(forms.parse(text))
+
+    def reader_in(self, type_: SqlType, formats: Formats) -> Callable[[str], Datum] | None:
+        forms = forms_of(type_)
+        read = forms.subtype.definition.reader_in(forms.subtype, formats)
+        return None if read is None else lambda text: forms.text(forms.parse(text, read))
+
+    def writer_in(self, type_: SqlType, formats: Formats) -> Callable[[Any], str] | None:
+        forms = forms_of(type_)
+        write = forms.subtype.definition.writer_in(forms.subtype, formats)
+        return None if write is None else lambda datum: forms.text(forms.spans(datum), write)
 
     def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
         return forms_of(type_).send

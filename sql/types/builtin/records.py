@@ -9,6 +9,7 @@ from typing import Any
 from dsdb.sql.names import quoted_name
 from dsdb.sql.types.record_format import row_function, row_reader, row_writer, shape_of
 from dsdb.sql.types.sql_type import Conversion, RowFields, SqlType, TypeDefinition, TypeName, define_types
+from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 from dsdb.sql.types.text_format import text_reader, text_writer
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.composite_codec import encode_composite
@@ -27,6 +28,15 @@ class _Record(TypeDefinition):
 
     def writer(self, type_: SqlType) -> Callable[[Any], str]:
         return row_writer(type_, text_writer)
+
+    def reader_in(self, type_: SqlType, formats: Formats) -> Callable[[str], Datum] | None:
+        differs = type_.fields is not None and any(each.definition.reader_in(each, formats) for each in type_.fields.types)
+        return row_reader(type_, lambda field: text_reader(field, formats)) if differs else None
+
+    def writer_in(self, type_: SqlType, formats: Formats) -> Callable[[Any], str] | None:
+        fields = type_.fields
+        differs = formats != DEFAULT_FORMATS if fields is None else any(each.definition.writer_in(each, formats) for each in fields.types)
+        return row_writer(type_, lambda field: text_writer(field, formats)) if differs else None
 
     def sort_key(self, type_: SqlType) -> Conversion | None:
         return row_function(type_, lambda field: field.definition.sort_key(field), _described_key if type_.fields is None else _key)

@@ -3,7 +3,7 @@
 Binary values count from 2000-01-01, and an interval has microseconds, days and months.  Python's timedelta gets 365 days for a year and 30
 for a month.
 
-Not here: the text forms (`time_format`), and time zones other than UTC, which the binder applies.
+Not here: the text forms (`time_format`, `styles`), and the casts in time zones other than UTC, which the binder makes.
 """
 
 import datetime
@@ -14,6 +14,7 @@ from typing import Any
 
 from dsdb.sql.errors import (
     DatetimeOverflowError,
+    InvalidParameterError,
 )
 from dsdb.sql.types.calendar import DATE_INFINITY, TIMESTAMP_INFINITY, check_date, check_timestamp, is_infinite_timestamp
 from dsdb.sql.types.sql_type import (
@@ -27,6 +28,10 @@ from dsdb.sql.types.sql_type import (
     define_casts,
     define_types,
 )
+from dsdb.sql.types.styles.date_styles import iso_in_zone, styled_date, styled_timestamp
+from dsdb.sql.types.styles.formats import Formats
+from dsdb.sql.types.styles.interval_fields import ALL_DIGITS, ALL_FIELDS, FIELD_MASKS, IntervalFields, fields_of
+from dsdb.sql.types.styles.interval_styles import INTERVAL_WRITERS
 from dsdb.sql.types.time_format import (
     format_date,
     format_interval,
@@ -65,6 +70,12 @@ class _Date(TypeDefinition):
 
     def writer(self, type_: SqlType) -> Callable[[Any], str]:
         return format_date
+
+    def reader_in(self, type_: SqlType, formats: Formats) -> Callable[[str], Datum] | None:
+        return None if formats.date_order == "MDY" else partial(parse_date, order=formats.date_order)
+
+    def writer_in(self, type_: SqlType, formats: Formats) -> Callable[[Any], str] | None:
+        return None if formats.date_style == "ISO" else partial(styled_date, formats.date_style, formats.date_order)
 
     def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
         return _encode_date
@@ -113,6 +124,9 @@ class _Clock(TypeDefinition):
     def _read(self, text: str) -> Datum:
         raise NotImplementedError
 
+    def _fitting(self, read: Callable[[str], Datum], type_: SqlType) -> Callable[[str], Datum]:
+        return read if type_.scale is None else lambda text: round_seconds(read(text), type_)
+
 
 class _Time(_Clock):
     kind = Kind.TIME
@@ -123,6 +137,9 @@ class _Time(_Clock):
 
     def writer(self, type_: SqlType) -> Callable[[Any], str]:
         return format_time
+
+    def reader_in(self, type_: SqlType, formats: Formats) -> Callable[[str], Datum] | None:
+        return None if formats.date_order == "MDY" else self._fitting(partial(parse_time, order=formats.date_order), type_)
 
     def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
         return struct.Struct(">q").pack
@@ -145,6 +162,17 @@ class _Timestamp(_Clock):
 
     def writer(self, type_: SqlType) -> Callable[[Any], str]:
         return partial(format_timestamp, with_zone=self.is_utc)
+
+    def reader_in(self, type_: SqlType, formats: Formats) -> Callable[[str], Datum] | None:
+        if formats.date_order == "MDY" and (not self.is_utc or formats.zone.is_utc):
+            return None
+        return self._fitting(partial(parse_timestamp, with_zone=self.is_utc, zone=formats.zone, order=formats.date_order), type_)
+
+    def writer_in(self, type_: SqlType, formats: Formats) -> Callable[[Any], str] | None:
+        zone = formats.zone if self.is_utc else None
+        if formats.date_style != "ISO":
+            return partial(styled_timestamp, formats.date_style, formats.date_order, zone)
+        return None if zone is None or zone.is_utc else partial(iso_in_zone, zone)
 
     def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
         return _encode_timestamp
@@ -172,15 +200,50 @@ class _ZonedTimestamp(_Timestamp):
 
 
 class _Interval(_Clock):
+    """With fields, `SqlType.modifier` has these and the digits of a second."""
+
     kind = Kind.INTERVAL
     engine = "INTERVAL"
     is_key_order = False
 
-    def _read(self, text: str) -> Datum:
-        return parse_interval(text)
+    def describe(self, type_: SqlType) -> str:
+        return super().describe(type_) if type_.modifier is None else f"interval {fields_of(type_.modifier)}"
+
+    def with_arguments(self, arguments: Sequence[int]) -> SqlType:
+        # The parser writes fields as PostgreSQL's does: DAY TO SECOND(3) is their mask, and the digits.
+        if len(arguments) < 2:
+            return super().with_arguments(arguments)
+        mask, digits, *others = arguments
+        if others or mask not in FIELD_MASKS.values():
+            raise InvalidParameterError("invalid INTERVAL type modifier")
+        return self.with_modifier(mask << 16 | (digits if digits == ALL_DIGITS else min(digits, SECOND_DIGITS_MAX)))
+
+    def modifier(self, type_: SqlType) -> int:
+        return type_.modifier or (-1 if type_.scale is None else ALL_FIELDS << 16 | type_.scale)
+
+    def with_modifier(self, modifier: int) -> SqlType:
+        fields = fields_of(modifier)
+        return SqlType(self.name, modifier=modifier) if fields.first else SqlType(self.name, None, fields.digits)
+
+    def fitter(self, type_: SqlType, *, explicit: bool) -> Conversion | None:
+        return None if self.modifier(type_) < 0 else _fields(type_).fit
+
+    def sizes(self, type_: SqlType) -> TypeSizes:
+        fields = _fields(type_)
+        digits = SECOND_DIGITS_MAX if fields.digits is None else fields.digits
+        return TypeSizes(second_digits=digits, interval_fields=str(fields).upper() if fields.first else None)
+
+    def parse(self, text: str, type_: SqlType) -> Datum:
+        return parse_interval(text) if self.modifier(type_) < 0 else _fields(type_).parse(text)
 
     def writer(self, type_: SqlType) -> Callable[[Any], str]:
         return format_interval
+
+    def reader_in(self, type_: SqlType, formats: Formats) -> Callable[[str], Datum] | None:
+        return partial(_fields(type_).parse, is_standard=True) if formats.intervals == "sql_standard" else None
+
+    def writer_in(self, type_: SqlType, formats: Formats) -> Callable[[Any], str] | None:
+        return INTERVAL_WRITERS.get(formats.intervals)
 
     def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
         return _encode_interval
@@ -199,6 +262,10 @@ class _Interval(_Clock):
 
     def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
         return udf
+
+
+def _fields(type_: SqlType) -> IntervalFields:
+    return IntervalFields(digits=type_.scale) if type_.modifier is None else fields_of(type_.modifier)
 
 
 def interval_span(value: tuple[int, int, int]) -> int:

@@ -344,7 +344,7 @@ SELECT (date '2024-01-01', date '2024-02-01') OVERLAPS (date '2024-02-01', inter
     (time '10:00', time '12:00') OVERLAPS (time '11:00', NULL), (a, b) OVERLAPS ('2024-01-03'::timestamp, '2024-01-02'::timestamp)
     FROM (VALUES (timestamp '2024-01-02', timestamp '2024-01-02'), ('2024-01-03', '2024-01-04')) t (a, b);
 ---
-?column? | ?column? | ?column?
+overlaps | overlaps | overlaps
 f | t | t
 f | t | f
 SELECT 2

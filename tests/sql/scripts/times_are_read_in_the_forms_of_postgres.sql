@@ -39,7 +39,7 @@ SELECT 1
 
 SELECT timestamptz '2021-03-04 10:00+16';
 ---
-22009 time zone displacement out of range: "+16"
+22009 time zone displacement out of range: "2021-03-04 10:00+16"
 
 SELECT time '04:05 America/New_York';
 ---

@@ -1,0 +1,1 @@
+"""Functions and operators of times of day with a zone."""
