@@ -31,6 +31,7 @@ from dsdb.sql.functions.python_udfs import ColumnCall
 from dsdb.sql.notifications import ChannelCommands, ListenChange, Notification
 from dsdb.sql.python.vector_functions import VectorFunction
 from dsdb.sql.stage_reports import NO_REPORTS, StageReport
+from dsdb.storage.columnar.nearest.request import Nearest
 from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
@@ -66,6 +67,7 @@ class TableScan(msgspec.Struct, frozen=True, kw_only=True):
     """Bounds that follow from the stage's query, which still checks each row."""
     initials: tuple[tuple[int, bytes], ...] = ()
     """(column id, encoded value) of columns that are not NULL in rows whose layout lacks them (`row_codec.encode_datum`)."""
+    nearest: Nearest | None = None
 
 
 class SideTable(msgspec.Struct, frozen=True, array_like=True):

@@ -32,7 +32,9 @@ class PostgresSide:
 
     name = "postgres"
 
-    def __init__(self, directory: Path, *, kv_rows: int, wide_rows: int) -> None:
+    def __init__(self, directory: Path, *, kv_rows: int, wide_rows: int, programs: Path | None = None) -> None:
+        """programs: the folder of `initdb` and `postgres`, if not that of the newest installed version."""
+        self._given_programs = programs
         self._directory = directory / "postgres"
         self._kv_rows, self._wide_rows = kv_rows, wide_rows
         self._process: subprocess.Popen[bytes] | None = None
@@ -40,17 +42,18 @@ class PostgresSide:
         self.version = ""
 
     def start(self) -> None:
-        """Create the data directory and start the server.  Raises SideMissing."""
-        self._programs = _find_programs()
+        """Create the data directory, unless an earlier run has, and start the server.  Raises SideMissing."""
+        self._programs = self._given_programs or _find_programs()
         try:
             import psycopg  # noqa: F401
         except ImportError:
             raise SideMissing("psycopg is not installed: `make bench` installs it") from None
         self._user = "postgres" if os.geteuid() == 0 else None  # it refuses to run as root
-        self._directory.mkdir(parents=True)
-        if self._user is not None:
-            shutil.chown(self._directory, self._user)
-        self._call(["initdb", "-D", str(self._directory), "-A", "trust", "-U", "postgres", "-E", "UTF8", "--locale=C", "--no-instructions"])
+        if not self._directory.exists():
+            self._directory.mkdir(parents=True)
+            if self._user is not None:
+                shutil.chown(self._directory, self._user)
+            self._call(["initdb", "-D", ".", "-A", "trust", "-U", "postgres", "-E", "UTF8", "--locale=C", "--no-instructions"])
         self._port = free_ports(1)[0]
         with (self._directory / "postgresql.conf").open("a") as file:
             file.write(f"{_SETTINGS}port = {self._port}\n")

@@ -3,6 +3,7 @@
 import gc
 import importlib
 import importlib.abc
+import os
 import sys
 import warnings
 from typing import Any
@@ -56,6 +57,8 @@ class _LazyGroup(click.Group):
         pyarrow would import pandas at its first conversion: only the demo needs it, and it costs 0.3 s and 35 MiB.
         """
         warnings.showwarning = _show_warning
+        # Products of matrices run in the event loop, which must not wait for other threads to be scheduled.
+        os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
         if sys.argv[1:2] != ["demo"]:
             sys.meta_path.insert(0, _NoPandas())
         return super().__call__(*arguments, **options)

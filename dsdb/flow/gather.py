@@ -246,7 +246,7 @@ class Gatherer:
 
     def _note_rows(self, scan: TableScan, rows: int) -> None:
         spans = scan.spans
-        if scan.limit is not None or scan.bounds or len(spans) > SEEN_SPANS_MAX:
+        if scan.limit is not None or scan.bounds or scan.nearest or len(spans) > SEEN_SPANS_MAX:
             return
         self._seen_rows.pop(spans, None)
         self._seen_rows[spans] = rows

@@ -14,6 +14,7 @@ Invariants:
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
 from contextlib import AbstractContextManager, aclosing, asynccontextmanager
 from decimal import Decimal
+from functools import partial
 from typing import NamedTuple, Protocol
 
 import msgspec
@@ -23,6 +24,7 @@ import trio
 from dsdb.kv.ids import AttemptId, RangeId
 from dsdb.sql.ports import ColumnBound, TableScan
 from dsdb.storage.columnar.blocks.directory_entry import Bounds
+from dsdb.storage.columnar.nearest.search import Search
 from dsdb.storage.columnar.scans.engine_scan import SELECTED, selected_row_count
 from dsdb.storage.columnar.scans.merge import Columns, Step
 from dsdb.storage.columnar.scans.overlay import Layer
@@ -87,6 +89,9 @@ class PieceSnapshot(Protocol):
     def tables(self, columns: Columns, writes: Layer, bounds: Sequence[Bounds], tally: Tally) -> Iterator[Step]:
         """Like `batches`, but return tables in any order.  A last column may mark the rows that count (`engine_scan`)."""
 
+    def nearest(self, search: Search, columns: Columns, writes: Layer, bounds: Sequence[Bounds], tally: Tally) -> Iterator[Step]:
+        """Like `batches`, but in any order, and only the rows that a search keeps.  Also for a snapshot without blocks."""
+
 
 class ScanSource(Protocol):
     """The methods of this node's store that scans need."""
@@ -134,6 +139,7 @@ class Scanner:
         self._overlay = overlay
         self._for_engine = for_engine
         self._in_order = in_order
+        self._search = None if scan.nearest is None else Search(scan.nearest)
         self.tally = Tally()
         """Counts of blocks read and skipped."""
         self.rows_read = 0
@@ -212,7 +218,7 @@ class Scanner:
         while not rest.is_empty:
             in_the_way: list[tuple[bytes, Intent]] = []
             async with self._snapshot(piece.range_id, rest) as snapshot:
-                chunks = (self._block_chunks if snapshot.has_blocks else self._row_chunks)(snapshot, rest)
+                chunks = (self._block_chunks if snapshot.has_blocks or self._search else self._row_chunks)(snapshot, rest)
                 while True:
                     try:
                         chunk = next(chunks, None)
@@ -254,7 +260,7 @@ class Scanner:
         writes = self._overlay.clipped([span])
         columns = Columns(scan.columns, self._layouts, self._initials, dictionaries=self._for_engine, as_narrow=self._for_engine)
         bounds = [_stored_bounds(bound) for bound in scan.bounds]
-        read = snapshot.batches if self._in_order else snapshot.tables
+        read = partial(snapshot.nearest, self._search) if self._search else snapshot.batches if self._in_order else snapshot.tables
         for batch, end, size_bytes in read(columns, (list(writes.keys), list(writes.values)), bounds, self.tally):
             yield Chunk(batch, size_bytes, end)
 

@@ -162,7 +162,7 @@ class SurveyRunner:
         segments = []
         at, end = piece.span
         with cast("AbstractContextManager[_BlocksSnapshot]", pinned) as snapshot:
-            for entry in () if snapshot.blocks is None else snapshot.blocks.entries(piece.span):
+            for entry in snapshot.blocks.entries(piece.span) if snapshot.has_blocks else ():
                 behind = min(key_after(entry.last_key), end)
                 segments.append(_Segment(Piece(piece.range_id, Span(at, behind)), entry.rows))
                 _note_bounds(entry, request.scan, gathering)

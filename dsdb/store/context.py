@@ -144,8 +144,8 @@ class StoreContext:
         snapshot = self.engine.snapshot()
         if intents:
             snapshot = SnapshotWithIntents(snapshot, self.column_cache, intents)
-            return SnapshotScan(snapshot, span, view, self.blocks_of(snapshot), DeadSpans().known())
-        return SnapshotScan(snapshot, span, view, self.blocks_of(snapshot, number) if has_blocks else None, self.dead_spans.known())
+            return SnapshotScan(snapshot, span, view, self.blocks_of(snapshot), DeadSpans().known(), has_blocks=True)
+        return SnapshotScan(snapshot, span, view, self.blocks_of(snapshot, number), self.dead_spans.known(), has_blocks=has_blocks)
 
 
 class _NoTxnPusher:

@@ -2,6 +2,7 @@
 
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.named_types import types_within
+from dsdb.sql.catalog.options.vector_indexes import check_vector_index, finds_nearest
 from dsdb.sql.errors import FeatureNotSupportedError, UndefinedObjectError
 from dsdb.sql.types.sql_type import SqlType
 
@@ -9,6 +10,8 @@ from dsdb.sql.types.sql_type import SqlType
 def check_key_types(table: TableDescriptor) -> None:
     """Check the columns of all keys of a table.  Raises UndefinedObjectError for JSON, FeatureNotSupportedError for others."""
     for index in (table.primary, *table.indexes):
+        if finds_nearest(index):
+            check_vector_index(table, index)
         for type_ in () if index.method else (each for own in _key_types(table, index) for each in types_within(own)):
             check_key_type(type_)
             if not type_.definition.has_equality:

@@ -173,7 +173,8 @@ _memory = partial(Setting, "0", type="integer", unit="kB", most=sys.maxsize >> 1
 _tuning = partial(Setting, description="Without effect: dsdb has no such parameter.", is_tuning=True)
 _count = partial(_tuning, type="integer")
 _cost = partial(_tuning, type="real", most=sys.float_info.max)
-_WAYS = """async_append bitmapscan gathermerge hashagg hashjoin incremental_sort indexonlyscan indexscan material memoize mergejoin nestloop
+_ALWAYS_ITERATES = "Without effect: a vector index is always searched until enough rows qualify."
+_WAYS = """async_append bitmapscan gathermerge hashagg hashjoin incremental_sort indexonlyscan material memoize mergejoin nestloop
     parallel_append parallel_hash partition_pruning seqscan sort tidscan"""
 
 SETTINGS: Mapping[str, Setting] = {
@@ -197,11 +198,16 @@ SETTINGS: Mapping[str, Setting] = {
         "serializable", "Level of new transactions; read committed by default if isolation_mode is postgres.", "enum", words=LEVELS
     ),
     "default_transaction_read_only": _bool("off", "Whether new transactions are READ ONLY."),
+    "enable_indexscan": _bool("on", "off: vector indexes are not used, so searches are exact. Other indexes still are."),
     "escape_string_warning": _bool("on", "Without effect: a backslash in '…' is a backslash."),
     "executor": Setting("auto", "rows or engine: use this executor wherever possible.", "enum", words=("auto", "rows", "engine")),
     "extra_float_digits": Setting(
         "1", "Floats are written with as many digits as reading them back needs.", "integer", least=-15, most=3, allowed=("1", "2", "3")
     ),
+    "hnsw.ef_search": Setting("40", "Higher values miss fewer of the nearest rows, and take longer.", "integer", least=1, most=1_000),
+    "hnsw.iterative_scan": Setting("off", _ALWAYS_ITERATES, "enum", words=("off", "relaxed_order", "strict_order")),
+    "hnsw.max_scan_tuples": Setting("20000", _ALWAYS_ITERATES, "integer", least=1),
+    "hnsw.scan_mem_multiplier": Setting("1", _ALWAYS_ITERATES, "real", least=1, most=1_000),
     "idle_in_transaction_session_timeout": _timeout("Milliseconds that an open transaction may wait for its next statement; 0: for ever."),
     "idle_session_timeout": _timeout("Always 0: idle sessions stay.", allowed=("0",)),
     "in_hot_standby": _bool("off", "Every node takes writes.", is_fixed=True),
@@ -211,6 +217,9 @@ SETTINGS: Mapping[str, Setting] = {
     "isolation_mode": Setting(
         "strict", "strict: transactions are serializable at every level. postgres: levels as in PostgreSQL.", "enum", words=ISOLATION_MODES
     ),
+    "ivfflat.iterative_scan": Setting("off", _ALWAYS_ITERATES, "enum", words=("off", "relaxed_order")),
+    "ivfflat.max_probes": Setting("32768", _ALWAYS_ITERATES, "integer", least=1, most=32_768),
+    "ivfflat.probes": Setting("1", "As hnsw.ef_search. From the index's lists on, searches are exact.", "integer", least=1, most=32_768),
     "jit": _bool("off", "Without effect, because queries are not compiled."),
     "lc_collate": Setting("C", "Order of text.", is_fixed=True),
     "lc_ctype": Setting("C.UTF-8", "Letters of text.", is_fixed=True),
@@ -285,7 +294,7 @@ SETTINGS: Mapping[str, Setting] = {
     **dict.fromkeys(("geqo", "synchronize_seqscans", *[f"enable_{way}" for way in _WAYS.split()]), _tuning("on", type="bool")),
     **dict.fromkeys(("enable_partitionwise_aggregate", "enable_partitionwise_join"), _tuning("off", type="bool")),
 }
-"""By name in lower case.  Names with a dot are the users' own, and take any text."""
+"""By name in lower case.  Other names with a dot are the users' own, and take any text."""
 OWN_SETTING = Setting("", "")
 DEFAULT_SETTINGS = {name: setting.default for name, setting in SETTINGS.items()} | {"default_transaction_isolation": ""}
 """The level is empty until somebody sets one, because its default depends on isolation_mode."""

@@ -27,6 +27,7 @@ from dsdb.sql.bind.writes.bound_write import Write
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.plan.index_paths import IndexPath
 from dsdb.sql.plan.inverted_paths import InvertedPath
+from dsdb.sql.plan.nearest_paths import NearestOrder
 from dsdb.sql.plan.select import SelectPlan
 from dsdb.sql.plan.spans import KeyAccess
 from dsdb.sql.ports import LockStrength, RowWait
@@ -122,6 +123,8 @@ class Scan(Operator, frozen=True, kw_only=True, eq=False):
     lock: RowWait | None = None
     strength: LockStrength = LockStrength.UPDATE
     is_for_write: bool = False
+    nearest: NearestOrder | None = None
+    """The rows come by a vector index, roughly in this order."""
     search: InvertedPath | None = None
 
 
@@ -236,6 +239,8 @@ class Limit(Unary, frozen=True, kw_only=True, eq=False):
 
     limit: exp.Expr | None
     offset: exp.Expr | None = None
+    gives_skipped: bool = False
+    """Whether it gives the rows before the offset too, for a sort and another `Limit` above."""
 
 
 class With(Unary, frozen=True, kw_only=True, eq=False):

@@ -15,6 +15,7 @@ Invariants:
 - Every version of a key in the delta is newer than all its versions in blocks.
 - A version is stored once.  Folding, garbage collection and cutting move or remove versions in one write batch, and change no result.
 
-Folders: `blocks` is the format of one block, `scans` reads an index, `folding` writes and maintains blocks, `caches` keeps decoded data.
-Start with `blocks.directory_entry`, `blocks.block`, `scans.regions` and `folding.fold`.  `rows` is the interface for reads of rows.
+Folders: `blocks` is the format of one block, `scans` reads an index, `folding` writes and maintains blocks, `caches` keeps decoded data,
+`nearest` searches vectors.  Start with `blocks.directory_entry`, `blocks.block`, `scans.regions` and `folding.fold`.
+`rows` is the interface for reads of rows.
 """

@@ -27,6 +27,7 @@ from dsdb.sql.plan import distributed_joins, late_materialisation, semi_joins, s
 from dsdb.sql.plan.select import BroadcastPlans, SelectPlan
 from dsdb.sql.ports import TableScan
 from dsdb.storage.columnar.blocks import chunk
+from dsdb.storage.columnar.nearest import search
 from dsdb.storage.columnar.scans import merge
 from dsdb.store.maintenance import column_refresh
 from dsdb.store.store_config import StoreConfig
@@ -105,6 +106,8 @@ def small_sizes() -> Iterator[None]:
             (scanning, "ALONE_ROWS", 3),
             (chunk, "DICTIONARY_SHARE", 1),
             (merge, "FEW_ROWS_SHARE", 2),
+            (search, "EXACT_ROWS_MAX", 2),
+            (search, "STEP_ROWS", 12),
             (semi_joins, "WAITING_ROWS_MIN", 1),
             (semi_joins, "NARROWED_SHARE", 1.0),
             (semi_joins, "LOOKUP_ROWS", 1),

@@ -74,8 +74,8 @@ class Table:
 
     def open_scan(self, span: Span, view: View, wrap: Callable[[Any], Any] = lambda snapshot: snapshot) -> SnapshotScan:
         snapshot = wrap(self.engine.snapshot())
-        blocks = SnapshotBlocks(snapshot, self.cache, number=self.cache.writes.number) if self.has_blocks else None
-        return SnapshotScan(snapshot, span, view, blocks, self.dead.known())
+        blocks = SnapshotBlocks(snapshot, self.cache, number=self.cache.writes.number)
+        return SnapshotScan(snapshot, span, view, blocks, self.dead.known(), has_blocks=self.has_blocks)
 
     def tick(self) -> Timestamp:
         self.clock = Timestamp(self.clock + 1)

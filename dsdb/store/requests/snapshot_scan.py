@@ -7,6 +7,7 @@ from dsdb.kv.errors import KvError
 from dsdb.storage.columnar.blocks.block import SnapshotBlocks
 from dsdb.storage.columnar.blocks.directory_entry import Bounds
 from dsdb.storage.columnar.caches.dead_spans import KnownDeadSpans
+from dsdb.storage.columnar.nearest.search import Search
 from dsdb.storage.columnar.rows import DeltaRows, FoldedRows, Rows
 from dsdb.storage.columnar.scans.engine_scan import scan_tables
 from dsdb.storage.columnar.scans.merge import Columns, Step, scan_steps
@@ -29,15 +30,19 @@ class SnapshotScan:
     raises KvError, and the store checks the replica.
     """
 
-    def __init__(self, snapshot: EngineSnapshot, span: Span, view: View, blocks: SnapshotBlocks | None, dead: KnownDeadSpans) -> None:
-        """blocks: the columnar blocks of the snapshot, or None if the range has none.  dead: its dead spans."""
+    def __init__(
+        self, snapshot: EngineSnapshot, span: Span, view: View, blocks: SnapshotBlocks, dead: KnownDeadSpans, *, has_blocks: bool
+    ) -> None:
+        """blocks: the columnar blocks of the snapshot.  dead: its dead spans.  has_blocks: the range may have some."""
         self.snapshot = snapshot
         self.span = span
         self.view = view
         """The timestamp and attempt of the reader, and the known outcomes of foreign intents."""
         self.blocks = blocks
+        self.has_blocks = has_blocks
+        """Some rows may lie in columnar blocks, so `batches` is faster than `chunks`."""
         self._dead = dead
-        self.rows: Rows = DeltaRows(snapshot, dead) if blocks is None else FoldedRows(blocks, dead)
+        self.rows: Rows = FoldedRows(blocks, dead) if has_blocks else DeltaRows(snapshot, dead)
         self.on_unreadable: Callable[[CorruptionError], KvError] | None = None
         """Set by the store."""
         self.on_tables: Callable[[Columns], None] | None = None
@@ -54,28 +59,25 @@ class SnapshotScan:
         """
         return self.rows.scan(self.span, self.view, reverse=reverse, chunk_rows=chunk_rows)
 
-    @property
-    def has_blocks(self) -> bool:
-        """Some rows may lie in columnar blocks, so `batches` is faster than `chunks`."""
-        return self.blocks is not None
-
     def batches(self, columns: Columns, writes: Layer, bounds: Sequence[Bounds] = (), tally: Tally | None = None) -> Iterator[Step]:
         """Yield the rows that are live at the timestamp as Arrow batches, in order, with the transaction's own writes applied.
 
         bounds: rows outside of them may be left out.  tally: counts blocks. Raises IntentsFoundError instead of a batch.  Earlier batches
         remain valid.
         """
-        assert self.blocks is not None
         request = Request(self.span, self.view, writes, bounds, tally=tally, dead=self._dead)
         return scan_steps(self.blocks, request, columns, at_once_max=BLOCKS_AT_ONCE)
 
     def tables(self, columns: Columns, writes: Layer, bounds: Sequence[Bounds] = (), tally: Tally | None = None) -> Iterator[Step]:
         """Like `batches`, but in any order.  A column may mark the selected rows (`selected.SELECTED`), which saves copying."""
-        assert self.blocks is not None
         if self.on_tables is not None:
             self.on_tables(columns)
         request = Request(self.span, self.view, writes, bounds, tally=tally, dead=self._dead)
         return scan_tables(self.blocks, request, columns, at_once_max=BLOCKS_AT_ONCE)
+
+    def nearest(self, search: Search, columns: Columns, writes: Layer, bounds: Sequence[Bounds], tally: Tally) -> Iterator[Step]:
+        """Like `batches`, but in any order, and only the rows that a search keeps."""
+        return search.steps(self.blocks, Request(self.span, self.view, writes, bounds, tally=tally, dead=self._dead), columns)
 
     def __enter__(self) -> "SnapshotScan":
         return self

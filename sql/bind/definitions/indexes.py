@@ -26,6 +26,7 @@ from dsdb.sql.catalog.descriptors import IndexColumn, IndexDescriptor, IndexExpr
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.catalog.options.operator_classes import checked_class, key_types, method_of
 from dsdb.sql.catalog.options.storage_parameters import OF_INDEXES, with_parameters
+from dsdb.sql.catalog.options.vector_indexes import finds_nearest, holds_vectors
 from dsdb.sql.catalog.stored.corrected_functions import newly_filled
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import (
@@ -105,6 +106,8 @@ class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
             other_nulls=tuple([at for at, key in enumerate(self.keys) if key.has_other_nulls]),
             method="" if self.method == _BRIN or ACCESS_METHODS[self.method].is_ordered else self.method,
         )
+        if finds_nearest(new) and expressions:
+            _check_cast(self.keys[0].value.unnest(), table, self.method)
         types = key_types(table, new)
         classes = [checked_class(key.operator_class, method_of(new), type_) for key, type_ in zip(self.keys, types)]
         new = newly_filled(msgspec.structs.replace(new, operator_classes=tuple(classes) if any(classes) else ()))
@@ -140,6 +143,17 @@ def bind_create_index(node: exp.Create, binder: StatementBinder) -> CreateIndex:
     )
     _check_features(bound)
     return bound
+
+
+def _check_cast(key: exp.Expr, table: TableDescriptor, method: str) -> None:
+    """Refuse an expression in a vector index, unless it has the numbers of a column."""
+    operand = key.this.unnest() if isinstance(key, exp.Cast) else None
+    column = table.column(operand.name) if isinstance(operand, exp.Column) else None
+    if column is None or not holds_vectors(column.type):
+        raise FeatureNotSupportedError(
+            f'access method "{method}" supports no expression but the cast of a column of vectors, real[] or double precision[]',
+            hint="Index a generated column that has the expression.",
+        )
 
 
 def _method(parameters: exp.IndexParameters) -> str:

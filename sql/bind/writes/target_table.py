@@ -8,6 +8,7 @@ Invariants:
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from functools import partial
 from typing import NamedTuple, Protocol
 
 from sqlglot import exp
@@ -22,6 +23,7 @@ from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.catalog.code.triggers import replaces_writes
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, IndexState, TableDescriptor
 from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
+from dsdb.sql.catalog.options.vector_indexes import finds_nearest
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
@@ -151,7 +153,7 @@ def check_default(binder: TableBinder, column: ColumnDescriptor) -> None:
 def bind_writer(target: Target, binder: TableBinder) -> TableWriter:
     """Return the writer of the table's rows and index entries."""
     kept = [index for index in target.table.indexes if index.state is not IndexState.ABSENT]
-    indexes = [bind_index(index, target, binder) for index in kept]
+    indexes = [bind_index(index, target, binder) for index in kept if index.expressions or not finds_nearest(index)]
     return TableWriter(target.table, indexes, references_of(target.table, binder.catalog, is_replica=binder.is_replica))
 
 
@@ -166,7 +168,16 @@ def bind_index(index: IndexDescriptor, target: Target, binder: TableBinder) -> I
 
     predicate = None if index.predicate is None else compiled(index.predicate, Use.INDEX_PREDICATE)
     expressions = [compiled(found.text, Use.INDEX_KEY) for found in index.expressions]
+    if finds_nearest(index):
+        predicate = partial(_without_entry, predicate, expressions)
     return (InvertedEntries if is_inverted(index) else IndexEntries)(target.table, index, expressions, predicate, operands)
+
+
+def _without_entry(predicate: RowFunction | None, expressions: Sequence[RowFunction], row: Row, parameters: Sequence[Datum]) -> bool:
+    """Leave a row out of a vector index, which has no entries.  Raises SqlErrors if the row's vector does not fit the index's cast."""
+    for expression in expressions if predicate is None or predicate(row, parameters) is True else ():
+        expression(row, parameters)
+    return False
 
 
 def _relation(table: TableDescriptor, qualifier: tuple[str, ...], *, unhide: bool = False) -> Relation:

@@ -110,7 +110,8 @@ _ALL = (
             vector_negative_inner_product halfvec_add halfvec_sub halfvec_mul halfvec_concat halfvec_cmp halfvec_l2_squared_distance
             halfvec_negative_inner_product""",
         operators="<#> <=> <+> <~> <%>",
-        operator_classes="vector_l2_ops vector_ip_ops vector_cosine_ops vector_l1_ops",
+        operator_classes="""
+            vector_l2_ops vector_ip_ops vector_cosine_ops vector_l1_ops halfvec_l2_ops halfvec_ip_ops halfvec_cosine_ops halfvec_l1_ops""",
     ),
 )
 EXTENSIONS = {each.name: each for each in _ALL}

@@ -13,6 +13,8 @@ class AccessMethod(NamedTuple):
     """Whether a row has an entry for each part of its values (`dsdb.sql.table.inverted`)."""
     can_include: bool = False
     has_one_column: bool = False
+    finds_nearest: bool = False
+    """Whether it orders vectors by distance.  Such an index has no entries (`dsdb.storage.columnar.nearest`)."""
 
 
 ACCESS_METHODS = {
@@ -21,5 +23,7 @@ ACCESS_METHODS = {
     "gist": AccessMethod(783, is_inverted=True, can_include=True),
     "gin": AccessMethod(2742, is_inverted=True),
     "spgist": AccessMethod(4000, is_inverted=True, can_include=True, has_one_column=True),
+    "hnsw": AccessMethod(13300, has_one_column=True, finds_nearest=True),
+    "ivfflat": AccessMethod(13301, has_one_column=True, finds_nearest=True),
 }
 """By name."""

@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
-from dsdb.sql.errors import DatatypeMismatchError, UndefinedObjectError
 from dsdb.sql.types.sql_type import TEXT, SqlType
+from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedObjectError
 from dsdb.sql.types.type_ids import entry_of
 
 
@@ -141,6 +141,20 @@ _CLASSES = """
     13234 gin uuid_ops 2950 t
     13235 gin varbit_ops 1562 t
     13236 gin varchar_ops 1043 t
+    13310 hnsw vector_l2_ops 13100 f
+    13311 hnsw vector_ip_ops 13100 f
+    13312 hnsw vector_cosine_ops 13100 f
+    13313 hnsw vector_l1_ops 13100 f
+    13314 hnsw halfvec_l2_ops 13102 f
+    13315 hnsw halfvec_ip_ops 13102 f
+    13316 hnsw halfvec_cosine_ops 13102 f
+    13317 hnsw halfvec_l1_ops 13102 f
+    13318 ivfflat vector_l2_ops 13100 t
+    13319 ivfflat vector_ip_ops 13100 f
+    13320 ivfflat vector_cosine_ops 13100 f
+    13321 ivfflat halfvec_l2_ops 13102 f
+    13322 ivfflat halfvec_ip_ops 13102 f
+    13323 ivfflat halfvec_cosine_ops 13102 f
 """
 OPERATOR_CLASSES = {
     (method, name): OperatorClass(int(oid), method, name, int(type_oid), is_default == "t")
@@ -168,6 +182,10 @@ def checked_class(name: str, method: str, type_: SqlType) -> str:
     """
     found, default = OPERATOR_CLASSES.get((method, name)), OPERATOR_CLASSES.get((method, _default_name(type_)))
     default = default if default is not None and default.is_default else None
+    if not name and default is None and ACCESS_METHODS[method].finds_nearest:
+        own = (each for each in OPERATOR_CLASSES.values() if (each.method, each.type_oid) == (method, entry_of(type_).oid))
+        found = next((each for each in own if each.is_default), None)
+        name = "" if found is None else found.name
     if not name:
         if default is None and not ACCESS_METHODS[method].is_ordered:
             raise UndefinedObjectError(
@@ -175,6 +193,8 @@ def checked_class(name: str, method: str, type_: SqlType) -> str:
                 hint="You must specify an operator class for the index or define a default operator class for the data type.",
             )
         return ""
+    if found is None and ACCESS_METHODS[method].finds_nearest and name.startswith(("bit_", "sparsevec_")):
+        raise FeatureNotSupportedError(f'operator class "{name}" is not supported', hint="Index the vectors themselves.")
     if found is None:
         raise UndefinedObjectError(f'operator class "{name}" does not exist for access method "{method}"')
     ordering = ordering_class(type_)

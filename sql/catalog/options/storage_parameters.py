@@ -77,6 +77,8 @@ OF_INDEXES: Mapping[str, Known] = {
     "gin": {"fastupdate": _BOOLEAN, "gin_pending_list_limit": _Values("integer", 64, _INT_MAX)},
     "spgist": {"fillfactor": _FILL_FACTOR},
     "gist": {"fillfactor": _FILL_FACTOR, "buffering": _Values("enum")},
+    "hnsw": {"m": _Values("integer", 2, 100), "ef_construction": _Values("integer", 4, 1_000)},
+    "ivfflat": {"lists": _Values("integer", 1, 32_768)},
 }
 """By access method."""
 _NUMBER = re.compile(r"\s*[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?\s*", re.ASCII)
@@ -114,6 +116,11 @@ def without_parameters(old: Sequence[str], given: Sequence[tuple[str, str | None
 def is_on(parameters: Sequence[str], name: str) -> bool:
     """Tell whether a boolean parameter is set, and true."""
     return any(_boolean(name, each.partition("=")[2]) for each in parameters if each.partition("=")[0] == name)
+
+
+def number_of(parameters: Sequence[str], name: str, default: float) -> float:
+    """Return the value of a numeric parameter."""
+    return next((float(each.partition("=")[2]) for each in parameters if each.partition("=")[0] == name), default)
 
 
 def check_option_of(parameters: Sequence[str]) -> str | None:

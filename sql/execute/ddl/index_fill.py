@@ -19,6 +19,7 @@ import pyarrow as pa
 
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_index
+from dsdb.sql.catalog.options.vector_indexes import finds_nearest
 from dsdb.sql.errors import UniqueViolationError
 from dsdb.sql.execute.copy.block_ingest import open_blocks
 from dsdb.sql.execute.copy.ordered_rows import Ordered, add_run, in_order, of_span
@@ -47,6 +48,8 @@ async def load_index(target: Target, index_id: int, binder: StatementBinder, ser
     """
     index = target.table.index(index_id)
     assert index is not None, "an index of the table"
+    if finds_nearest(index) and not index.expressions:
+        return
     entries = bind_index(index, target, binder)
     has_blocks = parts.reader().block_writer(entries.rows.layout) is not None
     try:

@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from dsdb.sql.execute.operators.batching import BATCHED
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.inverted_search import InvertedSearch
+from dsdb.sql.execute.operators.nearest import compile_nearest
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
 from dsdb.sql.execute.operators.steps import filtering
 from dsdb.sql.plan.operators import ReadPresent, Scan
@@ -36,6 +37,8 @@ BYTES_OF_ROW = 256
 
 def compile_scan(scan: Scan, compile_: Compile) -> Producer:
     """Compile a scan."""
+    if scan.nearest is not None:
+        return compile_nearest(scan, scan.nearest, compile_)
     compiled = _CompiledScan(scan, compile_)
     return compiled.by_search if scan.search else compiled.by_keys if scan.access.is_point else compiled.by_spans
 

@@ -218,6 +218,8 @@ def compile_limit(limit: Limit, compile_: Compile) -> Producer:
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
         left, skipped = await counts(run)
+        if limit.gives_skipped and left:
+            left, skipped = min(left + skipped, ALL), 0
 
         async def take(rows: Sequence[Row]) -> int:
             nonlocal left, skipped, wanted

@@ -41,6 +41,12 @@ _LENGTHENING = frozenset({"repeat", "lpad", "rpad", "format", "factorial"})
 """Functions that can make very long values of short ones.  The row executor evaluates their queries in a thread."""
 
 
+def _tree_key(execution: Execution) -> tuple[str, bool, bool, bool]:
+    """Return what the `Options` of a tree take from the session and its transaction."""
+    settings = execution.session.settings
+    return settings["executor"], execution.may_use_indexes(), execution.session.reads_past, settings["enable_indexscan"] == "on"
+
+
 class CompiledTree:
     """The operators of a query, ready to run.  Its root is the engine's, or the row executor's, or tries the one before the other."""
 
@@ -71,8 +77,8 @@ class QueryPlan:
         self.is_locking = query.effects.locks
         self.is_reading = any(shows_catalog(table) if is_virtual(table) else not is_given(table) for table in tables)
         self.is_reading |= query.effects.has_routines or query.effects.has_domains or EXPORT_SNAPSHOT in calls
-        self._trees: dict[tuple[str, bool, bool], CompiledTree] = {}
-        """By the setting `executor`, and by whether they use indexes and read the past."""
+        self._trees: dict[tuple[str, bool, bool, bool], CompiledTree] = {}
+        """By `_tree_key`."""
 
     @cached_property
     def scalar(self) -> Compiled | None:
@@ -83,18 +89,19 @@ class QueryPlan:
         """Return the operators for a run.  Raises FeatureNotSupportedError."""
         tree = self._known_tree(execution)
         if tree is None:
-            session, statistics_of = execution.session, execution.services.statistics.of
-            key = executor, uses_indexes, reads_past = session.settings["executor"], execution.may_use_indexes(), session.reads_past
+            statistics_of = execution.services.statistics.of
+            key = executor, uses_indexes, reads_past, may_approximate = _tree_key(execution)
             known = {source.table.table_id: statistics_of(source.table) for source in self.query.sources if source.is_stored}
-            options = Options(Executor(executor), uses_indexes, reads_past, lambda table: known[table.table_id], execution.parameters)
+            options = Options(
+                Executor(executor), uses_indexes, reads_past, lambda table: known[table.table_id], execution.parameters, may_approximate
+            )
             mark_if_long(execution.text)
             tree = self._trees[key] = await run_in_thread_if_heavy(CompiledTree, self.query, options)
         return tree
 
     def _known_tree(self, execution: Execution) -> CompiledTree | None:
         """Return the operators of an earlier run, unless statistics have changed since."""
-        session = execution.session
-        tree = self._trees.get((session.settings["executor"], execution.may_use_indexes(), session.reads_past))
+        tree = self._trees.get(_tree_key(execution))
         for table, known in () if tree is None else tree.statistics:
             if execution.services.statistics.of(table) is not known:
                 return None

@@ -119,6 +119,7 @@ class Describer:
         printer = self._printer(node, parameters, own)
         for name, conditions in (("Index Cond", scan.search.conditions if scan.search else scan.access.taken), ("Filter", scan.conditions)):
             node.details |= {name: printer.conjunction(conditions)} if conditions else {}
+        node.details |= {"Order By": printer.text(scan.nearest.distance)} if scan.nearest else {}
         if scan.conditions and (counts := self._counts(scan)) is not None and counts.loops:
             node.details["Rows Removed by Filter"] = counts.of_one_run(counts.rows_read - counts.rows)
         conditions = scan.conditions if scan.index is None else ()
@@ -335,6 +336,8 @@ def _join(method: str, kind: ops.JoinKind) -> Node:
 
 
 def _indexes_of(scan: ops.Scan) -> Sequence[IndexDescriptor]:
+    if scan.nearest:
+        return [scan.nearest.index]
     return scan.search.indexes if scan.search else [scan.index.index] if scan.index else []
 
 

@@ -2,7 +2,8 @@
 
     FROM, WHERE ▸ Aggregate ▸ HAVING ▸ Window ▸ outputs that ORDER BY or DISTINCT need ▸ Sort ▸ Distinct ▸ Limit ▸ the other outputs
 
-An index that has the order replaces the sort if that is cheaper, and gives min() and max() by its first row.
+An index that has the order replaces the sort if that is cheaper, and gives min() and max() by its first row.  A vector index has the
+order only roughly, so the rows up to the end of the LIMIT are sorted once more.
 
 Invariants:
 - Each output is evaluated once for a row, and only for rows within LIMIT unless they are sorted by it.
@@ -12,6 +13,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 
+import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import conjuncts_of, constant, constant_of, is_constant, mark, type_of
@@ -21,7 +23,8 @@ from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate, is_key_ag
 from dsdb.sql.bind.queries.row_security import is_harmless
 from dsdb.sql.bind.rewriting import clause_of, column_names, from_items, is_volatile, own_nodes, rewritten, with_columns
 from dsdb.sql.bind.scalars.calls import contains_aggregate
-from dsdb.sql.plan.operators import Append, Distinct, Estimate, Limit, Operator, Sort
+from dsdb.sql.plan.nearest_paths import as_approximate
+from dsdb.sql.plan.operators import Append, Distinct, Estimate, Limit, Operator, Scan, Sort, walk
 from dsdb.sql.plan.tree.groups import aggregated, blocking, windowed
 from dsdb.sql.plan.tree.joins import plan_from
 from dsdb.sql.plan.tree.scalars import filtered, plan_scalar, projected, with_scalars
@@ -103,9 +106,21 @@ def _ungrouped(select: exp.Expr, clauses: Clauses, conditions: tuple[exp.Expr, .
     plans = [finished(source, clauses, scope)]
     if clauses.order and not source.estimate.is_single:
         with suppress(NoOrderError):
-            ordered = plan_from(select, scope, Request(conditions, clauses.written_order(), rows))
-            plans.append(finished(ordered, clauses, scope, is_sorted=True))
+            plans.append(_by_index(select, clauses, Request(conditions, clauses.written_order(), rows), scope))
     return min(plans, key=lambda plan: plan.estimate.cost_of_first(wanted))
+
+
+def _by_index(select: exp.Expr, clauses: Clauses, request: Request, scope: Scope) -> Operator:
+    """Plan a SELECT whose rows come from an index in the order of a request.  Raises NoOrderError."""
+    counts = [count for count in (clauses.limit, clauses.offset) if count is not None]
+    has_fixed_limit = clauses.limit is not None and not any(is_volatile(node) for count in counts for node in count.walk())
+    if not (scope.planning.options.may_approximate and has_fixed_limit and len(request.order) == 1 and not clauses.is_distinct):
+        return finished(plan_from(select, scope, request), clauses, scope, is_sorted=True)
+    source = plan_from(select, scope, request._replace(order=(as_approximate(request.order[0]),)))
+    if not any(isinstance(each, Scan) and each.nearest is not None for each in walk(source)):
+        return finished(source, clauses, scope, is_sorted=True)
+    first = limited(source, clauses.limit, clauses.offset, scope)
+    return finished(msgspec.structs.replace(first, gives_skipped=True, estimate=first.estimate._replace(is_single=False)), clauses, scope)
 
 
 def finished(source: Operator, clauses: Clauses, scope: Scope, *, is_sorted: bool = False) -> Operator:
@@ -134,7 +149,7 @@ def distinct(source: Operator, keys: Sequence[exp.Expr], scope: Scope) -> Operat
     return Distinct(columns=source.columns, estimate=with_scalars(source.estimate, planned), source=source, keys=planned)
 
 
-def limited(source: Operator, limit: exp.Expr | None, offset: exp.Expr | None, scope: Scope) -> Operator:
+def limited(source: Operator, limit: exp.Expr | None, offset: exp.Expr | None, scope: Scope) -> Limit:
     """Return some rows of a plan."""
     rows, skipped, of_source = _rows_of(limit, scope, ALL_ROWS), _rows_of(offset, scope, 0), source.estimate
     is_single = of_source.is_single or (limit is not None and is_constant(limit) and rows <= 1)

@@ -32,6 +32,8 @@ SEARCHED_ROWS = 50
 """The same if it looks into texts or arrays.  If it calls Python for that, a row costs as much as in the row executor."""
 UNCOUNTED_ROWS = 100_000
 """Rows of a table that has an inverted index and no statistics."""
+ENGINE_DISTANCES = 20
+"""The engine computes the distances of so many vectors at the cost of one row in the row executor."""
 UNKNOWN = Estimate(1_000.0, 5.0 * ENGINE_COST, 5.0 * ENGINE_COST)
 """Of a query that only the engine can run."""
 
@@ -119,6 +121,9 @@ def adaptive(by_rows: Operator, in_engine: EngineQuery, scope: Scope) -> Operato
         return by_rows if executor is Executor.ROWS else in_engine
     operators = list(walk(by_rows))
     scans = [each for each in operators if isinstance(each, Scan)]
+    if any(scan.nearest is not None and scan.nearest.is_correlated for scan in scans):
+        # The engine would compare each outer row with all rows.
+        return by_rows
     are_listed = all(scan.access.is_point and not scan.access.has_array for scan in scans)
     is_cheap = by_rows.estimate.cost <= ENGINE_COST or len(scans) == 1
     if are_listed and is_cheap and not any(isinstance(each, RecursiveUnion | ProjectSet | Window) for each in operators):
@@ -129,4 +134,6 @@ def adaptive(by_rows: Operator, in_engine: EngineQuery, scope: Scope) -> Operato
         if scan.search is not None:
             rows = UNCOUNTED_ROWS if statistics is None else statistics.rows
             budget += rows if scan.search.is_slow_in_engine else rows // SEARCHED_ROWS
+        if scan.nearest is not None and statistics is not None:
+            budget += statistics.rows // ENGINE_DISTANCES
     return Adaptive(columns=by_rows.columns, estimate=by_rows.estimate, by_rows=by_rows, in_engine=in_engine, budget=budget)

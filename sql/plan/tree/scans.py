@@ -9,6 +9,7 @@ Invariants:
 
 import math
 from collections.abc import Sequence
+from functools import partial
 
 import msgspec
 from sqlglot import exp
@@ -20,6 +21,7 @@ from dsdb.sql.plan.estimate import ROWS_DEFAULT
 from dsdb.sql.plan.index_paths import IndexPath, index_paths
 from dsdb.sql.plan.inverted_paths import InvertedPath, inverted_path
 from dsdb.sql.plan.key_direction import key_direction
+from dsdb.sql.plan.nearest_paths import NearestOrder, nearest_order
 from dsdb.sql.plan.operators import Estimate, Operator, Scan
 from dsdb.sql.plan.spans import NULL_VALUE, Items, KeyAccess, Value, key_access
 from dsdb.sql.plan.tree.scalars import CONDITION_SHARE, filtered, is_immediate, plan_scalar
@@ -36,6 +38,9 @@ EQUAL_SHARE = 0.005
 SEARCH_SHARE = 0.002
 SEARCH_SPANS = 2
 """Share of the rows that a search of inverted indexes finds, and the entries that it reads."""
+NEAREST_COST = 50.0
+NEAREST_ROWS = 500
+"""The least cost of a search by a vector index, and the rows that it searches at a cost of 1."""
 BOUND_SHARE = 1 / 3
 """Share of the rows beyond one bound."""
 PREDICATE_SHARE = 0.1
@@ -67,6 +72,9 @@ def plan_scan(source: BaseSource, scope: Scope, request: Request) -> Operator:
         # Few rows may match, so a scan in another order could read the whole table for the first of them.
         searching = [_searching(scan, search, immediate, statistics) for scan in scans if scan.index is None and not scan.is_backwards]
         scans = [*searching, *[scan for scan in scans if _is_narrowed(scan.access, scan.index)]]
+    if not scans and not access.is_point:
+        order = nearest_order(source, request.order, immediate, scope.outer, partial(plan_scalar, columns=positions, scope=scope))
+        scans = [] if order is None else [_by_distance(source, access, order, statistics, scope)]
     if not scans:
         raise NoOrderError
     best = min(scans, key=_rank)
@@ -90,6 +98,15 @@ def _searching(scan: Scan, search: InvertedPath, conditions: Sequence[exp.Expr],
         wanted=scan.wanted | {at for at, name in enumerate(scan.columns) if name in column_names(conditions)},
         estimate=Estimate(max(read * share, 1.0), startup + read * (1 + LOOKUP_COST), startup),
     )
+
+
+def _by_distance(source: BaseSource, access: KeyAccess, order: NearestOrder, statistics: TableStatistics | None, scope: Scope) -> Scan:
+    """Return the scan by a vector index.  It has no entries, so it also serves reads that are older than it."""
+    scan = _scan(source, access, None, (), statistics, scope)
+    assert scan is not None, "the primary key has all rows"
+    rows, cost, startup, _ = scan.estimate
+    search = NEAREST_COST + (cost - startup) / NEAREST_ROWS
+    return msgspec.structs.replace(scan, nearest=order, estimate=Estimate(rows, search + rows / scan.share, search))
 
 
 def may_match_index(condition: exp.Expr, scope: Scope) -> bool:

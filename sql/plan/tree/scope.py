@@ -52,7 +52,7 @@ class Options(NamedTuple):
     """What a plan depends on besides its query.
 
     uses_indexes: false for reads that are older than an index.  reads_past: the statement is AS OF SYSTEM TIME.
-    values: the parameters of the first run, which only suggest a LIMIT.
+    values: the parameters of the first run, which only suggest a LIMIT.  may_approximate: vector indexes may be used.
     """
 
     executor: Executor
@@ -60,6 +60,7 @@ class Options(NamedTuple):
     reads_past: bool
     statistics_of: StatisticsOf
     values: Sequence[Datum]
+    may_approximate: bool = True
 
 
 class Request(NamedTuple):

@@ -61,6 +61,11 @@ class Blocks:
         """Whether to check the checksums of chunks, which takes a sixth of a scan.  Writers of blocks do.  Readers rely on the checksums of
         the engine, as they do for rows."""
 
+    @property
+    def cache(self) -> ColumnCache | None:
+        """The cache, for data that depends on a block alone."""
+        return self._cache
+
     def checked(self) -> "Blocks":
         """Return the same blocks with an empty cache of their own, and with all checksums checked."""
         return Blocks(self.reader, ColumnCache(), checks_sums=True)

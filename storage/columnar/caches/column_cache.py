@@ -5,6 +5,7 @@
     merged delta                        of a segment (`write_tracker`)      the newest rows above a block, as scans need them
     column, record batch                of a merged region                  the block's own column, or a copy with replaced values
     column                              of a whole span                     the columns of its regions, put together
+    signatures of vectors               of a block                          searches for the nearest rows
 
 Invariants:
 - One rule keeps values valid.  A value is found by what it was made of: a block never changes, and a merged delta counts only while
@@ -28,6 +29,8 @@ from dsdb.storage.timestamp import Timestamp
 CACHE_BYTES_DEFAULT = 64 << 20
 FORMS_MAX = 1 << 14
 """Known forms; beyond that the cache forgets all."""
+SIGNATURES_PART = 4
+"""Signatures take at most one in so many bytes.  Only other signatures push them out, because a search needs all, and they are small."""
 _ENTRY_FACTOR = 8
 """Memory of a decoded directory entry, in relation to its stored bytes."""
 _ARRAY_BYTES, _BATCH_BYTES, _REQUEST_BYTES, _CHUNK_BYTES = 256, 1024, 256, 128
@@ -79,13 +82,15 @@ class ColumnCache:
 
     def __init__(self, bytes_max: int = CACHE_BYTES_DEFAULT) -> None:
         self._values: LruCache[Any] = LruCache(bytes_max)
+        self._signatures: LruCache[Any] = LruCache(bytes_max // SIGNATURES_PART)
+        self._bytes_max = bytes_max
         self._forms: dict[Any, int] = {}
         self.writes = WriteTracker(self._values.drop)
 
     @property
     def size_bytes(self) -> int:
         """Return about how much memory it holds."""
-        return self._values.size_bytes
+        return self._values.size_bytes + self._signatures.size_bytes
 
     # ---- Parts of blocks, as they are stored ----
 
@@ -114,6 +119,15 @@ class ColumnCache:
         for slot in slots:
             self._values.drop(_chunk_identity(entry, slot))
         self._values.put(identity, reader, size_bytes)
+
+    def signatures(self, identity: Hashable) -> Any:
+        """Return the signatures of a block's vectors, if they are cached."""
+        return self._signatures.get(identity)
+
+    def keep_signatures(self, identity: Hashable, signatures: Any, size_bytes: int) -> None:
+        """Cache the signatures of a block's vectors."""
+        self._signatures.put(identity, signatures, size_bytes)
+        self._values.bytes_max = self._bytes_max - self._signatures.size_bytes
 
     # ---- Merged deltas ----
 

@@ -28,7 +28,8 @@ class LruCache(Generic[T]):
     """Values by key, for one thread."""
 
     def __init__(self, bytes_max: int) -> None:
-        self._bytes_max = bytes_max
+        self.bytes_max = bytes_max
+        """A lower value takes effect with the next `put`."""
         self._entries: OrderedDict[Hashable, _Entry[T]] = OrderedDict()
         self._inserted = 0
         self.size_bytes = 0
@@ -59,7 +60,7 @@ class LruCache(Generic[T]):
         self._entries[key] = _Entry(value, size_bytes, made_of)
         for part in made_of:
             self.get(part)
-        while self.size_bytes > self._bytes_max and self._entries:
+        while self.size_bytes > self.bytes_max and self._entries:
             _, gone = self._entries.popitem(last=False)
             self.size_bytes -= gone.size_bytes
 

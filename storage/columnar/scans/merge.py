@@ -85,10 +85,10 @@ def scan_steps(blocks: Blocks, request: Request, columns: Columns, *, at_once_ma
 
 def forms_of(blocks: Blocks, columns: Columns, dictionaries: frozenset[int]) -> list[int]:
     """Return the cache's number for the requested form of each column."""
-    if blocks.scan_cache is None:
+    if blocks.cache is None:
         return [0] * len(columns.target)
     return [
-        blocks.scan_cache.form((column, columns.as_narrow, column.column_id in dictionaries, columns.defaults.get(column.column_id)))
+        blocks.cache.form((column, columns.as_narrow, column.column_id in dictionaries, columns.defaults.get(column.column_id)))
         for column in columns.target
     ]
 
@@ -260,7 +260,7 @@ def whole_block_columns(
     blocks: Blocks, entry: BlockEntry, columns: Columns, dictionaries: frozenset[int], forms: Sequence[int]
 ) -> tuple[Sequence[pa.Array], bool]:
     """Return the columns of a block's current rows, and whether some had to be decoded.  They are cached."""
-    identity, cache = block_identity(entry), blocks.scan_cache
+    identity, cache = block_identity(entry), blocks.cache
     arrays = [None] * len(forms) if cache is None else cache.block_columns(identity, forms)
     missing = [at for at, array in enumerate(arrays) if array is None]
     if missing:

@@ -1,0 +1,95 @@
+"""The vector index that gives an order by distance.
+
+    ORDER BY embedding <=> $1 LIMIT 10               index (embedding vector_cosine_ops)
+    ORDER BY embedding::halfvec(3) <-> $1 LIMIT 10   index ((embedding::halfvec(3)) halfvec_l2_ops)      it searches the column itself
+
+Invariants:
+- Only an order that `as_approximate` has marked is given by such an index, because it may miss rows that are nearer.
+"""
+
+from collections.abc import Callable, Collection, Sequence
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import call_of, type_of
+from dsdb.sql.bind.queries.group_by import is_same
+from dsdb.sql.bind.queries.scope import BaseSource
+from dsdb.sql.bind.rewriting import column_names, is_volatile
+from dsdb.sql.bind.scalars.overloads import arguments_of
+from dsdb.sql.catalog.descriptors import IndexDescriptor
+from dsdb.sql.catalog.options.operator_classes import key_types
+from dsdb.sql.catalog.options.vector_indexes import finds_nearest, holds_vectors, metric_of
+from dsdb.sql.plan.index_paths import bound_index
+from dsdb.sql.types.builtin.vectors import vector_type
+from dsdb.storage.columnar.nearest.request import Metric
+
+_APPROXIMATE = "approximate"
+
+
+class NearestOrder(msgspec.Struct, frozen=True, kw_only=True):
+    """An order by the distance between a column and one vector.
+
+    position: of the column in the table.  query: the vector, a planned scalar without columns.  distance: the same for the whole element
+    of ORDER BY.  is_correlated: the vector depends on an outer row.
+    """
+
+    index: IndexDescriptor
+    metric: Metric
+    position: int
+    dimensions: int
+    query: exp.Expr
+    distance: exp.Expr
+    is_correlated: bool
+
+
+def as_approximate(element: exp.Expr) -> exp.Expr:
+    """Return an element of ORDER BY that a vector index may give."""
+    marked = element.copy()
+    marked.meta[_APPROXIMATE] = True
+    return marked
+
+
+def nearest_order(
+    source: BaseSource,
+    order: Sequence[exp.Expr],
+    conditions: Sequence[exp.Expr],
+    outer: Collection[str],
+    plan: Callable[[exp.Expr], exp.Expr],
+) -> NearestOrder | None:
+    """Find the index for an order of a table's rows that satisfy some conditions.
+
+    outer: the columns of outer plans.  plan: plans a scalar.
+    """
+    if len(order) != 1 or not order[0].meta.get(_APPROXIMATE) or order[0].args.get("desc") or order[0].args.get("nulls_first"):
+        return None
+    distance, table = order[0].this.unnest(), source.table
+    operator = (call_of(distance) or "").partition("(")[0]
+    for index in table.indexes:
+        if not finds_nearest(index) or metric_of(index).value != operator:
+            continue
+        bound = bound_index(table, index, conditions, source.positions, source.names)
+        for indexed, query in () if bound is None else (arguments_of(distance), arguments_of(distance)[::-1]):
+            position, names = _position(indexed, source), column_names([query])
+            if bound is None or position is None or not names.isdisjoint(source.positions) or any(map(is_volatile, query.walk())):
+                continue
+            is_column = isinstance(indexed, exp.Column) and table.columns[position].column_id == index.columns[0].column_id
+            if (is_same(bound.keys[0], indexed) if bound.keys else is_column) and vector_type(type_of(query)):
+                return NearestOrder(
+                    index=index,
+                    metric=metric_of(index),
+                    position=position,
+                    dimensions=key_types(table, index)[0].length or 0,
+                    query=plan(query),
+                    distance=plan(distance),
+                    is_correlated=not names.isdisjoint(outer),
+                )
+    return None
+
+
+def _position(node: exp.Expr, source: BaseSource) -> int | None:
+    """Return the position of the column that an operand is, or casts; None for other operands."""
+    while isinstance(node, exp.Cast | exp.Paren):
+        node = node.this
+    position = source.positions.get(node.name) if isinstance(node, exp.Column) else None
+    return position if position is not None and holds_vectors(source.table.columns[position].type) else None

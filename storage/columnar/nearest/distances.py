@@ -1,0 +1,100 @@
+"""Exact distances from one vector to those in an Arrow array, on a scale that keeps their order.
+
+    L2, COSINE       half the square of the Euclidean distance; for COSINE between unit vectors
+    INNER_PRODUCT    the negative product
+    L1               the sum of the differences
+
+Invariants:
+- Each row gets a finite number.  Rows come in SQL's order: infinite distances, then NaN, then rows without a vector of the query's length.
+"""
+
+from collections.abc import Iterator
+from typing import TypeAlias
+
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+
+from dsdb.storage.columnar.nearest.request import Metric, Nearest
+
+Floats: TypeAlias = npt.NDArray[np.float32]
+Distances: TypeAlias = npt.NDArray[np.float64]
+Positions: TypeAlias = npt.NDArray[np.intp]
+
+INFINITE, UNDEFINED, MISSING = 1e300, 2e300, 3e300
+SLICE_ITEMS = 1 << 17
+"""Numbers that are copied at once.  They stay in the processor's cache."""
+
+
+class Vectors:
+    """The values of an array of bytes, or of lists, that have a given number of items."""
+
+    def __init__(self, array: pa.Array, item_type: str, dimensions: int) -> None:
+        self.dimensions = dimensions
+        self._item = np.dtype(item_type)
+        buffers = array.buffers()
+        self._offsets = np.frombuffer(buffers[1], np.int32, len(array) + 1, 4 * array.offset)
+        if len(buffers) > 3:
+            self._offsets = (self._offsets.astype(np.int64) + array.values.offset) * self._item.itemsize
+        self._data = buffers[-1]
+
+    def __len__(self) -> int:
+        return len(self._offsets) - 1
+
+    def slices(self, count: int) -> Iterator[slice]:
+        """Divide so many rows into the parts that are copied at once."""
+        step = max(SLICE_ITEMS // max(self.dimensions, 1), 1)
+        return (slice(at, min(at + step, count)) for at in range(0, count, step))
+
+    def at(self, rows: Positions) -> tuple[Floats, npt.NDArray[np.bool_]]:
+        """Return a new matrix of those rows that have such a value, and which these are."""
+        starts, width = self._offsets[rows], self.dimensions * self._item.itemsize
+        has_value = self._offsets[1:][rows] - starts == (width or -1)
+        starts = starts[has_value]
+        if not len(starts):
+            return np.zeros((0, self.dimensions), np.float32), has_value
+        # A row for each byte at which a value could begin.  So NULLs and values of other lengths may lie in between.
+        windows = np.ndarray((self._data.size - width + 1, width), np.uint8, self._data, strides=(1, 1))
+        return windows[starts].view(self._item).astype(np.float32, copy=False), has_value
+
+
+def normalised(matrix: Floats) -> Floats:
+    """Return vectors of length 1; NaN for those of length 0."""
+    unit: Floats = matrix / np.sqrt(np.vecdot(matrix, matrix))[..., None]
+    return unit
+
+
+class Query:
+    """The vector that a search is about."""
+
+    @np.errstate(all="ignore")
+    def __init__(self, nearest: Nearest) -> None:
+        self.metric = nearest.metric
+        self._item_type = nearest.item_type
+        given = np.frombuffer(nearest.query, "<f4")
+        self.vector = normalised(given) if self.metric is Metric.COSINE else given
+
+    def vectors(self, array: pa.Array) -> Vectors:
+        """Return the vectors of a column."""
+        return Vectors(array, self._item_type, len(self.vector))
+
+    @np.errstate(all="ignore")
+    def distances(self, vectors: Vectors, rows: Positions) -> Distances:
+        """Return the distances to some rows."""
+        found = np.full(len(rows), MISSING)
+        for part in vectors.slices(len(rows)):
+            matrix, has_value = vectors.at(rows[part])
+            found[part][has_value] = np.fmin(np.clip(self._to(matrix).astype(np.float64), -INFINITE, INFINITE), UNDEFINED)
+        return found
+
+    def _to(self, matrix: Floats) -> Floats:
+        """Compute the distances to a matrix, which this may overwrite."""
+        found: Floats
+        if self.metric is Metric.INNER_PRODUCT:
+            found = -np.vecdot(matrix, self.vector)
+        elif self.metric is Metric.COSINE:
+            found = 1 - np.vecdot(matrix, self.vector) / np.sqrt(np.vecdot(matrix, matrix))
+        else:
+            matrix -= self.vector
+            found = np.abs(matrix, out=matrix).sum(axis=1) if self.metric is Metric.L1 else np.vecdot(matrix, matrix) / 2
+        return found

@@ -1,0 +1,29 @@
+"""What a scan for the nearest rows asks for."""
+
+import enum
+
+import msgspec
+
+
+class Metric(enum.Enum):
+    """A distance between vectors.  The values are pgvector's operators."""
+
+    L2 = "<->"
+    INNER_PRODUCT = "<#>"
+    COSINE = "<=>"
+    L1 = "<+>"
+
+
+class Nearest(msgspec.Struct, frozen=True, kw_only=True):
+    """Lets a scan leave out all rows but the `count` nearest.  Rows without a distance are the farthest."""
+
+    position: int
+    """Of the vectors among the scan's columns: bytes, or an array of floats."""
+    item_type: str
+    """Of the numbers in that column, as NumPy names it."""
+    metric: Metric
+    query: bytes
+    """Little-endian floats of 4 bytes; none for NULL."""
+    count: int
+    margin: float | None
+    """Standard deviations by which a row's estimate must be too far for the row to be skipped; None: skip none."""
