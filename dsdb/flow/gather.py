@@ -37,9 +37,10 @@ from dsdb.ranges import CachedRange, Router
 from dsdb.rpc import CallFailed, NotSent, Peers, ReplyLost, RpcError
 from dsdb.sql.errors import InternalError
 from dsdb.sql.execute.engine.python_functions import calls_functions
-from dsdb.sql.ports import ExchangeBrokenError, ExchangeStage, LeafStage, PartitionedLeaf, RangeUnavailableError, TableScan, Transaction
+from dsdb.sql.ports import ExchangeBrokenError, ExchangeStage, LeafStage, PartitionedLeaf, RangeUnavailableError, Transaction
 from dsdb.sql.python.vector_functions import functions_in
 from dsdb.sql.stage_reports import NO_REPORTS, FragmentCounts, StageReport
+from dsdb.sql.table_scan import TableScan
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn import Overlay, StageTransaction

@@ -24,8 +24,8 @@ from dsdb.kv.ids import AttemptId, RangeId, StoreId
 from dsdb.kv.requests import VouchReply, VouchRequest
 from dsdb.ranges import CachedRange, Router
 from dsdb.sql.memory_budget import Holding, tied
-from dsdb.sql.ports import TableScan
 from dsdb.sql.stage_reports import FragmentCounts, StageReport
+from dsdb.sql.table_scan import TableScan
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent
 from dsdb.storage.timestamp import Timestamp

@@ -32,7 +32,8 @@ from dsdb.sql.plan.late_materialisation import KeysFirst, plan_keys_first
 from dsdb.sql.plan.select import SelectPlan
 from dsdb.sql.plan.semi_joins import estimates, looked_up_max, plan_by_keys, plan_semi_joins
 from dsdb.sql.plan.stages import leaf_scan, leaf_stage, row_count
-from dsdb.sql.ports import LeafStage, StageRunner, TableScan
+from dsdb.sql.ports import LeafStage, StageRunner
+from dsdb.sql.table_scan import TableScan
 from dsdb.sql.worker_thread import run_in_thread_if_heavy
 from dsdb.storage.datum import Datum
 

@@ -25,7 +25,7 @@ from dsdb.sql.execute.operators import scans
 from dsdb.sql.execute.query import local_semi_joins
 from dsdb.sql.plan import distributed_joins, late_materialisation, semi_joins, strategy, text_codes
 from dsdb.sql.plan.select import BroadcastPlans, SelectPlan
-from dsdb.sql.ports import TableScan
+from dsdb.sql.table_scan import TableScan
 from dsdb.storage.columnar.blocks import chunk
 from dsdb.storage.columnar.nearest import search
 from dsdb.storage.columnar.scans import merge

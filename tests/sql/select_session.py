@@ -26,9 +26,10 @@ from dsdb.sql.plan.estimate import nothing_known
 from dsdb.sql.plan.explain.stages import explain_stages, text_lines
 from dsdb.sql.plan.select import SelectPlan, plan_select
 from dsdb.sql.plan.strategy import choose_strategy
-from dsdb.sql.ports import ExchangeStage, LeafStage, TableScan
+from dsdb.sql.ports import ExchangeStage, LeafStage
 from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.table.table_rows import Row, primary_key, row_value
+from dsdb.sql.table_scan import TableScan
 from dsdb.sql.types.sql_type import (
     BIGINT,
     BOOL,

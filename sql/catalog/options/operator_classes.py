@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
-from dsdb.sql.types.sql_type import TEXT, SqlType
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedObjectError
+from dsdb.sql.types.sql_type import TEXT, SqlType
 from dsdb.sql.types.type_ids import entry_of
 
 
