@@ -24,7 +24,7 @@ from dsdb.sql.bind.scalars.collations import common_collation, has_collation
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.bind.stored.reading import default_tree
 from dsdb.sql.bind.stored.routine_names import routine_id_of
-from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION
+from dsdb.sql.catalog.code.extensions import CITEXT_FUNCTIONS, EXTENSION_OF_FUNCTION
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.roles import Right
@@ -101,6 +101,8 @@ def resolve_function(node: exp.Expr, binder: Binder, is_built_in: Callable[[str]
     """Resolve the call of a function.  For a built-in one, return its parsed arguments by position.  Raises SqlErrors."""
     routines, parts = routines_for(node, binder.context), dotted_name(node)
     is_plain = len(parts) == 1 or parts[-2] == PG_CATALOG or parts[-1] in _IN_ANY_SCHEMA
+    # A user's function of such a name hides the one of the extension.
+    is_plain |= parts[-1] in CITEXT_FUNCTIONS and not routines
     has_names = node.name in ARGUMENT_NAMES or any(isinstance(each, exp.Kwarg) for each in node.expressions)
     if is_plain and not routines and not has_names:
         return list(node.expressions)

@@ -120,6 +120,8 @@ IS_JSON_PATH = "is_json_path"
 """Key in the `meta` of a type TEXT that PostgreSQL would call jsonpath."""
 QUALIFIERS = "qualifiers"
 """Key in the `meta` of an extension's type or operator: the schema to print before it, if any."""
+OF_EXTENSION = "of_extension"
+"""Key in the `meta` of an operator or a call: the extension that has it for the types of its operands."""
 IS_DOMAIN_VALUE = "is the value of a domain"
 """Mark of a column that is printed as VALUE."""
 
@@ -127,6 +129,12 @@ IS_DOMAIN_VALUE = "is the value of a domain"
 def is_keyword_value(node: exp.Expr) -> bool:
     """Tell whether a column node is a keyword, such as USER."""
     return isinstance(node, exp.Column) and len(node.parts) == 1 and node.name in _KEYWORD_VALUES and not node.this.args.get("quoted")
+
+
+def _with_schema(symbol: str, node: exp.Expr) -> str:
+    """Return the symbol of an operator, with the schema of its extension if it needs that.  Keywords cannot have one."""
+    qualifiers = () if symbol[0].isalpha() else node.meta.get(QUALIFIERS)
+    return f"OPERATOR({'.'.join([*map(quoted_name, qualifiers), symbol])})" if qualifiers else symbol
 
 
 def without_parentheses(node: exp.Expr) -> exp.Expr:
@@ -199,13 +207,12 @@ class ExpressionPrinter:
             left = self.operand(node.this, Level.OPERATOR if is_chain else Level.CAST)
             return Printed(f"{left} {_CHAINED[kind]} {self.operand(node.expression)}", Level.OPERATOR)
         if kind in _COMPARISONS:
-            return self._infix(node.this, _COMPARISONS[kind], node.expression)
+            return self._infix(node.this, _with_schema(_COMPARISONS[kind], node), node.expression)
         if kind in _PREFIXES:
             return self._prefix(node)
         match node:
             case exp.Operator():
-                symbol = ".".join([*map(quoted_name, node.meta.get(QUALIFIERS, ())), str(node.args["operator"])])
-                return self._infix(node.this, f"OPERATOR({symbol})" if node.meta.get(QUALIFIERS) else symbol, node.expression)
+                return self._infix(node.this, _with_schema(str(node.args["operator"]), node), node.expression)
             case exp.AtTimeZone():
                 return Printed(f"({self.operand(node.this)} AT TIME ZONE {self.operand(node.args['zone'])})")
             case exp.Collate():
@@ -244,7 +251,7 @@ class ExpressionPrinter:
                 negative = None if inner.args.get("negate") else self._condition(inner, is_negated=True)
                 return negative or Printed(f"NOT {self.operand(inner, Level.OPERATOR)}", Level.NOT)
             case exp.RegexpLike() | exp.RegexpILike() if is_negated:
-                return self._infix(node.this, f"!{_COMPARISONS[type(node)]}", node.expression)
+                return self._infix(node.this, _with_schema(f"!{_COMPARISONS[type(node)]}", node), node.expression)
             case exp.Is() if not (is_negated and isinstance(node.expression, exp.Null)):
                 # NOT (row IS NULL) differs from row IS NOT NULL.
                 return Printed(f"{self.operand(node.this)} IS {word}{self.text(node.expression).upper()}", Level.OPERATOR)
@@ -255,7 +262,8 @@ class ExpressionPrinter:
             case exp.Like() | exp.ILike() | exp.SimilarTo() if not is_negated:
                 words, symbol = _PATTERNS[type(node)]
                 is_symbol = symbol is not None and self.style is not Style.PLAIN
-                return self._infix(node.this, f"{'!' if word else ''}{symbol}" if is_symbol else word + words, node.expression)
+                shown = _with_schema(f"{'!' if word else ''}{symbol}", node) if is_symbol else word + words
+                return self._infix(node.this, shown, node.expression)
             case exp.Escape() if not is_negated:
                 pattern = node.this.this if isinstance(node.this, exp.Not) else node.this
                 word = "NOT " if pattern is not node.this or pattern.args.get("negate") else ""
@@ -279,9 +287,10 @@ class ExpressionPrinter:
         if self.style is Style.PLAIN or not _are_typed_alike(items):
             is_values = len(items) == 1 and isinstance(items[0], exp.Values)
             return Printed(f"{left} {word}IN ({self.query(items[0]) if is_values else self.listed(items)})", Level.OPERATOR)
+        symbol = _with_schema("<>" if word else "=", node)
         if len(items) == 1:
-            return self._infix(node.this, "<>" if word else "=", items[0])
-        return Printed(f"{left} {'<> ALL' if word else '= ANY'} (ARRAY[{self.listed(items)}])", self._level_of_any())
+            return self._infix(node.this, symbol, items[0])
+        return Printed(f"{left} {symbol} {'ALL' if word else 'ANY'} (ARRAY[{self.listed(items)}])", self._level_of_any())
 
     def _between(self, node: exp.Between, word: str) -> Printed:
         low, high, symmetric = node.args["low"], node.args["high"], "SYMMETRIC " if node.args.get("symmetric") else ""
@@ -289,7 +298,9 @@ class ExpressionPrinter:
             bounds = f"{self.operand(low)} AND {self.operand(high)}"
             return Printed(f"{self.operand(node.this)} {word}BETWEEN {symmetric}{bounds}", Level.OPERATOR)
         level, symbols = (Level.OR, ("<", ">")) if word else (Level.AND, (">=", "<="))
-        parts = [self._closed(self._infix(node.this, symbol, bound)).text for symbol, bound in zip(symbols, (low, high))]
+        parts = [
+            self._closed(self._infix(node.this, _with_schema(symbol, node), bound)).text for symbol, bound in zip(symbols, (low, high))
+        ]
         return Printed(f" {level.name} ".join(parts), level)
 
     # ---- Values ----

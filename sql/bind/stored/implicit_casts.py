@@ -7,7 +7,7 @@ Invariants:
 - No value changes.  An operand whose type is not known here stays as it is.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from sqlglot import exp
 
@@ -15,6 +15,8 @@ from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.scalars.binder import BindContext, ScopeColumn
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.scalars.type_names import type_node
+from dsdb.sql.bind.stored.expression_printer import OF_EXTENSION
+from dsdb.sql.catalog.code.extensions import CITEXT_FUNCTIONS
 from dsdb.sql.errors import SqlError, UndefinedColumnError
 from dsdb.sql.functions import BY_NAME
 from dsdb.sql.types.sql_type import DOUBLE, NUMERIC, TEXT, UNKNOWN, SqlType, TypeName, array_of
@@ -25,6 +27,7 @@ _NODES_MAX = 500
 """Larger trees stay as they are, because each operand is bound by itself."""
 _OF_NUMBERS = (exp.EQ, exp.NEQ, exp.LT, exp.LTE, exp.GT, exp.GTE, exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Mod, exp.Between, exp.In)
 _OF_TEXTS = (*_OF_NUMBERS, exp.NullSafeEQ, exp.NullSafeNEQ, exp.DPipe, exp.Like, exp.ILike, exp.RegexpLike, exp.RegexpILike)
+_PATTERNS = (exp.Like, exp.ILike, exp.RegexpLike, exp.RegexpILike)
 _VARCHAR = SqlType(TypeName.VARCHAR)
 
 
@@ -55,11 +58,15 @@ def put_implicit_casts(tree: exp.Expr, columns: Mapping[tuple[str, ...], SqlType
 
     for node in reversed(nodes):
         is_match = isinstance(node, exp.Operator) and node.args["operator"] == "@@"
-        if not is_match and (len(nodes) > _NODES_MAX or not (isinstance(node, _OF_TEXTS) or _takes_text(node))):
+        if not is_match and (len(nodes) > _NODES_MAX or not (isinstance(node, _OF_TEXTS) or _takes_text(node) or _may_be_of_citext(node))):
             continue
         operands = list(node.iter_expressions())
         types = [type_of_operand(operand) for operand in operands]
         names = {type_.name for type_ in types}
+        if _is_of_citext(node, types):
+            node.meta[OF_EXTENSION] = "citext"
+        elif not is_match and not isinstance(node, _OF_TEXTS) and not _takes_text(node):
+            continue
         if is_match:
             # Else it is full-text search.
             left, right = type_of_operand(node.this), type_of_operand(node.expression)
@@ -75,6 +82,16 @@ def put_implicit_casts(tree: exp.Expr, columns: Mapping[tuple[str, ...], SqlType
             for operand, type_ in zip(operands, types):
                 if common is not None and type_.name is not common.name:
                     _put_cast(operand, common)
+
+
+def _may_be_of_citext(node: exp.Expr) -> bool:
+    return isinstance(node, exp.Anonymous) and node.name in CITEXT_FUNCTIONS and not isinstance(node.parent, exp.Window | exp.Filter)
+
+
+def _is_of_citext(node: exp.Expr, types: Sequence[SqlType]) -> bool:
+    """Tell whether an operator or a call ignores case.  Without its schema PostgreSQL would silently take the one of texts."""
+    names = {type_.name for type_ in types[: 1 if isinstance(node, _PATTERNS) else 2]} - {TypeName.UNKNOWN}
+    return names == {TypeName.CITEXT} and (isinstance(node, _OF_TEXTS) or _may_be_of_citext(node))
 
 
 def _takes_text(node: exp.Expr) -> bool:

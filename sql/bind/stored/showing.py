@@ -19,7 +19,7 @@ from sqlglot import ErrorLevel, exp
 from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.routines.arguments import call_in
-from dsdb.sql.bind.stored.expression_printer import IS_DOMAIN_VALUE, IS_JSON_PATH, QUALIFIERS, Level, Style
+from dsdb.sql.bind.stored.expression_printer import IS_DOMAIN_VALUE, IS_JSON_PATH, OF_EXTENSION, QUALIFIERS, Level, Style
 from dsdb.sql.bind.stored.implicit_casts import TAKES_JSON_PATH, put_implicit_casts
 from dsdb.sql.bind.stored.object_names import (
     put_collation_names,
@@ -154,9 +154,9 @@ class Display(NamedTuple):
     def _named(self, tree: exp.Expr, table: TableDescriptor | None, others: dict[tuple[str, ...], SqlType] | None = None) -> exp.Expr:
         """Prepare a tree for the printer.  table: the one whose row an expression has, if any; others: the types of other names."""
         root = exp.Paren(this=tree)
-        put_routine_names(root, self.names)
         if self.style is not Style.PLAIN:
             put_implicit_casts(root, _column_types(root.this, table, self.names) | (others or {}))
+        put_routine_names(root, self.names)
         tree = next(root.iter_expressions()).pop()
         if self.style is not Style.PLAIN:
             for item in [item for select in tree.find_all(exp.Select) for item in select.expressions]:
@@ -178,6 +178,8 @@ class Display(NamedTuple):
 
 def _qualify_extensions(tree: exp.Expr, names: Names) -> None:
     """Give the types and operators of extensions their schemas, where PostgreSQL needs them."""
+    for node in [node for node in tree.walk() if node._meta and OF_EXTENSION in node.meta]:
+        node.meta[QUALIFIERS] = names.extension_qualifiers(node.meta[OF_EXTENSION])
     for node in tree.find_all(exp.DataType, exp.Operator):
         if isinstance(node, exp.Operator):
             node.meta[QUALIFIERS] = names.extension_qualifiers(EXTENSION_OF_OPERATOR.get(str(node.args["operator"])))

@@ -119,3 +119,8 @@ EXTENSIONS = {each.name: each for each in _ALL}
 EXTENSION_OF_FUNCTION = {name: each.name for each in _ALL for name in each.functions.split()}
 EXTENSION_OF_OPERATOR = {name: each.name for each in _ALL for name in each.operators.split()}
 EXTENSION_OF_CLASS = {name: each.name for each in _ALL for name in each.operator_classes.split()}
+CITEXT_FUNCTIONS = frozenset(
+    {"citext", "min", "max", "strpos", "replace", "split_part", "translate"}
+    | {f"regexp_{name}" for name in ("match", "matches", "replace", "split_to_array", "split_to_table")}
+)
+"""The names of functions of texts that the extension citext has too."""

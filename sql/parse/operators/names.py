@@ -65,7 +65,10 @@ def mark_operators(tokens: list[Token]) -> list[Token]:
             kept.append(tokens[index])
             index += 1
         else:
-            operator, index = found
+            operator, end = found
+            # The tokenizer reads `!~` and its like as two tokens.
+            kept += [tokens[end - 3]] if tokens[index].token_type is TokenType.OPERATOR and tokens[end - 3].text == "!" else []
+            index = end
             kept.append(operator)
     return kept
 

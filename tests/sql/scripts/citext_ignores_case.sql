@@ -199,3 +199,25 @@ data_type | udt_schema | udt_name
 USER-DEFINED | public | citext
 character varying | pg_catalog | varchar
 SELECT 2
+
+# Dumps name the schema of its operators and functions, because PostgreSQL would otherwise take those of TEXT.
+SELECT word OPERATOR(public.=) 'A', word OPERATOR(public.!~~) 'A%', word OPERATOR(pg_catalog.!~) 'a', public.strpos(word, 'A') FROM words WHERE word = 'a';
+---
+?column? | ?column? | ?column? | strpos
+t | f | f | 1
+SELECT 1
+
+CREATE VIEW matches AS SELECT word = 'a' AS a, word NOT LIKE 'a' AS b, word !~ 'a' AS c, word IN ('a', 'b') AS d, word BETWEEN 'a' AND 'b' AS e,
+    replace(word, 'a', 'b') AS f, word = 'a'::text AS g, (SELECT max(w.word) FROM words w) AS h FROM words;
+---
+CREATE VIEW
+
+SET search_path = '';
+---
+SET
+
+SELECT regexp_replace(pg_get_viewdef('public.matches'), '\s+', ' ', 'g');
+---
+regexp_replace
+ SELECT (words.word OPERATOR(public.=) 'a'::public.citext) AS a, (words.word OPERATOR(public.!~~) 'a'::public.citext) AS b, (words.word OPERATOR(public.!~) 'a'::public.citext) AS c, (words.word OPERATOR(public.=) ANY (ARRAY['a'::public.citext, 'b'::public.citext])) AS d, ((words.word OPERATOR(public.>=) 'a'::public.citext) AND (words.word OPERATOR(public.<=) 'b'::public.citext)) AS e, public.replace(words.word, 'a'::public.citext, 'b'::public.citext) AS f, (words.word = 'a'::text) AS g, ( SELECT public.max(w.word) AS max FROM public.words w) AS h FROM public.words;
+SELECT 1

@@ -148,6 +148,38 @@ CREATE TABLE numbers (n int COLLATE "C");
 ---
 42804 collations are not supported by type integer
 
+SELECT de FROM words UNION SELECT sv FROM words;
+---
+42P21 collation mismatch between implicit collations
+hint: You can choose the collation by applying the COLLATE clause to one or both expressions.
+
+SELECT max(w) FROM (SELECT de COLLATE "C" FROM words UNION SELECT sv FROM words) u(w);
+---
+max
+öl
+SELECT 1
+
+SELECT COLLATION FOR (de), COLLATION FOR (plain), COLLATION FOR (de || sv) FROM words WHERE de = 'Zoo';
+---
+pg_collation_for | pg_collation_for | pg_collation_for
+"de-x-icu" | "default" | NULL
+SELECT 1
+
+# Copies of a table and the arguments of functions keep it.
+CREATE TABLE copied (LIKE words);
+---
+CREATE TABLE
+
+CREATE FUNCTION is_less(text, text) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN RETURN $1 < $2; END $$;
+---
+CREATE FUNCTION
+
+INSERT INTO copied SELECT * FROM words WHERE de = 'apfel' RETURNING is_less(de, 'B'), is_less(plain, 'B');
+---
+is_less | is_less
+t | f
+INSERT 0 1
+
 # An index can have another collation than its column.
 CREATE INDEX by_swedish ON words (plain COLLATE "sv-x-icu" DESC);
 ---
@@ -324,6 +356,10 @@ CREATE UNIQUE INDEX by_number ON words ((c COLLATE app.numbers));
 ---
 CREATE INDEX
 
+INSERT INTO words VALUES ('new', '', 'Zoo') ON CONFLICT (c) DO NOTHING;
+---
+INSERT 0 0
+
 ALTER COLLATION german RENAME TO deutsch;
 ---
 ALTER COLLATION
@@ -350,10 +386,13 @@ accounts | boss | public | ci
 accounts | name | public | ci
 accounts | page | app | numbers
 accounts | tags | public | ci
+copied | c | pg_catalog | C
+copied | de | pg_catalog | de-x-icu
+copied | sv | pg_catalog | sv-x-icu
 sorted | word | app | deutsch
 words | c | pg_catalog | C
 words | de | pg_catalog | sv-x-icu
-SELECT 7
+SELECT 10
 
 SELECT collname, collprovider, collisdeterministic, colliculocale FROM pg_collation c
     WHERE c.oid IN (SELECT attcollation FROM pg_attribute WHERE attrelid IN ('words'::regclass, 'sorted'::regclass, 'accounts'::regclass)) ORDER BY 1;
