@@ -3,7 +3,10 @@
     SELECT c1 FROM input ORDER BY c4 <-> $1 LIMIT 5
 
         scan      c1, c4, and c4_1 = c4 <-> $1                    (`dsdb.sql.execute.engine.column_calls`)
-        query     SELECT c1 FROM input ORDER BY CASE WHEN c4_1 IS NULL AND c4 IS NOT NULL THEN c4 <-> $1 ELSE c4_1 END LIMIT 5
+        query     SELECT c1 FROM input ORDER BY c4_1 LIMIT 5
+
+Unless the constants have the column's declared dimensions, the call may fail for rows that the query does not need.  The scan leaves NULL
+there, and the query has `CASE WHEN c4_1 IS NULL AND c4 IS NOT NULL THEN c4 <-> $1 ELSE c4_1 END`.
 
 Invariants:
 - The results and the errors of a query stay the same.
@@ -22,12 +25,12 @@ from dsdb.sql.bind.rewriting import column_names
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
 from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.errors import SqlError
-from dsdb.sql.functions import OVERLOADS, TYPE_CODES
+from dsdb.sql.functions import OVERLOADS, TYPE_CODES, Overload
 from dsdb.sql.functions.python_udfs import ColumnCall
 from dsdb.sql.plan.estimate import StatisticsOf, estimate_leaf
 from dsdb.sql.plan.partial import LeafTail
 from dsdb.sql.plan.select import LeafPlan, SelectPlan
-from dsdb.sql.types.sql_type import BOOL, TypeName
+from dsdb.sql.types.sql_type import BOOL, SqlType, TypeName
 from dsdb.storage.datum import Datum
 
 PASSING_SHARE_MIN = 1 / 8
@@ -75,7 +78,11 @@ def hoist_in_query(
 
 @functools.cache
 def _taken_types() -> frozenset[TypeName | None]:
-    return frozenset({TYPE_CODES.get(code) for each in OVERLOADS.values() if each.on_columns is not None for code in each.arguments})
+    return frozenset({TYPE_CODES.get(each.arguments[0]) for each in OVERLOADS.values() if _can_be_hoisted(each)})
+
+
+def _can_be_hoisted(overload: Overload) -> bool:
+    return overload.on_columns is not None and overload.strict and len(set(overload.arguments)) == 1
 
 
 def _candidates(leaf: LeafPlan) -> set[str]:
@@ -113,7 +120,7 @@ class _Hoister:
 
     def _replaced(self, node: exp.Expr) -> exp.Expr:
         key = call_of(node)
-        if key is None or OVERLOADS[key].on_columns is None or not OVERLOADS[key].strict:
+        if key is None or not _can_be_hoisted(OVERLOADS[key]):
             return node
         arguments = arguments_of(node)
         varying = [each for each in arguments if not is_fixed(each)]
@@ -125,11 +132,23 @@ class _Hoister:
             return node  # the query raises the error, if it needs the value
         if values.count(None) > 1:
             return node
-        new = ColumnCall(f"{source.name}_{len(self.calls) + 1}", key, source.name, values)
+        is_certain = _all_fit(values, type_of(source))
+        new = ColumnCall(f"{source.name}_{len(self.calls) + 1}", key, source.name, values, is_certain)
         name = self.calls.setdefault((key, source.name, values), new).name
         result = column(name, type_of(node), nullable=True, ordinal=0)
+        if is_certain:
+            return result
         is_missing = mark(exp.And(this=_is_null(result), expression=mark(exp.Not(this=_is_null(source)), BOOL)), BOOL)
         return mark(exp.Case(ifs=[exp.If(this=is_missing, true=node.copy())], default=result), type_of(node))
+
+
+def _all_fit(values: Sequence[Datum], type_: SqlType) -> bool:
+    """Tell whether a column's type has modifiers, and the constants of a call fit them."""
+    fit = type_.definition.fitter(type_, explicit=False)
+    try:
+        return fit is not None and all(fit(value) == value for value in values if value is not None)
+    except SqlError:
+        return False
 
 
 def _is_null(node: exp.Expr) -> exp.Expr:

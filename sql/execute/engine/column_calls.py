@@ -6,7 +6,7 @@ The engine copies the arguments of a Python function, and repeats a constant for
 the function.
 
 Invariants:
-- The new column has the call's result, or NULL.  The query computes the call itself where it finds NULL, and raises its errors.
+- The new column has the call's results.  Unless the call `is_certain`, it may have NULL for others, which the query then computes itself.
 
 Not here: which calls are computed so (`dsdb.sql.plan.hoisted_calls`).
 """
@@ -17,10 +17,12 @@ import outcome
 import pyarrow as pa
 import trio
 
+from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.functions.python_udfs import ColumnCall
 from dsdb.sql.functions.registry import OVERLOADS, type_of_code
 from dsdb.sql.memory_budget import tied
 from dsdb.sql.rows.result_columns import arrow_type
+from dsdb.storage.encoding.row_arrow import array_to_datums, datums_to_arrow
 
 
 async def with_calls(table: pa.Table, calls: Sequence[ColumnCall], threads_max: int) -> pa.Table:
@@ -32,20 +34,13 @@ async def with_calls(table: pa.Table, calls: Sequence[ColumnCall], threads_max: 
 
 
 async def _computed(call: ColumnCall, chunks: Sequence[pa.Array], threads_max: int) -> pa.ChunkedArray:
-    overload = OVERLOADS[call.function]
-    result = arrow_type(type_of_code(overload.result))
     found: list[pa.Array | None] = [None] * len(chunks)
     places = iter(range(len(chunks)))
     ends: list[outcome.Outcome[None]] = []
 
     def work() -> None:
-        assert overload.on_columns is not None, overload.key
         for place in places:
-            chunk = chunks[place]
-            is_coded = pa.types.is_dictionary(chunk.type)
-            values = chunk.dictionary if is_coded else chunk
-            made = overload.on_columns(*[values if each is None else each for each in call.arguments])
-            found[place] = pa.nulls(len(chunk), result) if made is None else made.take(chunk.indices) if is_coded else made
+            found[place] = _of_chunk(call, chunks[place])
 
     async def work_in_thread() -> None:
         # An error is raised below, without a group.
@@ -56,4 +51,21 @@ async def _computed(call: ColumnCall, chunks: Sequence[pa.Array], threads_max: i
             nursery.start_soon(work_in_thread)
     for end in ends:
         end.unwrap()
-    return pa.chunked_array(found, result)
+    return pa.chunked_array(found, arrow_type(type_of_code(OVERLOADS[call.function].result)))
+
+
+def _of_chunk(call: ColumnCall, chunk: pa.Array) -> pa.Array:
+    overload = OVERLOADS[call.function]
+    on_columns, evaluate = overload.on_columns, overload.evaluate
+    assert on_columns is not None, overload.key
+    assert evaluate is not None, overload.key
+
+    def arguments(value: object) -> list[object]:
+        return [value if each is None else each for each in call.arguments]
+
+    values = chunk.dictionary_decode() if pa.types.is_dictionary(chunk.type) else chunk
+    if (made := on_columns(*arguments(values))) is not None:
+        return made
+    source, result = [layout_column(0, type_of_code(code)) for code in (overload.arguments[0], overload.result)]
+    datums = array_to_datums(source, values) if call.is_certain else [None] * len(values)
+    return datums_to_arrow(result, [None if each is None else evaluate(*arguments(each)) for each in datums])
