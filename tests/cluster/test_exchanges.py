@@ -1,5 +1,6 @@
 """Distributed joins, windows and sorts on three node processes that always repartition rows, by hash or by order."""
 
+import re
 import sys
 from collections.abc import Iterator
 from functools import partial
@@ -120,3 +121,19 @@ def test_a_repartitioned_join_sees_the_transactions_own_rows(nodes: list[NodePro
         found = connection.execute("SELECT sum(n), count(*) FROM a JOIN b ON b.key = a.id").fetchall()
         assert found == [(sum(range(0, 200, 2)) + 7 - 2, 100)]
         connection.rollback()
+
+
+@pytest.mark.long
+def test_other_nodes_send_only_their_nearest_rows(nodes: list[NodeProcess]) -> None:
+    with dsdb.connect(f"dsdb://{nodes[0].address}", autocommit=True) as connection:
+        connection.execute("CREATE TABLE notes (id INT PRIMARY KEY, v VECTOR(2))")
+        connection.execute("INSERT INTO notes SELECT g, ARRAY[g, 1] FROM generate_series(0, 299) AS g")
+        connection.execute("ALTER TABLE notes SPLIT AT VALUES (0)")
+        connection.execute("ALTER TABLE notes CONFIGURE PLACEMENT (lease_preference = 'zone=z3')")
+        connection.execute("ANALYZE notes; SET executor = engine")
+        wait_until(lambda: leaders_of(connection, "notes") == {3}, timeout_s=LEASES_S)
+        for source, wanted in (("notes", [250, 251]), ("notes JOIN a USING (id)", [199, 198])):
+            query = f"SELECT id FROM {source} ORDER BY v <-> '[250.2,0]' LIMIT 2"
+            assert [id_ for (id_,) in connection.execute(query)] == wanted
+            told = plan(connection, f"EXPLAIN ANALYZE {query}")
+            assert re.search(r"actual: 2 rows .*; [2-6] rows, \d+ bytes gathered", told), told

@@ -77,8 +77,8 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
     if isinstance(qualified, exp.Expr) and (found := find_type([part.name for part in qualified.find_all(exp.Identifier)])) is not None:
         if arguments and (found.row_type_id or found.domain is not None):
             raise SqlSyntaxError(f'type modifier is not allowed for type "{found}"', position=position)
-        # A table that is called `trigger` or `oid` does not hide the built-in type.
-        if not (found.row_type_id and name.strip('"') in _BY_WORD):
+        # A table that is called `trigger` or `oid` does not hide the built-in type, but one called `vector` hides that of an extension.
+        if not found.row_type_id or (hidden := _BY_WORD.get(name.strip('"'))) is None or hidden.extension:
             return found
     if (definition := _BY_WORD.get(word := name.split("(")[0]) or _BY_WORD.get(word.strip('"'))) is not None:
         return _with_arguments(definition, arguments, position)

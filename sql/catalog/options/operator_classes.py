@@ -67,6 +67,8 @@ _CLASSES = """
     10043 btree varbit_ops 1562 t
     10044 btree varchar_ops 25 f
     4218 btree varchar_pattern_ops 25 f
+    13100 btree vector_ops 13100 t
+    13102 btree halfvec_ops 13102 t
     10001 hash array_ops 2277 t
     10035 hash record_ops 2249 t
     10048 hash bool_ops 16 t

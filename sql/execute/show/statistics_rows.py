@@ -51,7 +51,8 @@ def _rows(table: TableDescriptor, statistics: TableStatistics, access: Access) -
         if known is None or column.hidden or not access.may_read(table, [column.column_id]):
             continue
         layout = layout_column(column.column_id, column.type)
-        least, most = statistics.bounds_of(layout)
+        # The bounds are those of the stored bytes.
+        least, most = (None, None) if column.type.has_key_bytes else statistics.bounds_of(layout)
         common = [f"{_spelled(value, column)} ({share:.1%})" for value, share in statistics.common_of(layout)[:COMMON_SHOWN]]
         yield (
             column.name,
