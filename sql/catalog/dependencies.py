@@ -34,12 +34,12 @@ class RecordingCatalog(Catalog):
         return [found for (method, _), found in self._lookups.items() if method in ("table", "table_by_id") and found is not None]
 
     def is_unchanged_in(self, catalog: Catalog) -> bool:
-        """Whether all look-ups give the same result in another catalogue."""
+        """Whether all look-ups give the same result in another catalogue, which has the same format."""
         for (method, arguments), noted in self._lookups.items():
             found = getattr(catalog, method)(*arguments)
             if found is not noted and found != noted:
                 return False
-        return True
+        return catalog.format == self.format
 
     def release_others(self) -> None:
         """Drop all descriptors that were not looked up."""

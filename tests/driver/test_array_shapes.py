@@ -1,6 +1,7 @@
 """Arrays keep their dimensions and bounds in blocks, Arrow, files, dumps and backups, or are refused."""
 
 import datetime as dt
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,7 +11,9 @@ import pytest
 
 import dsdb
 from dsdb.cli.dump import dump, load
+from dsdb.driver import wire
 from dsdb.driver.connection import Connection
+from dsdb.protocol.messages import RELEASED_LAST_TYPE
 
 COLUMNS = "(id INT PRIMARY KEY, a INT[], m mood[], d INTERVAL[], j JSONB[], n NUMERIC[], p pair)"
 ROWS = """
@@ -89,3 +92,24 @@ def test_blocks_and_backups_keep_all_shapes(connection: Connection, tmp_path: Pa
     with connection.clone("restored") as other:
         assert other.execute(counts).fetchall() == expected
         assert texts(other, "shapes") == texts(connection, "shapes")
+
+
+@pytest.mark.long
+def test_a_changefeed_writes_them_to_parquet_as_text(connection: Connection, tmp_path: Path) -> None:
+    connection.execute(f"CREATE CHANGEFEED feed FOR TABLE shapes INTO '{tmp_path}' WITH (format 'parquet')")
+    until = time.monotonic() + 30
+    while not (files := list(tmp_path.glob("*.parquet"))):
+        assert time.monotonic() < until
+        time.sleep(0.05)
+    connection.execute("DROP CHANGEFEED feed")
+    assert pq.read_table(files[0]).sort_by("id")["a"].to_pylist() == ["{{1,2},{NULL,4}}", "[0:1]={1,2}", "{5}"]
+
+
+def test_a_released_driver_gets_only_flat_arrays(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(wire, "TypeName", [RELEASED_LAST_TYPE])
+    with connection.clone() as released:
+        released.autocommit = True
+        assert released.execute("SELECT a FROM shapes WHERE id = 3").fetchall() == [([5],)]
+        for query in ("SELECT a FROM shapes", "SELECT a FROM shapes, generate_series(1, 100)"):
+            with pytest.raises(dsdb.NotSupportedError, match="this version of the driver"):
+                released.execute(query).fetchall()
