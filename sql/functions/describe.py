@@ -58,7 +58,8 @@ _SECTIONS = (
         FunctionKind.AGGREGATE,
         "Aggregates",
         "They can be used in queries. `mode`, `percentile_cont` and `percentile_disc` take their last argument as `WITHIN GROUP\n"
-        "(ORDER BY …)`, and the latter two one fraction or an array.",
+        "(ORDER BY …)`, and the latter two one fraction or an array. With values and `WITHIN GROUP`, `rank`, `dense_rank`,\n"
+        "`percent_rank` and `cume_dist` give the place of a further row.",
     ),
     (FunctionKind.WINDOW, "Window functions", "They can be used in queries, with `OVER`, as aggregates can."),
 )

@@ -71,23 +71,6 @@ def _substring(text: str, start: int, length: int | None = None) -> str:
     return text[max(start - 1, 0) : max(start - 1 + length, 0)]
 
 
-def similar_pattern(pattern: str) -> str:
-    """Translate a pattern of SIMILAR TO to a regular expression."""
-    parts: list[str] = []
-    in_set = False
-    characters = iter(pattern)
-    for character in characters:
-        if character == "\\":
-            parts.append(f"\\{escaped}" if (escaped := next(characters, "")) else "")
-        elif in_set:
-            in_set = character != "]"
-            parts.append(character)
-        else:
-            in_set = character == "["
-            parts.append({"%": ".*", "_": ".", "(": "(?:", ".": "\\.", "^": "\\^", "$": "\\$"}.get(character, character))
-    return f"^(?:{''.join(parts)})$"
-
-
 def _like_escape(pattern: str, escape: str) -> str:
     """Return a pattern of LIKE with the backslash in place of another escape character, or of none."""
     if len(escape) > 1:
@@ -324,9 +307,8 @@ def _define_patterns() -> None:
     for name, engine, ignore in (("~~", "LIKE", False), ("~~*", "ILIKE", True)):
         define(f"{name}(text, text) -> bool", engine=functools.partial(_engine_like, engine), evaluate=like(ignore))
         define(f"{name}(text, text, text) -> bool", engine=f"({{0}} {engine} {{1}} ESCAPE {{2}})", evaluate=like(ignore))
-    # PostgreSQL prints SIMILAR TO and ESCAPE with these functions.
+    # PostgreSQL prints ESCAPE with this function.
     define("like_escape(text, text) -> text", engine="{udf}", evaluate=_like_escape)
-    define("similar_to_escape(text) -> text", engine="{udf}", evaluate=similar_pattern)
     define("~(text, text) -> bool", engine=_engine_matches, evaluate=matches(ignores_case=False))
     define("~*(text, text) -> bool", engine=_engine_matches_any_case, evaluate=matches(ignores_case=True))
     define("regexp_like(text, text) -> bool", engine=_engine_matches, evaluate=regexp_like)

@@ -78,6 +78,23 @@ def _is_table_next(before: list[Token]) -> bool:
     return last in (["TABLE"], ["INTO"], ["REFERENCES"], ["EXISTS"])
 
 
+def with_similar_substrings(tokens: list[Token]) -> list[Token]:
+    """Write SUBSTRING(a SIMILAR b ESCAPE c) in its older form, SUBSTRING(a FROM b FOR c)."""
+    if not any(token.token_type is TokenType.ESCAPE for token in tokens):
+        return tokens
+    kept, calls = list(tokens), [""]
+    for at, token in enumerate(tokens):
+        word = keyword(token)
+        if word == "(":
+            calls.append(keyword(tokens[at - 1]))
+        elif word == ")" and len(calls) > 1:
+            calls.pop()
+        elif (calls[-1], word) in (("SUBSTRING", "SIMILAR"), ("SIMILAR", "ESCAPE")):
+            calls[-1], kind = word, TokenType.FROM if word == "SIMILAR" else TokenType.FOR
+            kept[at] = Token(kind, kind.name, token.line, token.col, token.start, token.end)
+    return kept
+
+
 def without_read_only(tokens: list[Token]) -> list[Token]:
     """Remove FOR READ ONLY from the end of a query, which has no effect."""
     return tokens[:-3] if keywords(tokens[-3:]) == ["FOR", "READ", "ONLY"] else tokens

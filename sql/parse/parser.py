@@ -42,6 +42,7 @@ from dsdb.sql.parse.missing_syntax import (
     with_bit_types,
     with_method_first,
     with_null_treatment,
+    with_similar_substrings,
     with_values_in_parentheses,
     without_catalog_names,
     without_lateral_rows,
@@ -54,6 +55,7 @@ from dsdb.sql.parse.objects.statements import parse_definition
 from dsdb.sql.parse.operators.names import join_operators, mark_operators, name_operators
 from dsdb.sql.parse.operators.normal_forms import call_normal_tests, with_normal_forms
 from dsdb.sql.parse.operators.precedence import apply_precedence, join_negated_matches
+from dsdb.sql.parse.queries.recursion_clauses import attach_recursion_clauses, with_recursion_clauses
 from dsdb.sql.parse.range_statements import ConfigureStatement, is_configure, parse_configure
 from dsdb.sql.parse.refusals import refuse_kind, refuse_verb, refused_form
 from dsdb.sql.parse.roles.grant_statements import RightsStatement, parse_rights
@@ -85,6 +87,7 @@ from dsdb.sql.parse.statement_tokens import split_statements, tokenize_statement
 from dsdb.sql.parse.stored_escapes import with_stored_escapes
 from dsdb.sql.parse.syntax_errors import check_lists, parse_failure
 from dsdb.sql.parse.table_statements import TableStatement, parse_table_statement
+from dsdb.sql.parse.tables.key_order import take_key_order
 from dsdb.sql.parse.tables.lock_statement import LockStatement, parse_lock
 from dsdb.sql.parse.tables.storage_clauses import StorageClauses
 from dsdb.sql.parse.temporary_words import as_create_table, mark_temporary, take_temporary
@@ -100,7 +103,7 @@ from dsdb.sql.parse.transfer.backup_statements import BACKUP_VERBS, BackupComman
 from dsdb.sql.parse.transfer.import_statement import ImportStatement, parse_import
 from dsdb.sql.parse.transfer.schedule_statements import SCHEDULE_VERBS, ScheduleStatement, parse_schedule
 from dsdb.sql.parse.view_statements import ViewStatement, parse_view
-from dsdb.sql.parse.word_reader import DESCENDING, NAME_MARK, TableName, Words, keyword, keywords, syntax_error, word_set
+from dsdb.sql.parse.word_reader import DESCENDING, NAME_MARK, TableName, Words, keyword, syntax_error, word_set
 from dsdb.sql.parse.writes.forms import take_overriding, with_merge_forms
 from dsdb.sql.parse.writes.part_targets import parse_with_parts
 from dsdb.sql.parse.writes.parts import IS_OVERRIDING
@@ -328,7 +331,7 @@ def _parse_tokens(tokens: list[Token], sql: str) -> ParsedStatement:
     if verb == "CREATE":
         tokens, on_commit = take_temporary(tokens)
         storage = StorageClauses(tokens)
-        tokens, descending = _take_key_order(without_default_words(with_identity_options(storage.tokens)))
+        tokens, descending = take_key_order(without_default_words(with_identity_options(storage.tokens)))
         tokens = with_null_treatment(with_method_first(tokens))
     inserts: dict[int, bool] = {}
     if verb in ("INSERT", "MERGE", "WITH"):
@@ -348,24 +351,6 @@ def _parse_tokens(tokens: list[Token], sql: str) -> ParsedStatement:
     if on_commit is not None:
         mark_temporary(tree, on_commit)
     return ParsedStatement(text=text, tree=tree, parameters=parameters, as_of=as_of)
-
-
-def _take_key_order(tokens: list[Token]) -> tuple[list[Token], set[int]]:
-    """Remove ASC and DESC from PRIMARY KEY (…), where sqlglot does not accept them.  Also return the offsets of the descending columns."""
-    kept: list[Token] = []
-    descending: set[int] = set()
-    is_key = False
-    for index, token in enumerate(tokens):
-        if token.token_type is TokenType.L_PAREN:
-            is_key = " ".join(keywords(tokens[max(index - 2, 0) : index])).endswith("PRIMARY KEY")
-        elif token.token_type is TokenType.R_PAREN:
-            is_key = False
-        follows_name = is_key and kept[-1].token_type is not TokenType.L_PAREN and kept[-1].token_type is not TokenType.COMMA
-        if follows_name and token.token_type is TokenType.DESC:
-            descending.add(kept[-1].start)
-        elif not follows_name or token.token_type is not TokenType.ASC:
-            kept.append(token)
-    return kept, descending
 
 
 def _mark_descending(tree: exp.Expr, offsets: set[int]) -> None:
@@ -403,7 +388,8 @@ _INSERT_HEAD_TOKENS_MAX = 10
 def _parse_tree(tokens: list[Token], sql: str) -> exp.Expr:
     tokens = join_collation_names(tokens)
     tokens, has_forms = (formed := with_normal_forms(tokens)), formed is not tokens
-    tokens = with_bit_types(with_array_brackets(with_values_in_parentheses(without_read_only(tokens))))
+    tokens, has_clauses = (with_clauses := with_recursion_clauses(tokens)), with_clauses is not tokens
+    tokens = with_bit_types(with_array_brackets(with_values_in_parentheses(without_read_only(with_similar_substrings(tokens)))))
     qualified = with_argument_names(rewrite_typed_literals(join_negated_matches(without_lateral_rows(tokens))))
     tokens = _mark_names(without_catalog_names(qualified))
     has_catalog_calls = len(tokens) < len(qualified)
@@ -421,6 +407,8 @@ def _parse_tree(tokens: list[Token], sql: str) -> exp.Expr:
     if has_forms:
         call_normal_tests(tree)
     _fold(tree)
+    if has_clauses:
+        attach_recursion_clauses(tree)
     if has_catalog_calls:
         mark_catalog_calls(tree, qualified)
     return tree

@@ -7,7 +7,6 @@ import msgspec
 from sqlglot import exp
 from sqlglot.tokenizer_core import Token
 
-from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.tables.storage_clauses import StorageParameter, parse_parameters, take_table_clauses
 from dsdb.sql.parse.word_reader import TableName, Words, keywords
 
@@ -50,8 +49,7 @@ def parse_view(words: Words, verb: str, parse: Parse) -> ViewStatement | None:
     or_replace = words.take("OR", "REPLACE")
     is_temporary = words.peek() in ("TEMP", "TEMPORARY") and words.after(1) in ("VIEW", "RECURSIVE")
     words.index += is_temporary
-    if words.peek() == "RECURSIVE" and words.after(1) == "VIEW":
-        raise FeatureNotSupportedError("CREATE RECURSIVE VIEW is not supported", hint="Use WITH RECURSIVE in the view's query.")
+    is_recursive = words.after(1) == "VIEW" and words.take("RECURSIVE")
     is_materialized = not or_replace and words.take("MATERIALIZED")
     if not words.take("VIEW"):
         words.index = begin
@@ -59,6 +57,8 @@ def parse_view(words: Words, verb: str, parse: Parse) -> ViewStatement | None:
     if_not_exists = is_materialized and words.take("IF", "NOT", "EXISTS")
     name = words.name()
     columns: list[str] = []
+    if is_recursive and words.peek() != "(":
+        raise words.error()
     if words.take("("):
         columns.append(words.word())
         while words.take(","):
@@ -76,12 +76,22 @@ def parse_view(words: Words, verb: str, parse: Parse) -> ViewStatement | None:
         name=name,
         is_temporary=is_temporary or name[-2:-1] == ("pg_temp",),
         columns=tuple(columns),
-        query=parse(tokens),
+        query=_recursive(name[-1], columns, parse(tokens)) if is_recursive else parse(tokens),
         is_materialized=is_materialized,
         or_replace=or_replace,
         if_not_exists=if_not_exists,
         has_data=has_data,
         parameters=parameters,
+    )
+
+
+def _recursive(name: str, columns: list[str], query: exp.Expr) -> exp.Expr:
+    """Return `WITH RECURSIVE name (columns) AS (query) SELECT columns FROM name`."""
+    alias = exp.TableAlias(this=exp.to_identifier(name, quoted=True), columns=[exp.to_identifier(each, quoted=True) for each in columns])
+    return exp.Select(
+        expressions=[exp.column(each, name, quoted=True) for each in columns],
+        from_=exp.From(this=exp.Table(this=alias.this.copy())),
+        with_=exp.With(expressions=[exp.CTE(this=query, alias=alias)], recursive=True),
     )
 
 

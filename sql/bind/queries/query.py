@@ -24,6 +24,7 @@ from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, Relation, Relati
 from dsdb.sql.bind.queries.select import bind_select, filler
 from dsdb.sql.bind.queries.spelled_sets import spelled_set_operation
 from dsdb.sql.bind.queries.state import Clause, Cte, Environment, QueryState, UserName, refuse_clauses
+from dsdb.sql.bind.rewrites.search_and_cycle import check_clauses, clauses_of, passing_on, with_added_columns
 from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, refuse_equality, unify, without_fixed_length
 from dsdb.sql.bind.scalars.collations import CollationMismatchError, common_collation, refuse_conflict
 from dsdb.sql.bind.scalars.overloads import canonical_value
@@ -275,7 +276,7 @@ def _bind_with(state: QueryState, with_: exp.With, environment: Environment) -> 
     trees: list[exp.CTE] = []
     own: set[str] = set()
     for node in in_order_of_references(with_.expressions) if with_.args.get("recursive") else with_.expressions:
-        refuse_clauses(node, "this", "alias", "materialized")
+        refuse_clauses(node, "this", "alias", "materialized", "search", "cycle")
         name = node.args["alias"].name
         if name in own:
             raise DuplicateAliasError(f'WITH query name "{name}" specified more than once', position=position_of(node))
@@ -284,6 +285,8 @@ def _bind_with(state: QueryState, with_: exp.With, environment: Environment) -> 
         state.user_names[engine_name] = UserName("", name)
         if with_.args.get("recursive") and references(node.this, name):
             bound = _bind_recursive(state, node, engine_name, environment)
+        elif clauses_of(node):
+            raise SqlSyntaxError("WITH query is not recursive", position=position_of(node))
         else:
             bound = bind_query(state, node.this, environment)
         columns = _named_columns(node, bound.columns)
@@ -315,8 +318,13 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
     # The step can return more digits than the start.
     start = cast_query(state, start, [NUMERIC if found.type.name is TypeName.DECIMAL else found.type for found in start.columns])
     columns = _named_columns(node, start.columns)
+    names, parsed_step = [found.name for found in columns], query.expression
+    if clauses_of(node):
+        check_clauses(node, names)
+        start, parsed_step = with_added_columns(state, node, start, names), passing_on(node, query)
+        columns = tuple([msgspec.structs.replace(found, is_system=at >= len(names)) for at, found in enumerate(start.columns)])
     inside = environment.with_ctes({name: Cte(engine_name=engine_name, columns=columns)})
-    step = bind_query(state, query.expression, inside)
+    step = bind_query(state, parsed_step, inside)
     if len(step.columns) != len(columns):
         raise SqlSyntaxError("each UNION query must have the same number of columns", position=position_of(query.expression))
     for index, (ours, theirs) in enumerate(zip(columns, step.columns)):
@@ -331,6 +339,8 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
                 hint="cast the output of the non-recursive term to the correct type",
             )
     step = cast_query(state, step, [found.type for found in columns])
+    if clauses_of(node):
+        step = with_added_columns(state, node, step, names)
     if query.args.get("distinct"):
         start, step = _canonical(state, start), _canonical(state, step)
     tree = exp.Union(this=_operand(start.tree), expression=_operand(step.tree), distinct=query.args.get("distinct"))
@@ -340,5 +350,5 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
         tree.meta["needs_keys"] = next(
             (each for each in spelled if canonical_value(column("v", each, nullable=True, ordinal=0)) is None), None
         )
-    tree.meta["is_endless"] = is_endless(query, name)
+    tree.meta["is_endless"] = is_endless(query, name) and not node.args.get("cycle")
     return BoundQuery(tree=tree, columns=tuple(map(_of_both, start.columns, step.columns)))

@@ -10,6 +10,7 @@ from contextlib import nullcontext
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, constant, constant_of, declared_type, is_constant, mark, nullable_of, type_of
+from dsdb.sql.bind.rewrites.hypothetical_rows import as_counts, is_hypothetical
 from dsdb.sql.bind.routines.calls import Resolved, resolve_function
 from dsdb.sql.bind.routines.inlining import bind_routine_call
 from dsdb.sql.bind.scalars.binder import Binder, refuse_unread, rule
@@ -80,7 +81,6 @@ _SETTINGS = {
     "current_user": "current_user",
     "version": "version",
 }
-_HYPOTHETICAL = frozenset({"rank", "dense_rank", "percent_rank", "cume_dist"})
 """Window functions that are also aggregates in Postgres."""
 _CLOCKS = {"current_timestamp": TIMESTAMPTZ, "localtimestamp": TIMESTAMP, "localtime": TIME, "current_time": TIMETZ}
 
@@ -261,8 +261,6 @@ def _bind_aggregate(node: exp.Expr, name: str, arguments: list[exp.Expr], binder
     windowed = is_windowed(node)
     if name == "grouping" and isinstance(node.parent, exp.Window | exp.Filter):
         raise SqlSyntaxError("GROUPING takes neither FILTER nor OVER", position=position)
-    if name in _HYPOTHETICAL and isinstance(node.parent, exp.WithinGroup):
-        raise FeatureNotSupportedError(f"{name} with WITHIN GROUP is not supported", position=position)
     if is_window_name(name) and not is_aggregate_name(name) and not windowed:
         raise WrongObjectTypeError(f"window function {name} requires an OVER clause", position=position)
     if not windowed and not context.allow_aggregates:
@@ -349,12 +347,16 @@ def _bind_ordered(node: exp.Expr, binder: Binder) -> exp.Ordered:
 
 @rule(exp.WithinGroup)
 def _bind_within_group(node: exp.Expr, binder: Binder) -> exp.Expr:
+    if is_hypothetical(node):
+        return binder.bind(as_counts(node, None))
     # Binding the call moves the ORDER BY from this node into the call.
     return binder.bind(node.this)
 
 
 @rule(exp.Filter)
 def _bind_filter(node: exp.Expr, binder: Binder) -> exp.Expr:
+    if is_hypothetical(node.this):
+        return binder.bind(as_counts(node.this, node.args["expression"].this))
     call = binder.bind(node.this)
     if is_window_name(call.name) and not is_aggregate(call):
         raise FeatureNotSupportedError("FILTER is not implemented for non-aggregate window functions", position=position_of(node))

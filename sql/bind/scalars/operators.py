@@ -57,7 +57,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.extensions.citext import IGNORING_CASE
-from dsdb.sql.functions.strings import similar_pattern
+from dsdb.sql.functions.texts.similar import similar_pattern
 from dsdb.sql.parse.operators.precedence import PREFIX_SYMBOL
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.builtin.vectors import vector_type
@@ -550,20 +550,19 @@ def _bind_pattern(node: exp.Expr, binder: Binder) -> exp.Expr:
     return _pattern(node, binder, None)
 
 
-def _pattern(node: exp.Expr, binder: Binder, escape: str | None) -> exp.Expr:
+def _pattern(node: exp.Expr, binder: Binder, escape: exp.Expr | None) -> exp.Expr:
     pattern = node.args["expression"]
     position = position_of(node)
     if isinstance(pattern, exp.Any | exp.All):
         return _match_items(node, binder.bind(node.this), binder.bind(pattern.this.unnest()), position, every=isinstance(pattern, exp.All))
     operands = [with_blanks(binder.bind(node.this)), binder.bind(pattern)]
+    if escape is not None:
+        operands.append(constant(escape.name, TEXT) if escape.is_string else coerce(binder.bind(escape), TEXT))
     if isinstance(node, exp.SimilarTo):
         # A constant pattern lets the engine match without calls of Python.
-        known = constant_of(operands[1]) if is_constant(operands[1]) else None
-        operands[1] = (
-            constant(similar_pattern(known), TEXT) if isinstance(known, str) else make_call("similar_to_escape", operands[1:], position)
-        )
-    if escape is not None:
-        operands.append(constant(escape, TEXT))
+        known = [text for each in operands[1:] if is_constant(each) and isinstance(text := constant_of(each), str)]
+        is_known = len(known) == len(operands) - 1
+        operands[1:] = [constant(similar_pattern(*known), TEXT) if is_known else make_call("similar_to_escape", operands[1:], position)]
     result = make_call(_PATTERNS[type(node)], operands, position)
     return negated(result) if node.args.get("negate") else result
 
@@ -582,14 +581,12 @@ def _match_items(node: exp.Expr, operand: exp.Expr, array: exp.Expr, position: i
 
 @rule(exp.Escape)
 def _bind_escape(node: exp.Expr, binder: Binder) -> exp.Expr:
-    escape = node.args["expression"]
-    if not isinstance(escape, exp.Literal) or not escape.is_string:
+    escape, inner = node.args["expression"], node.this.this if isinstance(node.this, exp.Not) else node.this
+    if not isinstance(inner, exp.Like | exp.ILike | exp.SimilarTo):
+        raise FeatureNotSupportedError("ESCAPE is only supported with LIKE, ILIKE and SIMILAR TO", position=position_of(node))
+    if not escape.is_string and not isinstance(inner, exp.SimilarTo):
         raise FeatureNotSupportedError("ESCAPE takes one quoted character", position=position_of(node))
-    if len(escape.this) > 1:
+    if escape.is_string and len(escape.name) > 1:
         raise InvalidEscapeError("invalid escape string", hint="an escape is empty or one character", position=position_of(node))
-    inner = node.this
-    if isinstance(inner, exp.Not):
-        return negated(_pattern(inner.this, binder, escape.this))
-    if not isinstance(inner, exp.Like | exp.ILike):
-        raise FeatureNotSupportedError("ESCAPE is only supported with LIKE and ILIKE", position=position_of(node))
-    return _pattern(inner, binder, escape.this)
+    matched = _pattern(inner, binder, escape)
+    return matched if inner is node.this else negated(matched)

@@ -130,13 +130,13 @@ def _bind_substring(node: exp.Expr, binder: Binder) -> exp.Expr:
     if length is not None:
         arguments.append(binder.bind(length))
     if len(arguments) == 3 and all(is_unknown(each) or type_of(each).is_text for each in arguments) and _is_escape(arguments[2]):
-        raise FeatureNotSupportedError("SUBSTRING with a pattern of SIMILAR TO is not supported", position=position_of(node))
+        return make_call("SUBSTRING_SIMILAR", arguments, position_of(node))
     return make_call("substring", arguments, position_of(node))
 
 
 def _is_escape(node: exp.Expr) -> bool:
     """Return whether the text after FOR is an escape character, not a length."""
-    return is_constant(node) and constant_of(node) is not None and not str(constant_of(node)).strip().isdecimal()
+    return type_of(node).is_text or (is_constant(node) and constant_of(node) is not None and not str(constant_of(node)).strip().isdecimal())
 
 
 @rule(exp.Trim)

@@ -16,6 +16,7 @@ from sqlglot import exp
 from dsdb.sql.bind.stored.expression_printer import ExpressionPrinter, Level, Style, without_parentheses
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.parser import parse_expression, parse_stored
+from dsdb.sql.parse.queries.recursion_clauses import CYCLE
 from dsdb.sql.parse.writes.parts import IS_OVERRIDING, target_of
 
 _QUANTIFIERS = {None: "", True: "ALL ", False: "DISTINCT "}
@@ -118,12 +119,21 @@ class _Printer(ExpressionPrinter):
             return "" if blanks is None else " "
         return " " if blanks is None else "\n" + " " * (self._depth * _NESTED_BLANKS + blanks)
 
+    def _recursion_clause(self, node: exp.Expr) -> str:
+        names = f"{', '.join(map(self.name, node.this.expressions))} SET {self.name(node.expression)}"
+        if node.args["kind"] != CYCLE:
+            return f" SEARCH {node.args['kind']} FIRST BY {names}"
+        to, default = node.args["to"], node.args["default"]
+        marks = "" if (to, default) == (exp.true(), exp.false()) else f" TO {self.text(to)} DEFAULT {self.text(default)}"
+        return f" CYCLE {names}{marks} USING {self.name(node.args['using'])}"
+
     def _with(self, node: exp.With) -> str:
         parts = []
         for each in node.expressions:
             how = {None: "", True: "MATERIALIZED ", False: "NOT MATERIALIZED "}[each.args.get("materialized")]
             edge = self._line(_NESTED_BLANKS).strip(" ") and self._line(_NESTED_BLANKS)
             parts.append(f"{self._alias(each.args['alias'])} AS {how}({edge}{self.query(each.this)}{edge})")
+            parts[-1] += "".join([self._recursion_clause(each.args[name]) for name in ("search", "cycle") if each.args.get(name)])
         return f"{self._line(None)}WITH {'RECURSIVE ' if node.args.get('recursive') else ''}{', '.join(parts)}{self._line(1)}"
 
     def _select(self, node: exp.Select) -> str:

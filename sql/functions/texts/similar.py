@@ -1,0 +1,72 @@
+"""The patterns of SIMILAR TO, which are translated to regular expressions.
+
+a%#"b+#"_   with the escape #   ─▶   three parts: a.*  b+  .   of which SUBSTRING returns what the second matches
+"""
+
+from functools import lru_cache
+from typing import Any
+
+from dsdb.sql.errors import InvalidEscapeError, SqlError
+from dsdb.sql.functions.regex import Options, compile_pattern
+from dsdb.sql.functions.registry import define
+
+_PATTERNS_CACHED_MAX = 256
+_SPECIAL = {"%": ".*", "_": ".", "(": "(?:", ".": "\\.", "^": "\\^", "$": "\\$", "\\": "\\\\"}
+
+
+class EscapeUseError(SqlError):
+    """A pattern has more than three parts."""
+
+    sqlstate = "2200C"
+
+
+def _parts(pattern: str, escape: str) -> list[str]:
+    """Return the regular expressions of a pattern's parts."""
+    if len(escape) > 1:
+        raise InvalidEscapeError("invalid escape string", hint="Escape string must be empty or one character.")
+    parts, in_set, characters = [""], False, iter(pattern)
+    for character in characters:
+        if character == escape:
+            escaped = next(characters, "")
+            if escaped == '"' and not in_set:
+                parts.append("")
+            elif escaped:
+                parts[-1] += f"\\{escaped}"
+        elif in_set:
+            in_set = character != "]"
+            parts[-1] += character * (1 + (character == "\\"))
+        else:
+            in_set = character == "["
+            parts[-1] += _SPECIAL.get(character, character)
+    if len(parts) > 3:
+        raise EscapeUseError("SQL regular expression may not contain more than two escape-double-quote separators")
+    return parts
+
+
+def similar_pattern(pattern: str, escape: str = "\\") -> str:
+    """Translate a pattern to a regular expression.  Raises InvalidEscapeError, EscapeUseError."""
+    return f"^{''.join([f'(?:{part})' for part in _parts(pattern, escape)])}$"
+
+
+@lru_cache(_PATTERNS_CACHED_MAX)
+def _matchers(pattern: str, escape: str) -> list[Any]:
+    """Return the compiled expressions of the whole pattern, its first part, the rest after that, its second part and its third."""
+    parts = _parts(pattern, escape)
+    first, second, third = ["", *parts, ""] if len(parts) == 1 else [*parts, ""][:3]
+    rest = f"(?:{second})(?:{third})"
+    return [compile_pattern(f"^(?:{each})$", Options(), needs_extent=False) for each in (f"(?:{first}){rest}", first, rest, second, third)]
+
+
+def _substring(text: str, pattern: str, escape: str) -> str | None:
+    """Return the text of the second part.  The first part matches as little as possible, and then the second as much."""
+    whole, first, rest, second, third = _matchers(pattern, escape)
+    if not whole.search(text):
+        return None
+    begin = next(at for at in range(len(text) + 1) if first.search(text[:at]) and rest.search(text[at:]))
+    return next(text[begin:end] for end in range(len(text), begin - 1, -1) if third.search(text[end:]) and second.search(text[begin:end]))
+
+
+# PostgreSQL prints SIMILAR TO with this function.
+for _more in ("", ", text"):
+    define(f"similar_to_escape(text{_more}) -> text", engine="{udf}", evaluate=similar_pattern)
+define("SUBSTRING_SIMILAR(text, text, text) -> text", engine="{udf}", evaluate=_substring)

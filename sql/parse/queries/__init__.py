@@ -1,0 +1,1 @@
+"""Syntax of queries that sqlglot does not know."""
