@@ -307,6 +307,7 @@ def _define_patterns() -> None:
     for name, engine, ignore in (("~~", "LIKE", False), ("~~*", "ILIKE", True)):
         define(f"{name}(text, text) -> bool", engine=functools.partial(_engine_like, engine), evaluate=like(ignore))
         define(f"{name}(text, text, text) -> bool", engine=f"({{0}} {engine} {{1}} ESCAPE {{2}})", evaluate=like(ignore))
+    define("~~(bytea, bytea) -> bool", engine="{udf}", evaluate=lambda *given: like(False)(*[data.decode("latin-1") for data in given]))
     # PostgreSQL prints ESCAPE with this function.
     define("like_escape(text, text) -> text", engine="{udf}", evaluate=_like_escape)
     define("~(text, text) -> bool", engine=_engine_matches, evaluate=matches(ignores_case=False))

@@ -14,6 +14,7 @@ from dsdb.sql.bind.scalars.calls import is_windowed
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions import is_aggregate_name
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.writes.parts import writes_in
 
 
 class InvalidRecursionError(SqlError):
@@ -63,6 +64,8 @@ def check_recursion(cte: exp.CTE) -> exp.Union:
     if not isinstance(query, exp.Union):
         message = f'recursive query "{name}" does not have the form non-recursive-term UNION [ALL] recursive-term'
         raise InvalidRecursionError(message, position=position_of(cte))
+    if writes_in(query):
+        raise FeatureNotSupportedError("WITH clause containing a data-modifying statement must be at the top level")
     found = references(query, name)
     for table in found:
         fault = "more than once" if table is not found[0] else _bad_place(table, query)
@@ -82,6 +85,8 @@ def _bad_place(table: exp.Table, query: exp.Union) -> str | None:
     while node is not query and (parent := node.parent) is not None:
         if parent is query and node.arg_key == "this":
             return "within its non-recursive term"
+        if parent is query and node.arg_key == "with_":
+            return "within a subquery"
         if _is_null_extended(node):
             return "within an outer join"
         is_expression = isinstance(parent, exp.Select | exp.Join) and node.arg_key not in ("from_", "joins", "with_", "this")

@@ -27,14 +27,16 @@ from dsdb.storage.encoding.array_header import listed
 def _bind_array(node: exp.Expr, binder: Binder) -> exp.Expr:
     position = position_of(node)
     if len(node.expressions) == 1 and isinstance(node.expressions[0], exp.Query | exp.Values):
-        query = node.expressions[0]
-        if isinstance(query, exp.Values):
-            query = exp.Select(expressions=[exp.Star()], from_=exp.From(this=query.copy()))
-        return _array_of_query(query, binder)
+        return _array_of_query(as_query(node.expressions[0]), binder)
     items = [binder.bind(item) for item in node.expressions]
     if not items:
         return mark(exp.Array(), array_of(TEXT), nullable=False, constant=True, datum=(), is_empty=True)
     return array_of_items(items, position, lambda item: item)
+
+
+def as_query(node: exp.Expr) -> exp.Expr:
+    """Return a parsed VALUES as a SELECT of its rows, and other nodes as they are."""
+    return exp.Select(expressions=[exp.Star()], from_=exp.From(this=node.copy())) if isinstance(node, exp.Values) else node
 
 
 def array_of_items(items: list[exp.Expr], position: int | None, convert: Callable[[exp.Expr], exp.Expr]) -> exp.Expr:

@@ -8,7 +8,7 @@ from typing import Any
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import constant, mark, type_of
+from dsdb.sql.bind.bound import constant, declared_type, mark, type_of
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.domains import checked
 from dsdb.sql.bind.scalars.row_values import make_row
@@ -37,7 +37,8 @@ def populated(name: str, arguments: Sequence[exp.Expr], position: int | None) ->
     result = array_of(type_) if name.endswith("set") else type_
     given = make_row([arguments[0], coerce(arguments[1], document), constant(name, TEXT)])
     rows = mark(formatted_call("ROWS_OF_JSON", given, result), result)
-    return checked(rows, result) if result.has_domain else rows
+    declared = array_of(declared_type(arguments[0])) if result.is_array else declared_type(arguments[0])
+    return checked(rows, declared) if declared.has_domain else rows
 
 
 def _populating(_: SqlType, result: SqlType) -> Callable[[Any], Any]:

@@ -25,7 +25,7 @@ from dsdb.sql.bind.bound import (
     type_of,
 )
 from dsdb.sql.bind.literal_parameters import SLOT
-from dsdb.sql.bind.scalars.arrays import as_array, items_of
+from dsdb.sql.bind.scalars.arrays import as_array, as_query, items_of
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import (
     cast,
@@ -311,6 +311,7 @@ def _bind_quantified(node: exp.Expr, binder: Binder) -> exp.Expr:
     while isinstance(inner, exp.Paren):
         inner = inner.this
     left = binder.bind(node.this)
+    inner = as_query(inner)
     if not isinstance(inner, exp.Query | exp.Subquery):
         return _compare_with_items(type(node), left, binder.bind(inner), position_of(node), every=isinstance(quantifier, exp.All))
     left, query = _comparable_with_query(type(node), left, binder.bind_subquery(inner), position_of(node))

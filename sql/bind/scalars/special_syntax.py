@@ -129,14 +129,20 @@ def _bind_substring(node: exp.Expr, binder: Binder) -> exp.Expr:
     arguments.append(constant(1, INT) if start is None else binder.bind(start))
     if length is not None:
         arguments.append(binder.bind(length))
-    if len(arguments) == 3 and all(is_unknown(each) or type_of(each).is_text for each in arguments) and _is_escape(arguments[2]):
+    if (
+        len(arguments) == 3
+        and all(is_unknown(each) or type_of(each).is_text for each in arguments)
+        and any(map(_is_no_number, arguments[1:]))
+    ):
         return make_call("SUBSTRING_SIMILAR", arguments, position_of(node))
     return make_call("substring", arguments, position_of(node))
 
 
-def _is_escape(node: exp.Expr) -> bool:
-    """Return whether the text after FOR is an escape character, not a length."""
-    return type_of(node).is_text or (is_constant(node) and constant_of(node) is not None and not str(constant_of(node)).strip().isdecimal())
+def _is_no_number(node: exp.Expr) -> bool:
+    """Return whether a text after FROM or FOR is a pattern or an escape character, not a start or a length."""
+    return type_of(node).is_text or (
+        is_constant(node) and constant_of(node) is not None and not str(constant_of(node)).strip().lstrip("-").isdecimal()
+    )
 
 
 @rule(exp.Trim)

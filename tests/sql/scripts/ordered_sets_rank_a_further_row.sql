@@ -37,3 +37,9 @@ SELECT percentile_disc(ARRAY[[NULL, 1], [0.5, 0]]) WITHIN GROUP (ORDER BY x::num
 percentile_disc | percentile_cont
 {{NULL,3},{1,1}} | {1.5,NULL}
 SELECT 1
+
+SELECT rank(2) WITHIN GROUP (ORDER BY x) FROM t WHERE x <> ALL (VALUES (2), (3));
+---
+rank
+3
+SELECT 1

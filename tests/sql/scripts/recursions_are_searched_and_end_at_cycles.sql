@@ -64,3 +64,16 @@ n
 2
 3
 SELECT 3
+
+WITH RECURSIVE r(n) AS (WITH ends AS (SELECT min(f) a, max(f) b FROM arcs) SELECT a FROM ends UNION ALL SELECT n + 1 FROM r, ends WHERE n < b)
+SELECT * FROM r ORDER BY n;
+---
+n
+1
+2
+3
+SELECT 3
+
+WITH RECURSIVE r(n) AS (WITH again AS (SELECT 1 FROM r) SELECT 0 UNION SELECT * FROM again) SELECT * FROM r;
+---
+42P19 recursive reference to query "r" must not appear within a subquery

@@ -24,3 +24,9 @@ SELECT 'a' SIMILAR TO 'a' ESCAPE '##';
 ---
 22025 invalid escape string
 hint: an escape is empty or one character
+
+SELECT substring('a' SIMILAR '%' ESCAPE NULL), substring('abc' FROM '-1' FOR 4), '\xff00'::bytea LIKE '_\000', 'é'::bytea LIKE '_';
+---
+substring | substring | ?column? | ?column?
+NULL | ab | t | f
+SELECT 1
