@@ -27,11 +27,10 @@ from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, IndexDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.roles import RoleDescriptor
-from dsdb.sql.functions.python_udfs import ColumnCall
 from dsdb.sql.notifications import ChannelCommands, ListenChange, Notification
 from dsdb.sql.python.vector_functions import VectorFunction
 from dsdb.sql.stage_reports import NO_REPORTS, StageReport
-from dsdb.sql.table_scan import TableScan
+from dsdb.sql.table_scan import ColumnCall, TableScan
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp

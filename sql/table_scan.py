@@ -1,5 +1,7 @@
 """What a stage reads of a table, and which rows it may leave out."""
 
+from typing import Any
+
 import msgspec
 
 from dsdb.storage.columnar.nearest.request import Nearest
@@ -37,3 +39,17 @@ class TableScan(msgspec.Struct, frozen=True, kw_only=True):
     """(column id, encoded value) of columns that are not NULL in rows whose layout lacks them (`row_codec.encode_datum`)."""
     nearest: Nearest | None = None
     """Set by a scan of a vector index."""
+
+
+class ColumnCall(msgspec.Struct, frozen=True, array_like=True):
+    """A call that adds a column to a scan (`dsdb.sql.execute.engine.column_calls`).
+
+    name: of that column; function: the key of an overload with `on_columns`; arguments: datums, and None in the place of `column`.
+    is_certain: it fails for no row, so the query relies on its results.
+    """
+
+    name: str
+    function: str
+    column: str
+    arguments: tuple[Any, ...]
+    is_certain: bool

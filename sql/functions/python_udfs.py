@@ -38,20 +38,6 @@ class PythonUdf(msgspec.Struct, frozen=True):
     on_columns: ColumnFunction | None = None
 
 
-class ColumnCall(msgspec.Struct, frozen=True, array_like=True):
-    """A call that adds a column to a scan (`dsdb.sql.execute.engine.column_calls`).
-
-    name: of that column; function: the key of an overload with `on_columns`; arguments: datums, and None in the place of `column`.
-    is_certain: it fails for no row, so the query relies on its results.
-    """
-
-    name: str
-    function: str
-    column: str
-    arguments: tuple[Any, ...]
-    is_certain: bool
-
-
 PYTHON_UDFS: dict[str, PythonUdf] = {}
 """All UDFs by their name in the engine.  Nodes send each other SQL with these names, so a name never changes its meaning."""
 

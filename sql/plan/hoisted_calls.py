@@ -26,10 +26,10 @@ from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
 from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import OVERLOADS, TYPE_CODES, Overload
-from dsdb.sql.functions.python_udfs import ColumnCall
 from dsdb.sql.plan.estimate import StatisticsOf, estimate_leaf
 from dsdb.sql.plan.partial import LeafTail
 from dsdb.sql.plan.select import LeafPlan, SelectPlan
+from dsdb.sql.table_scan import ColumnCall
 from dsdb.sql.types.sql_type import BOOL, SqlType, TypeName
 from dsdb.storage.datum import Datum
 

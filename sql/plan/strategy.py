@@ -23,7 +23,6 @@ from typing import TypeAlias
 
 import msgspec
 
-from dsdb.sql.functions.python_udfs import ColumnCall
 from dsdb.sql.plan.distributed_joins import plan_distributed
 from dsdb.sql.plan.estimate import StatisticsOf
 from dsdb.sql.plan.hoisted_calls import hoist_in_query
@@ -33,7 +32,7 @@ from dsdb.sql.plan.select import SelectPlan
 from dsdb.sql.plan.semi_joins import estimates, looked_up_max, plan_by_keys, plan_semi_joins
 from dsdb.sql.plan.stages import leaf_scan, leaf_stage, row_count
 from dsdb.sql.ports import LeafStage, StageRunner
-from dsdb.sql.table_scan import TableScan
+from dsdb.sql.table_scan import ColumnCall, TableScan
 from dsdb.sql.worker_thread import run_in_thread_if_heavy
 from dsdb.storage.datum import Datum
 

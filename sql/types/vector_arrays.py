@@ -14,7 +14,6 @@ import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb.sql.types.builtin.floats import format_real
 from dsdb.sql.types.builtin.vectors import DIMENSIONS_MAX, VectorType, vector_type
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import INT32_MAX
@@ -23,8 +22,6 @@ from dsdb.storage.encoding.row_arrow import with_items
 Matrix: TypeAlias = npt.NDArray[Any]
 _HEADER_BYTES = 4
 """Of the binary form."""
-_PLAIN_MIN, _PLAIN_MAX = 1.0001e-4, 1e6
-"""Between these, Arrow prints a float as PostgreSQL does: without an exponent."""
 
 
 def item_type(own: VectorType) -> np.dtype[Any]:
@@ -124,19 +121,3 @@ def from_binary_forms(sent: pa.Array, own: VectorType) -> pa.Array | None:
         return None
     items = data[:, _HEADER_BYTES:].view(f">{own.letter}").astype(item_type(own))
     return values_of(items) if np.isfinite(items).all() else None
-
-
-def sortable_bytes(value: bytes, own: VectorType) -> bytes:
-    """Return bytes that sort as a vector does.  Negative floats have their order reversed, and −0 equals 0."""
-    width = own.item_bytes
-    bits, sign = np.frombuffer(value, f"<u{width}"), 1 << (8 * width - 1)
-    return np.where(bits > sign, ~bits, bits | sign).astype(f">u{width}").tobytes()
-
-
-def text_of(value: bytes, own: VectorType) -> str:
-    """Print a vector.  Arrow finds the shortest digits of a float fifty times as fast as `format_real`."""
-    items = np.frombuffer(value, item_type(own)).astype(np.float32)
-    words, sizes = pa.array(items).cast(pa.string()).to_pylist(), np.abs(items)
-    for place in np.flatnonzero((sizes >= _PLAIN_MAX) | ((sizes < _PLAIN_MIN) & (sizes > 0))).tolist():
-        words[place] = format_real(float(items[place]))
-    return f"[{','.join(words)}]"

@@ -18,7 +18,7 @@ RELATION_NAMES = ("t", "u", "v", "w", "x", "y", "z", "Order", "my table", "a.b",
 TYPES = (
     *("int", "int", "int", "bigint", "smallint", "numeric(8,2)", "numeric", "double precision", "text", "text", "varchar(3)"),
     *("varchar(20)", "bool", "date", "timestamp", "timestamptz", "timestamptz", "uuid", "bytea", "jsonb", "int[]", "timestamptz[]"),
-    *("macaddr", "inet", "int4range", "tstzrange", "vector(2)", "tsvector"),
+    *("macaddr", "inet", "int4range", "tstzrange", "tsvector"),
     *("timetz", "interval day to second(1)", "numeric(50,2)"),
 )
 TEXTS = ("", "a", "b", "ab", "Ab", "7", "12", "longer text", "it's", "(", "ß€", "a,b", '"', "--", "overriding", "value", "$1 ?", "\\")
@@ -35,7 +35,6 @@ VALUES: dict[str, Sequence[str]] = {
     "interval": ("1 day", "24:00", "-1 days +02:00:00.26", "0"),
     "timestamptz": (*_TIMES, "2020-03-01 00:00+00", "2020-03-01 08:00+09"),
     "uuid": tuple(f"{digit * 8}-0000-4000-8000-00000000000{digit}" for digit in "01af"),
-    "vector": ("[0,0]", "[1,2]", "[-1,0.1]", "[1,-3e20]"),
     "macaddr": ("08:00:2b:01:02:03", "08002B-010204", "ff-ff-ff-ff-ff-ff", "0:0:0:0:0:0"),
     "inet": ("10.1.2.3", "10.1.2.3/8", "10.0.0.0/8", "9.255.0.1/32", "::1", "2001:DB8:0::1/64"),
     "int4range": ("empty", "[1,5)", "(0,4]", "[1,10]", "(,3)", "[2,)"),

@@ -30,20 +30,20 @@ from dsdb.sql.catalog.stored.corrected_functions import is_outdated
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.system_tables import virtual_schema
 from dsdb.sql.errors import UndefinedObjectError
-from dsdb.sql.functions.python_udfs import ColumnCall
 from dsdb.sql.plan.estimate import StatisticsOf, estimate_leaf, nothing_known
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.index_choice import NO_CHOICES, IndexChoice
 from dsdb.sql.plan.index_paths import IndexPath
 from dsdb.sql.plan.join_keys import KeyEdge
 from dsdb.sql.plan.partial import Partitioning
-from dsdb.sql.plan.select import LeafPlan
+from dsdb.sql.plan.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.stages import INPUT, gateway_sql, view_sql
 from dsdb.sql.plan.strategy import GatherLeaves, RunLocally, Strategy, StreamLeaf
 from dsdb.sql.plurals import counted
 from dsdb.sql.ports import LeafStage, StageRunner
 from dsdb.sql.stage_reports import FragmentCounts, StageReport
 from dsdb.sql.table.table_rows import rows_of
+from dsdb.sql.table_scan import ColumnCall
 from dsdb.sql.types.key_forms import key_text
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.key_codec import key_codec
@@ -178,6 +178,12 @@ async def explain_stages(
         found.append(stage)
     if plan.gateway is not None and plan.leaves and all(stage.estimated_given is not None for stage in found[1:]):
         found[0].estimated_given = sum(stage.estimated_given or 0 for stage in found[1:])
+    return found + _other_inputs(plan)
+
+
+def _other_inputs(plan: SelectPlan) -> list[StageLines]:
+    """Return the inputs of the gateway's query that no leaf gives."""
+    found = []
     for virtual in plan.virtual:
         shown = {name: virtual.table.columns[position].name for name, position in virtual.columns}
         found.append(

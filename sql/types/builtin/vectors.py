@@ -36,6 +36,8 @@ _HEADER = struct.Struct(">hh")
 _NUMBER = re.compile(r"[+-]?(?:(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:e[+-]?[0-9]+)?|infinity|inf|nan)", re.IGNORECASE)
 _FEW_ITEMS = 8
 """Up to so many items are printed faster one by one."""
+_PLAIN_MIN, _PLAIN_MAX = 1.0001e-4, 1e6
+"""Between these, Arrow prints a float as PostgreSQL does: without an exponent."""
 
 
 class VectorType(TypeDefinition):
@@ -143,9 +145,15 @@ class VectorType(TypeDefinition):
     def _text(self, value: bytes) -> str:
         if len(value) <= _FEW_ITEMS * self.item_bytes:
             return f"[{','.join(map(format_real, self.items(value)))}]"
-        from dsdb.sql.types.vector_arrays import text_of  # the driver starts without NumPy and Arrow
+        import numpy as np  # the driver starts without NumPy and Arrow
+        import pyarrow as pa
 
-        return text_of(value, self)
+        # Arrow finds the shortest digits of a float fifty times as fast as `format_real`.
+        items = np.frombuffer(value, f"<{self.letter}").astype(np.float32)
+        words, sizes = pa.array(items).cast(pa.string()).to_pylist(), np.abs(items)
+        for place in np.flatnonzero((sizes >= _PLAIN_MAX) | ((sizes < _PLAIN_MIN) & (sizes > 0))).tolist():
+            words[place] = format_real(float(items[place]))
+        return f"[{','.join(words)}]"
 
     def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
         """Return the function that writes a header and big-endian items."""
@@ -170,9 +178,11 @@ class VectorType(TypeDefinition):
         return self._key
 
     def _key(self, value: bytes) -> bytes:
-        from dsdb.sql.types.vector_arrays import sortable_bytes
+        import numpy as np
 
-        return sortable_bytes(value, self)
+        # Negative floats have their order reversed, and −0 equals 0.
+        bits, sign = np.frombuffer(value, f"<u{self.item_bytes}"), 1 << (8 * self.item_bytes - 1)
+        return np.where(bits > sign, ~bits, bits | sign).astype(f">u{self.item_bytes}").tobytes()
 
     def loader(self, type_: SqlType) -> Conversion | None:
         """Return the conversion to a list of floats."""
