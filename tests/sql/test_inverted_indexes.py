@@ -126,6 +126,8 @@ def test_inverted_indexes_change_no_result(seed: int, monkeypatch: pytest.Monkey
     # Small tables must take several steps, and be written by columns.
     for name, values in {
         "FIRST_ROWS": (2, 4, 32),
+        "RARE_ROWS_MAX": (4, 100),
+        "TESTED_ROWS_MAX": (0, 4),
         "STEP_ROWS_MAX": (8, 1_000),
         "ENTRIES_OF_SPAN": (0, 300),
         "ENTRIES_OF_ROW": (2, 100),
@@ -166,6 +168,7 @@ def test_a_frequent_entry_beside_a_rare_one_costs_little(monkeypatch: pytest.Mon
     async def scenario(database: LocalDatabase, session: SessionState) -> None:
         await database.run(session, "CREATE TABLE t (id int PRIMARY KEY, tags int[]); CREATE INDEX ON t USING gin (tags)")
         await database.run(session, "INSERT INTO t SELECT n, ARRAY[-1, n % 200] FROM generate_series(1, 1000) n")
+        monkeypatch.setattr(inverted_search, "FIRST_ROWS", 32)
         monkeypatch.setattr(LocalTransaction, "scan", counted)
         for query, rows in ("tags @> '{-1, 77}'", 5), ("tags @> '{-1}' ORDER BY id LIMIT 3", 3):
             read.clear()

@@ -23,7 +23,7 @@ from dsdb.sql.ports import SpanScan
 from dsdb.sql.table.inverted.operator_class import AtLeast, Between, Need
 from dsdb.storage.keys import Span, key_after, prefix_end
 
-FIRST_ROWS = 32
+FIRST_ROWS = 256
 """Rows of each entry that are read to tell rare entries from frequent ones."""
 STEP_ROWS_MAX = 16_384
 """Rows of all leaders in one step."""
@@ -31,8 +31,14 @@ REQUEST_ROWS_MAX = 16_384
 SPANS_AT_ONCE = 64
 FIRST_ENTRIES = 3
 """Entries whose first rows are read in the first request.  Each further request has twice as many."""
-ENTRIES_OF_ROW = 100
-ENTRIES_OF_SPAN = 300
+RARE_ROWS_MAX = 4_096
+"""If the leaders among the first entries have no more rows, it does not pay to look for rarer ones."""
+TESTED_ROWS_MAX = 16
+"""So few candidates are tested at once.  Mostly they all match."""
+UNREAD_WEIGHT = 10.0
+"""An entry of which nothing was read is assumed to have so many times the rows of the leaders."""
+ENTRIES_OF_ROW = 200
+ENTRIES_OF_SPAN = 1_000
 """Reading so many keys of entries costs as much as reading and testing one row, and as beginning to read an entry."""
 ENTRIES_OF_COST = 10
 """Reading so many has a cost of 1."""
@@ -78,7 +84,7 @@ class _Postings:
     def times(self, rarer: Iterable[Sequence[bytes]]) -> float:
         """Estimate how many times as many rows it has as other entries, from how many of their first rows lie among its own."""
         among = sum(bisect_right(rows, self.rows[-1]) for rows in rarer) if self.is_sorted and self.rows else 0
-        return FIRST_ROWS / max(among, _AMONG_MIN)
+        return max(len(self.rows), FIRST_ROWS) / max(among, _AMONG_MIN)
 
     def skip_to(self, row: bytes) -> None:
         """Forget the rows before one, and do not read them."""
@@ -113,16 +119,21 @@ class InvertedSearch:
         # Adjacent entries, such as trigrams, tend to have the same rows.
         unread, count = [*postings[::3], *postings[2::3], *postings[1::3]], FIRST_ENTRIES
         while True:
-            await self._read([each for each in unread[:count] if not each.is_complete], FIRST_ROWS)
-            unread, count = unread[count:], 2 * count
+            await self._read(_incomplete(unread[:count]), FIRST_ROWS)
+            unread = unread[count:]
             _weigh(postings)
             self._leaders = list(dict.fromkeys(self._cover(self._need)))
-            if not unread or all(each.is_complete for each in self._leaders):
+            if unread and count == FIRST_ENTRIES and len(self._leaders) == 1:
+                await self._read(_incomplete(self._leaders), RARE_ROWS_MAX)
+            if not unread or not _incomplete(self._leaders):
                 break
+            count *= 2
         leading = set(self._leaders)
-        self._others = sorted([each for each in postings if each not in leading], key=lambda each: each.weight)
-        for each in self._others:
-            each.weight = 0.0 if each.is_complete else each.times([leader.rows for leader in self._leaders if leader.is_sorted])
+        others = [each for each in postings if each not in leading]
+        for each in others:
+            rarer = [leader.rows for leader in self._leaders if leader.is_sorted]
+            each.weight = 0.0 if each.is_complete else each.times(rarer) if each.rows else UNREAD_WEIGHT
+        self._others = sorted(others, key=lambda each: each.weight)
         while unsorted := [each for each in self._leaders if not each.is_sorted and not each.is_complete]:
             await self._read(unsorted, REQUEST_ROWS_MAX)
 
@@ -161,7 +172,7 @@ class InvertedSearch:
                 dropped = max(1 - len(candidates) / before, DROPPED_SHARE_MIN)
             limit = int(len(candidates) * dropped * ENTRIES_OF_ROW) - ENTRIES_OF_SPAN
             waiting = [each for each in waiting if each.entries not in known and each.weight * leading < limit]
-            if not waiting:
+            if not waiting or len(candidates) <= TESTED_ROWS_MAX:
                 return candidates
             some, waiting, count = waiting[:count], waiting[count:], 2 * count
             for each in some:
@@ -187,6 +198,10 @@ class InvertedSearch:
                 await self._run.pause()
 
 
+def _incomplete(postings: Iterable[_Postings]) -> list[_Postings]:
+    return [each for each in postings if not each.is_complete]
+
+
 def _leaves(need: Need) -> Iterator[_Entries]:
     if isinstance(need, AtLeast):
         for part in need.parts:
@@ -200,7 +215,7 @@ def _weigh(postings: Sequence[_Postings]) -> None:
     begun = [each.rows for each in postings if each.is_sorted and each.rows and not each.is_complete]
     rarest = max(begun, key=lambda rows: rows[-1], default=[])
     for each in postings:
-        each.weight = len(each.rows) if each.is_complete else 2 * FIRST_ROWS * each.times([rarest])
+        each.weight = len(each.rows) if each.is_complete else 2 * max(len(rarest), FIRST_ROWS) * each.times([rarest])
 
 
 def _matching(need: Need, candidates: set[bytes], known: Mapping[_Entries, set[bytes]]) -> set[bytes]:
