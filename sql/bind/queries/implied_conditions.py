@@ -27,7 +27,9 @@ def derive_conditions(condition: exp.Expr, sources: Sequence[BaseSource]) -> Ite
     yield from (part.copy() for part in common)
     for source in sources:
         own = [[part for part in branch if _is_plain(part) and _is_of(part, source)] for branch in parts]
-        if all(own) and not all(any(part is known for known in common) for part in own[0]):
+        # An OR of one table alone would only be repeated.
+        is_simpler = sum(map(len, own)) < sum(map(len, parts))
+        if is_simpler and all(own) and not all(any(part is known for known in common) for part in own[0]):
             sides = [conjunction([part.copy() for part in branch]) for branch in own]
             yield balanced(exp.Or, [side for side in sides if side is not None])
 

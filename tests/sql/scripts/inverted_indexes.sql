@@ -88,8 +88,8 @@ EXPLAIN (COSTS OFF) SELECT id FROM t WHERE upper(title::text) LIKE upper('%fox%'
 QUERY PLAN
 Limit
   ->  Index Scan using t_upper_idx, t_body_idx on t
-        Index Cond: (((upper(title) ~~ upper('%fox%'::text)) OR (body % 'fox'::text)) AND ((upper(title) ~~ upper('%fox%'::text)) OR (body % 'fox'::text)))
-        Filter: (((upper(title) ~~ upper('%fox%'::text)) OR (body % 'fox'::text)) AND ((upper(title) ~~ upper('%fox%'::text)) OR (body % 'fox'::text)))
+        Index Cond: ((upper(title) ~~ upper('%fox%'::text)) OR (body % 'fox'::text))
+        Filter: ((upper(title) ~~ upper('%fox%'::text)) OR (body % 'fox'::text))
 Executor: rows on the gateway, or the engine if they are many
 EXPLAIN
 

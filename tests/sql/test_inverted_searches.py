@@ -26,10 +26,11 @@ COLUMNS = "id int, g text NOT NULL, doc jsonb, ints int[], texts varchar(30)[], 
 KEYS = [", PRIMARY KEY (id)", ", PRIMARY KEY (g, id DESC)", ", PRIMARY KEY (id) USING HASH WITH (buckets = 3)", ""]
 INDEXES = [
     *("doc", "doc jsonb_path_ops", "(doc -> 'a')", "ints", "texts, numbers", "n, t, ints", "s gin_trgm_ops"),
-    "upper(s) gin_trgm_ops, doc",
+    *("upper(s) gin_trgm_ops, doc", "to_tsvector('simple', s)"),
 ]
 WORDS = ["a", "ab", "abc", "Abcd", "bcd", "cab", "İstanbul", "ΟΔΟΣ", "x_y", "50%", "", "a long common start 1", "a long common start 2"]
 NUMBERS = ["0", "1", "1.0", "1.50", "1.5", "-0.0", "100", "1e2"]
+TERMS = ["a", "ab:*", "abc", "!abc", "long", "b:*", "(cab | !a)", "οδ:*", "bcd:A"]
 REGEX_PARTS = ["abc", "bcd", "cab", "a", " ", "b?", "c*", "d+", ".", "[a-c]", r"\w", "(abc|bcd)", "(cab)?", "|", "^", "$", "c{0,2}", "οδος"]
 
 
@@ -89,6 +90,7 @@ class Writer:
                 f"s {choose(['~', '~*'])} {quoted_text(''.join(self.some(REGEX_PARTS, 4)))}",
                 f"s {choose(['%', '%>', '%>>', '=', '^@'])} {self.value('s')}",
                 f"{scalar} {choose(['=', '<', '<=', '>', '>='])} {self.value(scalar)}",
+                f"to_tsvector('simple', s) @@ to_tsquery('simple', '{choose(TERMS)} {choose(['&', '|', '<->'])} {choose(TERMS)}')",
                 f"{scalar} IN ({self.value(scalar)}, {self.value(scalar)})",
                 choose(["id > 20", "g = 'x'", "id BETWEEN 10 AND 70", "n > 100"]),
             ]
