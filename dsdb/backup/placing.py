@@ -26,6 +26,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.kinds.named_types import with_each_type
@@ -111,11 +112,15 @@ class Placing:
                     raise DatatypeMismatchError(message, hint="Rename the type, or restore into another database.")
 
     def _check_existing(self, wanted: Sequence[Part], new_ids: NewIds, draft: Catalog) -> None:
-        """Check the domains and routines of the target that stand for those of the backup.  Raises SqlErrors."""
+        """Check the domains, configurations and routines of the target that stand for those of the backup.  Raises SqlErrors."""
         for part in wanted:
             existing = self._catalog.member(self.ids[id_of(part)])
             if isinstance(part, DomainDescriptor) and isinstance(existing, DomainDescriptor):
                 check_domain(with_each_type(new_ids.renumbered(self._with_labels(part)), draft.present_type), existing)
+            elif isinstance(part, ConfigurationDescriptor) and isinstance(existing, ConfigurationDescriptor):
+                if part.mapping != existing.mapping:
+                    message = f'{part.noun} "{part.name}" differs from that in the backup'
+                    raise DatatypeMismatchError(message, hint="Rename it, or restore into another database.")
             elif isinstance(part, RoutineDescriptor) and isinstance(existing, RoutineDescriptor):
                 # The columns that the backup's body reads need not exist.
                 saved = with_each_type(new_ids.renumbered(_replace(part, references=())), draft.present_type)

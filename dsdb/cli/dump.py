@@ -45,7 +45,7 @@ SCHEMA = "schema.sql"
 _PUBLIC = "public"
 _PLAIN = ("sequence", "position", "table")
 """Kinds of statements that dumps of version 1 have, for objects in schema `public`."""
-_FIRST = ("setting", "schema", "extension", "type", "routine", "sequence")
+_FIRST = ("setting", "schema", "extension", "configuration", "type", "routine", "sequence")
 """Kinds of statements that can come before all tables."""
 _NEXTVAL = re.compile(r"nextval\('(.*)'\)")
 _SCHEMA = re.compile(r"CREATE SCHEMA (.*)", re.DOTALL)

@@ -19,6 +19,7 @@ from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, IndexGarba
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import write_changes
 from dsdb.sql.catalog.code.domains import DomainDescriptor
+from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
 from dsdb.sql.catalog.code.triggers import fire_alike
 from dsdb.sql.catalog.compatibility import can_coexist, can_outlive
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
@@ -29,6 +30,7 @@ from dsdb.sql.catalog.rights import InSchema
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.stored.indexed_routines import changed_code, check_indexed_routines, has_indexed_routines
 from dsdb.sql.catalog.stored.needed_ids import needed_ids, place_and_name
+from dsdb.sql.catalog.stored.texts import ids_in, texts_of
 from dsdb.sql.errors import DependentObjectsError, SerializationError
 from dsdb.sql.ports import Transaction
 from dsdb.sql.types.enum_labels import EnumLabels
@@ -113,6 +115,7 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
         except DependentObjectsError as error:
             raise SerializationError("could not serialize access: a function of an index was changed meanwhile", hint=_AGAIN) from error
         _check_domains(self.changes, applied)
+        _check_configurations(self.changes, self.catalog, catalog, applied)
         return msgspec.structs.replace(self, catalog=applied)
 
     def write(self, txn: Transaction, catalog: Catalog) -> int:
@@ -215,6 +218,18 @@ def _check_needs(changes: Changes, seen: Catalog, applied: Catalog) -> None:
             if (number in before or place_and_name(number, seen)) and place_and_name(number, applied) is None:
                 message = f'could not serialize access: an object that "{holder.name}" uses was dropped at the same time'
                 raise SerializationError(message, hint=_AGAIN)
+
+
+def _check_configurations(changes: Changes, own: Catalog, others: Catalog, applied: Catalog) -> None:
+    """Check that the text search configurations in each table have the mappings with which its lexemes were computed."""
+    tables = {new.table_id: (new, own) for _, new in changes.values() if isinstance(new, TableDescriptor)}
+    for number in sorted({new.database_id for _, new in changes.values() if isinstance(new, ConfigurationDescriptor)}):
+        tables = {table.table_id: (table, others) for table in applied.tables(number)} | tables
+    for table, seen in [each for each in tables.values() if each[0].query is None]:
+        for number in [number for stored in texts_of(table) if "::regconfig" in stored.text for number in sorted(ids_in(stored.text))]:
+            old, new = seen.member(number), applied.member(number)
+            if isinstance(old, ConfigurationDescriptor) and isinstance(new, ConfigurationDescriptor) and old.mapping != new.mapping:
+                raise changed_by_others(new if seen is own else table, others)
 
 
 def _check_domains(changes: Changes, applied: Catalog) -> None:

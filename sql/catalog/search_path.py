@@ -18,9 +18,11 @@ from functools import lru_cache
 from dsdb.sql.catalog.code.collations import CollationDescriptor, of_stored_name
 from dsdb.sql.catalog.code.extensions import ExtensionDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.kinds.named_types import id_of_type, named_type
+from dsdb.sql.catalog.object_ids import descriptor_id
 from dsdb.sql.catalog.rights import EVERY_RIGHT, Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.stored.row_types import row_type_of
@@ -35,9 +37,10 @@ from dsdb.sql.errors import (
     UndefinedTableError,
     WrongObjectTypeError,
 )
-from dsdb.sql.names import hint_of_like, quoted_name
+from dsdb.sql.names import hint_of_like, name_parts, quoted_name
 from dsdb.sql.ports import CatalogSnapshot
 from dsdb.sql.types.collation import DEFAULT_NAME, Collation, built_in_collation
+from dsdb.sql.types.search.configurations import built_in_configuration
 from dsdb.sql.types.sql_type import SqlType, TypeName
 
 PUBLIC_SCHEMA = "public"
@@ -197,6 +200,24 @@ class Names:
         if own == (None if implied is None else implied.item_collation):
             return ""
         return f" COLLATE {'.'.join(map(quoted_name, (DEFAULT_NAME,) if own is None else self.collation_parts(own)))}"
+
+    def configurations(self) -> list[ConfigurationDescriptor]:
+        """List the text search configurations that users have created."""
+        return [each for each in self.catalog.members(self.database_id) if isinstance(each, ConfigurationDescriptor)]
+
+    def configuration(self, parts: Sequence[str]) -> ConfigurationDescriptor | None:
+        """Find one of them; None if there is none, or a built-in one hides it."""
+        members = (each for schema_id in self._schema_ids(parts) for each in self.catalog.members_named(schema_id, parts[-1]))
+        return (
+            None if built_in_configuration(parts) else next((each for each in members if isinstance(each, ConfigurationDescriptor)), None)
+        )
+
+    def configuration_in_text(self, text: str) -> ConfigurationDescriptor | None:
+        """Do the same for the text of a dotted name or an oid.  An oid may be of another database, whose rows a restore computes."""
+        if not (text.isascii() and text.isdecimal()):
+            return self.configuration(name_parts(text))
+        found = self.catalog.member(descriptor_id(int(text[:20])))
+        return found if isinstance(found, ConfigurationDescriptor) else None
 
     def extension_schema(self, name: str | None) -> str | None:
         """Return the schema that CREATE EXTENSION has given an extension; None if its members are in pg_catalog."""

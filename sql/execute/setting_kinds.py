@@ -18,11 +18,12 @@ import msgspec
 
 from dsdb.sql.catalog.cluster_settings import ISOLATION_MODES
 from dsdb.sql.catalog.search_path import parse_search_path
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, UndefinedObjectError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError
+from dsdb.sql.names import name_parts, quoted_name
 from dsdb.sql.parse.transaction_statements import LEVELS
 from dsdb.sql.types.calendar import SECOND_MICROSECONDS
 from dsdb.sql.types.encodings import ENCODINGS
-from dsdb.sql.types.search.configurations import configuration_named
+from dsdb.sql.types.search.configurations import built_in_configuration
 from dsdb.sql.types.styles.formats import INTERVAL_STYLES, read_date_style
 from dsdb.sql.types.time_zone import fixed_zone, named_zone
 
@@ -135,10 +136,10 @@ def _extra_checks(text: str) -> str | None:
 
 
 def _search_configuration(text: str) -> str | None:
-    try:
-        return f"pg_catalog.{configuration_named(text)}"
-    except UndefinedObjectError:
-        return None
+    """Read the name of a configuration.  That of a user needs its schema, and is looked up by each statement that uses it."""
+    if (name := built_in_configuration(parts := name_parts(text))) is not None:
+        return f"pg_catalog.{name}"
+    return ".".join(map(quoted_name, parts)) if len(parts) == 2 and parts[0] != "pg_catalog" else None
 
 
 def _search_path(text: str) -> str:

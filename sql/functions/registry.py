@@ -107,6 +107,8 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True):
     """Whether `evaluate` takes the session's number as a last argument (`catalog_functions`)."""
     setting: str | None = None
     """The setting of the session whose value `evaluate` takes as a last argument, of type TEXT."""
+    setting_reader: str = "current_setting"
+    """The function that gives this value for the setting's name."""
     on_columns: ColumnFunction | None = None
     """Computes `evaluate` for many rows at once.  It also takes a datum in place of all arrays but one."""
     plain_function: str | None = None

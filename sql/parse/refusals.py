@@ -40,7 +40,7 @@ def refuse_kind(tokens: Sequence[Token]) -> None:
     if keywords(tokens[1:3]) == ["OR", "REPLACE"] and len(tokens) > 3 and keyword(tokens[3]) in _HINTS:
         kind = keyword(tokens[3])
     if kind in _MISSING_KINDS:
-        second = keywords(tokens[2:3]) if kind in _FIRST_OF_TWO else []
+        second = keywords(tokens[2 : 4 if kind == "TEXT" else 3]) if kind in _FIRST_OF_TWO else []
         raise _missing(" ".join([verb, kind, *second]), tokens[0], _HINTS.get(kind))
     if kind not in _KINDS:
         raise syntax_error(tokens[1])

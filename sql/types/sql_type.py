@@ -49,7 +49,7 @@ CLOCK_TYPES = frozenset({TypeName.TIME, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ
 """Types with seconds."""
 OBJECT_NAMES = frozenset(
     {TypeName.REGCLASS, TypeName.REGTYPE, TypeName.REGPROC, TypeName.REGPROCEDURE, TypeName.REGNAMESPACE, TypeName.REGROLE}
-)
+) | {TypeName.REGDICTIONARY}
 """Types of oids that are written as the name of their object."""
 
 

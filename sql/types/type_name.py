@@ -73,6 +73,7 @@ class TypeName(enum.IntEnum):
     REGCONFIG = 54
     VECTOR = 55
     HALFVEC = 56
+    REGDICTIONARY = 59
     MACADDR8 = 60
     INT4RANGE = 61
     INT8RANGE = 62

@@ -61,6 +61,39 @@ def test_values_take_every_way(clients: tuple[Connection, psycopg.Connection], t
         assert copied.execute("SELECT count(*) FROM posts WHERE tags @@ wanted").fetchall() == [(MANY,)]
 
 
+MIGRATION = """
+CREATE TEXT SEARCH CONFIGURATION public.french (COPY = french);
+ALTER TEXT SEARCH CONFIGURATION public.french ALTER MAPPING FOR word WITH unaccent, french_stem;
+CREATE INDEX by_name ON places USING gin (to_tsvector('public.french', name));
+ALTER TABLE places ADD words tsvector GENERATED ALWAYS AS (to_tsvector('public.french', name)) STORED;
+"""
+
+
+def test_own_configurations(clients: tuple[Connection, psycopg.Connection], tmp_path: Path) -> None:  # noqa: F811
+    own, other = clients
+    own.execute(f"CREATE TABLE places AS SELECT n, 'Hôtels ' || n AS name FROM generate_series(1, {MANY}) AS n")
+    other.execute(MIGRATION)
+    own.execute("ANALYZE places")
+    search = "SELECT words FROM places WHERE to_tsvector('public.french', name) @@ plainto_tsquery($1, 'hotel 7') ORDER BY n"
+    assert "by_name" in str(own.execute(f"EXPLAIN {search}", ("public.french",)).fetchall())
+    assert other.execute(search.replace("$1", "%s::regconfig"), ("public.french",)).fetchall() == [("'7':2 'hotel':1",)]
+    for copied in copies(own, tmp_path):
+        copied.execute("INSERT INTO places VALUES (0, '7 hôtels')")
+        assert copied.execute(search, ("public.french",)).fetchall() == [("'7':1 'hotel':2",), ("'7':2 'hotel':1",)]
+
+
+def test_a_mapping_does_not_change_under_a_new_index(clients: tuple[Connection, psycopg.Connection]) -> None:  # noqa: F811
+    own, other = clients
+    index, change = "CREATE INDEX ON t USING gin (to_tsvector('c', a))", "ALTER TEXT SEARCH CONFIGURATION c DROP MAPPING FOR word"
+    for slow, fast in ((index, change), (change, index)):
+        own.execute("CREATE TABLE t (a text); CREATE TEXT SEARCH CONFIGURATION c (COPY = english)")
+        other.execute(f"BEGIN; {slow}")
+        own.execute(fast)
+        with pytest.raises(psycopg.errors.SerializationFailure):
+            other.execute("COMMIT")
+        own.execute("DROP TABLE t; DROP TEXT SEARCH CONFIGURATION c")
+
+
 DJANGO = """
 import sys, django
 from django.conf import settings

@@ -36,7 +36,7 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import SELECT
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.search_path import Names, schema_name
-from dsdb.sql.catalog.stored.indexed_routines import has_indexed_routines
+from dsdb.sql.catalog.stored.indexed_routines import has_indexed_ids
 from dsdb.sql.catalog.system_tables import is_virtual, virtual_schema
 from dsdb.sql.errors import (
     AmbiguousColumnError,
@@ -253,7 +253,7 @@ def base_source(state: QueryState, table: TableDescriptor) -> BaseSource:
     )
     source = BaseSource(state.input_name(), table, positions)
     source.columns, source.access, source.is_in_policy = columns, state.row_access, bool(state.policy_tables)
-    if has_indexed_routines(table):
+    if has_indexed_ids(table):
         source.names = Names(whole_database(state.catalog, table.database_id), state.database_id, state.database, ())
     return source
 

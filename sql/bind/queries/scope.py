@@ -132,7 +132,7 @@ class BaseSource:
         self.is_in_policy = False
         """Whether a policy's sub-query reads it, which reads the present also in a statement about the past."""
         self.names: Names | None = None
-        """Finds the users' functions of its indexes, if they have any."""
+        """Finds the users' objects in its indexes, if they have any."""
 
     @property
     def is_stored(self) -> bool:

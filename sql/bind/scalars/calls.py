@@ -12,6 +12,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import call_of, constant, constant_of, declared_type, is_constant, mark, nullable_of, type_of
 from dsdb.sql.bind.rewrites.hypothetical_rows import as_counts, is_hypothetical
 from dsdb.sql.bind.routines.calls import Resolved, resolve_function
+from dsdb.sql.bind.routines.configured_calls import CONFIGURED_CALLS
 from dsdb.sql.bind.routines.inlining import bind_routine_call
 from dsdb.sql.bind.scalars.binder import Binder, refuse_unread, rule
 from dsdb.sql.bind.scalars.coerce import (
@@ -247,6 +248,7 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
     **dict.fromkeys(_CLOCKS, _bind_rounded_now),
     **dict.fromkeys(_SETTINGS, _bind_setting),
     **DERIVED_CALLS,
+    **CONFIGURED_CALLS,
     **JSON_CALLS,
     **dict.fromkeys(
         RECORD_FUNCTIONS, lambda node, arguments, binder: populated(node.name, list(map(binder.bind, arguments)), position_of(node))

@@ -189,7 +189,7 @@ def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None, *,
     if overload.reads_catalog:
         fitted.append(session_number())
     if overload.setting is not None:
-        fitted.append(make_call("current_setting", [constant(overload.setting, TEXT)], None))
+        fitted.append(make_call(overload.setting_reader, [constant(overload.setting, TEXT)], None))
     if node is None or overload.setting is not None:
         node = exp.Anonymous(this=name, expressions=fitted)
     else:

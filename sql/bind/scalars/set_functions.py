@@ -34,6 +34,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.functions import BY_NAME
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.decimals import decimal_of
+from dsdb.sql.functions.search.conversion import CONFIGURATION_CALL
 from dsdb.sql.functions.sets import ORDINALITY, SERIES
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.search.documents import TSVECTOR
@@ -76,6 +77,8 @@ def set_columns(name: str, nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr],
     if any(isinstance(node, exp.Array) and not node.expressions for node in nodes):
         hint = "Explicitly cast to the desired type, for example ARRAY[]::integer[]."
         raise IndeterminateTypeError("cannot determine type of empty array", hint=hint, position=position)
+    if name == "ts_debug" and len(nodes) == 2:
+        nodes = [exp.Anonymous(this=CONFIGURATION_CALL, expressions=[nodes[0].copy()]), nodes[1]]
     return SET_FUNCTIONS[name](name, list(map(bind, nodes)), position)
 
 

@@ -3,6 +3,7 @@
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import constant, constant_of, is_constant, is_literal, mark, nullable_of, type_of
+from dsdb.sql.bind.routines.configured_calls import refuse_own_configuration
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, to_domain, unify
@@ -23,6 +24,7 @@ from dsdb.sql.functions.time_zones import ZONE_FIELDS
 from dsdb.sql.parse.objects.collation_statements import collation_parts
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.builtin.timetz import TIMETZ
+from dsdb.sql.types.search.configurations import REGCONFIG
 from dsdb.sql.types.sql_type import (
     BIT,
     BYTEA,
@@ -67,7 +69,10 @@ def _bind_cast(node: exp.Expr, binder: Binder) -> exp.Expr:
     target = type_from(node.args["to"], binder.context.find_type)
     if target.element is not None and _is_written_out(node.this):
         return cast_to(_array_as(node.this, target.element.base, binder), target)
-    return cast_to(binder.bind(node.this), target)
+    operand = binder.bind(node.this)
+    if target == REGCONFIG:
+        refuse_own_configuration(operand, binder)
+    return cast_to(operand, target)
 
 
 def _is_written_out(node: exp.Expr) -> bool:

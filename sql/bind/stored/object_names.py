@@ -120,7 +120,7 @@ def put_collation_names(tree: exp.Expr, names: Names) -> None:
 
 
 def put_constant_names(tree: exp.Expr, names: Names) -> None:
-    """Put names in the place of the oids in constants of type regclass, regtype and regnamespace."""
+    """Put names in the place of the oids in constants of type regclass, regtype, regnamespace and regconfig."""
     for cast in tree.find_all(exp.Cast):
         if cast.this.is_string and cast.this.name.isdecimal():
             parts = _parts_of_oid(descriptor_id(int(cast.this.name)), type_of_name(cast.to), names)
@@ -142,6 +142,8 @@ def _parts_of_oid(number: int, type_: SqlType | None, names: Names) -> tuple[str
             return (found.name,) if names.relation((found.name,)) == found else (names.schema_of(found), found.name)
         case TypeName.REGTYPE if (named := names.type_by_id(number)) is not None:
             return names.type_parts(named)
+        case TypeName.REGCONFIG if (member := names.catalog.member(number)) is not None:
+            return (member.name,) if names.configuration((member.name,)) == member else (names.schema_of(member), member.name)
         case TypeName.REGNAMESPACE if (schema := names.catalog.schema_by_id(number)) is not None:
             return (schema.name,)
     return ()

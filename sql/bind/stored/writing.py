@@ -39,6 +39,7 @@ from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.names import name_parts, quoted_name
 from dsdb.sql.parse.parser import parse_type
+from dsdb.sql.types.search.configurations import REGCONFIG
 from dsdb.sql.types.sql_type import BOOL, INT, OBJECT_NAMES, SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
 from dsdb.sql.types.time_fields import clock_word
@@ -155,6 +156,8 @@ def _type_node(type_: SqlType) -> exp.DataType:
 
 
 def _final_text(text: str, type_: SqlType, names: Names, now: int | None) -> str:
+    if type_ == REGCONFIG and (found := names.configuration_in_text(text)) is not None:
+        return str(object_oid(found.configuration_id))
     if type_.name in OBJECT_NAMES:
         return text if text.isdecimal() or text == "-" else _object_text(text, type_, names)
     if type_.is_text or type_ != type_.shown or (now is None and clock_word(text) is not None):

@@ -10,11 +10,13 @@ from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.extensions import ExtensionDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
 from dsdb.sql.catalog.kinds.member import Member
 
 _DESCRIPTORS: tuple[type[Member], ...] = (
     CollationDescriptor,
     CompositeDescriptor,
+    ConfigurationDescriptor,
     DomainDescriptor,
     ExtensionDescriptor,
     RoutineDescriptor,

@@ -13,7 +13,7 @@ from dsdb.sql.catalog.catalog import Changes
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, SchemaDescriptor, TableDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, parse_search_path
-from dsdb.sql.catalog.stored.texts import routine_ids_in
+from dsdb.sql.catalog.stored.texts import ids_in, routine_ids_in
 from dsdb.sql.errors import DependentObjectsError
 from dsdb.sql.ports import CatalogSnapshot
 
@@ -39,6 +39,11 @@ def indexed_routine_ids(index: IndexDescriptor) -> set[int]:
 def has_indexed_routines(table: TableDescriptor) -> bool:
     """Tell whether an index of a table calls a user's function."""
     return any(indexed_routine_ids(index) for index in table.indexes if index.expressions or index.predicate)
+
+
+def has_indexed_ids(table: TableDescriptor) -> bool:
+    """Tell whether an index of a table names any object of a user, so that binding it needs the catalogue."""
+    return any(ids_in(text) for index in table.indexes for text in (index.predicate, *[key.text for key in index.expressions]) if text)
 
 
 def routines_of_indexes(table: TableDescriptor, catalog: CatalogSnapshot) -> list[int]:

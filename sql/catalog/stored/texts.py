@@ -6,7 +6,7 @@ A stored text is SQL in which ids stand for the objects that a user can rename:
     '8589934592'::pg_enum."57"       its label with that number; for an array, '{8589934592}'::pg_enum."57"[]
     pg_proc."57".gross(price)        a call of the function with id 57, which was then called gross
     COLLATE pg_collation."57".…      the collation with id 57 (`code.collations`)
-    '16390'::regclass                the relation with that oid; regtype and regnamespace likewise
+    '16390'::regclass                the relation with that oid; regtype, regnamespace and regconfig likewise
 
 Columns of the table itself have their names, and change with the same descriptor.  The tables of a query have `ViewReference`s.
 
@@ -35,7 +35,7 @@ OID_END = 1 << 30
 """Oids from here on belong to array types, indexes and constraints, which have no ids of their own."""
 
 _ID = re.compile(
-    r"""'(?P<oid>\d+)'::reg(?:class|type|namespace)\b|"""
+    r"""'(?P<oid>\d+)'::reg(?:class|type|namespace|config)\b|"""
     rf"""\b(?:{TYPE_SCHEMA}|{LABEL_SCHEMA}|{COLLATION_SCHEMA}|(?P<routine>{ROUTINE_SCHEMA}))\."(?P<type>\d+)"|"""
     r"""'(?:[^']|'')*'|"(?:[^"]|"")*\""""
 )

@@ -18,6 +18,7 @@ from dsdb.sql.execute.objects.schemas import (
     plan_create_schema,
     plan_drop_database,
 )
+from dsdb.sql.execute.objects.search_configurations import plan_create_configuration, plan_mapping
 from dsdb.sql.execute.objects.truncate import plan_truncate
 from dsdb.sql.execute.services import Plan
 from dsdb.sql.execute.triggers.definitions import plan_create_trigger
@@ -38,6 +39,7 @@ from dsdb.sql.parse.objects.domain_statements import DomainStatement
 from dsdb.sql.parse.objects.extension_statements import ExtensionStatement
 from dsdb.sql.parse.objects.kind_statements import AlterObject, CommentOnObject, DropObjects
 from dsdb.sql.parse.objects.routine_statements import AlterRoutineStatement, CreateRoutineStatement
+from dsdb.sql.parse.objects.search_statements import CreateConfigurationStatement, MappingStatement
 from dsdb.sql.parse.objects.trigger_statements import CreateTriggerStatement
 
 PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
@@ -48,6 +50,8 @@ PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
     CompositeStatement: CompositePlan,
     DomainStatement: DomainPlan,
     CreateRoutineStatement: CreateRoutinePlan,
+    CreateConfigurationStatement: plan_create_configuration,
+    MappingStatement: plan_mapping,
     ExtensionStatement: plan_extension,
     CreateTriggerStatement: plan_create_trigger,
     AlterRoutineStatement: plan_alter_routine,

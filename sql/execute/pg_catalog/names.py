@@ -16,6 +16,7 @@ from dsdb.sql.execute.pg_catalog.composite_rows import composites
 from dsdb.sql.execute.pg_catalog.definitions import short_name
 from dsdb.sql.execute.pg_catalog.routine_names import read_function, read_signature, write_function, write_signature
 from dsdb.sql.execute.pg_catalog.shown import USER_OID, Shown, relation_oid
+from dsdb.sql.functions.search.dictionaries import DICTIONARIES, dictionary_named
 from dsdb.sql.names import name_parts, quoted_name
 from dsdb.sql.types.sql_type import array_of
 from dsdb.sql.types.type_ids import TYPE_ENTRIES, entry_of
@@ -90,6 +91,11 @@ def _role_id(shown: Shown, text: str) -> int:
     return USER_OID if role is None else role_oid(role.role_id)
 
 
+def _dictionary_name(shown: Shown, oid: int) -> str | None:
+    name = next((name for name, known in DICTIONARIES.items() if known == oid), None)
+    return name and ".".join([*map(quoted_name, shown.names.extension_qualifiers(name)), name])
+
+
 _READERS: dict[str, Callable[[Shown, str], int]] = {
     "regclass": relation_id,
     "regtype": _type_id,
@@ -97,6 +103,7 @@ _READERS: dict[str, Callable[[Shown, str], int]] = {
     "regprocedure": read_signature,
     "regnamespace": _schema_id,
     "regrole": _role_id,
+    "regdictionary": lambda _, text: DICTIONARIES[dictionary_named(name_parts(text))],
 }
 _WRITERS: dict[str, Callable[[Shown, int], str | None]] = {
     "regclass": _relation_name,
@@ -104,6 +111,7 @@ _WRITERS: dict[str, Callable[[Shown, int], str | None]] = {
     "regproc": write_function,
     "regprocedure": write_signature,
     "regnamespace": _schema_name,
+    "regdictionary": _dictionary_name,
     "regrole": lambda shown, oid: None if (name := shown.role_name(oid)) is None else quoted_name(name),
 }
 

@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Sequence
 from functools import cached_property
 from typing import Any
 
+from dsdb.sql.bind.routines.configured_calls import configuration_in
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import descriptor_id, object_oid, rule_oid
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError, UndefinedObjectError
@@ -21,6 +22,7 @@ from dsdb.sql.execute.pg_catalog.domain_rows import domain_check_definition
 from dsdb.sql.execute.pg_catalog.has_privilege import has_privilege, has_role
 from dsdb.sql.execute.pg_catalog.names import read_object, relation_id, write_object
 from dsdb.sql.execute.pg_catalog.routine_rows import ROUTINE_FUNCTIONS
+from dsdb.sql.execute.pg_catalog.search_rows import configuration_is_visible
 from dsdb.sql.execute.pg_catalog.shown import Shown, relation_oid
 from dsdb.sql.execute.pg_catalog.sizes import SIZE_FUNCTIONS, range_sizes
 from dsdb.sql.execute.pg_catalog.trigger_rows import constraint_definition, trigger_definition
@@ -174,6 +176,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "OBJECT_ID": read_object,
     "OBJECT_IDS": _of_items(read_object),
     "OBJECT_NAME": write_object,
+    "CONFIGURATION_SETTING": lambda shown, name: configuration_in(shown.names, shown.execution.session.setting(name)),
     "OBJECT_NAMES": _of_items(write_object),
     "acldefault": default_list,
     "col_description": column_comment,
@@ -235,6 +238,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "shobj_description": shared_comment,
     # Users create relations, types and routines.  All other objects are in schema pg_catalog.
     **{f"pg_{kind}_is_visible": lambda *_: True for kind in VISIBLE},
+    "pg_ts_config_is_visible": configuration_is_visible,
     "pg_table_is_visible": _is_visible,
     "pg_type_is_visible": _type_is_visible,
     **ROUTINE_FUNCTIONS,

@@ -1,29 +1,38 @@
-"""Rows of the tables about full-text search, whose objects are all built in."""
+"""Rows of the tables about full-text search."""
 
-from dsdb.sql.catalog.object_ids import ROOT_OID
+from dsdb.sql.catalog.object_ids import ROOT_OID, object_oid, role_oid, schema_oid
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
-from dsdb.sql.functions.search.dictionaries import DICTIONARIES, dictionaries_of, stop_words
-from dsdb.sql.functions.search.tokens import TOKEN_TYPES
+from dsdb.sql.functions.search.dictionaries import DICTIONARIES, UNACCENT, mapping_of, stop_words
+from dsdb.sql.functions.search.tokens import PARSER_OID, TOKEN_TYPES
 from dsdb.sql.types.search.configurations import CONFIGURATIONS, SIMPLE
 
 _CATALOG_ID = SCHEMA_OIDS["pg_catalog"]
-_PARSER_OID = 3_722
-_TEMPLATES = {SIMPLE: 3_727, "snowball": 13_400}
+_TEMPLATES = {SIMPLE: 3_727, "snowball": 13_400, UNACCENT: 13_398}
 
 
-def configuration_rows(_: Shown, __: Wanted) -> Rows:
+def configuration_rows(shown: Shown, _: Wanted) -> Rows:
     """Yield pg_ts_config."""
     for name, oid in CONFIGURATIONS.items():
-        yield {"oid": oid, "cfgname": name, "cfgnamespace": _CATALOG_ID, "cfgowner": ROOT_OID, "cfgparser": _PARSER_OID}
+        yield {"oid": oid, "cfgname": name, "cfgnamespace": _CATALOG_ID, "cfgowner": ROOT_OID, "cfgparser": PARSER_OID}
+    for each in shown.names.configurations():
+        row: Fields = {"oid": object_oid(each.configuration_id), "cfgname": each.name, "cfgparser": PARSER_OID}
+        yield row | {"cfgnamespace": schema_oid(each.schema_id), "cfgowner": role_oid(each.owner_id)}
 
 
-def mapping_rows(_: Shown, __: Wanted) -> Rows:
+def configuration_is_visible(shown: Shown, oid: int) -> bool:
+    """Tell whether a configuration's name finds it without a schema."""
+    found = shown.names.configuration_in_text(str(oid))
+    return found is None or shown.names.configuration((found.name,)) == found
+
+
+def mapping_rows(shown: Shown, _: Wanted) -> Rows:
     """Yield pg_ts_config_map."""
-    for name, oid in CONFIGURATIONS.items():
-        for number, kind in enumerate(TOKEN_TYPES, start=1):
-            if (dictionary := dictionaries_of(name).get(kind)) is not None:
-                yield {"mapcfg": oid, "maptokentype": number, "mapseqno": 1, "mapdict": DICTIONARIES[dictionary]}
+    mappings = {oid: mapping_of(name) for name, oid in CONFIGURATIONS.items()}
+    for oid, mapping in (mappings | {object_oid(each.configuration_id): each.mapping for each in shown.names.configurations()}).items():
+        for kind, names in mapping:
+            for place, name in enumerate(names, start=1):
+                yield {"mapcfg": oid, "maptokentype": list(TOKEN_TYPES).index(kind) + 1, "mapseqno": place, "mapdict": DICTIONARIES[name]}
 
 
 def dictionary_rows(_: Shown, __: Wanted) -> Rows:
@@ -32,12 +41,12 @@ def dictionary_rows(_: Shown, __: Wanted) -> Rows:
         language = name.removesuffix("_stem")
         options = f"language = '{language}'" + (f", stopwords = '{language}'" if language in stop_words() else "")
         row: Fields = {"oid": oid, "dictname": name, "dictnamespace": _CATALOG_ID, "dictowner": ROOT_OID}
-        yield row | {"dicttemplate": _TEMPLATES.get(name, _TEMPLATES["snowball"]), "dictinitoption": None if name == SIMPLE else options}
+        yield row | {"dicttemplate": _TEMPLATES.get(name, _TEMPLATES["snowball"]), "dictinitoption": None if name == language else options}
 
 
 def parser_rows(_: Shown, __: Wanted) -> Rows:
     """Yield pg_ts_parser."""
-    yield {"oid": _PARSER_OID, "prsname": "default", "prsnamespace": _CATALOG_ID}
+    yield {"oid": PARSER_OID, "prsname": "default", "prsnamespace": _CATALOG_ID}
 
 
 def template_rows(_: Shown, __: Wanted) -> Rows:

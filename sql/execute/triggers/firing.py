@@ -72,7 +72,7 @@ class Trigger:
         if table.visible is not None:
             old, new = old and table.visible(old), new and table.visible(new)
         if self._call is None:
-            return fire_built_in(trigger, table.table, self.command, old, new)
+            return fire_built_in(trigger, table.table, self.command, old, new, execution)
         event = TriggerEvent(
             name=trigger.name,
             when=trigger.timing,

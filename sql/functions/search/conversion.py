@@ -3,19 +3,20 @@
 import json
 import re
 from collections.abc import Callable, Collection, Iterator, Sequence
-from functools import lru_cache
+from functools import lru_cache, partial
 from itertools import chain
 from typing import Any
 
 import msgspec
 
-from dsdb.sql.errors import InvalidParameterError, UndefinedObjectError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, UndefinedObjectError
+from dsdb.sql.functions.extensions.accents import unaccent
 from dsdb.sql.functions.registry import Volatility, define
-from dsdb.sql.functions.search.dictionaries import analyzer_of, dictionaries_of, dictionary_named, lexeme_of
-from dsdb.sql.functions.search.tokens import TOKEN_TYPES, tokens_of
-from dsdb.sql.names import name_parts
+from dsdb.sql.functions.search.dictionaries import UNACCENT, analyzer_of, dictionary_named, lexeme_of, mapping_of
+from dsdb.sql.functions.search.tokens import PARSER_OID, TOKEN_TYPES, tokens_of
+from dsdb.sql.names import name_parts, quoted_name
 from dsdb.sql.types.array_format import text_of_items
-from dsdb.sql.types.search.configurations import DEFAULT_CONFIGURATION, configuration_named
+from dsdb.sql.types.search.configurations import CONFIGURATIONS, DEFAULT_CONFIGURATION, configuration_named
 from dsdb.sql.types.search.documents import PLACES_MAX, POSITION_MAX, checked_size, quoted_lexeme
 from dsdb.sql.types.search.queries import AND, PHRASE, query_text
 from dsdb.sql.types.search.query_syntax import CACHED_QUERIES_MAX, query_of_words, read_query, read_web_query
@@ -26,19 +27,32 @@ _JSON_KINDS = ("string", "numeric", "boolean", "key")
 _KINDS_HINT = 'Possible values are: "string", "numeric", "boolean", "key", and "all".'
 _TYPE_NUMBERS = {kind: str(number) for number, kind in enumerate(TOKEN_TYPES, start=1)}
 
-_default = lru_cache(CACHED_QUERIES_MAX)(configuration_named)
+CONFIGURATION_CALL = "CONFIGURATION"
+define_with_default = partial(
+    define, engine="{udf}", setting=DEFAULT_CONFIGURATION, setting_reader="CONFIGURATION_SETTING", volatility=Volatility.STABLE
+)
+"""Defines a function whose `evaluate` takes the session's configuration as a last argument."""
 
 
 def define_configured(name: str, arguments: str, result: str, evaluate: Callable[..., Any]) -> None:
     """Define a function with a configuration as its first argument, and without one, where it reads the session's setting."""
     define(f"{name}(regconfig, {arguments}) -> {result}", engine="{udf}", evaluate=evaluate)
-    define(
-        f"{name}({arguments}) -> {result}",
-        engine="{udf}",
-        evaluate=lambda *values: evaluate(_default(values[-1]), *values[:-1]),
-        setting=DEFAULT_CONFIGURATION,
-        volatility=Volatility.STABLE,
-    )
+    define_with_default(f"{name}({arguments}) -> {result}", evaluate=lambda *values: evaluate(values[-1], *values[:-1]))
+
+
+@lru_cache(CACHED_QUERIES_MAX)
+def _configuration(text: str, values: str) -> str:
+    """Return the configuration of a name.  values: those of users by their names, as JSON."""
+    found: str | None = json.loads(values).get(".".join(map(quoted_name, name_parts(text))))
+    return found or configuration_named(text)
+
+
+def _built_in(configuration: str) -> str:
+    if configuration not in CONFIGURATIONS:
+        raise FeatureNotSupportedError(
+            "get_current_ts_config() supports only built-in configurations", hint=f"SHOW {DEFAULT_CONFIGURATION}."
+        )
+    return configuration
 
 
 def to_tsvector(configuration: str, text: str = "", *more: str) -> str:
@@ -60,8 +74,7 @@ def _document(lexemes: Sequence[str | None]) -> str:
             if lexeme is not None:
                 positions.setdefault(lexeme, {})[min(position, POSITION_MAX)] = None
         entries = {lexeme: ":" + ",".join(map(str, list(found)[: PLACES_MAX - 1])) for lexeme, found in positions.items()}
-    # Lexemes of tokens have no backslashes, and only those of URLs have quotes.
-    if "'" in "".join(entries):
+    if "'" in (characters := "".join(entries)) or "\\" in characters:
         return checked_size(" ".join([quoted_lexeme(lexeme) + entries[lexeme] for lexeme in sorted(entries)]))
     return checked_size(" ".join([f"'{lexeme}'{entries[lexeme]}" for lexeme in sorted(entries)]))
 
@@ -91,30 +104,35 @@ def _json_kinds(text: str) -> Collection[str]:
     return kinds
 
 
-def _lexize(dictionary: str, token: str) -> tuple[str, ...]:
-    return () if (lexeme := lexeme_of(dictionary_named(dictionary), token)) is None else (lexeme,)
+def _lexize(dictionary: str, token: str) -> tuple[str, ...] | None:
+    """Return the lexemes of a token; None if the dictionary does not know it."""
+    if (name := dictionary_named(name_parts(dictionary))) == UNACCENT:
+        return None if unaccent(token) == token else (unaccent(token),)
+    return () if (lexeme := lexeme_of([name], token)) is None else (lexeme,)
 
 
-def _check_parser(name: str) -> None:
-    if name_parts(name) not in (("default",), ("pg_catalog", "default")):
-        raise UndefinedObjectError(f'text search parser "{name}" does not exist')
+def check_parser(parts: Sequence[str]) -> None:
+    """Check the dotted name or the oid of a parser.  There is only one.  Raises UndefinedObjectError."""
+    if list(parts) not in (["default"], ["pg_catalog", "default"], [str(PARSER_OID)]):
+        raise UndefinedObjectError(f'text search parser "{".".join(parts)}" does not exist')
 
 
-def _type_rows(parser: str) -> Iterator[Sequence[str | None]]:
-    _check_parser(parser)
+def _type_rows(parser: str | int) -> Iterator[Sequence[str | None]]:
+    check_parser(name_parts(str(parser)))
     return ((_TYPE_NUMBERS[kind], kind, description) for kind, description in TOKEN_TYPES.items())
 
 
-def _token_rows(parser: str, text: str) -> Iterator[Sequence[str | None]]:
-    _check_parser(parser)
+def _token_rows(parser: str | int, text: str) -> Iterator[Sequence[str | None]]:
+    check_parser(name_parts(str(parser)))
     return ((_TYPE_NUMBERS[kind], token) for kind, token in tokens_of(text))
 
 
 def _debug_rows(configuration: str, text: str) -> Iterator[Sequence[str | None]]:
+    mapping = dict(mapping_of(configuration))
     for kind, token in tokens_of(text):
-        dictionary = dictionaries_of(configuration).get(kind)
-        lexemes = None if dictionary is None else text_of_items(_lexize(dictionary, token))
-        yield kind, TOKEN_TYPES[kind], token, f"{{{dictionary or ''}}}", dictionary, lexemes
+        names = mapping.get(kind, ())
+        found = ((name, text_of_items(lexemes)) for name in names if (lexemes := _lexize(name, token)) is not None)
+        yield kind, TOKEN_TYPES[kind], token, text_of_items(names), *next(found, (None, None))
 
 
 def _packed(rows: Callable[..., Iterator[Sequence[str | None]]]) -> Callable[..., str]:
@@ -138,10 +156,10 @@ for _code in ("json", "jsonb"):
     )
 for _name, _read in _QUERY_READERS.items():
     define_configured(_name, "text", "tsquery", lru_cache(CACHED_QUERIES_MAX)(_read))
-define(
-    "get_current_ts_config() -> regconfig", engine="{udf}", evaluate=_default, setting=DEFAULT_CONFIGURATION, volatility=Volatility.STABLE
-)
+define_with_default("get_current_ts_config() -> regconfig", evaluate=_built_in)
+define(f"{CONFIGURATION_CALL}(text, text) -> regconfig", engine="{udf}", evaluate=_configuration)
 define("ts_lexize(text, text) -> text[]", engine="{udf}", evaluate=_lexize)
-define("TS_TOKEN_TYPE(text) -> text", engine="{udf}", evaluate=_packed(_type_rows))
-define("TS_PARSE(text, text) -> text", engine="{udf}", evaluate=_packed(_token_rows))
+for _code in ("text", "oid"):
+    define(f"TS_TOKEN_TYPE({_code}) -> text", engine="{udf}", evaluate=_packed(_type_rows))
+    define(f"TS_PARSE({_code}, text) -> text", engine="{udf}", evaluate=_packed(_token_rows))
 define_configured("TS_DEBUG", "text", "text", _packed(_debug_rows))

@@ -4,15 +4,18 @@ The stemmers are those of Snowball 2.2, as in PostgreSQL 15 to 17.  Later ones g
 """
 
 import importlib
+from collections.abc import Sequence
 from functools import cache, lru_cache
 from importlib import resources
 from itertools import chain
-from typing import Any
+from typing import Any, TypeAlias
+
+import msgspec
 
 from dsdb.sql.errors import UndefinedObjectError
-from dsdb.sql.functions.search.tokens import BLANK, TAG, TOKEN_TYPES, tokens_of
+from dsdb.sql.functions.extensions.accents import unaccent
+from dsdb.sql.functions.search.tokens import BLANK, TAG, TOKEN_TYPES, stretches_of, tokens_of
 from dsdb.sql.functions.strings import lower
-from dsdb.sql.names import name_parts
 from dsdb.sql.types.search.configurations import CONFIGURATIONS, SIMPLE
 from dsdb.sql.types.search.documents import LEXEME_BYTES_MAX
 
@@ -22,8 +25,11 @@ CACHED_WORD_CHARS_MAX = 40
 CACHED_CONFIGURATIONS_MAX = 4
 _STEMMED_BYTES_MAX = 1_000
 
-DICTIONARIES = {SIMPLE: 3_765} | {f"{name}_stem": oid - 1 for name, oid in CONFIGURATIONS.items() if name != SIMPLE}
+UNACCENT = "unaccent"
+DICTIONARIES = {SIMPLE: 3_765, UNACCENT: 13_399} | {f"{name}_stem": oid - 1 for name, oid in CONFIGURATIONS.items() if name != SIMPLE}
 """Their oids by name."""
+TokenMapping: TypeAlias = tuple[tuple[str, tuple[str, ...]], ...]
+"""Types of tokens, each with its dictionaries."""
 _ASCII_WORDS = ("asciiword", "asciihword", "hword_asciipart")
 _OTHER_WORDS = ("word", "hword", "hword_part")
 _IGNORED = (BLANK, TAG, "protocol", "entity")
@@ -31,21 +37,33 @@ _WITH_ENGLISH = ("hindi", "russian")
 """Languages in which words of ASCII letters count as English."""
 
 
-@cache
-def dictionaries_of(configuration: str) -> dict[str, str]:
-    """Return the dictionary for each type of token that is not ignored."""
+def mapping_of(configuration: str) -> TokenMapping:
+    """Return the mapping of a built-in configuration, or the one that `value_of_mapping` has written."""
+    if configuration not in CONFIGURATIONS:
+        return msgspec.json.decode(configuration, type=TokenMapping)
     found = {kind: SIMPLE for kind in TOKEN_TYPES if kind not in _IGNORED}
     if configuration != SIMPLE:
         found |= dict.fromkeys(_OTHER_WORDS, f"{configuration}_stem")
         found |= dict.fromkeys(_ASCII_WORDS, "english_stem" if configuration in _WITH_ENGLISH else f"{configuration}_stem")
-    return found
+    return tuple([(kind, (name,)) for kind, name in found.items()])
 
 
-def dictionary_named(text: str) -> str:
-    """Return the dictionary for a name, which may have the schema pg_catalog.  Raises UndefinedObjectError."""
-    *schema, name = name_parts(text)
-    if schema not in ([], ["pg_catalog"]) or name not in DICTIONARIES:
-        raise UndefinedObjectError(f'text search dictionary "{text}" does not exist')
+def value_of_mapping(mapping: TokenMapping) -> str:
+    """Return the value that functions take for a user's configuration."""
+    return msgspec.json.encode(mapping).decode()
+
+
+@lru_cache(len(CONFIGURATIONS))
+def dictionaries_of(configuration: str) -> dict[str, tuple[str, ...]]:
+    """Return the dictionaries for each type of token that gets a position."""
+    return {kind: names for kind, names in mapping_of(configuration) if set(names) != {UNACCENT}}
+
+
+def dictionary_named(parts: Sequence[str]) -> str:
+    """Return the dictionary for a dotted name.  That of an extension may have any schema.  Raises UndefinedObjectError."""
+    *schema, name = parts
+    if name not in DICTIONARIES or (name != UNACCENT and schema not in ([], ["pg_catalog"])):
+        raise UndefinedObjectError(f'text search dictionary "{".".join(parts)}" does not exist')
     return name
 
 
@@ -56,8 +74,11 @@ def stop_words() -> dict[str, frozenset[str]]:
     return {language: frozenset(words.split()) for language, _, words in [section.partition("]") for section in sections]}
 
 
-def lexeme_of(dictionary: str, token: str) -> str | None:
-    """Return the lexeme of a token; None for a stop word."""
+def lexeme_of(dictionaries: Sequence[str], token: str) -> str | None:
+    """Return the lexeme of a token; None for a stop word.  UNACCENT passes a token on, and each other dictionary knows all words."""
+    dictionary = dictionaries[0]
+    if dictionary == UNACCENT:
+        return lexeme_of(dictionaries[1:], unaccent(token))
     word = lower(token)
     if dictionary == SIMPLE or len(token.encode()) > _STEMMED_BYTES_MAX:
         return word or None
@@ -89,14 +110,20 @@ class Analyzer(dict[str, list[str | None]]):
 
     def __init__(self, configuration: str) -> None:
         self._dictionaries = dictionaries_of(configuration)
+        self._needs_all = BLANK in self._dictionaries or TAG in self._dictionaries
 
     def __call__(self, text: str) -> list[str | None]:
         """Return the lexeme at each position of a text; None for a stop word."""
-        # Only tags contain blanks.  A path such as ./a or ~a is a token at the start of a text, but not after a blank.
-        # The path `..` ends at a blank, and Python knows more of these than the parser.
-        if "<" in text or text.startswith((".", "~")) or (".." in text and not text.replace("\n", "").isprintable()):
+        # The path `..` ends at a blank.  Python knows more blanks than the parser, and would take a tag for one.
+        if self._needs_all or (".." in text and ("..<" in text or not text.replace("\n", "").isprintable())):
             return self._lexemes(text)
-        return list(chain.from_iterable(map(self.__getitem__, text.split())))
+        lexemes: list[str | None] = []
+        for prose in [text[start:end] for kind, start, end in stretches_of(text) if kind is None] if "<" in text else [text]:
+            runs = prose.split()
+            # A path such as ./a or ~a is a token at the start, but not after a blank.
+            lexemes += self._lexemes(runs.pop(0)) if prose.startswith((".", "~")) else ()
+            lexemes += chain.from_iterable(map(self.__getitem__, runs))
+        return lexemes
 
     def __missing__(self, run: str) -> list[str | None]:
         lexemes = self._lexemes(f" {run}")

@@ -13,9 +13,8 @@ from typing import Any, NamedTuple, TypeAlias
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb.sql.functions.registry import Volatility, define
-from dsdb.sql.functions.search.conversion import plainto_tsquery, to_tsvector
-from dsdb.sql.types.search.configurations import DEFAULT_CONFIGURATION, configuration_named
+from dsdb.sql.functions.registry import define
+from dsdb.sql.functions.search.conversion import define_with_default, plainto_tsquery, to_tsvector
 from dsdb.sql.types.search.documents import Place, lexemes_of, places_of, quoted_lexeme
 from dsdb.sql.types.search.queries import AND, OR, PHRASE, Not, Query, Term
 from dsdb.sql.types.search.query_syntax import CACHED_QUERIES_MAX, query_of
@@ -142,7 +141,9 @@ def _matches(document: str, query: str) -> bool:
 def _candidates(query: Query | None, documents: Any) -> Any:
     """Return a mask that is false for documents whose texts lack a term that a query needs; None if it needs none."""
     if isinstance(query, Term):
-        return pc.match_substring(documents, quoted_lexeme(query.lexeme)[: -1 if query.is_prefix else None])
+        # RE2 finds a literal faster than Arrow's own search does.
+        written = quoted_lexeme(query.lexeme)[1 : -1 if query.is_prefix else None]
+        return pc.match_substring_regex(documents, "".join([f"\\x{{{ord(character):x}}}" for character in written]))
     if query is None or isinstance(query, Not):
         return None
     mask = None
@@ -171,8 +172,8 @@ def _match_columns(documents: Any, queries: Any) -> Any:
     return pc.replace_with_mask(mask, mask, pa.array([bool(test(each)) for each in documents.filter(mask).to_pylist()], pa.bool_()))
 
 
-def _text_matches(text: str, query: str, setting: str) -> bool:
-    return _matches(to_tsvector(configuration_named(setting), text), query)
+def _text_matches(text: str, query: str, configuration: str) -> bool:
+    return _matches(to_tsvector(configuration, text), query)
 
 
 for _name in ("@@", "@@@"):
@@ -183,9 +184,5 @@ for _name in ("@@", "@@@"):
         evaluate=lambda query, document: _matches(document, query),
         on_columns=lambda queries, documents: _match_columns(documents, queries),
     )
-_with_setting = partial(define, engine="{udf}", setting=DEFAULT_CONFIGURATION, volatility=Volatility.STABLE)
-_with_setting("@@(text, tsquery) -> bool", evaluate=_text_matches)
-_with_setting(
-    "@@(text, text) -> bool",
-    evaluate=lambda text, words, setting: _text_matches(text, plainto_tsquery(configuration_named(setting), words), setting),
-)
+define_with_default("@@(text, tsquery) -> bool", evaluate=_text_matches)
+define_with_default("@@(text, text) -> bool", evaluate=lambda text, words, name: _text_matches(text, plainto_tsquery(name, words), name))

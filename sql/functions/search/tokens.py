@@ -40,11 +40,12 @@ TOKEN_TYPES = {
     "entity": "XML entity",
 }
 """Their descriptions, in the order of their numbers, from 1."""
+PARSER_OID = 3_722
 BLANK, TAG = "blank", "tag"
 
 _LETTER, _MARK, _OTHER = "\x80", "\x81", "\x82"
-_PARTS_MAX = 1_024
-"""Parts of a host or path that a pattern tries.  Longer tokens are ignored anyway, and would take quadratic time."""
+_PARTS_MAX = 126
+"""Parts of a host's name, or steps such as `../` in a row, that a pattern tries.  Without a limit a text could take quadratic time."""
 _ALNUM = f"A-Za-z0-9{_LETTER}"
 _INNER = f"[{_ALNUM}{_MARK}]"
 _EXPONENT = r"[eE][-+]?\d++"
@@ -96,23 +97,33 @@ def _outline_of(character: str) -> str:
     return " " if category[0] == "Z" and character not in "\xa0\u2007\u202f" else _OTHER
 
 
+def _outline(text: str) -> str:
+    return text if text.isascii() else _NOT_ASCII.sub(lambda found: _outline_of(found[0]), text)
+
+
+def stretches_of(text: str) -> Iterator[tuple[str | None, int, int]]:
+    """Split a text at its tags.  Yield the start and end of each stretch, after TAG, BLANK for scripts and styles, or None for prose."""
+    outline, last_comment_end = _outline(text), text.rfind("-->")
+    start, at, kind = 0, 0, None
+    while (at := text.find("<", at)) >= 0:
+        is_comment = at + 4 <= last_comment_end and text.startswith("<!--", at)
+        end = text.index("-->", at + 4) + 3 if is_comment else tag.end() if (tag := _TAG.match(outline, at)) else at
+        if (code := _CODE_TAG.match(outline, at)) or end > at:
+            yield from [each for each in ((kind, start, at), (TAG, at, end)) if each[1] < each[2]]
+            start, kind = end, kind if code is None else None if code[1] else BLANK
+        at = max(end, at + 1)
+    yield from [(kind, start, len(text))] if start < len(text) else []
+
+
 def tokens_of(text: str) -> Iterator[tuple[str, str]]:
     """Yield the type and the text of each token."""
-    outline = text if text.isascii() else _NOT_ASCII.sub(lambda found: _outline_of(found[0]), text)
-    at, is_code, last_comment_end = 0, False, text.rfind("-->")
-    while at < len(text):
-        if text[at] == "<":
-            if code := _CODE_TAG.match(outline, at):
-                is_code = not code[1]
-            is_comment = at + 4 <= last_comment_end and text.startswith("<!--", at)
-            if end := text.index("-->", at + 4) + 3 if is_comment else (tag := _TAG.match(outline, at)) and tag.end():
-                yield TAG, text[at:end]
-                at = end
-                continue
-        if is_code:
-            end = text.find("<", at + 1)
-            yield BLANK, text[at : (at := len(text) if end < 0 else end)]
-            continue
+    outline = _outline(text)
+    for kind, start, end in stretches_of(text) if "<" in text else [(None, 0, len(text))]:
+        yield from _prose_tokens(text, outline, start, end) if kind is None else [(kind, text[start:end])]
+
+
+def _prose_tokens(text: str, outline: str, at: int, end: int) -> Iterator[tuple[str, str]]:
+    while at < end:
         found = _TOKEN.match(outline, at)
         assert found is not None, "any character begins a blank"
         kind, token, at = str(found.lastgroup), text[at : found.end()], found.end()

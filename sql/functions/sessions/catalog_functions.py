@@ -52,6 +52,7 @@ def _function(name: str) -> Callable[..., Any]:
 
 SIGNATURES = """
     ACCESS_RIGHTS(text[]) -> text[]
+    CONFIGURATION_SETTING(text) -> text
     LISTENING_CHANNELS() -> text[]
     OBJECT_ID(text, text) -> oid
     OBJECT_IDS(text, text[]) -> oid[]

@@ -21,7 +21,9 @@ class Naming(enum.Enum):
     ON_TABLE = enum.auto()
 
 
+CONFIGURATION = "TEXT SEARCH CONFIGURATION"
 NAMINGS = {
+    CONFIGURATION: Naming.DOTTED,
     **dict.fromkeys(("DATABASE", "SCHEMA", "ROLE"), Naming.PLAIN),
     **dict.fromkeys(("TABLE", "VIEW", "MATERIALIZED VIEW", "SEQUENCE", "TYPE", "DOMAIN", "EXTENSION", "COLLATION"), Naming.DOTTED),
     **dict.fromkeys(("FUNCTION", "PROCEDURE", "ROUTINE"), Naming.SIGNATURE),

@@ -123,6 +123,7 @@ define_types(
     _Oid(TypeName.REGPROC, "regproc 24 1008 4 N f i p 0 44 45 2444 2445"),
     _Oid(TypeName.REGPROCEDURE, "regprocedure 2202 2207 4 N f i p 0 2212 2213 2446 2447"),
     _Oid(TypeName.REGNAMESPACE, "regnamespace 4089 4090 4 N f i p 0 4084 4085 4087 4088"),
+    _Oid(TypeName.REGDICTIONARY, "regdictionary 3769 3770 4 N f i p 0 3771 3772 3773 3774"),
     _Oid(TypeName.REGROLE, "regrole 4096 4097 4 N f i p 0 4098 4092 4094 4095"),
 )
 for _name in INTEGERS:

@@ -1,7 +1,10 @@
-"""REGCONFIG.  A value is the name of a configuration.  They are built in, so a call that names one is immutable on every node."""
+"""REGCONFIG.  A value is the name of a built-in configuration, so it means the same on every node.
+
+Not here: the configurations of users (`dsdb.sql.bind.routines.configured_calls`).
+"""
 
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from dsdb.sql.errors import UndefinedObjectError
@@ -28,10 +31,14 @@ def configuration_named(text: str) -> str:
         return text
     if text.isascii() and text.isdecimal() and len(text) <= 10:
         return _with_oid(int(text))
-    *schema, name = name_parts(text)
-    if schema not in ([], ["pg_catalog"]) or name not in CONFIGURATIONS:
-        raise _missing(".".join([*schema, name]))
+    if (name := built_in_configuration(parts := name_parts(text))) is None:
+        raise _missing(".".join(parts))
     return name
+
+
+def built_in_configuration(parts: Sequence[str]) -> str | None:
+    """Return the value for a dotted name; None if it is not that of a built-in configuration."""
+    return parts[-1] if parts[-1] in CONFIGURATIONS and list(parts[:-1]) in ([], ["pg_catalog"]) else None
 
 
 def _with_oid(oid: int) -> str:

@@ -10,6 +10,7 @@ from typing import Any, Self
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.extensions import EXTENSION_OF_CLASS, EXTENSION_OF_FUNCTION, EXTENSIONS, ExtensionDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
 from dsdb.sql.catalog.descriptors import IndexDescriptor
 from dsdb.sql.catalog.kinds.named_types import types_within, with_each_type
 from dsdb.sql.catalog.pg_catalog import PG_CATALOG
@@ -50,6 +51,8 @@ def extensions_used_by(user: CatalogObject) -> set[str]:
         with_each_type(held, note_type)
     if isinstance(held, IndexDescriptor):
         found.update(map(EXTENSION_OF_CLASS.get, held.operator_classes))
+    if isinstance(held, ConfigurationDescriptor):
+        found.update(name for _, dictionaries in held.mapping for name in dictionaries)
     if isinstance(held, RoutineDescriptor):
         found.add(held.language)
     return {name for name in EXTENSIONS if name in found}

@@ -21,6 +21,7 @@ from dsdb.sql.execute.objects.kinds.domains import Domain, DomainConstraint
 from dsdb.sql.execute.objects.kinds.extensions import InstalledExtension
 from dsdb.sql.execute.objects.kinds.members import Routine
 from dsdb.sql.execute.objects.kinds.relations import Sequence, Table, relation_object, tables_of
+from dsdb.sql.execute.objects.kinds.search_configurations import Configuration
 from dsdb.sql.execute.objects.kinds.table_parts import Check, Column, Default, ForeignKey, Index, TablePart, ViewQuery
 from dsdb.sql.execute.objects.kinds.table_rules import Policy, Trigger, Ttl
 from dsdb.sql.execute.objects.kinds.user_types import Enum, UserType
@@ -32,6 +33,7 @@ KINDS: tuple[type[CatalogObject], ...] = (
     Schema,
     InstalledExtension,
     UserCollation,
+    Configuration,
     Enum,
     Composite,
     Domain,
