@@ -15,6 +15,7 @@ import msgspec
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.kinds.member import Member
+from dsdb.sql.catalog.kinds.stored_kinds import MEMBER_KINDS
 from dsdb.sql.catalog.object_ids import descriptor_id
 from dsdb.sql.catalog.roles import OWNER_ID
 from dsdb.sql.catalog.stored import texts
@@ -24,18 +25,8 @@ from dsdb.sql.errors import DataCorruptedError
 T = TypeVar("T")
 
 OBJECT_FIELDS = frozenset(
-    {
-        "database_id",
-        "schema_id",
-        "table_id",
-        "sequence_id",
-        "type_id",
-        "parent_id",
-        "owner_table_id",
-        "referenced_by",
-        "routine_id",
-        "collation_id",
-    }
+    {"database_id", "schema_id", "table_id", "sequence_id", "type_id", "parent_id", "owner_table_id", "referenced_by"}
+    | {kind.ID_FIELD for kind in MEMBER_KINDS.values()}
 )
 """Fields with ids of objects of all kinds, which come from one counter.  0 stands for schema `public`."""
 ROLE_FIELDS = frozenset({"owner_id", "role_id", "role_ids", "grantor_id", "creator_id"})

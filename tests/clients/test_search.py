@@ -62,11 +62,13 @@ def test_values_take_every_way(clients: tuple[Connection, psycopg.Connection], t
 
 
 MIGRATION = """
+CREATE EXTENSION unaccent;
 CREATE TEXT SEARCH CONFIGURATION public.french (COPY = french);
 ALTER TEXT SEARCH CONFIGURATION public.french ALTER MAPPING FOR word WITH unaccent, french_stem;
 CREATE INDEX by_name ON places USING gin (to_tsvector('public.french', name));
 ALTER TABLE places ADD words tsvector GENERATED ALWAYS AS (to_tsvector('public.french', name)) STORED;
 """
+EXTENSION = "SELECT extnamespace::regnamespace FROM pg_extension WHERE extname = 'unaccent'"
 
 
 def test_own_configurations(clients: tuple[Connection, psycopg.Connection], tmp_path: Path) -> None:  # noqa: F811
@@ -79,6 +81,7 @@ def test_own_configurations(clients: tuple[Connection, psycopg.Connection], tmp_
     assert other.execute(search.replace("$1", "%s::regconfig"), ("public.french",)).fetchall() == [("'7':2 'hotel':1",)]
     for copied in copies(own, tmp_path):
         copied.execute("INSERT INTO places VALUES (0, '7 hôtels')")
+        assert copied.execute(EXTENSION).fetchall() == own.execute(EXTENSION).fetchall() == [("public",)]
         assert copied.execute(search, ("public.french",)).fetchall() == [("'7':1 'hotel':2",), ("'7':2 'hotel':1",)]
 
 
