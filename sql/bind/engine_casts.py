@@ -64,7 +64,7 @@ def _array_cast(text: str, source: SqlType, target: SqlType, explicit: bool, is_
         return _fit_length(engine_array_to_text(text, source), source, target, explicit)
     if source.element is None:
         plain = TEXT if target.element.labels is not None else SqlType(target.element.name)
-        text, source = engine_text_to_array(text, plain), array_of(plain)
+        text, source, is_flat = engine_text_to_array(text, plain), array_of(plain), False
     assert source.element is not None
     item = engine_cast("i", source.element, target.element, explicit=explicit)
     if item == "i":

@@ -60,7 +60,7 @@ async def run_attempt(
         session.caller.reader = StatementReader(execution)
         if is_heavy:
             execution.parameters = await run_in_thread(cached.values, parameters, last)
-            arrays = hold_items(sum([len(value) for value in execution.parameters if type(value) in (tuple, ShapedArray)]))
+            arrays = hold_items(sum([len(value) for value in execution.parameters if isinstance(value, tuple | ShapedArray)]))
         else:
             execution.parameters = cached.values(parameters, last)
         # Some plans choose casts while they run, for instance when they see the types of the client's rows.

@@ -60,6 +60,7 @@ from dsdb.sql.types.sql_type import (
 from dsdb.sql.types.vector_arrays import are_valid
 from dsdb.storage.datum import DAY_MICROSECONDS
 from dsdb.storage.encoding.array_header import unlisted
+from dsdb.storage.encoding.array_lists import headers_in, without_headers
 from dsdb.storage.encoding.row_arrow import has_nul, with_items
 
 _PLAIN: tuple[tuple[Callable[[pa.DataType], bool], SqlType], ...] = (
@@ -207,7 +208,7 @@ def _intervals(array: pa.Array) -> pa.Array:
 def checked(array: pa.Array, sql_type: SqlType) -> pa.Array:
     """Return the array if the SQL type can hold all its values.  Raises ValueError."""
     if sql_type.element is not None:
-        checked(array.flatten(), sql_type.element)
+        checked(without_headers(array, headers_in(array)).flatten(), sql_type.element)
         return array
     if sql_type.is_text or sql_type.name is TypeName.UNKNOWN:
         if has_nul(array):

@@ -18,7 +18,7 @@ from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.array_format import check_dimensions
-from dsdb.sql.types.sql_type import INT, INTERNAL_CHAR, NAME, TEXT, VECTORS, TypeName, array_of
+from dsdb.sql.types.sql_type import INT, INTERNAL_CHAR, NAME, TEXT, VECTORS, array_of
 from dsdb.storage.datum import INT32_MAX
 from dsdb.storage.encoding.array_header import listed
 
@@ -129,7 +129,7 @@ def items_of(array: exp.Expr) -> list[exp.Expr] | None:
 
 def is_flat(node: exp.Expr) -> bool:
     """Return whether a bound value is known to have no header in the engine: it is no array, or a flat one in all rows."""
-    if type_of(node).name is not TypeName.ARRAY:
+    if not type_of(node).is_array or type_of(node).name in VECTORS:
         return True
     if is_constant(node):
         value = constant_of(node)

@@ -196,8 +196,8 @@ class NestedStatements:
 
 def _take_long_arrays(values: Sequence[Datum], nesting: Nesting) -> bool:
     """Tell whether the only heavy values are arrays of moderate length, and count their work.  A thread would slow loops over them."""
-    items = sum([len(value) for value in values if type(value) in (tuple, ShapedArray)])
-    if items > INLINE_ITEMS_MAX or are_heavy([value for value in values if type(value) is not tuple]):
+    items = sum([len(value) for value in values if isinstance(value, tuple | ShapedArray)])
+    if items > INLINE_ITEMS_MAX or are_heavy([value for value in values if not isinstance(value, tuple | ShapedArray)]):
         return False
     nesting.work += items // ITEMS_PER_WORK
     return True

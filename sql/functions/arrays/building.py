@@ -14,7 +14,7 @@ from dsdb.sql.functions.result_length import check_items
 from dsdb.sql.functions.rows.engine import engine_list_rule
 from dsdb.sql.types.array_format import check_shape
 from dsdb.sql.types.json_text import canonical_numbers
-from dsdb.sql.types.sql_type import JSONB, SqlType, TypeName
+from dsdb.sql.types.sql_type import JSONB, SqlType
 from dsdb.storage.arrays import Array, Numbers, ShapedArray, firsts_of, lengths_of, make_array, map_items, shaped_like
 
 # ---- Of items -----------------------------------------------------------------------------------------------------------------------
@@ -157,7 +157,7 @@ def _engine_replaced(arguments: Sequence[str], types: Types, _: SqlType) -> str:
 
 
 def _has_decimals(type_: SqlType) -> bool:
-    return type_.element is not None and type_.element.name is TypeName.DECIMAL
+    return type_.element is not None and type_.element.is_numeric
 
 
 def _canonical(types: Types, _: SqlType) -> Callable[[Array], Array]:

@@ -79,6 +79,12 @@ id | array_agg | array
 8 | {1,2} | {1}
 SELECT 6
 
+SELECT a::text::numeric(3,1)[] = '{{1,2}}', w::text::varchar(1)[] FROM t WHERE id = 2;
+---
+?column? | w
+t | {{a,b},{NULL,""}}
+SELECT 1
+
 # Arrays of arrays.
 
 SELECT array_agg(ARRAY[id, -id] ORDER BY id), ARRAY(SELECT a FROM t WHERE id IN (2, 8)), array_agg(DISTINCT ARRAY[id / 2]) FROM t WHERE id < 4;
