@@ -1,6 +1,7 @@
 """A type works on every way in and out: both protocols, bulk paths, Arrow, files, backups and dumps."""
 
 import datetime
+import ipaddress
 import re
 from collections.abc import Iterator
 from decimal import Decimal
@@ -9,6 +10,8 @@ from pathlib import Path
 import psycopg
 import pyarrow as pa
 import pytest
+from psycopg.types.multirange import Multirange
+from psycopg.types.range import Range
 
 import dsdb
 from dsdb.cli.dump import dump, load
@@ -87,6 +90,43 @@ def test_mac_addresses(clients: tuple[Connection, psycopg.Connection], tmp_path:
     with own.clone() as released:
         cursor = released.execute(first)
         assert (cursor.description[0][1], cursor.fetchall()) == (dsdb.STRING, rows)
+
+
+@pytest.mark.long
+def test_networks_and_ranges(clients: tuple[Connection, psycopg.Connection], tmp_path: Path) -> None:
+    own, other = clients
+    own.execute("CREATE TABLE leases (ip inet PRIMARY KEY, net cidr, during tstzrange, ports int4multirange, sizes numrange[])")
+    own.execute("CREATE INDEX ON leases USING gist (during); CREATE TABLE texts (ip text)")
+    ips, net = [ipaddress.ip_address(f"10.0.0.{n}") for n in range(6)], ipaddress.ip_network("2001:db8::/32")
+    noon, insert = datetime.datetime(2020, 1, 1, 12, tzinfo=datetime.UTC), "INSERT INTO leases VALUES (?, ?, ?, ?, ?)"
+    ours = (net, dsdb.Range(noon, None), dsdb.Multirange([dsdb.Range(1, 3), dsdb.Range(5, 6)]), [dsdb.Range(1, 2, "(]"), None])
+    theirs = (net, Range(noon, None), Multirange([Range(1, 3), Range(5, 6)]), [Range(1, 2, "(]"), None])
+    texts = ("2001:DB8:0::/32", "[2020-01-01 13:00+01,)", "{[5,5],(0,2]}", ["(1,2]", None])
+    own.execute(insert, (ips[0], *ours))
+    other.execute("INSERT INTO leases VALUES (%b, %b, %b, %s, %s::numrange[])", (ips[1], *theirs))
+    own.cursor().adbc_ingest(
+        "leases", pa.Table.from_pylist([dict(zip(("ip", "net", "during", "ports", "sizes"), ("10.0.0.2/32", *texts)))]), "append"
+    )
+    for ip, form in zip(ips[3:5], ("TEXT", "BINARY")):
+        with other.cursor().copy(f"COPY leases FROM STDIN (FORMAT {form})") as copy:
+            copy.set_types(["inet", "cidr", "tstzrange", "int4multirange", "numrange[]"])
+            copy.write_row((ip, *theirs))
+    own.cursor().executemany(insert, [(ips[5] + n, *ours) for n in range(MANY)])
+
+    first = "SELECT * FROM leases ORDER BY ip LIMIT 6"
+    assert own.execute(first).fetchall() == [(ip, *ours) for ip in ips]
+    assert other.execute(first).fetchall() == other.execute(first, binary=True).fetchall() == [(ip, *theirs) for ip in ips]
+    assert own.execute(first).fetch_arrow_table().schema.types == [*[pa.string()] * 4, pa.list_(pa.string())]
+    ends = "SELECT inet_client_addr(), inet_server_addr(), inet_server_port()"
+    assert other.execute(ends).fetchall() == [(*[ipaddress.ip_address("127.0.0.1")] * 2, other.info.port)]
+    # Programs for released versions keep addresses as text.
+    other.execute("INSERT INTO texts VALUES (%t)", ips[:1])
+    assert other.execute("SELECT ip FROM texts WHERE ip = %t", ips[:1]).fetchall() == [("10.0.0.0",)]
+    for copied in copies(own, tmp_path):
+        found = copied.execute(
+            "SELECT * FROM leases WHERE during @> ? AND ip << ? ORDER BY ip", (noon, ipaddress.ip_network("10.0.0.0/31"))
+        )
+        assert found.fetchall() == [(ip, *ours) for ip in ips[:2]]
 
 
 DOMAINS = """
