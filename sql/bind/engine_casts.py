@@ -20,7 +20,7 @@ def engine_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool =
     if source != target and (source.element or source).modifier is not None:
         source = source.evaluated
     item = target.element or target
-    if source != target and ((source.element or source).is_row or item.is_row or item.modifier is not None):
+    if source != target and (any(each.is_row or each.ranges for each in (source.element or source, item)) or item.modifier is not None):
         return ENGINE_ROW_CASTS[explicit]([text], [source], target)
     if (source.element is not None or target.element is not None) and (source.name, target.name) not in CASTS:
         return _array_cast(text, source, target, explicit, is_flat)

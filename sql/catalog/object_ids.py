@@ -65,6 +65,8 @@ def type_oid(type_: SqlType) -> int:
         return _ENUM_ARRAYS_FROM + type_.element.domain.type_id
     if type_.element is not None and type_.element.labels is not None:
         return _ENUM_ARRAYS_FROM + type_.element.labels.type_id
+    if (ranges := (type_.element or type_).ranges) is not None:
+        return _ENUM_ARRAYS_FROM + ranges.own.type_id if type_.is_array else object_oid(ranges.own.type_id)
     if row_id := (type_.element or type_).row_type_id:
         return _ENUM_ARRAYS_FROM + row_id % _KIND_OIDS if type_.is_array else row_type_oid(row_id)
     return entry_of(type_).oid if type_.labels is None else object_oid(type_.labels.type_id)

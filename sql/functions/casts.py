@@ -42,6 +42,8 @@ def cast_context(source: SqlType, target: SqlType) -> CastContext | None:
         return cast_context(source.element, target.element)
     if source.is_row and target.is_row:
         return _row_context(source, target)
+    if source.is_other_range(target):
+        return None
     if source.name is target.name:
         return None if source.is_other_enum(target) else CastContext.IMPLICIT
     if (cast := CASTS.get((source.name, target.name))) is not None:

@@ -162,7 +162,8 @@ def _parse_create_type(words: Words) -> CreateTypeStatement:
     name = words.name()
     if not words.take("AS", "ENUM"):
         raise FeatureNotSupportedError(
-            "CREATE TYPE only supports enums and composite types", hint="Write AS ENUM ('label', ...) or AS (name type, ...)."
+            "CREATE TYPE only supports enums, composite types and ranges",
+            hint="Write AS ENUM ('label', ...), AS (name type, ...) or AS RANGE (subtype = type).",
         )
     words.expect("(")
     labels: list[str] = []

@@ -75,6 +75,22 @@ class DomainName(msgspec.Struct, frozen=True, array_like=True):
     validations: int = 0
 
 
+class RangeName(msgspec.Struct, frozen=True, array_like=True):
+    """A user's range or multirange type."""
+
+    type_id: int
+    name: str
+    schema_id: int = 0
+
+
+class RangeNames(msgspec.Struct, frozen=True, array_like=True):
+    """A user's range type and its multirange.  own: the one that has this; subtype: of their bounds."""
+
+    own: RangeName
+    other: RangeName
+    subtype: "SqlType"
+
+
 class SqlType(msgspec.Struct, frozen=True, array_like=True):
     """A SQL type.
 
@@ -84,6 +100,7 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
     labels: of an ENUM, which also name it.
     fields: of a RECORD, if they are known.  Its value is a tuple with an item for each.
     collation: of a text; None for the default.  An array has it in its `element`.
+    ranges: of a RANGE or a MULTIRANGE.
     domain: if the type is a domain.  The other fields then describe its base type.
     modifier: PostgreSQL's type modifier, if it only limits the values, as in NUMERIC(78, 0), INTERVAL DAY and TIMETZ(3).  Storage and
     expressions have the type without it.
@@ -99,6 +116,7 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
     domain: DomainName | None = None
     collation: Collation | None = None
     modifier: int | None = None
+    ranges: RangeNames | None = None
 
     def __str__(self) -> str:
         """Return the type's name in Postgres."""
@@ -220,6 +238,11 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
             return msgspec.structs.replace(self, element=self.element.with_collation(collation))
         return msgspec.structs.replace(self, collation=collation)
 
+    def is_other_range(self, other: "SqlType") -> bool:
+        """Return whether both types are users' ranges or multiranges, but not of one CREATE TYPE."""
+        one, two = self.ranges, other.ranges
+        return one is not None and two is not None and one.own.type_id not in (two.own.type_id, two.other.type_id)
+
     def is_other_enum(self, other: "SqlType") -> bool:
         """Return whether both types are enums, but not the same."""
         return self.labels is not None and other.labels is not None and self.labels.type_id != other.labels.type_id
@@ -229,7 +252,7 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
         """Return the type without its length, precision or collation."""
         if self.name is TypeName.ARRAY and self.element is not None:
             return array_of(self.element.plain)
-        return self if self.labels is not None or self.element is not None or self.fields is not None else SqlType(self.name)
+        return self if self.labels or self.element or self.fields or self.ranges else SqlType(self.name)
 
     @property
     def is_json(self) -> bool:

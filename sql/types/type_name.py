@@ -87,7 +87,10 @@ class TypeName(enum.IntEnum):
     TSMULTIRANGE = 70
     TSTZMULTIRANGE = 71
     DATEMULTIRANGE = 72
-    ANYRANGE = 73
-    ANYMULTIRANGE = 74
-    ANYCOMPATIBLERANGE = 75
-    ANYCOMPATIBLEMULTIRANGE = 76
+    RANGE = 73
+    """A user's range type.  `SqlType.ranges` describes it, and its multirange."""
+    MULTIRANGE = 74
+    ANYRANGE = 75
+    ANYMULTIRANGE = 76
+    ANYCOMPATIBLERANGE = 77
+    ANYCOMPATIBLEMULTIRANGE = 78

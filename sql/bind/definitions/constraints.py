@@ -33,6 +33,7 @@ from dsdb.sql.catalog.descriptors import (
     IndexDescriptor,
     TableDescriptor,
 )
+from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.catalog.options.storage_parameters import OF_INDEXES, with_parameters
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
@@ -409,7 +410,7 @@ def check_key_types(name: str, columns: Sequence[ColumnDescriptor], parent_colum
 def _base_of(type_: SqlType) -> tuple[TypeName, int]:
     """Return the name of a type, or of its elements, and the id if that is an enum or a type of rows."""
     base = type_.element or type_
-    return base.name, base.row_type_id if base.labels is None else base.labels.type_id
+    return base.name, 0 if base.is_array else id_of_type(base)
 
 
 class _ReferenceOptions:

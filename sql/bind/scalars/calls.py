@@ -11,6 +11,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, constant, constant_of, declared_type, is_constant, mark, nullable_of, type_of
 from dsdb.sql.bind.rewrites.hypothetical_rows import as_counts, is_hypothetical
+from dsdb.sql.bind.routines.arguments import dotted_name
 from dsdb.sql.bind.routines.calls import Resolved, resolve_function
 from dsdb.sql.bind.routines.configured_calls import CONFIGURED_CALLS
 from dsdb.sql.bind.routines.inlining import bind_routine_call
@@ -114,6 +115,8 @@ def is_windowed(node: exp.Expr) -> bool:
 @rule(exp.Anonymous)
 def _bind_call(node: exp.Expr, binder: Binder) -> exp.Expr:
     name, position = node.name, position_of(node)
+    if len(parts := dotted_name(node)) > 1 and (named := binder.context.find_type(parts)) is not None and named.ranges is not None:
+        return _bind_as_cast(node, list(map(binder.bind, node.expressions)), named)
     found = resolve_function(node, binder, is_built_in)
     if isinstance(found, Resolved):
         if found.call.routine.returns_set:

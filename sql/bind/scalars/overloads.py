@@ -118,7 +118,7 @@ def _fit_items(overload: Overload, arguments: list[exp.Expr]) -> tuple[list[exp.
     ]
     common = common_type(given, overload.name.removesuffix("_OF_ARRAYS"))
     if overload.name == "array_to_string" and (
-        common.labels is not None or common != common.shown or common.is_row or is_formatted(common)
+        common.labels is not None or common != common.shown or common.is_row or common.ranges or is_formatted(common)
     ):
         common = TEXT
     if overload.name in _SORTING_ITEMS:

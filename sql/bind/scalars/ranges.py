@@ -11,13 +11,15 @@ from dsdb.sql.bind.bound import call, constant, nullable_of, type_of
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.stored.notes import current_notes
+from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.types.builtin.ranges import family_of
 from dsdb.sql.types.sql_type import TEXT, SqlType, array_of
 
 
 def constructed(target: SqlType, arguments: Sequence[exp.Expr]) -> exp.Expr | None:
-    """Call the constructor of a range or multirange type with bound arguments; None if it does not take them."""
+    """Call the constructor of a range or multirange type with bound arguments; None if it does not take them.  Raises SqlErrors."""
     family = family_of(target)
     if target.definition.is_multirange:
         wanted = [family.single] * len(arguments)
@@ -27,6 +29,10 @@ def constructed(target: SqlType, arguments: Sequence[exp.Expr]) -> exp.Expr | No
         return None
     if not all(is_unknown(node) or cast_context(type_of(node), type_) is CastContext.IMPLICIT for node, type_ in zip(arguments, wanted)):
         return None
+    if target.ranges is not None and current_notes() is not None:
+        # A stored text would keep the name, and not follow the type.
+        hint = f"Write a constant as '[...]'::{target}, or call a function that makes the value."
+        raise FeatureNotSupportedError(f"{target}(...) is not supported in a view, an index, a constraint or a default", hint=hint)
     given = list(map(coerce, arguments, wanted))
     if not target.definition.is_multirange:
         return call(exp.Anonymous(this="RANGE_OF", expressions=given), "RANGE_OF(each,each,text)", target, nullable=False)

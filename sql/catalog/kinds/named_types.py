@@ -6,16 +6,16 @@ from typing import Any, TypeVar
 import msgspec
 
 from dsdb.sql.types.enum_labels import EnumLabels
-from dsdb.sql.types.sql_type import DomainName, RowFields, SqlType
+from dsdb.sql.types.sql_type import DomainName, RangeName, RowFields, SqlType
 
 T = TypeVar("T")
 
 
-def named_type(type_: SqlType) -> DomainName | EnumLabels | RowFields | None:
-    """Return the id, name and schema of the domain, enum, composite type or table that names a type or its items; None if built in."""
+def named_type(type_: SqlType) -> DomainName | EnumLabels | RangeName | RowFields | None:
+    """Return the id, name and schema of the user's type or the table that names a type or its items; None if it is built in."""
     if type_.domain is None and type_.element is not None:
         return named_type(type_.element)
-    return type_.domain or type_.labels or (type_.fields if type_.row_type_id else None)
+    return type_.domain or type_.labels or (type_.ranges.own if type_.ranges else type_.fields if type_.row_type_id else None)
 
 
 def id_of_type(type_: SqlType) -> int:

@@ -9,6 +9,7 @@ from dsdb.sql.catalog.code.collations import CollationDescriptor
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.extensions import ExtensionDescriptor
+from dsdb.sql.catalog.code.range_types import RangeTypeDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
 from dsdb.sql.catalog.kinds.member import Member
@@ -19,6 +20,7 @@ _DESCRIPTORS: tuple[type[Member], ...] = (
     ConfigurationDescriptor,
     DomainDescriptor,
     ExtensionDescriptor,
+    RangeTypeDescriptor,
     RoutineDescriptor,
 )  # fmt: skip
 MEMBER_KINDS: Mapping[str, type[Member]] = {descriptor.KIND: descriptor for descriptor in _DESCRIPTORS}

@@ -11,6 +11,7 @@ from dsdb.sql.execute.objects.enum_types import plan_alter_type, plan_create_typ
 from dsdb.sql.execute.objects.extensions import plan_extension
 from dsdb.sql.execute.objects.kind_plans import plan_alter, plan_comment, plan_drop
 from dsdb.sql.execute.objects.kinds.collations import plan_collation
+from dsdb.sql.execute.objects.range_types import plan_range_type
 from dsdb.sql.execute.objects.routines.create import CreateRoutinePlan, plan_alter_routine
 from dsdb.sql.execute.objects.schemas import (
     plan_alter_database,
@@ -38,6 +39,7 @@ from dsdb.sql.parse.objects.definition import Definition
 from dsdb.sql.parse.objects.domain_statements import DomainStatement
 from dsdb.sql.parse.objects.extension_statements import ExtensionStatement
 from dsdb.sql.parse.objects.kind_statements import AlterObject, CommentOnObject, DropObjects
+from dsdb.sql.parse.objects.range_types import CreateRangeType
 from dsdb.sql.parse.objects.routine_statements import AlterRoutineStatement, CreateRoutineStatement
 from dsdb.sql.parse.objects.search_statements import CreateConfigurationStatement, MappingStatement
 from dsdb.sql.parse.objects.trigger_statements import CreateTriggerStatement
@@ -48,6 +50,7 @@ PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
     CommentOnObject: plan_comment,
     CollationStatement: plan_collation,
     CompositeStatement: CompositePlan,
+    CreateRangeType: plan_range_type,
     DomainStatement: DomainPlan,
     CreateRoutineStatement: CreateRoutinePlan,
     CreateConfigurationStatement: plan_create_configuration,

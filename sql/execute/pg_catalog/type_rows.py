@@ -1,6 +1,7 @@
 """Rows of the tables about types: pg_type, pg_enum, pg_range, pg_cast and pg_opclass."""
 
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
+from dsdb.sql.catalog.code.range_types import RangeTypeDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import ROOT_OID, label_oid, object_oid, role_oid, schema_oid, type_id_of, type_oid
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
@@ -9,6 +10,7 @@ from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.execute.objects.kinds.composites import Composite
 from dsdb.sql.execute.objects.kinds.domains import Domain
+from dsdb.sql.execute.objects.kinds.range_types import RangeType
 from dsdb.sql.execute.objects.kinds.user_types import Enum
 from dsdb.sql.execute.pg_catalog.access_lists import object_list
 from dsdb.sql.execute.pg_catalog.composite_rows import composites
@@ -16,7 +18,7 @@ from dsdb.sql.execute.pg_catalog.domain_rows import domain_fields, domains
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
 from dsdb.sql.functions.casts import CastContext, cast_context
-from dsdb.sql.types.builtin.ranges import MULTIRANGE_READER, RANGE_FAMILIES
+from dsdb.sql.types.builtin.ranges import MULTIRANGE_READER, RANGE_FAMILIES, family_of
 from dsdb.sql.types.sql_type import DEFINITIONS, RECORD, SqlType, TypeName, array_of
 from dsdb.sql.types.type_ids import ENTRIES, ENUM_FUNCTIONS, EXTENSION_OF_TYPE, TYPE_ENTRIES, TYPE_IDS, TypeEntry, array_entry, entry_of
 
@@ -43,6 +45,7 @@ def type_rows(shown: Shown, wanted: Wanted) -> Rows:
         yield _type(array_entry(ENTRIES[TypeName.ENUM])) | place | own
     yield from _row_types(shown, wanted)
     yield from _domain_types(shown)
+    yield from _range_types(shown)
     for entry in TYPE_ENTRIES:
         place = {"typnamespace": shown.extension_schema_oid(EXTENSION_OF_TYPE.get(entry.oid))}
         yield _type(entry) | place | {"typelem": TYPE_IDS[_ELEMENTS[entry.name]] if entry.name in _ELEMENTS else 0}
@@ -76,11 +79,27 @@ def _domain_types(shown: Shown) -> Rows:
         oid, array = type_oid(type_), type_oid(array_of(type_))
         place: Fields = {"typnamespace": schema_oid(domain.schema_id), "typowner": role_oid(domain.owner_id)}
         category = "A" if base.is_array else "E" if base.labels is not None else "C" if base.is_row else entry_of(base).category
+        category = category if base.subtype is None else "R"
         own: Fields = {"oid": oid, "typname": domain.name, "typarray": array, "typcategory": category}
         own["typacl"] = object_list(shown, "T", Domain(shown.place, domain))
         yield _type(entry_of(base)) | place | own | domain_fields(shown, domain)
         own = {"oid": array, "typname": f"_{domain.name}", "typelem": oid, "typtype": "b", "typcategory": "A"}
         yield _type(array_entry(entry_of(base))) | place | own
+
+
+def _user_ranges(shown: Shown) -> list[RangeTypeDescriptor]:
+    return [each for each in shown.catalog.members(shown.database.database_id) if isinstance(each, RangeTypeDescriptor)]
+
+
+def _range_types(shown: Shown) -> Rows:
+    """Yield users' ranges and multiranges, with their arrays."""
+    for held in _user_ranges(shown):
+        oid, array = type_oid(held.defined_type), type_oid(array_of(held.defined_type))
+        like = entry_of(RANGE_FAMILIES[-1].multiple if held.is_multirange else RANGE_FAMILIES[-1].single)
+        place: Fields = {"typnamespace": schema_oid(held.schema_id), "typowner": role_oid(held.owner_id)}
+        own: Fields = {"oid": oid, "typname": held.name, "typarray": array, "typacl": object_list(shown, "T", RangeType(shown.place, held))}
+        yield _type(like) | place | own
+        yield _type(array_entry(like)) | place | {"oid": array, "typname": f"_{held.name}", "typelem": oid}
 
 
 def _type(entry: TypeEntry) -> Fields:
@@ -116,9 +135,9 @@ def enum_rows(shown: Shown, _: Wanted) -> Rows:
             yield {**oids, "enumsortorder": float(place), "enumlabel": label}
 
 
-def range_rows(_: Shown, __: Wanted) -> Rows:
+def range_rows(shown: Shown, _: Wanted) -> Rows:
     """Yield pg_range.  No range has functions of its own."""
-    for family in RANGE_FAMILIES:
+    for family in (*RANGE_FAMILIES, *[family_of(each.defined_type) for each in _user_ranges(shown) if not each.is_multirange]):
         ordering = ordering_class(family.subtype)
         yield {
             "rngtypid": type_oid(family.single),

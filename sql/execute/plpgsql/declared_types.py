@@ -52,7 +52,7 @@ def _resolved(written: syntax.Sql | syntax.CopiedType, scope: Scope) -> SqlType:
         lookup = partial(_column_type, written.name)
     type_ = lookup(unit.binder)
     item = type_.element or type_
-    if isinstance(written, syntax.CopiedType) or type_.domain or item.domain or item.labels or item.fields:
+    if isinstance(written, syntax.CopiedType) or type_.domain or item.domain or item.labels or item.fields or item.ranges:
         unit.lookups.append((lookup, type_))
     return type_
 

@@ -8,9 +8,10 @@ from typing import Any
 
 from dsdb.sql.errors import InvalidDataError, NullNotAllowedError, SqlSyntaxError
 from dsdb.sql.functions.aggregates.folds import of_values
+from dsdb.sql.functions.ranges.engine import with_own_sql
 from dsdb.sql.functions.ranges.signatures import MULTIRANGE, RANGE, SUBTYPE
 from dsdb.sql.functions.registry import Fold, FunctionKind, define
-from dsdb.sql.functions.rows.engine import engine_rule
+from dsdb.sql.functions.rows.engine import engine_rule, strict_maker
 from dsdb.sql.types.builtin.ranges import family_of, forms_of
 from dsdb.sql.types.ranges import spans
 from dsdb.sql.types.ranges.spans import Spans
@@ -34,7 +35,8 @@ def _define(name: str, codes: Sequence[str], result: str, function: Callable[...
         text = forms_of(returned).text
         return lambda *values: text(compute(*values))
 
-    define(f"{name}({', '.join(codes)}) -> {result}", engine="{python}", evaluate=make, typed=True)
+    signature = f"{name}({', '.join(codes)}) -> {result}"
+    define(signature, engine=with_own_sql(name, engine_rule(signature, strict_maker(make))), evaluate=make, typed=True)
 
 
 def _swapped(test: Callable[[Spans, Spans], bool]) -> Callable[[Spans, Spans], bool]:

@@ -60,7 +60,7 @@ def _extent(spans: Spans) -> tuple[int, int]:
 
 def _range_class(type_: SqlType) -> InvertedClass:
     family = family_of(type_)
-    if family.subtype.kind not in _NUMBERS:
+    if family.subtype.kind not in _NUMBERS or family.subtype.has_key_bytes:
         return scalar_class(type_)
     single, multiple = forms_of(family.single), forms_of(family.multiple)
 

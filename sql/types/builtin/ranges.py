@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from dsdb.sql.errors import NumericOutOfRangeError
+from dsdb.sql.names import quoted_name
 from dsdb.sql.types.calendar import DATE_INFINITY, check_date
 from dsdb.sql.types.ranges.forms import RangeForms
 from dsdb.sql.types.ranges.values import EMPTY
@@ -21,6 +22,7 @@ from dsdb.sql.types.sql_type import (
     Cast,
     CastContext,
     Conversion,
+    RangeNames,
     SqlType,
     TypeDefinition,
     TypeName,
@@ -79,9 +81,24 @@ class _Multirange(_Range):
     is_multirange = True
 
 
+class _UserRange(_Range):
+    is_generic = True
+
+    def describe(self, type_: SqlType) -> str:
+        return self.sql_name if type_.ranges is None else quoted_name(type_.ranges.own.name)
+
+
+class _UserMultirange(_UserRange):
+    is_multirange = True
+
+
 def family_of(type_: SqlType) -> RangeFamily:
     """Return the family of a range or multirange type."""
-    return _FAMILY_OF[type_.name]
+    if (names := type_.ranges) is None:
+        return _FAMILY_OF[type_.name]
+    both = (names, RangeNames(names.other, names.own, names.subtype))
+    single, multiple = both[::-1] if type_.definition.is_multirange else both
+    return RangeFamily(names.subtype, SqlType(TypeName.RANGE, ranges=single), SqlType(TypeName.MULTIRANGE, ranges=multiple))
 
 
 @functools.lru_cache(_TYPES_CACHED_MAX)
@@ -121,6 +138,11 @@ def _define(word: str, subtype: SqlType, oid: int, multirange_oids: str, followi
     return RangeFamily(subtype, SqlType(single), SqlType(multiple), following)
 
 
+define_types(
+    _UserRange(TypeName.RANGE, "anyrange", "anyrange 3831 0 -1 P f d x 0 3832 3833 0 0"),
+    _UserMultirange(TypeName.MULTIRANGE, "anymultirange", "anymultirange 4537 0 -1 P f d x 0 4229 4230 0 0"),
+)
+define_casts(Cast(TypeName.RANGE, TypeName.MULTIRANGE, CastContext.EXPLICIT, lambda _, __: as_multirange))
 RANGE_FAMILIES = (
     _define("int4", INT, 3904, "4451 6150", _next_integer(INT, INT32_MAX)),
     _define("num", NUMERIC, 3906, "4532 6151"),

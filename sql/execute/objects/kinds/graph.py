@@ -20,6 +20,7 @@ from dsdb.sql.execute.objects.kinds.containers import Database, PublicSchema, Sc
 from dsdb.sql.execute.objects.kinds.domains import Domain, DomainConstraint
 from dsdb.sql.execute.objects.kinds.extensions import InstalledExtension
 from dsdb.sql.execute.objects.kinds.members import Routine
+from dsdb.sql.execute.objects.kinds.range_types import RangeType
 from dsdb.sql.execute.objects.kinds.relations import Sequence, Table, relation_object, tables_of
 from dsdb.sql.execute.objects.kinds.search_configurations import Configuration
 from dsdb.sql.execute.objects.kinds.table_parts import Check, Column, Default, ForeignKey, Index, TablePart, ViewQuery
@@ -35,6 +36,7 @@ KINDS: tuple[type[CatalogObject], ...] = (
     UserCollation,
     Configuration,
     Enum,
+    RangeType,
     Composite,
     Domain,
     DomainConstraint,

@@ -1,0 +1,31 @@
+"""The descriptor of a user's range type, or of the multirange type that comes with it.
+
+Invariants:
+- Each of the two has the present name of the other.  They are created and dropped together.
+"""
+
+from typing import ClassVar
+
+from dsdb.sql.catalog.kinds.member import Member
+from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right
+from dsdb.sql.types.sql_type import RangeName, RangeNames, SqlType, TypeName
+
+
+class RangeTypeDescriptor(Member, frozen=True, kw_only=True):
+    """A range or multirange type.  subtype: a built-in type; other: the multirange of a range, and the reverse."""
+
+    KIND: ClassVar[str] = "rangetype"
+    ID_FIELD: ClassVar[str] = "type_id"
+    NAME_SPACE: ClassVar[str] = "type"
+
+    type_id: int
+    subtype: SqlType
+    other: RangeName
+    is_multirange: bool = False
+    grants: tuple[Grant, ...] = (Grant(PUBLIC_ID, Right.USAGE),)
+
+    @property
+    def defined_type(self) -> SqlType:
+        """The type of its values."""
+        names = RangeNames(RangeName(self.type_id, self.name, self.schema_id), self.other, self.subtype)
+        return SqlType(TypeName.MULTIRANGE if self.is_multirange else TypeName.RANGE, ranges=names)
