@@ -15,7 +15,7 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from sqlalchemy import types
-from sqlalchemy.dialects.postgresql import INTERVAL
+from sqlalchemy.dialects.postgresql import INTERVAL, AbstractMultiRange, AbstractSingleRange
 from sqlalchemy.dialects.postgresql.base import PGDialect
 from sqlalchemy.engine import URL
 from sqlalchemy.engine.interfaces import IsolationLevel
@@ -26,6 +26,7 @@ from dsdb.driver.connection import Connection, connect
 from dsdb.sql.types.builtin.vectors import VectorType
 from dsdb.sql.types.sql_type import DEFINITIONS, SqlType, TypeName
 from dsdb.sqlalchemy.many_parameters import DsdbExecutionContext
+from dsdb.sqlalchemy.ranges import MultipleRanges, SingleRange
 from dsdb.sqlalchemy.targets import target_of
 
 _FLOATS = (TypeName.REAL, TypeName.DOUBLE)
@@ -93,6 +94,8 @@ class DsdbDialect(PGDialect):
         types.Float: _Float,
         types.Interval: _Interval,
         INTERVAL: _Interval,
+        AbstractSingleRange: SingleRange,
+        AbstractMultiRange: MultipleRanges,
     }
 
     def __init__(self, **options: Any) -> None:

@@ -16,7 +16,7 @@ _INTRODUCTION = """\
 
 These functions and operators give PostgreSQL's results. `T` in a call stands for one type throughout; the last column lists the types that
 it may be, and is empty for all types. Numbers are `smallint`, `integer`, `bigint`, `numeric`, `real` and `double` (`double precision`).
-`timestamptz` is `timestamp with time zone`. Arguments in brackets are optional.
+`timestamptz` is `timestamp with time zone`. `subtype` is the type of a range's bounds. Arguments in brackets are optional.
 
 Some have their own syntax:
 
@@ -29,6 +29,7 @@ Some have their own syntax:
 | tests | `IS [NOT] NULL`, `TRUE`, `FALSE`, `UNKNOWN`; `IS [NOT] DISTINCT FROM` |
 | patterns | `LIKE` (`~~`), `ILIKE` (`~~*`), with `ESCAPE` or `ANY` |
 | types | `CAST(… AS …)`, `::`, a type's name as a function (`date(x)`, `int8(x)`), `INTERVAL '…'` |
+| [ranges](ranges.md) | `int4range(lower, upper [, '[)'])`, `int4multirange(range …)` and so on for each type; `unnest(multirange)` |
 | JSON of any values | `to_json`, `row_to_json`, `array_to_json`, `json_build_object`, `json_build_array`, `json_extract_path`; `jsonb…` |
 | text | `SUBSTRING(… FROM … FOR …)`, `TRIM(…)`, `POSITION(… IN …)`, `OVERLAY(…)` |
 | | `quote_literal` and `quote_nullable` cast a value of any type to text |

@@ -218,6 +218,8 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
     def has_plain_equality(self) -> bool:
         """Return whether the engine can test values for equality without keys, as under a deterministic collation."""
         item = self.element or self
+        if item.definition.has_one_spelling:
+            return True
         return not item.has_spellings or (item.collation is not None and item.collation.is_deterministic and not item.plain.has_spellings)
 
     @property
@@ -340,6 +342,8 @@ class TypeDefinition:
     """Whether its name alone does not determine a type of values, as for arrays, enums and polymorphic types."""
     extension: str | None = None
     """The extension that has it in PostgreSQL."""
+    has_one_spelling = False
+    """Whether equal values have equal datums, so that only their order needs `key_bytes`."""
     has_longer_cast = False
     """Whether the datum is the text that clients get, and the cast to TEXT adds to it."""
     is_integer = is_float = is_numeric = is_text = is_multirange = False

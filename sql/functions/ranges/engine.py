@@ -2,20 +2,20 @@
 
     r && '[3,7)'   ─▶  coalesce(low(r) < high('[3,7)') AND low('[3,7)') < high(r), <the call of Python>)
 
-A cut (`dsdb.sql.types.ranges.spans`) is a number here: twice its value, and one more if it is after that.  It is NULL for an empty range
-and for a year before 1, which Python takes.
+A cut (`dsdb.sql.types.ranges.spans`) is a number here: twice its value, and one more if it is after that.  It is NULL for a year
+before 1, which Python takes.
 """
 
+import re
 from collections.abc import Sequence
 
-from dsdb.sql.functions.python_udfs import UDF_CALLS
 from dsdb.sql.functions.registry import EngineRule
 from dsdb.sql.types.ranges.values import EMPTY
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Kind
 
-_OPERAND_CHARS_MAX = 200
-"""The SQL repeats each operand, so it only takes short ones."""
+_COMPUTED = re.compile(r'[\w"](?<!CAST)(?<!make_timestamp)\(|SELECT|CASE')
+"""Matches the SQL of operands other than columns, constants and parameters."""
 _INFINITE = 2**80
 _NUMBERS = {Kind.INT: "{}", Kind.DATE: "({} - DATE '1970-01-01')", Kind.TIMESTAMP: "epoch_us({})"}
 _CONDITIONS = {
@@ -35,28 +35,38 @@ def with_own_sql(name: str, python: EngineRule) -> EngineRule:
     """Return the rule of an overload.  python: prints the call of its Python function."""
 
     def rule(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
-        subtype, called = types[0].subtype or types[-1].subtype, python(arguments, types, result)
+        subtype = types[0].subtype or types[-1].subtype
         assert subtype is not None, name
-        is_long = any(len(each) > _OPERAND_CHARS_MAX or UDF_CALLS.search(each) or "random(" in each for each in arguments)
-        if is_long or subtype.kind not in _NUMBERS or any(type_.ranges or type_.definition.is_multirange for type_ in types):
-            return called
+        if subtype.kind not in _NUMBERS or any(type_.ranges or type_.definition.is_multirange for type_ in types):
+            return python(arguments, types, result)
         if name == "isempty":
             return f"({arguments[0]} = '{EMPTY}')"
-        if name in _SIDES:
-            bound = _bound(arguments[0], _SIDES[name])
-            value = f"CAST(TRY_CAST({bound} AS {_stored(subtype)}) AS {subtype.definition.engine_type(subtype)})"
-            return f"(CASE WHEN contains({arguments[0]}, 'BC') THEN {called} ELSE {value} END)"
-        if name not in _CONDITIONS:
-            return called
-        cuts = {
-            f"{end}{place}": _cut(text, type_, subtype, side)
-            for place, (text, type_) in enumerate(zip(arguments, types))
-            for side, end in enumerate(("low", "high"))
-        }
-        is_present = " AND ".join([f"{each} IS NOT NULL" for each in arguments])
-        return f"(CASE WHEN {is_present} THEN coalesce({_CONDITIONS[name].format(**cuts)}, {called}) END)"
+        if not any(map(_COMPUTED.search, arguments)):
+            return _own_sql(name, arguments, types, subtype, python(arguments, types, result))
+        # The SQL repeats its operands, so a lambda gets those that are computed.
+        fields = [f"operands.o{place}" for place in range(len(arguments))]
+        packed = ", ".join([f"o{place} := {text}" for place, text in enumerate(arguments)])
+        body = _own_sql(name, fields, types, subtype, python(fields, types, result))
+        return f"(list_transform([struct_pack({packed})], lambda operands: {body})[1])"
 
-    return rule
+    return rule if name in (*_CONDITIONS, *_SIDES, "isempty") else python
+
+
+def _own_sql(name: str, arguments: Sequence[str], types: Sequence[SqlType], subtype: SqlType, called: str) -> str:
+    if name in _SIDES:
+        bound = f"TRY_CAST({_bound(arguments[0], _SIDES[name])} AS {_stored(subtype)})"
+        value = f"CAST({bound} AS {subtype.definition.engine_type(subtype)})"
+        return f"(CASE WHEN contains({arguments[0]}, 'BC') THEN {called} ELSE {value} END)"
+    cuts = {
+        f"{end}{place}": _cut(text, type_, subtype, side)
+        for place, (text, type_) in enumerate(zip(arguments, types))
+        for side, end in enumerate(("low", "high"))
+    }
+    is_present = " AND ".join([f"{each} IS NOT NULL" for each in arguments])
+    is_empty = [f"{text} = '{EMPTY}'" if type_.subtype else "false" for text, type_ in zip(arguments, types)]
+    for_empty = is_empty[1] if name == "@>" else is_empty[0] if name == "<@" else "false"
+    found = f"CASE WHEN {' OR '.join(is_empty)} THEN {for_empty} ELSE coalesce({_CONDITIONS[name].format(**cuts)}, {called}) END"
+    return f"(CASE WHEN {is_present} THEN {found} END)"
 
 
 def _stored(subtype: SqlType) -> str:

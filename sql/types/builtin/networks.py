@@ -126,7 +126,7 @@ def _read_v6(text: str) -> Address:
 
 class _Inet(TypeDefinition):
     engine_pattern: str | None = f"{_OCTET_PATTERN}([.]{_OCTET_PATTERN}){{3}}"
-    has_longer_cast = True
+    has_longer_cast = has_one_spelling = True
     is_network = False
 
     def parse(self, text: str, type_: SqlType) -> str:

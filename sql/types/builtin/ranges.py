@@ -15,6 +15,7 @@ from dsdb.sql.types.ranges.values import EMPTY
 from dsdb.sql.types.sql_type import (
     BIGINT,
     DATE,
+    DEFINITIONS,
     INT,
     NUMERIC,
     TIMESTAMP,
@@ -133,6 +134,7 @@ def _define(word: str, subtype: SqlType, oid: int, multirange_oids: str, followi
         _Range(single, f"{word}range", f"{word}range {oid} {oid + 1} {traits} 3834 3835 3836 3837"),
         _Multirange(multiple, f"{word}multirange", f"{word}multirange {multirange_oids} {traits} {MULTIRANGE_READER} 4232 4233 4234"),
     )
+    DEFINITIONS[single].has_one_spelling = DEFINITIONS[multiple].has_one_spelling = subtype != NUMERIC
     engine = f"('{{{{' || CASE WHEN {{0}} = '{EMPTY}' THEN '' ELSE {{0}} END || '}}}}')"
     define_casts(Cast(single, multiple, CastContext.EXPLICIT, lambda _, __: as_multirange, engine))
     return RangeFamily(subtype, SqlType(single), SqlType(multiple), following)

@@ -28,6 +28,8 @@ Writer: TypeAlias = Callable[[Any], str]
 _VALUES_CACHED_MAX = 256
 """For each type.  One operand of most operators is the same for all rows."""
 _BLANKS = " \t\n\r\f\v"
+_USUAL = re.compile(r'[(\[](?:"([^"\\]*)"|([^"\\,)\]]+))?,(?:"([^"\\]*)"|([^"\\,)\]]+))?[)\]]')
+"""Matches a range without escapes."""
 _BOUND = re.compile(r'(?:[^,)\]"\\]++|\\.|"(?:[^"\\]++|\\.)*+")*+', re.DOTALL)
 _ESCAPES = re.compile(r'\\(.)|"((?:[^"\\]++|\\.|"")*+)"', re.DOTALL)
 _QUOTED_ESCAPES = re.compile(r'[\\"](.)', re.DOTALL)
@@ -85,9 +87,12 @@ class RangeForms:
 
     def _parse_range(self, text: str, read: Reader) -> Spans:
         word = text.strip(_BLANKS)
-        if word.lower() == EMPTY:
+        if (found := _USUAL.fullmatch(word)) is not None:
+            lower, upper = found[2] or found[1], found[4] or found[3]
+        elif word.lower() == EMPTY:
             return ()
-        lower, upper = _bounds(word, text)
+        else:
+            lower, upper = _bounds(word, text)
         return self.bounded(None if lower is None else read(lower), None if upper is None else read(upper), word[0] == "[", word[-1] == "]")
 
     def text(self, spans: Spans, write: Writer | None = None) -> str:
