@@ -25,8 +25,8 @@ from dsdb.sql.functions import (
     vectors,
 )
 from dsdb.sql.functions.arrays import building as array_building
+from dsdb.sql.functions.arrays import quantified, subscripts
 from dsdb.sql.functions.arrays import search as array_search
-from dsdb.sql.functions.arrays import subscripts
 from dsdb.sql.functions.arrays import texts as array_texts
 from dsdb.sql.functions.clocks import timetz
 from dsdb.sql.functions.domains import checks
@@ -68,6 +68,7 @@ TABLES = (
     subscripts,
     array_building,
     array_search,
+    quantified,
     array_texts,
     effects,
     search,

@@ -52,6 +52,8 @@ from dsdb.storage.datum import Datum
 
 TAKES_ZONE = "takes the time zone"
 """Mark of a literal of a stored text, which is read in the default formats.  True if it takes the session's time zone nevertheless."""
+OF_ROUTINE = "is of a routine"
+"""Mark of a parameter that stands for a variable, and not for a client's value."""
 
 
 class ParameterTypes:
@@ -91,7 +93,7 @@ def is_text_parameter(node: exp.Expr) -> bool:
 
     Released versions lacked these types, so programs keep such values in columns of text.
     """
-    return "parameter" in node.meta and type_of(node).definition.entry.category in "IR"
+    return "parameter" in node.meta and OF_ROUTINE not in node.meta and type_of(node).definition.entry.category in "IR"
 
 
 def lists_as_vectors(operands: Sequence[exp.Expr]) -> list[exp.Expr]:

@@ -3,6 +3,7 @@
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import type_of
+from dsdb.sql.bind.rewrites.quantified_operators import bind_quantified
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.operators import compare, row_of
 from dsdb.sql.bind.scalars.overloads import make_call
@@ -15,6 +16,8 @@ from dsdb.sql.types.builtin.vectors import vector_type
 @rule(exp.Operator, *OPERATOR_NODES)
 def _bind_operator(node: exp.Expr, binder: Binder) -> exp.Expr:
     name = str(node.args["operator"]) if isinstance(node, exp.Operator) else OPERATOR_NODES[type(node)]
+    if (quantified := bind_quantified(name, node, binder)) is not None:
+        return quantified
     if name == "<=>" and row_of(node.this) is not None:
         return binder.bind(exp.NullSafeEQ(this=node.this.copy(), expression=node.expression.copy()))
     left, right = binder.bind(node.this), binder.bind(node.args["expression"])

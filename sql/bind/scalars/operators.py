@@ -25,6 +25,7 @@ from dsdb.sql.bind.bound import (
     type_of,
 )
 from dsdb.sql.bind.literal_parameters import SLOT
+from dsdb.sql.bind.rewrites.quantified_operators import bind_quantified
 from dsdb.sql.bind.scalars.arrays import as_array, as_query, items_of
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import (
@@ -459,8 +460,9 @@ _ARITHMETIC: dict[type[exp.Expr], str] = {
 
 @rule(*_ARITHMETIC)
 def _bind_arithmetic(node: exp.Expr, binder: Binder) -> exp.Expr:
+    if (quantified := bind_quantified(symbol := _ARITHMETIC[type(node)], node, binder)) is not None:
+        return quantified
     left, right = binder.bind(node.this), binder.bind(node.args["expression"])
-    symbol = _ARITHMETIC[type(node)]
     if symbol == "||":
         left, right = _coerce_concat(left, right)
     return _fold_time(make_call(symbol, [left, right], position_of(node), node=type(node)()))

@@ -11,7 +11,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.scalars.binder import Binder, parameter_node, rule
-from dsdb.sql.bind.scalars.coerce import coerce
+from dsdb.sql.bind.scalars.coerce import OF_ROUTINE, coerce
 from dsdb.sql.bind.scalars.special_syntax import cast_to
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.errors import AmbiguousColumnError, DatatypeMismatchError, UndefinedColumnError, UndefinedParameterError, UndefinedTableError
@@ -96,7 +96,9 @@ def bind_variable(node: exp.Column, binder: Binder) -> exp.Expr | None:
         if (notes := current_notes()) is not None:
             notes.variables.add(position_of(node))
         return number.copy()
-    return parameter_node(number, binder.context.parameters.get(number), binder.context.parameters)
+    bound = parameter_node(number, binder.context.parameters.get(number), binder.context.parameters)
+    bound.meta[OF_ROUTINE] = True
+    return bound
 
 
 def assignment_query(target: SqlType) -> exp.Select:
@@ -111,6 +113,7 @@ def assignment_query(target: SqlType) -> exp.Select:
 @rule(_Assigned)
 def _bind_assigned(node: exp.Expr, binder: Binder) -> exp.Expr:
     value, target = binder.bind(node.this), node.meta["target"]
+    value.meta[OF_ROUTINE] = True
     try:
         return coerce(value, target, CastContext.ASSIGNMENT)
     except DatatypeMismatchError:

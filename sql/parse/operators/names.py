@@ -49,6 +49,7 @@ _TYPES = Dialect.get_or_raise("postgres").parser_class.TYPE_TOKENS - {TokenType.
 _NAMED = _TYPES | {TokenType.VAR, TokenType.IDENTIFIER, TokenType.STRING, TokenType.NUMBER}
 _ENDS_VALUE = _NAMED | {TokenType.R_PAREN, TokenType.R_BRACKET}
 _BEGINS_VALUE = _NAMED | {TokenType.L_PAREN, TokenType.PLACEHOLDER, TokenType.PARAMETER, TokenType.ARRAY, TokenType.CASE}
+_BEGINS_VALUE |= {TokenType.ANY, TokenType.ALL}
 
 
 def mark_operators(tokens: list[Token]) -> list[Token]:
@@ -121,7 +122,10 @@ def name_operators(tokens: list[Token]) -> list[Token]:
         return tokens
     named: list[Token] = []
     for token in tokens:
-        if keyword(token) in _NAMES:
+        if keyword(token) in _NAMES and named and named[-1].token_type is TokenType.WITH:
+            # The operator of an EXCLUDE constraint, which the binder refuses.
+            named.append(Token(TokenType.EQ, "=", token.line, token.col, token.start, token.end))
+        elif keyword(token) in _NAMES:
             for kind, text in ((TokenType.HASH_ARROW, "#>"), (TokenType.STRING, token.text), (TokenType.DHASH_ARROW, "#>>")):
                 named.append(Token(kind, text, token.line, token.col, token.start, token.end))
         else:

@@ -135,6 +135,26 @@ net
 10.0.0.0/16
 UPDATE 2
 
+# Operators take ANY and ALL of an array.
+SELECT ip, ip << ANY (ARRAY[net, '9/8']) AS below, ip <<= ALL ('{10/8,10.1/16}') AS within, ip && ANY (seen) AS meets, NOT ip >> ALL ('{}'::cidr[]) AS never FROM hosts ORDER BY ip;
+---
+ip | below | within | meets | never
+9.1.2.3 | t | f | f | f
+10.1.2.3/8 | f | f | NULL | f
+10.0.0.0/16 | f | f | NULL | f
+10.1.2.3 | t | t | NULL | f
+::1 | t | f | t | f
+2001:db8::ff/32 | f | f | NULL | f
+SELECT 6
+
+SELECT 1 << ANY (ARRAY[1]);
+---
+42809 op ANY/ALL (array) requires operator to yield boolean
+
+DO $$ DECLARE address inet := '1.2.3.4'; written text := address; BEGIN ASSERT written = '1.2.3.4/32'; END $$;
+---
+DO
+
 # A MACADDR8 that is made of six bytes has FF:FE in its middle.
 SELECT a::macaddr8, trunc(a::macaddr8), macaddr8_set7bit(a::macaddr8), ~a::macaddr8 AS inverted FROM (VALUES ('08:00:2B:01:02:03'), ('0800.2b01.0203.0405'), (' 08002b01:02030405 ')) AS v (a);
 ---
