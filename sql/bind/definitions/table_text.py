@@ -192,7 +192,7 @@ def _with_text(index: IndexDescriptor) -> str:
 def keys_text(table: TableDescriptor, index: IndexDescriptor, display: Display) -> str:
     """Return the key of an index as SQL, without its parentheses."""
     expressions = {found.column_id: display.key(found.text, table) for found in index.expressions}
-    classes = index.operator_classes or [""] * len(index.columns)
+    classes = [display.operator_class(name) for name in index.operator_classes] or [""] * len(index.columns)
     texts = [key_text(table, part, expressions, name) for part, name in zip(index.columns, classes)]
     for at in index.other_nulls:
         texts[at] += " NULLS LAST" if index.columns[at].descending else " NULLS FIRST"

@@ -199,6 +199,8 @@ class ExpressionPrinter:
 
     def _operation(self, node: exp.Expr) -> Printed | None:
         kind = type(node)
+        if kind is exp.Mod and node.meta.get(QUALIFIERS):
+            return self._infix(node.this, _with_schema("%", node), node.expression)
         if kind in _ARITHMETIC:
             symbol, level = _ARITHMETIC[kind]
             return Printed(f"{self.operand(node.this, level)} {symbol} {self.operand(node.expression, Level(level + 1))}", level)

@@ -57,6 +57,10 @@ def put_implicit_casts(tree: exp.Expr, columns: Mapping[tuple[str, ...], SqlType
             return UNKNOWN
 
     for node in reversed(nodes):
+        if _may_be_of_trigrams(node):
+            # Several extensions have these operators, and so has PostgreSQL itself.
+            sides = [type_of_operand(side) for side in (node.this, node.expression)]
+            node.meta[OF_EXTENSION] = "pg_trgm" if any(side.is_text for side in sides) else sides[0].definition.extension
         is_match = isinstance(node, exp.Operator) and node.args["operator"] == "@@"
         if not is_match and (len(nodes) > _NODES_MAX or not (isinstance(node, _OF_TEXTS) or _takes_text(node) or _may_be_of_citext(node))):
             continue
@@ -82,6 +86,12 @@ def put_implicit_casts(tree: exp.Expr, columns: Mapping[tuple[str, ...], SqlType
             for operand, type_ in zip(operands, types):
                 if common is not None and type_.name is not common.name:
                     _put_cast(operand, common)
+
+
+def _may_be_of_trigrams(node: exp.Expr) -> bool:
+    if isinstance(node, exp.Mod):
+        return not node.expression.is_number
+    return isinstance(node, exp.Operator) and node.args["operator"] == "<->"
 
 
 def _may_be_of_citext(node: exp.Expr) -> bool:

@@ -45,7 +45,7 @@ from dsdb.sql.bind.stored.writing import identifier
 from dsdb.sql.bind.stored.written_tables import put_written_names
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.domains import VALUE
-from dsdb.sql.catalog.code.extensions import EXTENSION_OF_OPERATOR
+from dsdb.sql.catalog.code.extensions import EXTENSION_OF_CLASS, EXTENSION_OF_OPERATOR
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.triggers import NEW, OLD, TriggerDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
@@ -125,6 +125,11 @@ class Display(NamedTuple):
         is_call = call_in(tree) is not None
         return shown if is_call and self.style is not Style.PLAIN else f"({shown})"
 
+    def operator_class(self, name: str) -> str:
+        """Show the name of an operator class, with the schema of its extension where PostgreSQL needs that."""
+        qualifiers = () if self.style is Style.PLAIN else self.names.extension_qualifiers(EXTENSION_OF_CLASS.get(name))
+        return ".".join([*map(quoted_name, qualifiers), name])
+
     def policy(self, table: TableDescriptor, policy: PolicyDescriptor, *, of_new_rows: bool) -> str | None:
         """Show USING or WITH CHECK of a policy; None without the clause."""
         if (policy.check if of_new_rows else policy.using) is None:
@@ -182,7 +187,8 @@ def _qualify_extensions(tree: exp.Expr, names: Names) -> None:
         node.meta[QUALIFIERS] = names.extension_qualifiers(node.meta[OF_EXTENSION])
     for node in tree.find_all(exp.DataType, exp.Operator):
         if isinstance(node, exp.Operator):
-            node.meta[QUALIFIERS] = names.extension_qualifiers(EXTENSION_OF_OPERATOR.get(str(node.args["operator"])))
+            extension = node.meta.get(OF_EXTENSION) or EXTENSION_OF_OPERATOR.get(str(node.args["operator"]))
+            node.meta[QUALIFIERS] = names.extension_qualifiers(extension)
         elif (type_ := type_of_name(node)) is not None:
             node.meta[QUALIFIERS] = names.extension_qualifiers(type_.definition.extension)
 

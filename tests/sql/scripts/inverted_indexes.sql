@@ -34,6 +34,16 @@ t_tags_n_idx | gin | array_ops | t
 t_upper_idx | gin | gin_trgm_ops | f
 SELECT 6
 
+# The indexes need two extensions in PostgreSQL.
+SELECT extname FROM pg_extension ORDER BY 1;
+---
+extname
+btree_gin
+dsdb
+pg_trgm
+plpgsql
+SELECT 4
+
 SHOW CREATE TABLE t;
 ---
 table_name | create_statement

@@ -80,3 +80,18 @@ SELECT 2
 CREATE INDEX ON t ((s % 'word'));
 ---
 42P17 functions in index expression must be marked IMMUTABLE
+
+# pg_dump has an empty search_path, so the operators and the classes need their schema.
+CREATE VIEW w AS SELECT s % 'a' AS a, s <-> 'b' AS b, s <% 'c' AS c, 7 % length(s) AS d FROM t; CREATE INDEX i ON t USING gin (s gin_trgm_ops); SET search_path = ''; SELECT pg_get_viewdef('public.w'), pg_get_indexdef('public.i'::regclass); RESET search_path;
+---
+CREATE VIEW
+CREATE INDEX
+SET
+pg_get_viewdef | pg_get_indexdef
+ SELECT (t.s OPERATOR(public.%) 'a'::text) AS a,
+    (t.s OPERATOR(public.<->) 'b'::text) AS b,
+    (t.s OPERATOR(public.<%) 'c'::text) AS c,
+    (7 % length(t.s)) AS d
+   FROM public.t; | CREATE INDEX i ON public.t USING gin (s public.gin_trgm_ops)
+SELECT 1
+RESET

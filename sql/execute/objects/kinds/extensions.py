@@ -13,6 +13,7 @@ from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
 from dsdb.sql.catalog.descriptors import IndexDescriptor
 from dsdb.sql.catalog.kinds.named_types import types_within, with_each_type
+from dsdb.sql.catalog.options.operator_classes import class_names
 from dsdb.sql.catalog.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import FeatureNotSupportedError
@@ -21,6 +22,7 @@ from dsdb.sql.execute.objects.kinds.members import MemberObject
 from dsdb.sql.execute.objects.kinds.table_parts import Default, TablePart, ViewQuery
 from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.objects.object_names import ObjectName
+from dsdb.sql.table.inverted.operator_class import INVERTED_CLASSES
 from dsdb.sql.types.sql_type import DEFINITIONS, SqlType
 
 _NAMES = re.compile(r"""'(?:[^']|'')*'|"(?:[^"]|"")*"|pg_proc\."\d+"\.\w+|::(?P<type>\w+)|(?P<function>\w+)\(""")
@@ -51,6 +53,8 @@ def extensions_used_by(user: CatalogObject) -> set[str]:
         with_each_type(held, note_type)
     if isinstance(held, IndexDescriptor):
         found.update(map(EXTENSION_OF_CLASS.get, held.operator_classes))
+    if isinstance(held, IndexDescriptor) and isinstance(user, TablePart) and held.method == "gin":
+        found.update(["btree_gin" for name in class_names(user.table, held) if name not in INVERTED_CLASSES])
     if isinstance(held, ConfigurationDescriptor):
         found.update(name for _, dictionaries in held.mapping for name in dictionaries)
     if isinstance(held, RoutineDescriptor):
