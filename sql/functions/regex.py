@@ -19,7 +19,7 @@ import re2
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, InvalidRegularExpressionError
 from dsdb.sql.functions.result_length import check_length
-from dsdb.sql.functions.unicode_letters import ALPHABETIC
+from dsdb.sql.types.search.unicode_letters import ALPHABETIC
 
 REPEATS_MAX = 255
 """Largest count in a quantifier such as {1,255}, as in Postgres."""

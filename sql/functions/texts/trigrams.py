@@ -1,75 +1,13 @@
-"""The functions and operators of PostgreSQL's pg_trgm, which compare texts by their trigrams.
-
-    'Cat, dog'  ─▶  words in lower case, padded: '  cat ', '  dog '  ─▶  '  c', ' ca', 'cat', 'at ', '  d', ' do', 'dog', 'og '
-
-Invariants:
-- A trigram has three bytes.  One with other characters than ASCII is a hash, the same as in PostgreSQL.
-"""
+"""The functions and operators of PostgreSQL's pg_trgm, which compare texts by their trigrams (`dsdb.sql.types.search.trigrams`)."""
 
 import struct
-import unicodedata
-import zlib
 from collections.abc import Callable, Sequence
-from functools import lru_cache
 
 from dsdb.sql.functions.registry import Volatility, define
-from dsdb.sql.functions.strings import lower
-from dsdb.sql.functions.unicode_letters import OTHER_LETTERS
+from dsdb.sql.types.search.trigrams import trigrams_by_words, trigrams_of
 
 SIMILARITY_THRESHOLD = "pg_trgm.similarity_threshold"
-_HASHES_MAX = 1 << 16
-"""Trigrams whose hashes are cached."""
-_CRC_TABLE = [zlib.crc32(bytes([byte]), 0xFFFFFFFF) ^ 0xFFFFFFFF for byte in range(256)]
 _REAL = struct.Struct("f")
-
-
-class _Blanks(dict[int, int]):
-    """A table for `str.translate` that keeps letters and digits, and replaces other characters by blanks."""
-
-    def __missing__(self, code: int) -> int:
-        category = unicodedata.category(chr(code))
-        is_kept = category[0] == "L" or category in ("Nl", "Nd") or any(code in each for each in OTHER_LETTERS)
-        self[code] = code if is_kept else ord(" ")
-        return self[code]
-
-
-_BLANKS = _Blanks()
-
-
-def blanked(text: str) -> str:
-    """Return a text in lower case, with a blank for each character that belongs to no word."""
-    return lower(text).translate(_BLANKS)
-
-
-def trigrams_of_padded(word: str) -> list[bytes]:
-    """Return each three adjacent characters of a word with its blanks."""
-    if word.isascii():
-        encoded = word.encode()
-        return [encoded[at : at + 3] for at in range(len(word) - 2)]
-    return [_compact(word[at : at + 3]) for at in range(len(word) - 2)]
-
-
-@lru_cache(_HASHES_MAX)
-def _compact(trigram: str) -> bytes:
-    """Return three characters as three bytes.  PostgreSQL's hash uses the table of CRC-32 with the bits in the other order."""
-    if trigram.isascii():
-        return trigram.encode()
-    crc = 0xFFFFFFFF
-    for byte in trigram.encode():
-        crc = _CRC_TABLE[(crc >> 24) ^ byte] ^ (crc << 8 & 0xFFFFFFFF)
-    return (crc ^ 0xFFFFFFFF).to_bytes(4, "little")[:3]
-
-
-def _by_words(text: str) -> list[list[bytes]]:
-    return [trigrams_of_padded(f"  {word} ") for word in blanked(text).split()]
-
-
-def trigrams_of(text: str) -> list[bytes]:
-    """Return the trigrams of a text in their order, with repetitions."""
-    if text.isascii():
-        words = [b"  %b " % word for word in blanked(text).encode().split()]
-        return [word[at : at + 3] for word in words for at in range(len(word) - 2)]
-    return [trigram for word in _by_words(text) for trigram in word]
 
 
 def _shown(text: str) -> tuple[str, ...]:
@@ -92,7 +30,7 @@ def _word_similarity(sought: str, text: str, *, is_strict: bool = False) -> floa
 
     Like PostgreSQL, it extends the run at its end and then shortens it at its beginning, which may miss the best run.
     """
-    wanted, words = set(trigrams_of(sought)), _by_words(text)
+    wanted, words = set(trigrams_of(sought)), trigrams_by_words(text)
     trigrams = [trigram for word in words for trigram in word]
     begins = [not is_strict or not at for word in words for at in range(len(word))]
     last_places: dict[bytes, int] = {}

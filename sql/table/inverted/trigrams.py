@@ -4,15 +4,15 @@
 
 A word of a pattern is padded only at those ends at which no wildcard can continue it.
 
-Not here: the trigrams of a text (`dsdb.sql.functions.texts.trigrams`).
+Not here: the trigrams of a text (`dsdb.sql.types.search.trigrams`).
 """
 
 import math
 import re
 from collections.abc import Callable, Iterator, Sequence
 
-from dsdb.sql.functions.texts.trigrams import blanked, trigrams_of, trigrams_of_padded
 from dsdb.sql.table.inverted.operator_class import EVERYTHING, INVERTED_CLASSES, InvertedClass, Need, Search, all_of, any_of, at_least
+from dsdb.sql.types.search.trigrams import blanked, trigrams_of, trigrams_of_padded
 from dsdb.sql.types.sql_type import SqlType
 
 _ROUNDING = 1e-4
