@@ -182,10 +182,11 @@ class Names:
     def collation_parts(self, collation: Collation) -> tuple[str, ...]:
         """Return the present name of a collation, with its schema unless the path finds it."""
         held = self.catalog.member(collation.collation_id) if collation.collation_id else None
-        if held is None:
+        if not isinstance(held, CollationDescriptor):
             return (str(collation),)
-        is_visible = self.user_collation((held.name,)) == held and held.name != DEFAULT_NAME and built_in_collation(held.name) is None
-        return (held.name,) if is_visible else (self.schema_of(held), held.name)
+        parts = (self.schema_of(held), held.name)
+        is_hidden = held.name == DEFAULT_NAME or built_in_collation(held.name) is not None or self.user_collation(parts[1:]) != held
+        return parts if is_hidden else parts[1:]
 
     def collated(self, type_: SqlType, parts: Sequence[str] | None) -> SqlType:
         """Return the type of a definition with its clause COLLATE, if it has one.  Raises DatatypeMismatchError, UndefinedObjectError."""

@@ -33,6 +33,7 @@ from dsdb.sql.types.type_ids import TYPE_ENTRIES, TYPE_IDS
 
 _DATABASE_GRANTS = DatabaseDescriptor(database_id=0, name="").grants
 _USAGE = (Grant(PUBLIC_ID, Right.USAGE),)
+_DEFAULT_COLLATION: Fields = {"collprovider": "d", "collisdeterministic": True, "collencoding": -1}
 _CATALOG_ID = SCHEMA_OIDS["pg_catalog"]
 _UTF8 = 6
 TABLESPACE = "pg_default"
@@ -126,17 +127,17 @@ def collation_rows(shown: Shown, wanted: Wanted) -> Rows:
     for each in shown.catalog.members(shown.database.database_id):
         if isinstance(each, CollationDescriptor):
             place: Fields = {"collnamespace": schema_oid(each.schema_id), "collowner": role_oid(each.owner_id)}
-            yield place | {"oid": object_oid(each.collation_id), "collname": each.name} | _collation(each.collation, each.libc_locale)
+            named: Fields = {"oid": object_oid(each.collation_id), "collname": each.name}
+            yield place | named | _collation(each.collation, each.libc_locale)
 
 
 @functools.cache
 def _built_in_collations() -> list[Fields]:
     place: Fields = {"collnamespace": _CATALOG_ID, "collowner": ROOT_OID}
-    rows = [place | {"oid": DEFAULT_OID, "collname": DEFAULT_NAME, "collprovider": "d", "collisdeterministic": True, "collencoding": -1}]
+    rows: list[Fields] = [{**place, "oid": DEFAULT_OID, "collname": DEFAULT_NAME, **_DEFAULT_COLLATION}]
     for each in built_in_collations():
-        rows.append(
-            place | {"oid": built_in_oid(each.name), "collname": each.name} | _collation(each, None if is_of_icu(each.name) else each.name)
-        )
+        fields = _collation(each, None if is_of_icu(each.name) else each.name)
+        rows.append({**place, "oid": built_in_oid(each.name), "collname": each.name, **fields})
     return rows
 
 
