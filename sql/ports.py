@@ -410,6 +410,7 @@ class CatalogSnapshot(Protocol):
     """One version of the catalogue, under this node's lease."""
 
     version: int
+    format: int
     lease_expiration: Timestamp
     """Latest timestamp for commits and reads that rely on this version."""
     temporary_schema_id: int | None

@@ -41,7 +41,7 @@ RELEASED_FORMATS: Mapping[int, ReleasedFormat] = {
     1: ReleasedFormat(
         {
             "DatabaseDescriptor": 2, "SequenceDescriptor": 9, "TableDescriptor": 11, "ColumnDescriptor": 7, "IndexDescriptor": 4,
-            "CheckDescriptor": 2,
+            "CheckDescriptor": 2, "SqlType": 4,
         },
         last_type=18,
     ),

@@ -15,7 +15,7 @@ import re
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
 
-from dsdb.sql.catalog.code.collations import CollationDescriptor, of_stored_name
+from dsdb.sql.catalog.code.collations import FORMAT_OF_COLLATIONS, CollationDescriptor, of_stored_name
 from dsdb.sql.catalog.code.extensions import ExtensionDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
@@ -39,7 +39,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.names import hint_of_like, name_parts, quoted_name
 from dsdb.sql.ports import CatalogSnapshot
-from dsdb.sql.types.collation import DEFAULT_NAME, Collation, built_in_collation
+from dsdb.sql.types.collation import DEFAULT_NAME, Collation, built_in_collation, order_of
 from dsdb.sql.types.search.configurations import built_in_configuration
 from dsdb.sql.types.sql_type import SqlType, TypeName
 
@@ -192,7 +192,9 @@ class Names:
         """Return the type of a definition with its clause COLLATE, if it has one.  Raises DatatypeMismatchError, UndefinedObjectError."""
         if parts is not None and not type_.is_collatable:
             raise DatatypeMismatchError(f"collations are not supported by type {type_}")
-        return type_ if parts is None else type_.with_collation(self.collation(parts))
+        found = type_.item_collation if parts is None else self.collation(parts)
+        # Released versions accept and ignore COLLATE "C", so it must work while their nodes run.
+        return type_.with_collation(None if self.catalog.format < FORMAT_OF_COLLATIONS and order_of(found) is None else found)
 
     def collate_clause(self, type_: SqlType) -> str:
         """Return the clause for a column or domain of a type, with a blank before it; nothing if the type implies the collation."""

@@ -17,10 +17,11 @@ import trio
 import dsdb
 from dsdb.ranges.router import CHANGES_CALL, LaterRequest
 from dsdb.sql.catalog import catalog_format
-from dsdb.sql.catalog.descriptors import DatabaseDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import Grant, Right
 from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.types.sql_type import TypeName
+from dsdb.sql.types.collation import Collation
+from dsdb.sql.types.sql_type import JSONB, TEXT, SqlType, TypeName, array_of
 from dsdb.storage import formats
 from tests.released.test_released import RELEASES, name_of
 from tests.sql.conformance import LocalDatabase
@@ -96,6 +97,20 @@ def test_a_change_needs_the_oldest_format_that_has_its_fields(monkeypatch: pytes
     assert (needed(plain), needed(with_grant)) == (1, 2)
     monkeypatch.setitem(catalog_format.RELEASED_FORMATS[2].fields, "Grant", 1)
     assert needed(with_grant) == formats.CLUSTER
+
+
+@pytest.mark.parametrize("type_", [TEXT.with_collation(Collation("de")), array_of(TEXT), JSONB], ids=str)
+def test_keys_that_released_nodes_cannot_make_need_the_present_format(type_: SqlType) -> None:
+    def needed(key: SqlType, other: SqlType) -> int:
+        columns = (ColumnDescriptor(column_id=1, name="a", type=key), ColumnDescriptor(column_id=2, name="b", type=other))
+        primary = IndexDescriptor(index_id=1, name="t_pkey", columns=(IndexColumn(1),), unique=True)
+        table = TableDescriptor(
+            table_id=5, database_id=1, name="t", version=1, columns=columns, primary=primary, next_column_id=3, next_index_id=2
+        )
+        return catalog_format.needed_format({("table", 5): (None, table)})
+
+    assert needed(type_, TEXT) == formats.CLUSTER
+    assert needed(TEXT, type_) == (2 if type_.collation is None else formats.CLUSTER)
 
 
 def test_this_version_has_a_number_of_its_own() -> None:
