@@ -115,7 +115,7 @@ def is_windowed(node: exp.Expr) -> bool:
 @rule(exp.Anonymous)
 def _bind_call(node: exp.Expr, binder: Binder) -> exp.Expr:
     name, position = node.name, position_of(node)
-    if len(parts := dotted_name(node)) > 1 and (named := binder.context.find_type(parts)) is not None and named.ranges is not None:
+    if len(parts := dotted_name(node)) == 2 and (named := binder.context.find_type(parts)) is not None and named.ranges is not None:
         return _bind_as_cast(node, list(map(binder.bind, node.expressions)), named)
     found = resolve_function(node, binder, is_built_in)
     if isinstance(found, Resolved):
