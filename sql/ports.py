@@ -470,6 +470,9 @@ class CatalogSnapshot(Protocol):
     def routine_by_id(self, routine_id: int) -> RoutineDescriptor | None:
         """Return a routine; None if there is none of this id."""
 
+    def members(self, database_id: int) -> Sequence[Member]:
+        """List the members of a database."""
+
     def members_named(self, schema_id: int, name: str) -> Sequence[Member]:
         """Return the members of exactly this name."""
 

@@ -143,7 +143,8 @@ def _parts_of_oid(number: int, type_: SqlType | None, names: Names) -> tuple[str
         case TypeName.REGTYPE if (named := names.type_by_id(number)) is not None:
             return names.type_parts(named)
         case TypeName.REGCONFIG if (member := names.catalog.member(number)) is not None:
-            return (member.name,) if names.configuration((member.name,)) == member else (names.schema_of(member), member.name)
+            parts = (names.schema_of(member), member.name)
+            return parts[1:] if names.configuration(parts[1:]) == member else parts
         case TypeName.REGNAMESPACE if (schema := names.catalog.schema_by_id(number)) is not None:
             return (schema.name,)
     return ()

@@ -93,7 +93,7 @@ def _tokens(configuration: str, text: str, terms: Sequence[Term]) -> Iterator[_T
         position = min(position + (kind in dictionaries), POSITION_MAX)
         lexeme = lexeme_of(dictionaries[kind], token) if kind in dictionaries else None
         matching = [] if lexeme is None else [term for term in terms if names(term, lexeme)]
-        yield _Token(kind, token, position, *matching[:1])
+        yield _Token(kind, token, position, matching[0] if matching else None)
         yield from [_Token(kind, token, position, term, is_copy=True) for term in matching[1:]]
 
 

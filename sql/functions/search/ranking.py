@@ -18,7 +18,7 @@ from dsdb.sql.functions.search.matching import entries_of, names, satisfies
 from dsdb.sql.types.search.documents import POSITION_MAX, Place, lexemes_of
 from dsdb.sql.types.search.queries import OR, Chain, Query, Term, terms_of
 from dsdb.sql.types.search.query_syntax import CACHED_QUERIES_MAX, query_of
-from dsdb.storage.arrays import lengths_of
+from dsdb.storage.arrays import Array, lengths_of
 
 _REAL = struct.Struct("f")
 
@@ -42,7 +42,7 @@ _BY_LOG_LENGTH, _BY_LENGTH, _BY_DISTANCE, _BY_LEXEMES, _BY_LOG_LEXEMES, _BY_ITSE
 """The bits of the argument `normalization`: what the rank is divided by."""
 
 
-def _checked_weights(weights: Sequence[float | None]) -> Sequence[float]:
+def _checked_weights(weights: Array) -> Sequence[float]:
     if len(lengths_of(weights)) != 1 or not len(weights):
         raise ArraySubscriptError("array of weight must be one-dimensional")
     if len(weights) < len(_USUAL_WEIGHTS):
