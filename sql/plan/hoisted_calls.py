@@ -15,7 +15,7 @@ Invariants:
 
 import functools
 from collections.abc import Mapping, Sequence
-from typing import TypeVar
+from typing import TypeVar, cast
 
 import msgspec
 from sqlglot import exp
@@ -108,8 +108,7 @@ class _Hoister:
 
     def rewrite(self, tree: Tree) -> Tree:
         """Return a changed copy."""
-        changed: Tree = tree.transform(self._replaced)
-        return changed
+        return cast(Tree, tree.transform(self._replaced))
 
     def rewrite_tail(self, tail: LeafTail | None) -> LeafTail | None:
         """Return a changed copy of the order by which a leaf drops rows."""

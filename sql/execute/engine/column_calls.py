@@ -44,7 +44,7 @@ async def _computed(call: ColumnCall, chunks: Sequence[pa.Array], threads_max: i
 
     async def work_in_thread() -> None:
         # An error is raised below, without a group.
-        ends.append(await trio.to_thread.run_sync(outcome.capture, work))
+        ends.append(await trio.to_thread.run_sync(lambda: outcome.capture(work)))
 
     async with trio.open_nursery() as nursery:
         for _ in range(min(threads_max, len(chunks))):

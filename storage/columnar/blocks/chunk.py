@@ -500,7 +500,7 @@ def _aligned(parts: list[Any]) -> list[Any]:
     if len(parts[2]) % 2 or not pa.py_buffer(parts[2]).address % 4:
         return parts
     # Copy all parts, so that none keeps the stored bytes in memory.
-    return [memoryview(np.frombuffer(part, np.uint8).copy()) for part in parts]
+    return [np.frombuffer(part, np.uint8).copy().data for part in parts]
 
 
 def _opened(stored: bytes, flags: int, sizes: list[int]) -> list[Any]:
