@@ -115,7 +115,7 @@ def test_result_types(text: str, type_name: str) -> None:
     [
         ("nope", UndefinedColumnError, "nope"),
         ("lenght(t)", UndefinedFunctionError, "lenght"),
-        ("array_fill(a)", FeatureNotSupportedError, "array_fill"),
+        ("xmlagg(a)", FeatureNotSupportedError, "xmlagg"),
         ("t = 5", UndefinedFunctionError, "operator does not exist: text = integer"),
         ("p + 1", UndefinedFunctionError, "boolean + integer"),
         ("case when a then 1 end", DatatypeMismatchError, "CASE/WHEN"),
