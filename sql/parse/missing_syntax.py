@@ -143,7 +143,7 @@ def with_bit_types(tokens: list[Token]) -> list[Token]:
 
 def with_array_brackets(tokens: list[Token]) -> list[Token]:
     """Write `INT ARRAY` as `INT[]`: after it, sqlglot would take the next column for the size of the array."""
-    kept: list[Token] = []
+    kept, tokens = list[Token](), _without_array_sizes(tokens)
     for at, token in enumerate(tokens):
         if token.token_type is not TokenType.ARRAY or not kept or kept[-1].token_type not in _ENDS_TYPE:
             kept.append(token)
@@ -153,6 +153,41 @@ def with_array_brackets(tokens: list[Token]) -> list[Token]:
     return kept
 
 
+def _without_array_sizes(tokens: list[Token]) -> list[Token]:
+    """Write the type of a cast such as `::INT[2][3]` as `INT[][]`.  The sizes mean nothing, and sqlglot would take them for subscripts."""
+    if not any(token.token_type is TokenType.L_BRACKET for token in tokens):
+        return tokens
+    words, dropped, calls = [*keywords(tokens), "", "", ""], set[int](), [""]
+    for at, word in enumerate(words):
+        if word == "(":
+            calls.append(words[at - 1])
+        elif word == ")" and len(calls) > 1:
+            calls.pop()
+        elif word == "::" or (word == "AS" and calls[-1] == "CAST"):
+            end = _end_of_type_name(words, at + 2)
+            if words[end : end + 2] == ["ARRAY", "["]:
+                dropped.add(end)
+                end += 1
+            while words[end] == "[" and words[end + 1 + (has_size := words[end + 1].isdecimal())] == "]":
+                dropped.update([end + 1] * has_size)
+                end += 2 + has_size
+    return [token for at, token in enumerate(tokens) if at not in dropped]
+
+
+def _end_of_type_name(words: list[str], at: int) -> int:
+    """Return the place after the schema, the further words and the modifiers of a type.  at: the place after its first word."""
+    while True:
+        if words[at] == "(" and ")" in words[at : at + _MODIFIER_WORDS_MAX]:
+            at = words.index(")", at) + 1
+        elif words[at] == "." or words[at] in _TYPE_WORDS:
+            at += 1 + (words[at] == ".")
+        else:
+            return at
+
+
+_TYPE_WORDS = word_set("PRECISION VARYING WITH WITHOUT TIME ZONE YEAR MONTH DAY HOUR MINUTE SECOND TO")
+_MODIFIER_WORDS_MAX = 6
+"""As in `(5, -2)`."""
 _ENDS_TYPE = (Dialect.get_or_raise("postgres").parser_class.TYPE_TOKENS | {TokenType.R_PAREN}) - {TokenType.NULL}
 
 

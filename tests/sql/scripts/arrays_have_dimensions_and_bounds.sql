@@ -167,6 +167,15 @@ UPDATE t SET a[1:2] = 1 WHERE id = 5;
 ---
 42804 subscripted assignment requires type integer[] but expression is of type integer
 
+# The sizes in the type of a cast mean nothing either.
+
+SELECT '{{1}}'::integer[2][2], CAST(w AS varchar(3)[4][]), a::double precision[1], a::pg_catalog.int8 ARRAY[4], id::bool AND a[1][1] = 1,
+  '{2020-01-01}'::timestamp(0) with time zone[3], (a::text[])[1][2] FROM t WHERE id = 2;
+---
+int4 | w | a | a | ?column? | timestamptz | a
+{{1}} | {{a,p},{NULL,q}} | {{1,4}} | {{1,4}} | t | {"2020-01-01 00:00:00+00"} | 4
+SELECT 1
+
 # Text.
 
 SELECT ' [2] = { 1 , 2 } '::int[], '{ {"{"} , {NULL} }'::text[], ARRAY[[1.5], ['NaN']]::real[], concat_ws('-', VARIADIC '[0:0][1:2]={{a,b}}'::text[]);
