@@ -11,6 +11,8 @@ TABLES = {
     "pg_trigger": "PostgreSQL checks foreign keys by internal triggers",
     "pg_get_keywords": "dsdb lists the words that it quotes, all as reserved",
     "pg_stat_ssl": "empty: dsdb does not list the encryption of connections",
+    "pg_stat_statements": "PostgreSQL has it only with its extension; tests/session counts statements",
+    "pg_available_extension_versions": "lists dsdb's extensions",
     "pg_stat_gssapi": "empty: dsdb has no GSSAPI",
 }
 """Tables that are not compared."""
