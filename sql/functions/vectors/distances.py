@@ -20,8 +20,9 @@ from dsdb.sql.types.vector_arrays import Matrix, item_type, matrix_of, with_null
 
 Kernel: TypeAlias = Callable[[Matrix, Matrix], Matrix]
 """(a matrix of singles, one of the same shape or a single vector) → a double for each row."""
-_PIECE_ITEMS = 1 << 17
-"""Items that a kernel takes at once, so that its intermediate results stay in the processor's cache."""
+_PIECE_ROWS = 1_024
+"""A kernel takes up to twice as many rows at once, so that its intermediate results stay in the processor's cache.  With 500 rows or
+fewer, `np.vecdot` keeps the GIL, and threads take turns."""
 
 
 def _dot(one: Matrix, other: Matrix) -> Matrix:
@@ -65,7 +66,7 @@ _FUNCTIONS: Mapping[str, Kernel] = {
 
 def distances(kernel: Kernel, one: Matrix, other: Matrix) -> Matrix:
     """Return the distances between the rows of a matrix and those of another, or a single vector.  Both have the same dimensions."""
-    found, rows = np.empty(len(one)), max(_PIECE_ITEMS // one.shape[1], 1)
+    found, rows = np.empty(len(one)), len(one) // max(len(one) // _PIECE_ROWS, 1) + 1
     with np.errstate(all="ignore"):
         for begin in range(0, len(one), rows):
             piece = slice(begin, begin + rows)
