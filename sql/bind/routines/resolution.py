@@ -18,6 +18,7 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import AmbiguousFunctionError, UndefinedFunctionError
 from dsdb.sql.functions import BY_NAME
 from dsdb.sql.functions.casts import CastContext, cast_context
+from dsdb.sql.functions.ranges.signatures import MULTIRANGE, RANGE, SUBTYPE
 from dsdb.sql.functions.registry import type_of_code
 from dsdb.sql.types.sql_type import BIGINT, INT, INTERVAL, NUMERIC, TIMESTAMP, TIMESTAMPTZ, UNKNOWN, SqlType, TypeName
 from dsdb.sql.types.type_ids import entry_of
@@ -25,6 +26,7 @@ from dsdb.sql.types.type_ids import entry_of
 _ANY = UNKNOWN
 """In a signature: a value of any type."""
 _OF_CODES = {"each": _ANY, "any": SqlType(TypeName.ANYCOMPATIBLE), "anyarray": SqlType(TypeName.ANYCOMPATIBLEARRAY)}
+_OF_CODES |= {RANGE: SqlType(TypeName.ANYRANGE), MULTIRANGE: SqlType(TypeName.ANYMULTIRANGE), SUBTYPE: SqlType(TypeName.ANYELEMENT)}
 _SERIES = (
     *[(type_,) * count for type_ in (INT, BIGINT, NUMERIC) for count in (2, 3)],
     *[(type_, type_, INTERVAL) for type_ in (TIMESTAMP, TIMESTAMPTZ)],
