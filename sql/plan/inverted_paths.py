@@ -60,7 +60,7 @@ class InvertedPath(msgspec.Struct, frozen=True, kw_only=True):
 class _IndexedValue(NamedTuple):
     """A column of an inverted index.  place: in its key; value: the bound column or expression."""
 
-    index: IndexDescriptor
+    descriptor: IndexDescriptor
     rows: TableRows
     place: int
     value: str | exp.Expr
@@ -101,7 +101,7 @@ def inverted_path(
                 if part.column_id in known
             ]
     # A partial index has fewer entries.
-    values.sort(key=lambda value: value.index.predicate is None)
+    values.sort(key=lambda value: value.descriptor.predicate is None)
     found = [(each, search) for each in conjuncts if values and (search := _search(each, values)) is not None]
     if not found:
         return None
@@ -145,7 +145,7 @@ def _of_operator(name: str, operands: Sequence[exp.Expr], values: Sequence[_Inde
             continue
         for value in values:
             if (name, place) in value.operator_class.searches and value.is_operand(operand):
-                return _Search((value.index,), _finder(value, value.operator_class.searches[name, place], others))
+                return _Search((value.descriptor,), _finder(value, value.operator_class.searches[name, place], others))
     return None
 
 
