@@ -27,9 +27,7 @@ ROOT = Path(__file__).resolve().parents[2]
 SCRIPTS = Path(__file__).with_name("scripts")
 RESULTS = ROOT / "build" / "applications"
 SCRIPT_S = 900
-LACKING = {
-    "pgvector_search": "the extension vector",
-}
+LACKING: dict[str, str] = {}
 """Scripts that need a feature which dsdb lacks, with the feature."""
 WITH_POSTGRES_MODE = frozenset({"django_workers", "optuna_study", "pgbench_default"})
 """Scripts with concurrent clients that repeat no transaction.  On dsdb, their databases get isolation_mode = 'postgres'."""
