@@ -51,6 +51,7 @@ def test_arrow_refuses_what_lists_cannot_tell(connection: Connection, columns: s
         connection.execute(f"SELECT {columns}").fetch_arrow_table()
 
 
+@pytest.mark.long
 def test_nested_lists_are_read_from_parquet(connection: Connection, tmp_path: Path) -> None:
     connection.execute(f"COPY (SELECT id, a, m, d, n FROM shapes WHERE id = 1) TO '{tmp_path}/a.parquet'")
     assert pq.read_table(tmp_path / "a.parquet")["a"].to_pylist() == [[[1, 2], [None, 4]]]
@@ -61,6 +62,7 @@ def test_nested_lists_are_read_from_parquet(connection: Connection, tmp_path: Pa
         connection.cursor().adbc_ingest("again", pa.table({"a": [[[1], [2, 3]]]}), mode="append")
 
 
+@pytest.mark.long
 def test_literals_are_compared_with_items_of_any_length(connection: Connection) -> None:
     arrays = "SELECT ARRAY[[g::numeric(4, 2)]] AS n, ARRAY[g::char(3)] AS c, ARRAY[gen_random_uuid()] AS u FROM generate_series(1, 2) g"
     with connection.transaction():

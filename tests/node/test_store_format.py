@@ -38,6 +38,7 @@ def test_a_node_that_joins_during_an_upgrade_can_go_back_until_the_version_is_ra
     simulate(body)
 
 
+@pytest.mark.long
 def test_tables_store_only_flat_arrays_until_the_version_is_raised() -> None:
     async def body(hosts: Hosts) -> None:
         one = Host("h1", Address("10.0.0.1", 7432))
