@@ -2,7 +2,7 @@
 
     the nodes of the ranges find their nearest `count` rows ─▶ the nearest `count` of these ─▶ not given yet ─▶ conditions
            ▲                                                                                                        │
-           └──────────────────────────────── GROWTH times as many ◀──────────────────────────── more are wanted ◀───┘
+           └─────────────────────────────── several times as many ◀──────────────────────────── more are wanted ◀───┘
 
 Invariants:
 - It gives no row twice, and ends only when its consumer has enough or the spans have no further row.
@@ -31,13 +31,14 @@ from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, rows_of_bat
 from dsdb.sql.table.table_rows import Row, picker, rows_of
 from dsdb.sql.table_scan import TableScan
 from dsdb.sql.types.builtin.vectors import vector_type
-from dsdb.storage.columnar.nearest.distances import Distances, Positions, Query
+from dsdb.storage.columnar.nearest.distances import Distances, Positions, Query, slices
 from dsdb.storage.columnar.nearest.request import Nearest
 from dsdb.storage.datum import Datum
 
 FILTERED_TIMES = 4
-"""A scan with conditions looks at first for so many times more rows than are wanted."""
-GROWTH = 8
+"""A scan looks at first for so many times more rows than are wanted, if it has conditions that are no bounds."""
+GROWTH_MIN, GROWTH_MAX = 2, 16
+"""Each further search looks for twice as many rows as seem necessary, within these factors."""
 COUNT_MAX = 1 << 60
 """More rows than any table has."""
 DEFAULT_MARGIN = 0.75
@@ -83,7 +84,7 @@ class _NearestScan:
         spans, bounds = self._scan.access.spans(run.values), self._scan.access.bounds(run.values)
         if not spans or wanted <= 0:
             return wanted
-        count = min(wanted if self._passing is None else FILTERED_TIMES * wanted, COUNT_MAX)
+        count, asked = min(wanted * (FILTERED_TIMES if len(self._scan.conditions) > len(bounds) else 1), COUNT_MAX), wanted
         nearest = self._nearest(await self._query((), run), count, run)
         given: set[bytes] = set()
         while True:
@@ -101,7 +102,8 @@ class _NearestScan:
                     return wanted
             if len(distances) < nearest.count:
                 return wanted
-            nearest = msgspec.structs.replace(nearest, count=GROWTH * nearest.count)
+            growth = min(max(2 * asked // max(asked - wanted, 1), GROWTH_MIN), GROWTH_MAX) if wanted < asked else GROWTH_MAX
+            nearest = msgspec.structs.replace(nearest, count=growth * nearest.count)
 
     def _nearest(self, query: Datum, count: int, run: Run) -> Nearest:
         order, stored = self._order, vector_type(self._columns[self._position].type)
@@ -126,7 +128,8 @@ class _NearestScan:
             async with aclosing(services.runner.run(LeafStage(scan=scan), run.execution.txn)) as batches:  # type: ignore[type-var]
                 async for batch in batches:
                     if batch.num_rows:
-                        distances.append(query.distances(query.vectors(batch.column(self._position)), np.arange(batch.num_rows)))
+                        vectors, rows = query.vectors(batch.column(self._position)), np.arange(batch.num_rows)
+                        distances += [query.distances([(vectors, rows[some])]) for some in slices(len(rows), vectors.dimensions)]
                         await part.add(batch)
             return part.table().to_batches(), np.concatenate(distances)
 

@@ -8,7 +8,7 @@ Invariants:
 - Each row gets a finite number.  Rows come in SQL's order: infinite distances, then NaN, then rows without a vector of the query's length.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import TypeAlias
 
 import numpy as np
@@ -22,8 +22,14 @@ Distances: TypeAlias = npt.NDArray[np.float64]
 Positions: TypeAlias = npt.NDArray[np.intp]
 
 INFINITE, UNDEFINED, MISSING = 1e300, 2e300, 3e300
-SLICE_ITEMS = 1 << 17
+SLICE_ITEMS = 1 << 18
 """Numbers that are copied at once.  They stay in the processor's cache."""
+
+
+def slices(rows: int, dimensions: int) -> Iterator[slice]:
+    """Divide so many rows into the parts that are copied at once."""
+    step = max(SLICE_ITEMS // max(dimensions, 1), 1)
+    return (slice(at, min(at + step, rows)) for at in range(0, rows, step))
 
 
 class Vectors:
@@ -40,11 +46,6 @@ class Vectors:
 
     def __len__(self) -> int:
         return len(self._offsets) - 1
-
-    def slices(self, count: int) -> Iterator[slice]:
-        """Divide so many rows into the parts that are copied at once."""
-        step = max(SLICE_ITEMS // max(self.dimensions, 1), 1)
-        return (slice(at, min(at + step, count)) for at in range(0, count, step))
 
     def at(self, rows: Positions) -> tuple[Floats, npt.NDArray[np.bool_]]:
         """Return a new matrix of those rows that have such a value, and which these are."""
@@ -79,12 +80,13 @@ class Query:
         return Vectors(array, self._item_type, len(self.vector))
 
     @np.errstate(all="ignore")
-    def distances(self, vectors: Vectors, rows: Positions) -> Distances:
-        """Return the distances to some rows."""
-        found = np.full(len(rows), MISSING)
-        for part in vectors.slices(len(rows)):
-            matrix, has_value = vectors.at(rows[part])
-            found[part][has_value] = np.fmin(np.clip(self._to(matrix).astype(np.float64), -INFINITE, INFINITE), UNDEFINED)
+    def distances(self, parts: Sequence[tuple[Vectors, Positions]]) -> Distances:
+        """Return the distances to some rows of some arrays, which together should be one of the `slices`."""
+        matrices, have_values = zip(*[vectors.at(rows) for vectors, rows in parts])
+        has_value = np.concatenate(have_values)
+        found = np.full(len(has_value), MISSING)
+        known = self._to(np.concatenate(matrices) if len(matrices) > 1 else matrices[0]).astype(np.float64)
+        found[has_value] = np.fmin(np.maximum(np.minimum(known, INFINITE), -INFINITE), UNDEFINED)
         return found
 
     def _to(self, matrix: Floats) -> Floats:

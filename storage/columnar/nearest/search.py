@@ -1,6 +1,6 @@
 """Searches the regions of spans, one after another, for the rows that are nearest to a query.
 
-The search knows the distances of the best rows so far.  The greatest of them is its *radius*, which only shrinks.  Of a block it compares
+The search knows the distances of the best rows so far.  The greatest of them is its *radius*, which only shrinks.  Of blocks it compares
 only the rows whose lower bound lies within the radius.  Other columns are read last, for the rows that are still within it.
 
 Invariants:
@@ -9,6 +9,7 @@ Invariants:
 """
 
 from collections.abc import Generator, Iterator, Sequence
+from itertools import pairwise
 from typing import NamedTuple, TypeAlias
 
 import numpy as np
@@ -18,22 +19,25 @@ import pyarrow.compute as pc
 
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.directory_entry import BlockEntry, Bounds
-from dsdb.storage.columnar.nearest.distances import INFINITE, Distances, Positions, Query, Vectors
+from dsdb.storage.columnar.nearest.distances import INFINITE, Distances, Positions, Query, Vectors, slices
 from dsdb.storage.columnar.nearest.request import Metric, Nearest
 from dsdb.storage.columnar.nearest.signatures import Estimator, Signatures
+from dsdb.storage.columnar.scans.engine_scan import span_regions
 from dsdb.storage.columnar.scans.merge import Columns, Step, block_identity, decode_overlays, forms_of, whole_block_columns
-from dsdb.storage.columnar.scans.regions import DELTA_CHUNK_ROWS, Region, Request, regions
-from dsdb.storage.datum import INT64_MAX, INT64_MIN
+from dsdb.storage.columnar.scans.regions import DELTA_CHUNK_ROWS, Region, Request
 from dsdb.storage.encoding.row_arrow import arrow_type, batch_of, field_name
 from dsdb.storage.versions import IntentsFoundError
 
 EXACT_ROWS_MAX = 128
 """Comparing so many rows costs no more than estimating a block."""
 FIRST_ROWS_TIMES = 4
-"""Of a block with many candidates, so many times `count` are compared first, to shrink the radius."""
+"""Of many candidates, so many times `count` are compared first, to shrink the radius."""
+GROUP_ROWS = 65_536
+"""Rows of the blocks that are estimated together, which spares calls of NumPy.  That takes a millisecond or two."""
 STEP_ROWS = 4096
-"""Rows that are compared, or kept, before a step ends.  An estimated block counts as ESTIMATE_ROWS."""
-ESTIMATE_ROWS = 256
+"""Rows that are compared, or kept, before a step ends."""
+ESTIMATED_ROWS = 32
+"""Estimating so many rows costs as much as comparing one."""
 DELTA_BYTES = 2 << 20
 """Vectors that are read from the delta at once."""
 SLICED_ROWS_MAX = 8
@@ -42,11 +46,34 @@ SLICED_ROWS_MAX = 8
 Mask: TypeAlias = npt.NDArray[np.bool_]
 
 
-class _Kept(NamedTuple):
-    """Rows that were within the radius.  source: their block, or the columns of rows over a block."""
+_Source: TypeAlias = BlockEntry | Sequence[pa.Array]
+"""A block, or the columns of rows over a block."""
 
-    source: BlockEntry | Sequence[pa.Array]
-    rows: Positions
+
+class _Group:
+    """Rows of several sources, numbered one source after another."""
+
+    def __init__(self) -> None:
+        self.sources: list[_Source] = []
+        self.starts = [0]
+        """The number of each source's first row, and of all rows."""
+
+    def add(self, source: _Source, rows: int) -> "_Group":
+        self.sources.append(source)
+        self.starts.append(self.starts[-1] + rows)
+        return self
+
+    def parts(self, numbers: Positions) -> list[tuple[_Source, Positions]]:
+        """Return the sources that have some ascending numbers, each with the positions of these rows in it."""
+        cuts = pairwise(numbers.searchsorted(self.starts).tolist())
+        return [(source, numbers[low:high] - start) for source, start, (low, high) in zip(self.sources, self.starts, cuts) if low < high]
+
+
+class _Kept(NamedTuple):
+    """Rows that were within the radius."""
+
+    group: _Group
+    numbers: Positions
     distances: Distances
 
 
@@ -67,10 +94,10 @@ class Search:
         return _SpanSearch(self, blocks, request._replace(delta_rows=delta_rows), columns).steps()
 
     def admit(self, distances: Distances) -> Positions:
-        """Count the distances of some more rows.  Return which of them are among the best so far."""
+        """Count the distances of some more rows.  Return which of them are among the best so far, in ascending order."""
         within, count = (distances < self.radius).nonzero()[0], self.nearest.count
         if len(within) > count:
-            within = within[distances[within].argpartition(count)[:count]]
+            within = np.sort(within[distances[within].argpartition(count)[:count]])
         if len(within):
             self._best = np.concatenate((self._best, distances[within]))
             if len(self._best) >= count:
@@ -91,6 +118,8 @@ class _SpanSearch:
         self._forms = forms_of(blocks, columns, frozenset())
         positions = {column.column_id: at for at, column in enumerate(columns.target)}
         self._bounds = [(positions[each.column_id], each) for each in request.bounds if each.column_id in positions]
+        self._waiting: list[tuple[BlockEntry, Signatures, Mask | None]] = []
+        """Blocks to be estimated, each with its wanted rows unless these are all."""
         self._kept: list[_Kept] = []
         self._kept_rows = 0
         self._work = 0
@@ -98,52 +127,89 @@ class _SpanSearch:
 
     def steps(self) -> Iterator[Step]:
         given = searched = self._request.span.start
+        conflict: IntentsFoundError | None = None
         try:
-            for region in regions(self._blocks, self._request):
-                for _ in self._search_region(region):
-                    self._work = 0
-                    yield Step(None, given)
+            for region in span_regions(self._blocks, self._request):
+                yield from _empty_steps(self._search_region(region), given)
                 searched = region.end
-                if self._kept_rows >= STEP_ROWS:
+                if self._kept_rows >= STEP_ROWS and not self._waiting:
+                    yield from self._steps_of_kept(given, searched)
                     given = searched
-                    yield self._step(given)
-        except IntentsFoundError:
-            yield self._step(searched)
-            raise
-        yield self._step(self._request.span.end)
+        except IntentsFoundError as error:
+            conflict = error
+        yield from _empty_steps(self._search_waiting(), given)
+        yield from self._steps_of_kept(given, self._request.span.end if conflict is None else searched)
+        if conflict is not None:
+            raise conflict
 
     def _search_region(self, region: Region) -> Iterator[None]:
-        """Keep the best rows of a region.  Yields where a step ends."""
-        if region.over[0]:
-            self._work += STEP_ROWS if not region.decoded and len(region.over[0]) > EXACT_ROWS_MAX else EXACT_ROWS_MAX
+        """Keep the best rows of a region, or let its block wait for others.  Yields where a step ends."""
+        entry = region.entry
+        if count := len(region.over[0]):
+            self._work += EXACT_ROWS_MAX if region.decoded else 4 * count
             arrays = [patch.values for patch in decode_overlays([region], self._columns, frozenset())[0]]
-            wanted = np.ones(len(region.over[0]), np.bool_)
-            for position, bounds in self._bounds:
-                wanted &= _within(arrays[position], bounds)
-            self._compare(arrays, self._search.query.vectors(arrays[self._search.nearest.position]), wanted.nonzero()[0])
-        if region.entry is not None and region.block_row_count:
-            yield from self._search_block(region.entry, _visible(region, region.entry))
-        if self._work >= STEP_ROWS:
-            yield
+            yield from self._compare_all(arrays, count, self._wanted(arrays, None))
+        if entry is not None and region.block_row_count:
+            wanted = self._wanted(entry, _visible(region, entry))
+            if self._search.estimator is None or (entry.rows if wanted is None else np.count_nonzero(wanted)) <= EXACT_ROWS_MAX:
+                yield from self._compare_all(entry, entry.rows, wanted)
+            else:
+                self._waiting.append((entry, (yield from self._signatures(entry)), wanted))
+                if sum([each.rows for each, _, _ in self._waiting]) >= GROUP_ROWS:
+                    yield from self._search_waiting()
+        yield from self._spend(1)
 
-    def _search_block(self, entry: BlockEntry, wanted: Mask) -> Iterator[None]:
-        search = self._search
+    def _wanted(self, source: _Source, visible: Mask | None) -> Mask | None:
+        """Return which of the visible rows may lie within the bounds; None: all rows."""
         for position, bounds in self._bounds:
-            wanted &= _within(self._column(entry, position), bounds)
-        if search.estimator is None or np.count_nonzero(wanted) <= EXACT_ROWS_MAX:
-            rows = wanted.nonzero()[0]
-        else:
-            least = search.estimator.lower_bounds((yield from self._signatures(entry)))
-            self._work += ESTIMATE_ROWS
-            rows = (wanted & ~(least > self._radius())).nonzero()[0]
-            count = FIRST_ROWS_TIMES * search.nearest.count
-            if len(rows) > max(2 * count, EXACT_ROWS_MAX):
-                rows = rows[least[rows].argpartition(count)]
-                first, rows = rows[:count], rows[count:]
-                self._compare(entry, self._vectors(entry), first)
-                rows = rows[~(least[rows] > self._radius())]
-        if len(rows):
-            self._compare(entry, self._vectors(entry), rows)
+            within = _within(self._column(source, position), bounds)
+            visible = within if visible is None else visible & within
+        return visible
+
+    def _search_waiting(self) -> Iterator[None]:
+        """Estimate the waiting blocks, and compare their candidates."""
+        waiting, self._waiting, group = self._waiting, [], _Group()
+        if not waiting or self._search.estimator is None:
+            return
+        least = self._search.estimator.lower_bounds([signatures for _, signatures, _ in waiting])
+        is_candidate = ~(least > self._radius())
+        for entry, _, wanted in waiting:
+            if wanted is not None:
+                is_candidate[group.starts[-1] : group.starts[-1] + entry.rows] &= wanted
+            group.add(entry, entry.rows)
+        numbers, count = is_candidate.nonzero()[0], FIRST_ROWS_TIMES * self._search.nearest.count
+        self._work += len(least) // ESTIMATED_ROWS
+        if len(numbers) > max(2 * count, EXACT_ROWS_MAX):
+            first = np.sort(numbers[least[numbers].argpartition(count)[:count]])
+            yield from self._compare(group, first)
+            is_candidate[first] = False
+            numbers = (is_candidate & ~(least > self._radius())).nonzero()[0]
+        yield from self._compare(group, numbers)
+
+    def _compare_all(self, source: _Source, rows: int, wanted: Mask | None) -> Iterator[None]:
+        return self._compare(_Group().add(source, rows), np.arange(rows) if wanted is None else wanted.nonzero()[0])
+
+    def _compare(self, group: _Group, numbers: Positions) -> Iterator[None]:
+        """Compute the distances of some rows, and keep the best."""
+        query = self._search.query
+        for part in slices(len(numbers), len(query.vector)):
+            some, found = numbers[part], []
+            for source, rows in group.parts(some):
+                found.append((self._vectors(source), rows))
+                if self._work >= STEP_ROWS:
+                    yield from self._spend(0)
+            distances = query.distances(found)
+            if len(best := self._search.admit(distances)):
+                self._kept.append(_Kept(group, some[best], distances[best]))
+                self._kept_rows += len(best)
+            yield from self._spend(len(some))
+
+    def _spend(self, work: int) -> Iterator[None]:
+        """Count work, and end the step if it is enough."""
+        self._work += work
+        if self._work >= STEP_ROWS:
+            self._work = 0
+            yield
 
     def _radius(self) -> np.float32:
         radius = self._search.radius
@@ -168,46 +234,47 @@ class _SpanSearch:
             yield
         return found
 
-    def _vectors(self, entry: BlockEntry) -> Vectors:
-        return self._search.query.vectors(self._column(entry, self._search.nearest.position))
+    def _vectors(self, source: _Source) -> Vectors:
+        return self._search.query.vectors(self._column(source, self._search.nearest.position))
 
-    def _column(self, entry: BlockEntry, position: int) -> pa.Array:
+    def _column(self, source: _Source, position: int) -> pa.Array:
+        if not isinstance(source, BlockEntry):
+            return source[position]
         cache = self._blocks.cache
-        array = None if cache is None else cache.block_columns(block_identity(entry), self._forms[position : position + 1])[0]
+        array = None if cache is None else cache.block_columns(block_identity(source), self._forms[position : position + 1])[0]
         if array is None:
             self._work += STEP_ROWS
             part = self._columns._replace(target=[self._columns.target[position]])
-            [array], _ = whole_block_columns(self._blocks, entry, part, frozenset(), self._forms[position : position + 1])
+            [array], _ = whole_block_columns(self._blocks, source, part, frozenset(), self._forms[position : position + 1])
         return array
 
-    def _compare(self, source: BlockEntry | Sequence[pa.Array], vectors: Vectors, rows: Positions) -> None:
-        distances = self._search.query.distances(vectors, rows)
-        self._work += len(rows)
-        best = self._search.admit(distances)
-        if len(best):
-            self._kept.append(_Kept(source, rows[best], distances[best]))
-            self._kept_rows += len(best)
-
-    def _step(self, end: bytes) -> Step:
-        """Return the kept rows that are still within the radius."""
+    def _steps_of_kept(self, begin: bytes, end: bytes) -> Iterator[Step]:
+        """Yield the kept rows that are still within the radius.  They are those from one key to another."""
         target = self._columns.target
         pieces: list[list[pa.Array]] = [[] for _ in target]
-        for source, rows, distances in self._kept:
-            rows = rows[distances <= self._search.radius]
-            for position, own in enumerate(pieces) if len(rows) else ():
-                array = self._column(source, position) if isinstance(source, BlockEntry) else source[position]
+        for source, rows in [part for each in self._kept for part in each.group.parts(each.numbers[each.distances <= self._search.radius])]:
+            for position, own in enumerate(pieces):
+                array = self._column(source, position)
                 own += [array.take(rows)] if len(rows) > SLICED_ROWS_MAX else [array.slice(row, 1) for row in rows.tolist()]
+            yield from _empty_steps(self._spend(len(rows)), begin)
         self._kept, self._kept_rows = [], 0
         if not pieces[0]:
-            return Step(None, end)
+            yield Step(None, end)
+            return
         arrays = [pa.concat_arrays(own) for own in pieces]
         arrays = [array.cast(arrow_type(column)) if pa.types.is_decimal64(array.type) else array for array, column in zip(arrays, target)]
         batch = batch_of(arrays, [field_name(column.column_id) for column in target], len(arrays[0]))
-        return Step(batch, end, batch.get_total_buffer_size())
+        yield Step(batch, end, batch.get_total_buffer_size())
 
 
-def _visible(region: Region, entry: BlockEntry) -> Mask:
-    """Return which current rows of a region's block are visible."""
+def _empty_steps(pauses: Iterator[None], end: bytes) -> Iterator[Step]:
+    return (Step(None, end) for _ in pauses)
+
+
+def _visible(region: Region, entry: BlockEntry) -> Mask | None:
+    """Return which current rows of a region's block are visible; None: all."""
+    if region.is_whole and not region.over[0]:
+        return None
     visible = np.zeros(entry.rows, np.bool_)
     visible[region.rows] = True
     if region.is_replacing:
@@ -217,11 +284,14 @@ def _visible(region: Region, entry: BlockEntry) -> Mask:
 
 def _within(array: pa.Array, bounds: Bounds) -> Mask:
     """Return which values of a column may lie within bounds.  Only whole numbers, times and texts are tested."""
-    if pa.types.is_date32(array.type) or pa.types.is_timestamp(array.type):
-        array = array.view(pa.int32() if pa.types.is_date32(array.type) else pa.int64())
-    within = np.ones(len(array), np.bool_)
-    for side, compare in ((bounds.low, pc.greater_equal), (bounds.high, pc.less_equal)):
-        is_number = isinstance(side, int) and INT64_MIN <= side <= INT64_MAX and pa.types.is_integer(array.type)
-        if is_number or (isinstance(side, str) and pa.types.is_string(array.type)):
-            within &= compare(array, pa.scalar(side, pa.int64() if is_number else pa.string())).fill_null(False).to_numpy(False)
+    within: Mask = array.is_valid().to_numpy(zero_copy_only=False) if array.null_count else np.ones(len(array), np.bool_)
+    is_text = pa.types.is_string(array.type)
+    is_whole = pa.types.is_integer(array.type) or pa.types.is_date32(array.type) or pa.types.is_timestamp(array.type)
+    for side, of_numbers, of_texts in ((bounds.low, np.greater_equal, pc.greater_equal), (bounds.high, np.less_equal, pc.less_equal)):
+        if is_whole and isinstance(side, int):
+            within &= of_numbers(
+                np.frombuffer(array.buffers()[1], f"<i{array.type.byte_width}", array.offset + len(array))[array.offset :], side
+            )
+        elif is_text and isinstance(side, str):
+            within &= of_texts(array, pa.scalar(side, pa.string())).fill_null(False).to_numpy(zero_copy_only=False)
     return within

@@ -15,12 +15,13 @@ Invariants:
 - Signatures depend only on the block, the metric and the dimensions.
 """
 
+from collections.abc import Sequence
 from functools import lru_cache
 
 import numpy as np
 import numpy.typing as npt
 
-from dsdb.storage.columnar.nearest.distances import Floats, Query, Vectors, normalised
+from dsdb.storage.columnar.nearest.distances import Floats, Query, Vectors, normalised, slices
 from dsdb.storage.columnar.nearest.request import Metric
 
 BITS = 512
@@ -64,7 +65,7 @@ class Signatures:
         """Of the rests."""
         self.terms = np.full(rows, np.inf, np.float32)
         """The part of the distance that depends on the row alone; infinite if the row has no distance."""
-        self._missing = list(vectors.slices(rows))
+        self._missing = list(slices(rows, vectors.dimensions))
 
     @property
     def is_complete(self) -> bool:
@@ -105,15 +106,21 @@ class Estimator:
         self._cosines = _greatest_cosines(margin)
 
     @np.errstate(all="ignore")
-    def lower_bounds(self, signatures: Signatures) -> Floats:
-        """Return a bound for each row of a block; NaN where numbers overflow."""
-        vector = self._query.vector
-        rest = vector - signatures.centre
-        square = rest.dot(rest)
-        own = _words(self._sides - signatures.centre_sides)[:, None]
-        differing = np.add.reduce(np.bitwise_count(signatures.words ^ own), axis=0, dtype=np.uint16)
-        bounds: Floats = (self._cosines * -np.sqrt(square)).take(differing)
-        bounds *= signatures.lengths
-        bounds += signatures.terms
-        bounds += -vector.dot(signatures.centre) if self._query.metric is Metric.INNER_PRODUCT else square / 2
+    def lower_bounds(self, blocks: Sequence[Signatures]) -> Floats:
+        """Return a bound for each row of some blocks, one block after another; NaN where numbers overflow."""
+        vector, centres = self._query.vector, np.array([each.centre for each in blocks])
+        rests = vector - centres
+        squares = np.vecdot(rests, rests)
+        terms = -np.vecdot(centres, vector) if self._query.metric is Metric.INNER_PRODUCT else squares / 2
+        words = _words(self._sides - np.array([each.centre_sides for each in blocks]))[:, :, None]
+        products = -np.sqrt(squares)[:, None] * self._cosines
+        bounds, end = np.empty(sum([len(each.lengths) for each in blocks]), np.float32), 0
+        for block, own_words, own_products, term in zip(blocks, words, products, terms):
+            own, end = bounds[end : end + len(block.lengths)], end + len(block.lengths)
+            # Adding bytes is twice as fast, and two counts fit in one.
+            counts = np.bitwise_count(block.words ^ own_words)
+            own_products.take(np.add.reduce(counts[::2] + counts[1::2], axis=0, dtype=np.uint16), out=own, mode="clip")
+            own *= block.lengths
+            own += block.terms
+            own += term
         return bounds

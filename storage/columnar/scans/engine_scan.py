@@ -107,6 +107,19 @@ def scan_tables(blocks: Blocks, request: Request, columns: Columns, *, at_once_m
         raise conflict
 
 
+def span_regions(blocks: Blocks, request: Request) -> Iterator[Region]:
+    """Yield the regions of a span as `regions` does, perhaps without the empty ones, and cache them together."""
+    if (rows := _cached_rows(blocks, request)) is not None:
+        yield from rows.regions
+        return
+    found: list[Region] | None = []
+    for region in regions(blocks, request):
+        found = None if found is None or region.decoded is None else [*found, region]
+        yield region
+    if found:
+        _combine(blocks, request, found, [piece for region in found for piece in _pieces_of(region)], is_whole=True)
+
+
 def _cached_rows(blocks: Blocks, request: Request) -> SpanRows | None:
     """Return the cached rows of a span, without the blocks that the bounds exclude; None if the span was written since or is not cached."""
     cache = blocks.scan_cache
