@@ -1,10 +1,12 @@
 """Searches by a vector index on each node of a cluster, over ranges, blocks and newer rows."""
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import numpy as np
 import pytest
 
+import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.driver.errors import Error
 from tests.differential.small_sizes import small_sizes
@@ -87,3 +89,14 @@ def test_two_transactions_cannot_both_miss_the_row_of_the_other(nodes: Nodes) ->
             other.execute("COMMIT")
         assert caught.value.sqlstate == "40001"
         one.execute("DELETE FROM items WHERE id = 1000")
+
+
+def test_a_restored_backup_has_the_index(nodes: Nodes, tmp_path: Path) -> None:
+    with connect(nodes, 0) as connection:
+        connection.execute(f"BACKUP INTO '{tmp_path}'")
+        connection.execute(f"RESTORE FROM '{tmp_path}' INTO restored")
+        found = search(connection, POINTS[-1])
+    with dsdb.connect(f"dsdb://127.0.0.1:{nodes.nodes[1].address.port}/restored", autocommit=True) as restored:
+        restored.execute("SET hnsw.ef_search = 1000; SET executor = rows")
+        assert search(restored, POINTS[-1]) == found
+        assert "using items_v_idx" in str(restored.execute(f"EXPLAIN {SEARCH.format('')}", [text(POINTS[-1])]).fetchall())

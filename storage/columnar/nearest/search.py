@@ -224,7 +224,8 @@ class _SpanSearch:
         if found is not None and found.is_complete:
             return found
         vectors = self._vectors(entry)
-        if found is None:
+        yield from self._spend(0)
+        if found is None and (cache is None or (found := cache.signatures(identity)) is None):
             found = Signatures(vectors, nearest.metric)
             if cache is not None:
                 cache.keep_signatures(identity, found, found.size_bytes)
