@@ -95,7 +95,7 @@ _DECODE = msgspec.msgpack.Decoder(SurveyReply).decode
 class _BlocksSnapshot(Protocol):
     """The attribute of a snapshot that surveys need."""
 
-    blocks: Blocks | None
+    blocks: Blocks
 
 
 class _Segment(NamedTuple):
@@ -163,7 +163,7 @@ class SurveyRunner:
         segments = []
         at, end = piece.span
         with cast("AbstractContextManager[_BlocksSnapshot]", pinned) as snapshot:
-            for entry in snapshot.blocks.entries(piece.span) if snapshot.has_blocks else ():
+            for entry in snapshot.blocks.entries(piece.span):
                 behind = min(key_after(entry.last_key), end)
                 segments.append(_Segment(Piece(piece.range_id, Span(at, behind)), entry.rows))
                 _note_bounds(entry, request.scan, gathering)
