@@ -12,6 +12,8 @@ Contents = dict[str, tuple[Row, ...]]
 
 _OWN = "!~ '^(pg_|information_schema$|system$)'"
 _RELATIONS = f"pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace AND n.nspname {_OWN}"
+_LANGUAGE_C = 13
+"""That of the functions of extensions, which dsdb lists in pg_catalog."""
 
 CATALOGUE = {
     "pg_class": f"""
@@ -39,7 +41,8 @@ CATALOGUE = {
     "pg_proc": f"""
         SELECT nspname, proname, prokind, pronargs, pronargdefaults, proretset, prosecdef, pg_get_userbyid(proowner), proconfig::text,
                has_function_privilege('public', p.oid, 'EXECUTE') AS is_open, obj_description(p.oid, 'pg_proc') AS comment
-        FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace WHERE nspname {_OWN}""",
+        FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
+        WHERE nspname {_OWN} AND prolang <> {_LANGUAGE_C}""",
     "pg_namespace": f"SELECT nspname, obj_description(oid, 'pg_namespace') FROM pg_namespace WHERE nspname {_OWN} AND nspname <> 'public'",
     "pg_sequences": f"""
         SELECT schemaname, sequencename, sequenceowner, data_type::text, start_value, min_value, max_value, increment_by, cycle
