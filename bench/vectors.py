@@ -106,8 +106,16 @@ def _measure(sides: Sequence[Connection], sql: str, queries: Matrix, truth: Sequ
     return [Measured(statistics.median(taken) * 1e3, count / (NEAREST * len(queries))) for taken, count in zip(seconds, hits)]
 
 
-def _compare(ours: Connection, theirs: Connection, rows: Matrix, queries: Matrix, *, is_usual: bool) -> bool:
-    """Print the figures, and return whether the index reaches its goal."""
+def _processor_ms(pids: Sequence[int], connection: Connection, queries: Matrix) -> float:
+    """Return the processor time of some servers for a search.  Other work on the machine changes it less than the latency."""
+    before = read_machine().tree_cpu_s(pids)
+    for query in queries:
+        connection.execute(SEARCH, [query], prepare=True)
+    return (read_machine().tree_cpu_s(pids) - before) * 1e3 / len(queries)
+
+
+def _compare(ours: Connection, theirs: Connection, pids: Sequence[int], rows: Matrix, queries: Matrix, *, is_usual: bool) -> bool:
+    """Print the figures, and return whether the index reaches its goal.  pids: of dsdb's nodes."""
     truth, sides = _truth(rows, queries, np.arange(len(rows))), (ours, theirs)
     click.echo(f"dsdb: the first search takes {_measure([ours], SEARCH, queries[:1], truth)[0].ms:.0f} ms")
     for ef_search in EF_SEARCH:
@@ -116,6 +124,9 @@ def _compare(ours: Connection, theirs: Connection, rows: Matrix, queries: Matrix
             break
         click.echo(f"pgvector with ef_search {ef_search}: {tried}")
     found = {"by the index": _measure(sides, SEARCH, queries, truth)}
+    if sys.platform == "linux":
+        own_ms, other_ms = _processor_ms(pids, ours, queries), _processor_ms([theirs.info.backend_pid], theirs, queries)
+        click.echo(f"processor time by the index: {own_ms:.1f} ms; {own_ms / other_ms:.1f}× pgvector ({other_ms:.1f} ms)")
     for connection in sides:
         connection.execute("SET hnsw.iterative_scan = strict_order")
     found["with a filter of 1 %"] = _measure(
@@ -159,7 +170,8 @@ def main(file: Path, programs: Path | None, postgres_data: Path | None, count: i
         _load("dsdb", ours, rows)
         time.sleep(SETTLE_S)
         before, begun = read_machine(), time.monotonic()
-        is_reached = _compare(ours, theirs, rows, queries, is_usual=nodes == 3 and count == USUAL_ROWS)
+        pids = [node.pid for node in cluster.nodes]
+        is_reached = _compare(ours, theirs, pids, rows, queries, is_usual=nodes == 3 and count == USUAL_ROWS)
         click.echo(f"  {other_load(before, read_machine(), time.monotonic() - begun)}")
     sys.exit(0 if is_reached else 1)
 

@@ -42,7 +42,7 @@ GROWTH_MIN, GROWTH_MAX = 2, 16
 COUNT_MAX = 1 << 60
 """More rows than any table has."""
 DEFAULT_MARGIN = 0.75
-"""With the default settings.  It finds some 98 % of the nearest rows (docs/decisions/queries.md)."""
+"""With the default settings.  It finds some 99 % of the nearest embeddings (`bench.vectors`)."""
 DOUBLING_MARGIN = 0.4
 """The margin grows by this whenever a setting doubles."""
 EF_SEARCH_DEFAULT = 40

@@ -85,11 +85,11 @@ class Query:
         matrices, have_values = zip(*[vectors.at(rows) for vectors, rows in parts])
         has_value = np.concatenate(have_values)
         found = np.full(len(has_value), MISSING)
-        known = self._to(np.concatenate(matrices) if len(matrices) > 1 else matrices[0]).astype(np.float64)
+        known = self._to(np.concatenate(matrices) if len(matrices) > 1 else matrices[0])
         found[has_value] = np.fmin(np.maximum(np.minimum(known, INFINITE), -INFINITE), UNDEFINED)
         return found
 
-    def _to(self, matrix: Floats) -> Floats:
+    def _to(self, matrix: Floats) -> Distances:
         """Compute the distances to a matrix, which this may overwrite."""
         found: Floats
         if self.metric is Metric.INNER_PRODUCT:
@@ -99,4 +99,4 @@ class Query:
         else:
             matrix -= self.vector
             found = np.abs(matrix, out=matrix).sum(axis=1) if self.metric is Metric.L1 else np.vecdot(matrix, matrix) / 2
-        return found
+        return np.asarray(found, np.float64)

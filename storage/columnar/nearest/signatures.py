@@ -9,7 +9,7 @@ estimation techniques from rounding algorithms", 2002, section 3).  The lengths 
                      of the block   of the row
 
 The error of h is binomial, whatever the data.  So h less some standard deviations gives a probable lower bound, by which RaBitQ
-chooses its candidates too (Gao and Long, 2024, section 4).  Data that the bounds do not separate costs time, and not recall.
+chooses its candidates too (Gao and Long, 2024, section 4).  Data that the bounds do not separate gives more candidates.
 
 Invariants:
 - Signatures depend only on the block, the metric and the dimensions.
