@@ -349,6 +349,14 @@ def remainder(left: Decimal, right: Decimal) -> Decimal:
         raise NumericOutOfRangeError("value out of range") from None
 
 
+def of_units(function: Callable[[int, int], int], left: Decimal, right: Decimal) -> Decimal:
+    """Apply gcd or lcm to two numbers, counted in units of the last digit that either has."""
+    if not left.is_finite() or not right.is_finite():
+        return Decimal("NaN")
+    scale = max(scale_of(left), scale_of(right))
+    return check_digits(EXACT.scaleb(function(int(EXACT.scaleb(left, scale)), int(EXACT.scaleb(right, scale))), -scale))
+
+
 def _context(value: Decimal, scale: int) -> Context:
     """Return a decimal context with some more digits than a result of this scale needs."""
     return Context(prec=max(value.adjusted(), 0) + scale + 20, rounding=ROUND_HALF_UP, Emax=999_999, Emin=-999_999)
@@ -433,7 +441,7 @@ def power(base: Decimal, exponent: Decimal) -> Decimal:
     digits = float(exponent) * math.log10(abs(float(_mantissa(base)))) + float(exponent) * _shift(base) if base else 0.0
     if digits > DIGITS_MAX:
         raise NumericOutOfRangeError("value overflows numeric format")
-    if is_whole and abs(exponent) < 2**31:
+    if is_whole and -(2**31) <= exponent < 2**31:
         scale = _choose_scale(SIGNIFICANT_MIN, base)
     else:
         scale = _choose_scale(SIGNIFICANT_MIN - math.trunc(max(digits, -DIGITS_MAX)), base, exponent)

@@ -28,6 +28,8 @@ def _define_integers() -> None:
         define(f"gcd({code}, {code}) -> {code}", engine=f"CAST(gcd({{0}}, {{1}}) AS {name})", evaluate=checked_integer(code, math.gcd))
         define(f"lcm({code}, {code}) -> {code}", engine=f"CAST(lcm({{0}}, {{1}}) AS {name})", evaluate=checked_integer(code, math.lcm))
         define(f"div({code}, {code}) -> {code}", engine="({0} // {1})", evaluate=checked_integer(code, _quotient))
+    for name, function in (("gcd", math.gcd), ("lcm", math.lcm)):
+        define(f"{name}(numeric, numeric) -> numeric", evaluate=partial(decimals.of_units, function), result_rule=decimals.plain_type)
     define("factorial(int8) -> numeric", evaluate=_factorial, result_rule=lambda types, values: NUMERIC)
     define("bit_count(int8) -> int8", engine="{udf}", evaluate=lambda value: (value & (2**64 - 1)).bit_count())
     define(

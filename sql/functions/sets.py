@@ -12,6 +12,7 @@ Invariants:
 """
 
 from collections.abc import Iterable, Iterator
+from decimal import Decimal
 from typing import Any
 
 import msgspec
@@ -19,8 +20,11 @@ import msgspec
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.functions.arrays.engine import after_header
 from dsdb.sql.functions.casts import comparison_key
+from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import OVERLOADS, FunctionKind, define
-from dsdb.sql.types.sql_type import INTERVAL
+from dsdb.sql.functions.result_length import check_items
+from dsdb.sql.types.builtin.numeric import EXACT
+from dsdb.sql.types.sql_type import INTERVAL, NUMERIC, array_of
 
 SERIES, ORDINALITY = "SERIES", "ORDINALITY"
 
@@ -33,6 +37,25 @@ def _sign(step: Any, zero: Any) -> int:
 
 def _integers(start: int, stop: int, step: int) -> Iterable[int]:
     return range(start, stop + _sign(step, 0), step)
+
+
+def _decimals(start: Decimal, stop: Decimal, step: Decimal) -> Iterator[Decimal]:
+    for name, value in (("start value", start), ("stop value", stop), ("step size", step)):
+        if not value.is_finite():
+            raise InvalidParameterError(f"{name} cannot be {'NaN' if value.is_nan() else 'infinity'}")
+    sign = _sign(step, 0)
+    while start <= stop if sign > 0 else start >= stop:
+        yield start
+        start = EXACT.add(start, step)
+
+
+def _decimal_list(start: Decimal, stop: Decimal, step: Decimal) -> tuple[Decimal, ...]:
+    if step and all(value.is_finite() for value in (start, stop, step)):
+        check_items(int(EXACT.divide_int(EXACT.subtract(stop, start), step)))
+    return tuple(_decimals(start, stop, step))
+
+
+_DECIMAL_LIST = define_udf("series of decimals", [NUMERIC] * 3, array_of(NUMERIC), _decimal_list)
 
 
 def _moments(start: int, stop: int, step: tuple[int, int, int]) -> Iterator[int]:
@@ -52,6 +75,7 @@ def _arrays(text: str) -> Iterable[tuple[str | None, ...]]:
 
 for _signature, _list, _elements in (
     ("SERIES(int8, int8, int8) -> int8", "generate_series({all})", _integers),
+    ("SERIES(numeric, numeric, numeric) -> numeric", _DECIMAL_LIST + "({all})", _decimals),
     ("SERIES(timestamp, timestamp, interval) -> timestamp", "generate_series({all})", _moments),
     ("SERIES(timestamptz, timestamptz, interval) -> timestamptz", "generate_series({all})", _moments),
     ("UNPACK(text) -> text", """from_json({0}, '["VARCHAR"]')""", msgspec.json.decode),

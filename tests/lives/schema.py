@@ -50,6 +50,7 @@ _RESERVED = {"select", "order", "user"}
 _CLASSES = {
     "smallint": "int", "integer": "int", "bigint": "int", "double precision": "float", "character varying": "text",
     "timestamp without time zone": "timestamp", "timestamp with time zone": "timestamptz", "boolean": "bool",
+    "time with time zone": "timetz", "interval day to second": "interval",
     "integer[]": "int[]", "timestamp with time zone[]": "timestamptz[]", "timestamp without time zone[]": "timestamp[]",
     "int": "int", "serial": "int", "bigserial": "int", "varchar": "text",
 }  # fmt: skip

@@ -15,7 +15,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import call, constant, constant_of, is_constant, mark, type_of
 from dsdb.sql.bind.scalars.binder import Binder, rule
-from dsdb.sql.bind.scalars.coerce import cast, coerce, coerce_condition, is_unknown
+from dsdb.sql.bind.scalars.coerce import cast, coerce, coerce_condition, coerce_exactly, is_unknown
 from dsdb.sql.bind.scalars.json_records import RECORD_SET_FUNCTIONS, populated
 from dsdb.sql.bind.scalars.operators import negated
 from dsdb.sql.bind.scalars.overloads import make_call
@@ -45,6 +45,7 @@ from dsdb.sql.types.sql_type import (
     INTERVAL,
     JSON,
     JSONB,
+    NUMERIC,
     OID,
     SMALLINT,
     TEXT,
@@ -57,6 +58,7 @@ from dsdb.sql.types.sql_type import (
     row_of,
 )
 from dsdb.sql.types.time_zone import TimeZone
+from dsdb.sql.types.type_ids import short_name
 
 UNNEST, PAIRS, _RIGHTS = "unnest", "_pg_expandarray", "aclexplode"
 _CLAUSES = ("SELECT", "ORDER BY", "GROUP BY")
@@ -121,7 +123,7 @@ def _bind_unnest(node: exp.Expr, binder: Binder) -> exp.Expr:
 
 def _set_call(name: str, arguments: list[exp.Expr], type_: SqlType) -> exp.Expr:
     """Make a call of one of the executors' functions.  type_: of its values, which are stored as those of the overload are."""
-    overloads = [each for each in BY_NAME[name] if name != SERIES or each.result == type_of(arguments[0]).name.name.lower()]
+    overloads = [each for each in BY_NAME[name] if name != SERIES or each.result == short_name(type_of(arguments[0]))]
     return call(exp.Anonymous(this=name, expressions=arguments), (overloads or BY_NAME[name])[0].key, type_, nullable=True)
 
 
@@ -144,6 +146,9 @@ def _series(name: str, arguments: list[exp.Expr], position: int | None) -> Colum
         return [("", _integers(arguments, BIGINT if BIGINT in types else INT))]
     if len(arguments) in (2, 3) and all(type_.is_integer or (type_.name is TypeName.DECIMAL and type_.scale == 0) for type_ in types):
         return [("", cast(_integers(arguments, BIGINT), decimal_of(19, 0), explicit=False))]
+    if len(arguments) in (2, 3) and all(type_.is_unknown or (type_.is_numeric and not type_.is_float) for type_ in types):
+        bounds = [coerce_exactly(argument, NUMERIC) for argument in [*arguments, constant(1, INT)][:3]]
+        return [("", _set_call(SERIES, bounds, NUMERIC))]
     names = {type_.name for type_ in types[:2]}
     if len(arguments) != 3 or not names <= {TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, TypeName.UNKNOWN}:
         raise _no_such_function(name, arguments, position)

@@ -113,8 +113,10 @@ def cast_to(operand: exp.Expr, target: SqlType) -> exp.Expr:
 
 @rule(exp.Interval)
 def _bind_interval(node: exp.Expr, _: Binder) -> exp.Expr:
-    # The parser has made casts of all that PostgreSQL takes.
-    raise FeatureNotSupportedError("INTERVAL takes a quoted literal", hint="Write n * INTERVAL '1 day'.", position=position_of(node))
+    # The parser has made casts of the quoted literals.  This is a number of seconds, or an error.
+    if not isinstance(node.this, exp.Literal):
+        raise FeatureNotSupportedError("INTERVAL takes a quoted literal", position=position_of(node))
+    return constant(parse_text(node.this.name, INTERVAL), INTERVAL, position=position_of(node))
 
 
 @rule(exp.Extract)

@@ -77,6 +77,18 @@ amount | g
 10 | 10
 SELECT 2
 
+SELECT x, gcd(x, 4.20), lcm(x, 6), gcd(6, 4::int8) AS g FROM coins, generate_series(amount, 12, 0.7) AS s (x) WHERE amount = 10 ORDER BY x;
+---
+x | gcd | lcm | g
+10 | 0.20 | 30 | 2
+10.7 | 0.10 | 642.0 | 2
+11.4 | 0.60 | 114.0 | 2
+SELECT 3
+
+SELECT generate_series(1.0, 'NaN');
+---
+22023 stop value cannot be NaN
+
 # A union with other numbers has no precision.
 CREATE TABLE kept AS SELECT amount AS a, amount AS b FROM coins UNION ALL SELECT 0.5, amount FROM coins WHERE amount = 10; SELECT * FROM kept WHERE a < 1 ORDER BY a;
 ---
