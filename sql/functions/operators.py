@@ -212,7 +212,8 @@ def scale_interval(value: Interval, factor: float) -> Interval:
     return _scaled_interval(value, lambda part: part * factor)
 
 
-def _divide_interval(value: Interval, divisor: float) -> Interval:
+def divide_interval(value: Interval, divisor: float) -> Interval:
+    """Divide an interval by a number.  Raises DivisionByZeroError, DatetimeOverflowError."""
     if divisor == 0:
         raise DivisionByZeroError("division by zero")
     return _scaled_interval(value, lambda part: part / divisor)
@@ -298,7 +299,7 @@ def _define_times() -> None:
     define("neg(interval) -> interval", engine="(-{0})", evaluate=_negate_interval)
     define("*(interval, float8) -> interval", engine="{udf}", evaluate=scale_interval)
     define("*(float8, interval) -> interval", engine="{udf}", evaluate=lambda by, span: scale_interval(span, by))
-    define("/(interval, float8) -> interval", engine="{udf}", evaluate=_divide_interval)
+    define("/(interval, float8) -> interval", engine="{udf}", evaluate=divide_interval)
 
 
 def _define_commutative(pair: str, result: str, engine: str, evaluate: Callable[[Any, Any], Any]) -> None:

@@ -16,9 +16,12 @@ from collections.abc import Callable, Sequence
 from dsdb.sql.functions import decimals
 from dsdb.sql.functions.aggregates import folds
 from dsdb.sql.functions.aggregates.window_errors import NthValueError
+from dsdb.sql.functions.operators import divide_interval
+from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import FunctionKind, define
 from dsdb.sql.functions.sort_keys import engine_extreme
-from dsdb.sql.types.sql_type import NUMERIC, SqlType
+from dsdb.sql.types.sql_type import BIGINT, INTERVAL, NUMERIC, SqlType
+from dsdb.storage.datum import INT64_MAX
 
 
 def _aggregate(signature: str, engine: object, **fields: object) -> None:
@@ -47,10 +50,15 @@ def _extreme(name: str) -> Callable[[Sequence[str], Sequence[SqlType], SqlType],
 
 _MONTHS = "(datepart('year', {0}) * 12 + datepart('month', {0}))"
 _CLOCK = "(datepart('hour', {0}) * 3600000000 + datepart('minute', {0}) * 60000000 + datepart('microseconds', {0}))"
+_TOTALS = [f"CAST(sum({{d}}{part}){{c}} AS BIGINT)" for part in (_MONTHS, "datepart('day', {0})", _CLOCK)]
+"""The months, days and microseconds of a sum of intervals."""
+_TOO_LONG = "error('[22008] interval out of range: a sum of hours exceeds 292 years; add up justify_hours() of the values')"
 _INTERVAL_SUM = (
-    f"(to_months(CAST(sum({{d}}{_MONTHS}){{c}} AS INTEGER)) + to_days(CAST(sum({{d}}datepart('day', {{0}})){{c}} AS INTEGER)) "
-    f"+ to_microseconds(CAST(sum({{d}}{_CLOCK}){{c}} AS BIGINT)))"
+    f"(to_months(CAST({_TOTALS[0]} AS INTEGER)) + to_days(CAST({_TOTALS[1]} AS INTEGER)) "
+    f"+ to_microseconds(CASE WHEN abs({_TOTALS[2]}) > {INT64_MAX // 1_000} THEN {_TOO_LONG} ELSE {_TOTALS[2]} END))"
 )
+"""Arrow has the hours and less as 64 bits of nanoseconds, into which the engine would wrap larger values."""
+_INTERVAL_AVERAGE = define_udf("average of intervals", [BIGINT] * 4, INTERVAL, lambda *parts: divide_interval(parts[:3], parts[3]))
 
 
 def _define_sums() -> None:
@@ -63,7 +71,7 @@ def _define_sums() -> None:
     _aggregate("sum(float4) -> float4", "CAST(sum({d}{0}){c} AS FLOAT)", fold=folds.total)
     _aggregate("sum(float8) -> float8", "sum({d}{0}){c}", fold=folds.total)
     _aggregate("sum(interval) -> interval", _INTERVAL_SUM, fold=folds.total)
-    engine = f'"py /(interval,float8)"({_INTERVAL_SUM}, CAST(count({{0}}){{c}} AS DOUBLE))'
+    engine = f"{_INTERVAL_AVERAGE}({', '.join(_TOTALS)}, count({{0}}){{c}})"
     _aggregate("avg(interval) -> interval", engine, fold=folds.average)
     for code in ("int2", "int4", "int8", "numeric"):
         _aggregate(f"avg({code}) -> numeric", _average, result_rule=decimals.plain_type, fold=folds.average)

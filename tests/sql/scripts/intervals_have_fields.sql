@@ -103,3 +103,15 @@ SELECT 1
 SELECT '1 2'::interval day to minute;
 ---
 22007 invalid input syntax for type interval: "1 2"
+
+# Hours may add up to more than Arrow holds.
+SELECT avg(g * interval '1000000 hours'), sum(g * interval '100000 hours'), avg(interval '1 day') FILTER (WHERE g > 3) FROM generate_series(0, 2) AS s (g);
+---
+avg | sum | avg
+1000000:00:00 | 300000:00:00 | NULL
+SELECT 1
+
+# Executors differ: the engine refuses such a sum.
+SET executor = engine; SELECT sum(interval '1000000 hours' + g * interval '1 s') FROM generate_series(0, 2) AS s (g);
+---
+22008 interval out of range: a sum of hours exceeds 292 years; add up justify_hours() of the values
