@@ -70,10 +70,10 @@ ENGINE_MACROS = (
     "numeric_total(special, finite) AS CASE WHEN special IS NULL THEN finite WHEN isnan(special) THEN 'NaN'"
     " WHEN special > 0 THEN 'Infinity' ELSE '-Infinity' END",
     # Python adds the values that have too many digits for that.
-    f"numeric_is_long(a) AS strlen(a) > {SCALE_MAX} AND regexp_matches(a, '[0-9]{{{SCALE_MAX + 1}}}')",
+    f"numeric_is_long(a) AS CASE WHEN strlen(a) > {SCALE_MAX} THEN regexp_matches(a, '[0-9]{{{SCALE_MAX + 1}}}') END",
     "numeric_long(a) AS CASE WHEN numeric_is_long(a) THEN a END",
     """numeric_short_whole(a) AS CASE WHEN numeric_is_long(a) THEN 0
-        ELSE CAST(split_part(numeric_finite(a), '.', 1) AS DECIMAL(38,0)) END""",
+        ELSE TRY_CAST(split_part(a, '.', 1) AS DECIMAL(38,0)) END""",
     f"""numeric_short_fraction(a) AS CASE WHEN numeric_is_long(a) THEN 0
         ELSE CAST((CASE WHEN starts_with(a, '-') THEN '-0.' ELSE '0.' END) || split_part(a, '.', 2) AS DECIMAL(38,{SCALE_MAX})) END""",
     # Gateways of released versions send these two.
