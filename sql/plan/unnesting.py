@@ -17,7 +17,7 @@ from dsdb.sql.bind.bound import as_output, type_of
 from dsdb.sql.bind.engine_casts import engine_type
 from dsdb.sql.bind.queries.expansion import calls_of, is_outer
 from dsdb.sql.functions.sets import ORDINALITY, SERIES
-from dsdb.storage.datum import INT64_MAX
+from dsdb.storage.datum import INT64_MAX, Kind
 
 CHUNK = 1_024
 """Number of values of a series that the engine generates at a time, for each row of a batch."""
@@ -35,7 +35,8 @@ def _written(select: exp.Select, calls: Mapping[str, exp.Expr], names: Iterator[
     numbers = [name for name, call in calls.items() if call.name == ORDINALITY]
     calls = {name: call for name, call in calls.items() if name not in numbers}
     rows = exp.Select(expressions=[exp.Star()] * select.is_star, from_=select.args.get("from_"), joins=select.args.get("joins"))
-    are_series = all(call.name == SERIES for call in calls.values())
+    # The engine has no series of decimals.  They come as a list.
+    are_series = all(call.name == SERIES and type_of(call).kind is not Kind.DECIMAL for call in calls.values())
     if are_series and len(calls) == 1 and not select.is_star:
         [(name, call)] = calls.items()
         alias = exp.TableAlias(this=exp.to_identifier(next(names)), columns=[exp.to_identifier("value")])
