@@ -357,6 +357,7 @@ def _with_fixed_scale(node: exp.Expr) -> exp.Expr | None:
         return None
     values = [*(branch.args["true"] for branch in node.args["ifs"]), node.args["default"]]
     bare = [None if is_constant(value) and constant_of(value) is None else _uncast(_narrow_constant(value)) for value in values]
+    bare = [(_with_fixed_scale(value) or value) if value is not None and type_of(value) == NUMERIC else value for value in bare]
     types = [type_of(value) for value in bare if value is not None]
     if not types or not all(map(_has_spare_digit, types)):
         return None
