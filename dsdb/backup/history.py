@@ -68,7 +68,7 @@ def _without_labels(type_: SqlType) -> tuple[object, ...]:
     """Return what a type is apart from names: labels keep their numbers."""
     element = None if type_.element is None else _without_labels(type_.element)
     fields = None if type_.fields is None else tuple(map(_without_labels, type_.fields.types))
-    named = type_.labels or (type_.ranges and type_.ranges.own)
+    named = type_.labels or (type_.ranges.own if type_.ranges else None)
     return _replace(type_, labels=None, element=None, fields=None, ranges=None), element, fields, None if named is None else named.type_id
 
 

@@ -246,7 +246,7 @@ class Catalog:
         if type_.domain is None and type_.labels is not None:
             known = (labels for database in self._by_id["database"].values() for labels in database.types)
             return replace(type_, labels=next((labels for labels in known if labels.type_id == type_.labels.type_id), type_.labels))
-        named = type_.domain or type_.fields or (type_.ranges and type_.ranges.own)
+        named = type_.domain or type_.fields or (type_.ranges.own if type_.ranges else None)
         if named is None:
             return type_
         if not named.type_id:

@@ -49,7 +49,7 @@ def example_of(type_: SqlType) -> SqlType:
 
 def identity(type_: SqlType) -> tuple[object, ...]:
     """Return a value that is equal for the same type with any length, precision or domain."""
-    named = type_.labels or type_.fields or (type_.ranges and type_.ranges.own)
+    named = type_.labels or type_.fields or (type_.ranges.own if type_.ranges else None)
     return type_.name, type_.element and identity(type_.element), 0 if named is None else named.type_id
 
 
