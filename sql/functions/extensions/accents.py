@@ -22,7 +22,7 @@ _OTHERS = """
 
 
 def _plain(character: str) -> str:
-    first, *marks = unicodedata.normalize("NFD", character)
+    first, *marks = list(unicodedata.normalize("NFD", character))
     is_letter = first.isalpha() and (first.isascii() or unicodedata.name(first).startswith("GREEK"))
     if marks and is_letter:
         return first
