@@ -195,7 +195,10 @@ def key_codec(columns: tuple[KeyColumn, ...]) -> KeyCodec:
 
 def _encoder(column: KeyColumn) -> Callable[[Any], bytes]:
     encode, convert = part_encoder(column.shape), column.convert
-    return encode if convert is None else lambda value: encode(convert(value))
+    if convert is None:
+        return encode
+    # The compiled encoder finds NULL by a refusal, and `convert` may do anything with it.
+    return lambda value: encode(convert(_refuse() if value is None else value))
 
 
 def _converted(column: KeyColumn, array: pa.Array) -> pa.Array:
@@ -268,4 +271,4 @@ def _packed(column: KeyColumn, name: str, scope: dict[str, Any]) -> tuple[str, s
 
 
 def _refuse() -> int:
-    raise ValueError("out of range")
+    raise ValueError("NULL or out of range")

@@ -326,3 +326,10 @@ def test_batch_encoding_refuses_the_same_values() -> None:
     with pytest.raises(ValueRangeError):
         KeyCodec([KeyColumn(kind=Kind.INT)]).encode_batch([pa.array(["a"])])
     assert arrow_type(LayoutColumn(column_id=1, kind=Kind.TIME)) == times.type
+
+
+@pytest.mark.parametrize("descending", [False, True])
+def test_null_is_never_converted(descending: bool) -> None:
+    plain = KeyColumn(kind=Kind.BYTES, descending=descending)
+    converting = KeyColumn(kind=Kind.BYTES, descending=descending, convert=lambda value: str(value).encode())
+    assert KeyCodec([converting]).encode([None]) == KeyCodec([plain]).encode([None])

@@ -439,3 +439,16 @@ SELECT * FROM accounts WHERE name = 'BOB';
 name | boss | who | tags
 bob | ANN | (Bob,1) | {b}
 SELECT 1
+
+# An index with a collation holds NULL.
+CREATE TABLE nicknames (id int PRIMARY KEY, name text COLLATE "de-x-icu" UNIQUE);
+---
+CREATE TABLE
+
+INSERT INTO nicknames VALUES (1, NULL), (2, NULL), (3, 'ä');
+---
+INSERT 0 3
+
+DELETE FROM nicknames WHERE name IS NULL;
+---
+DELETE 2
