@@ -44,7 +44,10 @@ if TYPE_CHECKING:
     from dsdb.driver.aio.connection import AsyncConnection
     from dsdb.driver.connection import Connection
     from dsdb.driver.pool import Pool
-    from dsdb.sql.types.ranges.values import Multirange, Range
+
+    # Not in __all__, so that `from dsdb import *` hides no name of an older program.
+    from dsdb.sql.types.ranges.values import Multirange as Multirange
+    from dsdb.sql.types.ranges.values import Range as Range
 
 __version__ = "0.3.0"
 
@@ -106,12 +109,10 @@ __all__ = [
     "IntegrityError",
     "InterfaceError",
     "InternalError",
-    "Multirange",
     "NotSupportedError",
     "OperationalError",
     "Pool",
     "ProgrammingError",
-    "Range",
     "SerializationFailure",
     "Time",
     "TimeFromTicks",

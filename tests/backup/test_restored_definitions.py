@@ -277,7 +277,7 @@ WITHOUT_IDS = {
     "TableDescriptor": "version layout_id next_column_id next_index_id estimated_rows",
     "ColumnDescriptor": "column_id initial statistics_target",
     "RowTtl": "batch_rows",
-    "SqlType": "precision scale length",
+    "SqlType": "precision scale length modifier",
     "EnumLabels": "values adding",
     "IndexDescriptor": "index_id stored buckets rows_id hashed other_nulls",
     "IndexColumn": "column_id",

@@ -253,6 +253,8 @@ class InPostgres:
     def __init__(self, database: Postgres, texts: Mapping[str, Texts]) -> None:
         self._connection = database.connection
         self._connection.execute(self._FUNCTION)
+        for extension in ("citext", "pg_trgm", "pgcrypto", "unaccent", "uuid-ossp"):
+            self._connection.execute(f'CREATE EXTENSION IF NOT EXISTS "{extension}"')
         for table, rows in texts.items():
             columns = ", ".join(f"{name} {column_type(name)}" for name in rows[0])
             values = ", ".join(f"({key}, {', '.join(map(quoted, row.values()))})" for key, row in enumerate(rows))

@@ -107,7 +107,7 @@ def old_entries_of_changed_rows_stay(patch: pytest.MonkeyPatch) -> None:
         if entry is not None:
             txn.put(index.rows.key(entry), index.rows.value(entry))
 
-    patch.setattr(writer, "_replace", add)
+    patch.setattr(writer.IndexEntries, "replace", add)
 
 
 # ---- Versions and transactions ----

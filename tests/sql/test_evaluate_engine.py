@@ -36,6 +36,7 @@ FENCE = (
     "SET TimeZone = 'UTC'",
     "SET enable_external_access = false",
     "SET threads = 1",
+    "SET arrow_lossless_conversion = true",
     "SET lock_configuration = true",
 )
 
@@ -76,6 +77,7 @@ VALUES: dict[str, st.SearchStrategy[Any]] = {
     "numeric": st.decimals(-99999, 99999, places=3),
     "text": _TEXTS,
     "bpchar": _TEXTS,
+    "citext": _TEXTS,
     "bytea": st.binary(max_size=5),
     "date": st.integers(-20_000, 40_000),
     "time": st.integers(0, DAY_MICROSECONDS - 1),
@@ -119,7 +121,7 @@ TYPES = {
         ("macaddr8", "MACADDR8"), ("inet", "INET"), ("cidr", "CIDR"),
         ("anyrange", "INT4RANGE"), ("anymultirange", "INT4MULTIRANGE"), ("subtype", "INT"),
         ("vector", "VECTOR"), ("halfvec", "HALFVEC"),
-        ("timetz", "TIMETZ"),
+        ("timetz", "TIMETZ"), ("citext", "CITEXT"),
     )
 }  # fmt: skip
 """One column type for each type code."""

@@ -237,9 +237,22 @@ def _bind_collate(node: exp.Expr, binder: Binder) -> exp.Expr:
     if not type_of(operand).is_collatable and not is_unknown(operand):
         raise DatatypeMismatchError(f"collations are not supported by type {type_of(operand)}", position=position_of(node))
     collation = find_collation(collation_parts(node.args["expression"]), binder.context.names)
+    if is_unknown(operand) and _is_beside_other_type(node, binder):
+        return operand
     result = collated(coerce(operand, TEXT) if is_unknown(operand) else operand, collation)
     result.meta[EXPLICIT] = True
     return result
+
+
+def _is_beside_other_type(node: exp.Expr, binder: Binder) -> bool:
+    """Tell whether the other operand gives a literal a type without collations, as in `day = '2026-01-01' COLLATE "C"`."""
+    if not isinstance(node.parent, exp.Binary) or isinstance(node.parent, exp.DPipe):
+        return False
+    other = node.parent.expression if node.arg_key == "this" else node.parent.this
+    if not isinstance(other, exp.Column | exp.Literal):
+        return False
+    type_ = type_of(binder.bind(other))
+    return not type_.is_unknown and not type_.is_collatable
 
 
 @rule(exp.HexString, exp.BitString)

@@ -95,7 +95,11 @@ _ALL = (
         "pg_trgm",
         "1.6",
         "text similarity measurement and index searching based on trigrams",
-        functions="similarity word_similarity strict_word_similarity show_trgm show_limit set_limit",
+        functions="""
+            similarity word_similarity strict_word_similarity show_trgm show_limit set_limit similarity_op similarity_dist
+            word_similarity_op word_similarity_commutator_op word_similarity_dist_op word_similarity_dist_commutator_op
+            strict_word_similarity_op strict_word_similarity_commutator_op strict_word_similarity_dist_op
+            strict_word_similarity_dist_commutator_op""",
         operators="<% %> <<% %>> <<-> <->> <<<-> <->>>",
         operator_classes="gin_trgm_ops gist_trgm_ops",
     ),

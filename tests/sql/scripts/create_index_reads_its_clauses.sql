@@ -80,7 +80,7 @@ t | CREATE TABLE t (
     CONSTRAINT t_pkey PRIMARY KEY (id)
 );
 CREATE INDEX t_a_b_lower_c_idx ON t (a varchar_pattern_ops, b DESC, (lower(c)) text_pattern_ops, c);
-CREATE INDEX t_a_idx ON t ((a COLLATE "de_DE"));
+CREATE INDEX t_a_idx ON t (a COLLATE "de_DE");
 CREATE INDEX last ON t (b DESC NULLS LAST, a);
 CREATE UNIQUE INDEX one ON t (c) WHERE b > 0;
 CREATE UNIQUE INDEX two ON t (c) INCLUDE (a) NULLS NOT DISTINCT

@@ -180,8 +180,7 @@ DROP TYPE
 
 CREATE TYPE span AS RANGE (subtype = int);
 ---
-0A000 CREATE TYPE only supports enums and composite types
-hint: Write AS ENUM ('label', ...) or AS (name type, ...).
+CREATE TYPE
 
 INSERT INTO person (id, n) VALUES (9, 'happy') RETURNING *;
 ---
