@@ -246,9 +246,9 @@ def _bind_collate(node: exp.Expr, binder: Binder) -> exp.Expr:
 
 def _is_beside_other_type(node: exp.Expr, binder: Binder) -> bool:
     """Tell whether the other operand gives a literal a type without collations, as in `day = '2026-01-01' COLLATE "C"`."""
-    if not isinstance(node.parent, exp.Binary) or isinstance(node.parent, exp.DPipe):
+    if not isinstance(node.parent, exp.Binary | exp.Between) or isinstance(node.parent, exp.DPipe):
         return False
-    other = node.parent.expression if node.arg_key == "this" else node.parent.this
+    other = node.parent.args.get("expression") or node.parent.args.get("low") if node.arg_key == "this" else node.parent.this
     if not isinstance(other, exp.Column | exp.Literal):
         return False
     type_ = type_of(binder.bind(other))
