@@ -99,7 +99,9 @@ def engine_tree(tree: exp.Expr) -> exp.Expr:
     if isinstance(tree, exp.Ordered):
         return exp.Var(this=f"{_sort_key(tree.this, engine_tree(tree.this).sql(dialect=_DUCKDB))} {_direction(tree)}")
     if isinstance(tree, exp.Distinct) and isinstance(tree.args.get("on"), exp.Tuple):
-        return exp.Distinct(on=exp.Tuple(expressions=[exp.Var(this=_sort_key(part, render(part))) for part in tree.args["on"].expressions]))
+        # The engine refuses a bare literal here, and all constants make the same groups.
+        keys = ["CAST(0 AS INTEGER)" if is_constant(part) else _sort_key(part, render(part)) for part in tree.args["on"].expressions]
+        return exp.Distinct(on=exp.Tuple(expressions=[exp.Var(this=key) for key in keys]))
     if isinstance(tree, exp.Union) and tree.meta.get("needs_keys"):
         raise FeatureNotSupportedError(f"a recursive UNION of type {tree.meta['needs_keys']} is not supported here", hint="Use UNION ALL.")
     copied = type(tree)()

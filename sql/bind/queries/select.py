@@ -360,6 +360,9 @@ def _set_outputs(
     distinct_on: Sequence[exp.Expr],
 ) -> None:
     distinct = select.args.get("distinct")
+    # PostgreSQL always sorts for DISTINCT ON, and applications count on that order.
+    is_implied = not orders and not has_set_calls([*distinct_on, *(item.bound for item in items)])
+    implied = [ordered(key, refuse_equality(key.copy())) for key in distinct_on] if is_implied else []
     for item in items if distinct is not None and not distinct_on else ():
         refuse_equality(item.bound)
     if distinct is not None and not distinct_on and not all(item.column.type.has_plain_equality for item in items):
@@ -373,6 +376,6 @@ def _set_outputs(
         on = exp.Tuple(expressions=list(distinct_on)) if distinct_on else None
         body.set("distinct", exp.Distinct(on=on))
     # A constant does not affect the order, and the engine would take a number for a column's position.
-    kept = [order for order in orders if not is_constant(order.this)]
+    kept = [order for order in orders or implied if not is_constant(order.this)]
     if kept:
         body.set("order", exp.Order(expressions=kept))
