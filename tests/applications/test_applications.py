@@ -33,6 +33,7 @@ def test_a_django_site_migrates_and_serves(server):
     assert outcome.has_passed, outcome.output
 
 
+@pytest.mark.long
 def test_pgbench_fills_its_tables_and_keeps_their_sums_equal(server):
     url = f"{server}/defaultdb"
     for options in (["--initialize", "--quiet"], ["--transactions", "20"]):

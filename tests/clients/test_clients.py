@@ -206,6 +206,7 @@ def test_node(port: int) -> None:
     assert json.loads(printed) == [row, ["23505", "from_node_pkey"], [3, 7], [1, 0]]
 
 
+@pytest.mark.long
 def test_jdbc(port: int) -> None:
     missing = "" if JDBC.exists() and shutil.which("javac") else "Debian's libpostgresql-jdbc-java or a JDK is not installed"
     options = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", str(JDBC)]

@@ -125,6 +125,7 @@ def test_a_leaseholder_that_was_frozen_wakes_without_its_lease(cuttable: CutClus
     assert not counter.stale
 
 
+@pytest.mark.long
 def test_writers_survive_broken_connections_and_a_slow_network(cuttable: CutCluster) -> None:
     ask_nothing(cuttable.url(), "CREATE TABLE broken (n INT PRIMARY KEY)")
     writer = Writer(cuttable.url(), "broken")

@@ -24,6 +24,7 @@ def health(node: NodeProcess) -> tuple[int, str | None]:
     return status, body["reason"]
 
 
+@pytest.mark.long
 def test_a_node_without_a_quorum_is_unhealthy(cluster: ProcessCluster) -> None:
     first, *others = cluster.nodes
     assert health(first) == (200, None)

@@ -33,6 +33,7 @@ def run(node: NodeProcess, text: str) -> list[tuple[object, ...]]:
         return cursor.fetchall() if cursor.description else []
 
 
+@pytest.mark.long
 def test_an_older_node_keeps_indexes_away_and_then_indexes_keep_it_away(released: tuple[str, ...], tmp_path: Path) -> None:
     subprocess.run(["tar", "-xf", str(ROOT / f"tests/released/{RELEASE}/stores/one/store.tar.xz"), "-C", str(tmp_path)], check=True)
     first = NodeProcess(tmp_path / "one").start()

@@ -70,6 +70,7 @@ def recommissioned(steered: Nodes) -> Iterator[Nodes]:
     execute(steered, *[f"ALTER NODE {node_id} SET STATE active" for node_id, row in steered.states().items() if row[0] != "active"])
 
 
+@pytest.mark.long
 def test_a_node_is_still_emptied_after_the_waiting_command_is_interrupted(recommissioned: Nodes) -> None:
     steered = recommissioned
     process = subprocess.Popen(command(steered, "node", "decommission", "3"), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)

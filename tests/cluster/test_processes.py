@@ -133,6 +133,7 @@ def test_a_client_fails_over_to_another_host_of_its_url(cluster: ProcessCluster)
         assert cursor.fetchall() == [(1,)]
 
 
+@pytest.mark.long
 def test_a_restarted_node_has_its_data(store: Path) -> None:
     with forked.fresh():  # one start without the test's fork server, as users start it
         node = NodeProcess(store).start()

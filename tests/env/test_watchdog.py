@@ -45,6 +45,7 @@ def started(*arguments: object) -> Iterator["subprocess.Popen[str]"]:
             process.kill()
 
 
+@pytest.mark.long
 def test_a_node_in_an_endless_loop_logs_its_stack_and_ends(tmp_path: Path) -> None:
     options = ("--store", tmp_path, "--listen", "127.0.0.1:0", "--http", "off", "--stall-limit", 1.5)
     with started("-c", PLANTED_NODE, "start", *options) as node:

@@ -58,6 +58,7 @@ def test_a_generated_life_equals_postgres(servers: Servers) -> None:
     assert sum(1 for outcomes in counts.values() if outcomes["ok"]) >= 15, "few kinds of steps succeed: choose another SEED"
 
 
+@pytest.mark.long
 def test_every_copy_equals_its_database(servers: Servers) -> None:
     life = replay(servers, parse_script(COPIES))
     assert not life.findings, report(life)

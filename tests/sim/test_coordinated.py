@@ -67,6 +67,7 @@ def test_nodes_that_come_and_go_take_no_range_with_them() -> None:
     assert events["rare: visitor left with a replica"] >= 2, events
 
 
+@pytest.mark.long
 def test_a_balance_that_only_asks_for_a_live_quorum_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     a_live_quorum_is_enough(monkeypatch)
     with pytest.raises(Violation, match="still fails"):
