@@ -14,7 +14,9 @@ from dsdb.sql.functions.registry import TYPE_CODES
 from dsdb.sql.types.type_ids import ARRAY_READER, ARRAY_RECEIVER, ARRAY_SENDER, ARRAY_WRITER, ENUM_FUNCTIONS, TYPE_ENTRIES, TYPE_IDS
 
 _FIRST_OID = 8_000
-_WITH_UNDERSCORE = ("date", "time", "timestamp", "timestamptz", "interval", "bit", "varbit", "numeric", "uuid", "json", "jsonb", "macaddr")
+_WITH_UNDERSCORE = (
+    "date", "time", "timetz", "timestamp", "timestamptz", "interval", "bit", "varbit", "numeric", "uuid", "json", "jsonb", "macaddr",
+)  # fmt: skip
 """Types whose functions are named like `date_in`, as are those of all pseudo-types and network addresses."""
 _POLYMORPHIC = {"any": 2_283, "subtype": 2_283, "anyrange": 3_831, "anymultirange": 4_537}
 _ANY = 2_276

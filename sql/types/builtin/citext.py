@@ -27,7 +27,7 @@ def _as_text(source: SqlType, _: SqlType) -> Conversion:
     return source.definition.text_cast(source)
 
 
-define_types(_Citext(TypeName.CITEXT, "citext", "citext 13110 13111 -1 S f i x 100 46 47 2414 2415"))
+define_types(_Citext(TypeName.CITEXT, "citext", "citext 13110 13111 -1 S f i x 100 13112 13113 13114 13115"))
 define_casts(
     *[Cast(name, TypeName.CITEXT, CastContext.ASSIGNMENT) for name in (TypeName.TEXT, TypeName.VARCHAR, TypeName.NAME)],
     *[Cast(name, TypeName.CITEXT, CastContext.ASSIGNMENT, _as_text) for name in (TypeName.CHAR, TypeName.INTERNAL_CHAR)],

@@ -214,7 +214,7 @@ class VectorType(TypeDefinition):
 
 
 VECTOR_TYPE = VectorType(TypeName.VECTOR, "vector 13100 13101 -1 U f i e 0 13104 13105 13106 13107", "f")
-HALFVEC_TYPE = VectorType(TypeName.HALFVEC, "halfvec 13102 13103 -1 U f i e 0 13104 13105 13106 13107", "e")
+HALFVEC_TYPE = VectorType(TypeName.HALFVEC, "halfvec 13102 13103 -1 U f i e 0 13116 13117 13118 13119", "e")
 VECTOR_TYPES = (VECTOR_TYPE, HALFVEC_TYPE)
 _NUMBERS = frozenset({TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT, TypeName.REAL, TypeName.DOUBLE, TypeName.DECIMAL})
 """The items of arrays that cast to vectors."""

@@ -246,3 +246,15 @@ SELECT indkey::text, indoption::text, roles FROM pg_index, pg_policies WHERE ind
 indkey | indoption | roles
 1 2 | 0 0 | {"Bob B"}
 SELECT 1
+
+# ADBC tells types apart by the names of their functions.
+
+SELECT typname, typreceive::text FROM pg_type WHERE typname IN ('text', 'citext', 'timetz', 'vector', 'halfvec') ORDER BY oid;
+---
+typname | typreceive
+text | textrecv
+timetz | timetz_recv
+vector | vectorrecv
+halfvec | halfvecrecv
+citext | citextrecv
+SELECT 5
