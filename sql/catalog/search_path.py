@@ -41,12 +41,14 @@ from dsdb.sql.names import hint_of_like, name_parts, quoted_name
 from dsdb.sql.ports import CatalogSnapshot
 from dsdb.sql.types.collation import DEFAULT_NAME, Collation, built_in_collation, order_of
 from dsdb.sql.types.search.configurations import built_in_configuration
-from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.sql_type import DEFINITIONS, SqlType, TypeName
 
 PUBLIC_SCHEMA = "public"
 """The schema that every database has."""
 TEMPORARY_SCHEMA = "pg_temp"
 """Another name for the session's schema of temporary objects.  It comes first in search_path unless that names it."""
+BUILT_IN_TYPE_NAMES = frozenset(each.entry.name for each in DEFINITIONS.values() if not each.extension)
+"""A user's type with one of these names needs its schema, whatever search_path is."""
 _PATH = re.compile(r'\s*(?:"((?:[^"]|"")*)"|([^\s,"]+))\s*(?:,|$)')
 
 
@@ -165,7 +167,7 @@ class Names:
         named = named_type(self.type_by_id(id_of_type(type_)) or type_)
         assert named is not None, type_
         visible = self.type((named.name,))
-        if visible is not None and id_of_type(visible) == named.type_id:
+        if visible is not None and id_of_type(visible) == named.type_id and named.name not in BUILT_IN_TYPE_NAMES:
             return (named.name,)
         schema = self.catalog.schema_by_id(named.schema_id) if named.schema_id else None
         return (PUBLIC_SCHEMA if schema is None else schema.name, named.name)

@@ -30,7 +30,7 @@ from dsdb.sql.catalog.descriptors import (
 )
 from dsdb.sql.catalog.kinds.named_types import named_type
 from dsdb.sql.catalog.options.storage_parameters import parameter_texts, with_clause
-from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.catalog.search_path import BUILT_IN_TYPE_NAMES, PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.sequence_owners import has_default_name
 from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import SqlType
@@ -121,14 +121,16 @@ def shown_indexes(table: TableDescriptor) -> list[IndexDescriptor]:
 
 
 def type_name(type_: SqlType, catalog: Catalog) -> str:
-    """Return a type as SQL text.  A user's type has the name of its schema, unless that is `public`."""
+    """Return a type as SQL text.  A user's type has the name of its schema, unless that is `public` and no built-in type has its name."""
     if type_.element is not None and type_.domain is None:
         return f"{type_name(type_.element, catalog)}[]"
     named = named_type(catalog.present_type(type_))
     if named is None:
         return str(type_)
     schema = catalog.schema_by_id(named.schema_id)
-    return quoted_name(named.name) if schema is None else f"{quoted_name(schema.name)}.{quoted_name(named.name)}"
+    if schema is None and named.name not in BUILT_IN_TYPE_NAMES:
+        return quoted_name(named.name)
+    return f"{PUBLIC_SCHEMA if schema is None else quoted_name(schema.name)}.{quoted_name(named.name)}"
 
 
 def create_composite_text(composite: CompositeDescriptor, catalog: Catalog) -> str:
