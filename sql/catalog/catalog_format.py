@@ -21,6 +21,7 @@ import msgspec
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.key_types import has_byte_keys
+from dsdb.sql.catalog.stored.later_names import has_later_names
 from dsdb.sql.catalog.stored.texts import FORMAT_OF_TYPE_IDS, texts_of, type_ids_in
 from dsdb.sql.catalog.transition import decode_target
 from dsdb.sql.errors import FeatureNotSupportedError
@@ -75,13 +76,20 @@ def needed_format(changes: Mapping[tuple[str, int], tuple[Any, Any]]) -> int:
     descriptors = [new for _, new in changes.values() if new is not None]
     # An unfinished change must not be refused at its last step.
     descriptors += [decode_target(change.target) for each in descriptors if isinstance(each, TableDescriptor) for change in each.pending]
-    has_ids = any(type_ids_in(stored.text) for each in descriptors if isinstance(each, TableDescriptor) for stored in texts_of(each))
+    texts = _texts(descriptors)
+    has_ids = any(map(type_ids_in, texts))
+    # A text that a released version stored may name a user's type that is now also built in.
+    texts -= _texts([old for old, _ in changes.values()])
     for format, released in RELEASED_FORMATS.items():
-        if has_ids and format < FORMAT_OF_TYPE_IDS:
+        if (has_ids and format < FORMAT_OF_TYPE_IDS) or any(has_later_names(text, released.last_type) for text in texts):
             continue
         if all(type(each).__name__ in released.fields and _fits(each, released) for each in descriptors):
             return format
     return formats.CLUSTER
+
+
+def _texts(descriptors: list[Any]) -> set[str]:
+    return {stored.text for each in descriptors if isinstance(each, TableDescriptor) for stored in texts_of(each)}
 
 
 def _fits(value: object, released: ReleasedFormat) -> bool:

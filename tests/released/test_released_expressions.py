@@ -8,6 +8,8 @@ from typing import Any
 import pytest
 
 import dsdb
+from dsdb.sql.catalog.catalog_format import RELEASED_FORMATS
+from dsdb.sql.catalog.stored.later_names import has_later_names
 
 STORE = Path(__file__).parent / "expressions" / "store.tar.xz"
 
@@ -63,3 +65,32 @@ def test_an_operator_ends_the_upgrade_without_a_schema_change(tmp_path: Path) ->
             assert connection.execute("SHOW CLUSTER SETTING version").fetchall() == [("2",)]
             connection.execute(text)
         assert connection.execute("SHOW CLUSTER SETTING version").fetchall() == [("3",)]
+
+
+def test_expressions_that_released_nodes_cannot_read_need_the_present_format(tmp_path: Path) -> None:
+    subprocess.run(["tar", "-xf", str(STORE), "-C", str(tmp_path)], check=True)
+    with dsdb.connect(tmp_path / "store", autocommit=True) as connection:
+        connection.execute("""CREATE VIEW old AS SELECT 'unaccent(a::inet)' COLLATE "C" < 'b' AS "host(", now()::timestamptz""")
+        assert connection.execute("SHOW CLUSTER SETTING version").fetchall() == [("2",)]
+        connection.execute("CREATE TABLE new (s text CHECK (s::inet IS NOT NULL))")
+        assert connection.execute("SHOW CLUSTER SETTING version").fetchall() == [("3",)]
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["unaccent(s)", "to_tsvector(s)", "int4range(a, b)", "s::inet[]", "s::vector(3)", "s::time(3) with time zone", 's COLLATE "de-x-icu"'],
+)
+def test_later_names_are_found(text: str) -> None:
+    assert has_later_names(text, RELEASED_FORMATS[2].last_type)
+    assert not has_later_names(f"s::public.inet = '{text}'", RELEASED_FORMATS[2].last_type)
+
+
+def test_a_type_keeps_its_meaning_when_a_built_in_one_takes_its_name() -> None:
+    with dsdb.connect(autocommit=True) as connection:
+        connection.execute("CREATE TYPE inet AS ENUM ('lan'); CREATE TABLE t (a public.inet DEFAULT 'lan', b public.inet[], c inet)")
+        types = "SELECT atttypid, format_type(atttypid, NULL) FROM pg_attribute WHERE attrelid = 't'::regclass AND attnum > 0 ORDER BY 2"
+        before = connection.execute(types).fetchall()
+        assert [name for _, name in before] == ["inet", "public.inet", "public.inet[]"]
+        text = connection.execute("SHOW CREATE TABLE t").fetchall()[0][-1]
+        connection.execute(f"DROP TABLE t; {text}")
+        assert connection.execute(types).fetchall() == before
