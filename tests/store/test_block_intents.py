@@ -360,6 +360,18 @@ def test_the_janitor_settles_what_a_dead_gateway_has_left() -> None:
     on_two_ranges(body)
 
 
+def test_beside_small_statements_the_janitor_settles_one_block_in_a_pass() -> None:
+    async def body(desk: TxnDesk) -> None:
+        meta, ts = await laid(desk)
+        await lay_block(desk, meta, ts, (ABOVE,), sequence=2)
+        store = await desk.store()
+        await trio.sleep(30)
+        store._context.pacer.is_yielding = True
+        assert [await store.abandoned_txns.resolve_oldest_intents(desk.now()) for _ in range(3)] == [1, 1, 0]
+
+    on_two_ranges(body)
+
+
 def test_it_holds_back_what_is_resolved() -> None:
     async def body(desk: TxnDesk) -> None:
         meta, ts = await laid(desk)
