@@ -11,19 +11,25 @@ import dsdb
 from dsdb.env import open_files
 
 
+def connect_without_free_files(directory: Path, held: list[int]) -> None:
+    """Take all unreserved file numbers and connect.  Repeat if that succeeds, because the node's threads free numbers at any time."""
+    for _ in range(10):
+        while not held or held[-1] < open_files.reserved_files_start():
+            held.append(os.open(os.devnull, os.O_RDONLY))
+        dsdb.connect(directory).close()
+        os.close(held.pop())
+
+
 def main(directory: Path) -> None:
     """Use an embedded node while the process has nearly no file descriptors left, and again after the node has stopped."""
     resource.setrlimit(resource.RLIMIT_NOFILE, (200, 400))
     with dsdb.connect(directory, autocommit=True) as connection:
         assert resource.getrlimit(resource.RLIMIT_NOFILE) == (400, 400)
         connection.execute("CREATE TABLE t (id INT PRIMARY KEY)")
-        held = []
-        while (number := os.open(os.devnull, os.O_RDONLY)) < open_files.reserved_files_start():
-            held.append(number)
-        held.append(number)
+        held: list[int] = []
         # New connections fail, while the existing one and the store continue.
         with pytest.raises(dsdb.OperationalError):
-            dsdb.connect(directory)
+            connect_without_free_files(directory, held)
         connection.execute("INSERT INTO t VALUES (1)")
         for number in held:
             os.close(number)

@@ -128,7 +128,8 @@ def reports(store: Store) -> list:  # type: ignore[type-arg]
 def test_load_on_one_row_or_few_rows_or_one_replica_cuts_nothing() -> None:
     async def body(cluster: Cluster) -> None:
         store = await fill(cluster, 300)
-        seconds = LOAD_SUSTAINED_S + 2.5
+        # After a pause, the average needs up to three looks to reach the limit.
+        seconds = LOAD_SUSTAINED_S + 5
         await ask(cluster, list(range(300)), seconds=seconds, per_s=100)
         assert store.loads.split_candidates() == [], "the load has nowhere to go"
         await cluster.replicate(TABLES, [2, 3])
