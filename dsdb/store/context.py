@@ -32,6 +32,7 @@ from dsdb.store.leases.liveness import Liveness
 from dsdb.store.requests.snapshot_scan import SnapshotScan
 from dsdb.store.store_config import StoreConfig
 from dsdb.store.store_messages import TimestampSource
+from dsdb.store.transactions.merges_ahead import MergesAhead
 from dsdb.store.transactions.txn_pusher import TxnPusher
 
 
@@ -69,6 +70,7 @@ class StoreContext:
         """The columnar blocks in the engine's current state.  For the event loop only; do not keep it across an await."""
         self.delta_rows, self.folded_rows = DeltaRows(engine, self.dead_spans), FoldedRows(self.blocks, self.dead_spans)
         """Readers of rows in the engine's current state; a replica picks one (`Replica.rows`)."""
+        self.merges_ahead = MergesAhead(engine, config, self.pacer)
         self.deadlines = Deadlines()
         self.waits = WaitGraph()
         """Requests that wait for other transactions."""

@@ -218,6 +218,7 @@ class Store(LoopEvents):
                 tasks.start_soon(nursery, "changes of replicas", self._changes.run)
                 tasks.start_soon(nursery, "load of ranges", self.loads.run)
                 tasks.start_soon(nursery, "folding", self.folding.run)
+                tasks.start_soon(nursery, "merging", lambda: self._context.merges_ahead.run(self.folding.worker, self._loop.mark))
                 tasks.start_soon(nursery, "disk space", self._reclaim.run)
                 tasks.start_soon(nursery, "replica checks", self.consistency.run)
                 tasks.start_soon(nursery, "replica repairs", self._repairing.run)

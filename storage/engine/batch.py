@@ -10,7 +10,7 @@ Invariants:
 import enum
 from typing import TypeAlias
 
-from dsdb.storage.engine.port import Family, Freed
+from dsdb.storage.engine.port import Family, Freed, WriteBatch
 
 
 class Change(enum.Enum):
@@ -65,6 +65,18 @@ class RecordedBatch:
         """Tell that the batch deletes or replaces about so many bytes in [start, end)."""
         if start < end and size_bytes > 0:
             self.freed += (Freed(family, start, end, size_bytes),)
+
+    def copy_to(self, batch: WriteBatch) -> None:
+        """Add all changes to another batch."""
+        for kind, family, key, value in self.changes:
+            if kind == _PUT:
+                batch.put(family, key, value)
+            elif kind == _DELETE:
+                batch.delete(family, key)
+            else:
+                batch.delete_range(family, key, value)
+        for freed in self.freed:
+            batch.note_freed(*freed)
 
     def __len__(self) -> int:
         return len(self.changes)

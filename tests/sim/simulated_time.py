@@ -17,6 +17,8 @@ import atexit
 import gc
 import heapq
 import math
+import random
+import threading
 from collections import deque
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
@@ -213,6 +215,19 @@ def _run_without_a_thread(work: Callable[[], object], deliver: Callable[[outcome
     deliver(outcome.capture(work))
 
 
+class _InThisThread:
+    """Replaces one of trio's globals for one thread.  An embedded node of other tests may run meanwhile, and must not change the order."""
+
+    def __init__(self, here: Any, elsewhere: Any) -> None:
+        self._thread, self._here, self._elsewhere = threading.get_ident(), here, elsewhere
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._here if threading.get_ident() == self._thread else self._elsewhere, name)
+
+    def __call__(self, *arguments: object) -> Any:
+        return (self._here if threading.get_ident() == self._thread else self._elsewhere)(*arguments)
+
+
 def run_in_simulated_time(main: Callable[..., Awaitable[T]], *arguments: object, heap: EventHeap | None = None, seed: int = 1) -> T:
     """Run a program in simulated time.  Raises its error, or the error of a scheduled call."""
     heap = heap or EventHeap()
@@ -223,15 +238,15 @@ def run_in_simulated_time(main: Callable[..., Awaitable[T]], *arguments: object,
         return None
 
     clock = _HeapClock(heap)
-    before = trio_run.TheIOManager, trio_run._ALLOW_DETERMINISTIC_SCHEDULING, trio_threads.start_thread_soon
-    trio_run.TheIOManager = lambda: _HeapIO(heap, clock)  # type: ignore[assignment,misc]
-    trio_run._ALLOW_DETERMINISTIC_SCHEDULING = True  # type: ignore[misc]
-    trio_threads.start_thread_soon = _run_without_a_thread
-    trio_run._r.seed(seed)
+    before = trio_run.TheIOManager, trio_run._r, trio_threads.start_thread_soon, trio_run._ALLOW_DETERMINISTIC_SCHEDULING
+    trio_run.TheIOManager = _InThisThread(lambda: _HeapIO(heap, clock), before[0])
+    trio_run._r = _InThisThread(random.Random(seed), before[1])
+    trio_threads.start_thread_soon = _InThisThread(_run_without_a_thread, before[2])
+    trio_run._ALLOW_DETERMINISTIC_SCHEDULING = True
     try:
         result = trio.run(program, clock=clock)
     finally:
-        trio_run.TheIOManager, trio_run._ALLOW_DETERMINISTIC_SCHEDULING, trio_threads.start_thread_soon = before  # type: ignore[misc]
+        trio_run.TheIOManager, trio_run._r, trio_threads.start_thread_soon, trio_run._ALLOW_DETERMINISTIC_SCHEDULING = before
     if heap.failure is not None:
         raise heap.failure
     return result  # type: ignore[return-value]

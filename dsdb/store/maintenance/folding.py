@@ -328,7 +328,8 @@ class Folding:
     def _may_fold(self, replica: Replica) -> bool:
         """Tell whether a replica is intact, and the engine has everything that it has applied."""
         is_there = self._replicas.get(replica.range_id) is replica and not replica.is_destroyed
-        return is_there and replica.is_written and replica.damage is None and not replica.is_halted and replica.machine.merging is None
+        is_merging = replica.machine.merging is not None or self._context.merges_ahead.is_computing(replica.machine)
+        return is_there and replica.is_written and replica.damage is None and not replica.is_halted and not is_merging
 
     async def _step(self, replica: Replica, work: _Work) -> _Done | None:
         """Run one step in the worker thread, and write its batch.  Returns None if it must be repeated later.  Raises CorruptionError."""
@@ -371,6 +372,7 @@ class Folding:
             except DiskFullError:
                 return False
             replica.has_blocks = True
+            machine.fold_invalidations += 1
             self._loop.count_unsynced(batch.size_bytes)
             self.batches += 1
             return True

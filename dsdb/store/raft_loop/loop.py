@@ -417,7 +417,7 @@ class RaftLoop:
                 queue.extend(ready.committed)
         elif not queue:
             return
-        if queue and not replica.is_installing:
+        if queue and not replica.is_installing and range_id not in self._context.merges_ahead.waiting:
             self._apply(replica, queue)
         if raft.has_ready:
             self._dirty.add(range_id)

@@ -5,9 +5,6 @@ Each part goes into a batch of its own, ahead of the command.  Applying a part a
 
 from dsdb.raft.messages import Entry
 from dsdb.storage import mvcc
-from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.caches.column_cache import ColumnCache
-from dsdb.storage.columnar.folding.merge_changes import BlockLimits
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.store.replica import merging
 from dsdb.store.replica.commands import Command, CommitCommand, ResolveCommand
@@ -17,8 +14,6 @@ from dsdb.store.transactions.block_merging import BlockMerging, to_merge
 
 PART_WRITES = 512
 """Writes of a commit that go into one batch: one or two milliseconds to record and write."""
-CACHE_BYTES = 32 << 20
-"""Cache for the decoded parts of a block intent, and of the block that it is merged into."""
 
 
 def apply_part(replica: Replica, batch: WriteBatch, entry: Entry, command: Command) -> bool:
@@ -31,10 +26,13 @@ def apply_part(replica: Replica, batch: WriteBatch, entry: Entry, command: Comma
     if machine.merging is None:
         if not to_merge(machine.provisional, command.items) or machine.refusal(entry.term, command) is not None:
             return False
-        context = replica.context
-        blocks = Blocks(context.engine, ColumnCache(CACHE_BYTES), checks_sums=True)
-        limits = BlockLimits(max(context.config.fold_versions_min // 2, 1), context.config.fold_block_rows)
-        machine.merging = BlockMerging(blocks, machine.provisional, command.items, machine.descriptor.end_key, limits)
+        context, ahead = replica.context, replica.context.merges_ahead
+        if not replica.is_leader and (ended := ahead.begin(machine, command.items)) is not None:
+            ahead.waiting[replica.range_id] = ended
+            return True
+        intents = ((machine.provisional.rows_of(block), commit_ts) for block, commit_ts in to_merge(machine.provisional, command.items))
+        computed = ahead.take(machine, command.items)
+        machine.merging = computed or BlockMerging(context.engine, intents, machine.descriptor.end_key, context.config)
         machine.fold_invalidations += 1
         replica.has_blocks = True
     return machine.merging.take_step(batch)

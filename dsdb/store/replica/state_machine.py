@@ -142,7 +142,7 @@ class StateMachine:
         self._has_cleared = False
         """The current batch deletes a span or splits the range."""
         self.fold_invalidations = 0
-        """Counts commands that deleted or moved data which a fold may have read.  A fold that began before the latest one is discarded."""
+        """Counts deletions and moves of stored data.  A fold, or a merge computed ahead, that began before the latest one is discarded."""
         self.split_off_bytes = 0
         """Size of the right side of the last split."""
         self.is_damaged = False

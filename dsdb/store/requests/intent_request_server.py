@@ -12,7 +12,6 @@ from typing import Any
 
 import trio
 
-from dsdb.env.beats import BEAT_S
 from dsdb.kv.errors import InvalidRequest, KvError, Unavailable
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import (
@@ -67,10 +66,6 @@ BLOCKS_AT_ONCE = 16
 SPANS_KEYS_MAX = 8_192
 SPANS_ROWS_MAX = 200_000
 """Intents and entries processed by one request about spans, half a second of work.  The reply lists the spans that are left."""
-MERGE_WEIGHT = 5.0
-"""To the pacer, the merging of a block intent counts so many times its duration, because all writes of its range wait for it."""
-MERGE_PAUSE_MAX_S = 2.0
-"""Longest pause between two of them."""
 SPANS_S = 1.0
 """Time after which such a request begins nothing more, because the work takes longer on a busy node.  A request that exceeds the time limit
 of a call (`dsdb.ranges.router`) would be repeated, and might never end."""
@@ -82,8 +77,6 @@ class IntentRequestServer:
     def __init__(self, context: StoreContext, clearer: IntentClearer) -> None:
         self._context = context
         self._clearer = clearer
-        self._merge_at = 0.0
-        """While the pacer yields, the clean-up merges no block intent before this time."""
         self.handlers: dict[type, Callable[[Replica, Any], Awaitable[Reply]]] = {
             PrewriteRequest: self._prewrite,
             QueryIntentsRequest: self._query,
@@ -291,15 +284,12 @@ class IntentRequestServer:
                     return SpansReply(request.spans)
                 named = [block for block in blocks if block.is_exclusive] or blocks[: 1 if pacer.is_yielding else MERGED_AT_ONCE]
                 item = ResolveItem(request.attempt, tuple(sorted({block.first_key for block in named})), request.commit_ts)
-                if request.commit_ts is None or any(block.is_exclusive for block in blocks):
-                    await self._clearer.resolve(replica, (item,), only_existing=True)
-                elif pacer.is_yielding and pacer.now() < self._merge_at:
-                    await trio.sleep(min(self._merge_at - pacer.now(), BEAT_S))
-                else:
-                    began = pacer.now()
-                    await self._clearer.resolve(replica, (item,), only_existing=True)
-                    self._merge_at = pacer.now() + min(pacer.pause_s(MERGE_WEIGHT * (pacer.now() - began)), MERGE_PAUSE_MAX_S)
+                with trio.move_on_after(SPANS_S) as computing:
+                    await self._clearer.compute_merge(replica, item)
                 replica.require_lease()
+                if not computing.cancelled_caught:
+                    await self._clearer.resolve(replica, (item,), only_existing=True)
+                    replica.require_lease()
         began = pacer.now()
         left, _ = await self._over_spans(replica, request.spans, request.attempt, act)
         if left:

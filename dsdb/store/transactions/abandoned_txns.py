@@ -105,7 +105,7 @@ class AbandonedTxns:
         while (block := blocks.oldest()) is not None and block.ts < below and replica.holds_lease(self._context.clock.now()):
             met = IntentsMet([(block.first_key, block.intent())], block.ts, is_write=True)
             try:
-                await self._clearer.push_and_resolve(replica, met, Pusher(MAX_TIMESTAMP), self._clearer.deadline())
+                await self._clearer.push_and_resolve(replica, met, Pusher(MAX_TIMESTAMP), self._clearer.deadline(), is_paced=True)
             except KvError as error:
                 log.info("range %d: an old block intent stays until the next pass: %s", replica.range_id, error)
                 break

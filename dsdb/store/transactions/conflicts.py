@@ -126,8 +126,11 @@ class IntentClearer:
             return [(key, intent) for key, intent in met.intents if intent.attempt_id in attempts]
         raise KvError(IntentInTheWay(met.intents[0][0]))
 
-    async def push_and_resolve(self, replica: Replica, met: IntentsMet, pusher: Pusher, until: float) -> None:
-        """Do the same as `clear`, but wait for running transactions, for a limited time.  Raises KvError."""
+    async def push_and_resolve(self, replica: Replica, met: IntentsMet, pusher: Pusher, until: float, *, is_paced: bool = False) -> None:
+        """Do the same as `clear`, but wait for running transactions, for a limited time.  Raises KvError.
+
+        is_paced: no statement waits for this.
+        """
         if pusher.wounds and not self._context.waits.has_older_nodes():
             pusher = Pusher(pusher.start_ts, pusher.attempt)
         in_the_way = KvError(IntentInTheWay(met.intents[0][0]))
@@ -135,7 +138,7 @@ class IntentClearer:
         # The time may already be over, because the request may have met intents before and waited for latches since.
         with trio.move_on_after(max(until - self._context.clock.now(), 0.0)):
             try:
-                await self._clear(replica, met, pusher)
+                await self._clear(replica, met, pusher, is_paced=is_paced)
             except KvError as error:
                 if isinstance(error.detail, AmbiguousResult):
                     # Only the outcome of the intent is unknown; the request itself had no effect.
@@ -145,7 +148,7 @@ class IntentClearer:
         if not is_cleared:
             raise in_the_way
 
-    async def _clear(self, replica: Replica, met: IntentsMet, pusher: Pusher) -> None:
+    async def _clear(self, replica: Replica, met: IntentsMet, pusher: Pusher, *, is_paced: bool) -> None:
         attempts: dict[bytes, list[tuple[bytes, Intent]]] = {}
         for key, intent in met.intents:
             attempts.setdefault(intent.attempt_id, []).append((key, intent))
@@ -163,6 +166,8 @@ class IntentClearer:
                 commit_ts = settled.ts if settled.status is TxnStatus.COMMITTED else None
                 items.append(ResolveItem(attempt, tuple([key for key, _ in found]), commit_ts))
         if items:
+            if is_paced:
+                await self.compute_merge(replica, items[0])
             await self.resolve(replica, items, only_existing=True)
 
     async def _push_all(self, chosen: list[list[tuple[bytes, Intent]]], met: IntentsMet, pusher: Pusher) -> list[PushResult]:
@@ -196,6 +201,11 @@ class IntentClearer:
         for waiter in await self.begin_resolving(replica, items, only_existing=only_existing):
             await waiter.wait()
         return ResolveReply()
+
+    async def compute_merge(self, replica: Replica, item: ResolveItem) -> None:
+        """Wait until the merge of a block intent is computed, so that its resolution hardly delays other commands."""
+        if replica.is_written and (ended := self._context.merges_ahead.begin(replica.machine, (item,))) is not None:
+            await ended.wait()
 
     async def begin_resolving(self, replica: Replica, items: Sequence[ResolveItem], *, only_existing: bool = False) -> list[Waiter[Reply]]:
         """Propose commands of limited size that resolve intents.  Return the waiters for their replies.  Raises KvError.
