@@ -34,6 +34,8 @@ SHARE_FIRST = 0.15
 """Share with which work begins beside traffic."""
 FALL, RISE = 0.6, 0.02
 """After a beat with slow statements the share is multiplied by FALL; after any other, RISE is added."""
+SHARE_SAFE, SLOW_RISE = 0.25, 0.002
+"""Above this share, only SLOW_RISE is added.  Reports come late, so a job that turns to heavier steps delays statements for a second."""
 SLOW_PART = 0.01
 """Part of the statements that may be slow."""
 VALID_S = 3 * BEAT_S
@@ -165,7 +167,7 @@ class Pacer:
         elif self._slow > SLOW_PART * self._samples:
             self._share = max(self._share * FALL, SHARE_MIN)
         else:
-            self._share = min(self._share + RISE, 1.0)
+            self._share = min(self._share + (RISE if self._share < SHARE_SAFE else SLOW_RISE), 1.0)
         self._samples = self._slow = 0
 
     def _read_reports(self) -> None:

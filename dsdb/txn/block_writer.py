@@ -129,7 +129,8 @@ class BlockWriter:
             assert isinstance(reply, LayChangesReply)
             flushed.highest_ts = max(flushed.highest_ts, reply.ts)
             if reply.actions:
-                laid[begin:end], flushed.needs_merging = np.frombuffer(reply.actions, np.uint8), True
+                laid[begin:end] = np.frombuffer(reply.actions, np.uint8)
+                flushed.rows_to_merge += end - begin
             rows = int(np.count_nonzero(laid[begin:end] != RowAction.NOTHING))
             flushed.note_block(first, last, rows, len(stored) + sum(map(len, chunks)), place.sequence)
 

@@ -59,8 +59,8 @@ BEGINS_MAX = 10
 """Times that a record is requested with a fresh timestamp because the lease has moved."""
 BLOCKED_MAX = 10
 """Times that a flush or commit may meet a lock.  After the first it has the locks itself, unless it loses them."""
-MERGE_WAIT_S = 10.0
-"""Longest wait of a commit for the merging of its block intents."""
+MERGE_WAIT_S, MERGE_ROW_WAIT_S = 10.0, 20e-6
+"""Longest wait of a commit for the merging of its block intents, and what each of their rows adds to it."""
 SORTED_AT_ONCE = 8_192
 """Keys sorted without a pause: some milliseconds."""
 
@@ -96,8 +96,8 @@ class FlushedWrites:
         """Spans with block intents, disjoint and ascending."""
         self.block_sequence = 0
         """Highest sequence of a block intent."""
-        self.needs_merging = False
-        """Some block intents lie among other rows (rule 48)."""
+        self.rows_to_merge = 0
+        """Rows of the block intents that lie among other rows (rule 48)."""
         self._has_record = False
         self._record_lock = trio.Lock()
         """Held while the record is changed, so that a slower request cannot replace its list of spans by a shorter one."""
@@ -301,8 +301,8 @@ class FlushedWrites:
         So the client's next statement does not read them row by row, and it cannot write faster than they are merged.  Cancellation
         waits too, because the commit must not be reported as cancelled.
         """
-        if self.needs_merging:
-            with trio.move_on_after(MERGE_WAIT_S, shield=True):
+        if self.rows_to_merge:
+            with trio.move_on_after(MERGE_WAIT_S + self.rows_to_merge * MERGE_ROW_WAIT_S, shield=True):
                 await self._cleaner.wait_for(self.meta.attempt)
 
     async def abandon(self) -> None:

@@ -68,7 +68,8 @@ def test_work_has_all_time_in_an_idle_cluster_and_its_own_limit_beside_statement
 
 def test_slow_statements_leave_each_worker_the_least_share_until_they_recover() -> None:
     assert shares(CALM, SLOW, workers=3) == about(SHARE_MIN, SHARE_MIN, SHARE_MIN)
-    assert shares(SLOW, CALM) == about(1.0)
+    assert shares(SLOW, CALM) == about(0.38)
+    assert shares(SLOW, *[CALM] * 6) == about(1.0)
 
 
 @pytest.mark.parametrize(

@@ -22,10 +22,9 @@ from dsdb.kv.intent_requests import LayChangesRequest, PrewriteRequest, RollBack
 from dsdb.storage.columnar.folding import merge_changes
 from dsdb.storage.errors import WriteStallError
 from dsdb.store.identity import CHANGES_SINCE
-from dsdb.store.raft_loop import parts
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.requests import intent_request_server, request_server
-from dsdb.store.transactions import block_changes, conflicts, intents
+from dsdb.store.transactions import block_changes, block_merging, conflicts, intents
 from tests.sim.rare_events import Hooks
 
 if TYPE_CHECKING:
@@ -48,7 +47,7 @@ PAUSES_S = ((0.0,), (0.0, 0.0, 0.002, 0.02), (0.002, 0.02, 0.1))
 def lower_limits(hooks: Hooks, chance: random.Random) -> None:
     """Let a lookup or a merge of a few rows take several steps, and rewrite blocks or pass them by."""
     limits = merge_changes.BlockLimits(chance.choice((1, 1, 2, 3)), chance.choice((2, 3, 8)))
-    hooks.wrap(parts, "BlockLimits", lambda _: lambda *given: limits)
+    hooks.wrap(block_merging, "BlockLimits", lambda _: lambda *given: limits)
     hooks.wrap(merge_changes, "DENSE_PART", lambda usual: chance.choice((2, usual)))
     hooks.wrap(merge_changes, "VERSIONS_AT_ONCE", lambda _: chance.choice((1, 3)))
     hooks.wrap(block_changes, "LOOKED_UP_KEYS", lambda _: chance.choice((1, 3)))

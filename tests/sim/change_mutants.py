@@ -216,7 +216,7 @@ def merged_blocks_are_not_read(patch: Patch) -> None:
 
 def folds_run_during_merges(patch: Patch) -> None:
     """A replica folds between the steps of a merge."""
-    rewrite(patch, Folding._may_fold, (" and replica.machine.merging is None", ""))
+    rewrite(patch, Folding._may_fold, (" and not is_merging", ""))
 
 
 def changes_are_laid_beside_released_nodes(patch: Patch) -> None:

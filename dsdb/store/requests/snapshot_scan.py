@@ -13,6 +13,7 @@ from dsdb.storage.columnar.scans.engine_scan import scan_tables
 from dsdb.storage.columnar.scans.merge import Columns, Step, scan_steps
 from dsdb.storage.columnar.scans.overlay import Layer
 from dsdb.storage.columnar.scans.regions import Request, Tally
+from dsdb.storage.columnar.scans.with_intents import WithIntents
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, EngineSnapshot
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span
@@ -20,6 +21,8 @@ from dsdb.storage.versions import View
 
 BLOCKS_AT_ONCE = 8
 """Blocks for which one step looks up newer versions; each holds the event loop for some 0.3 ms."""
+INTENT_ROWS_AT_ONCE = 512
+"""Rows of block intents that one step reads: some milliseconds, because they are built one by one."""
 
 
 class SnapshotScan:
@@ -42,6 +45,7 @@ class SnapshotScan:
         self.has_blocks = has_blocks
         """Some rows may lie in columnar blocks, so `batches` is faster than `chunks`."""
         self._dead = dead
+        self._at_once_max = 1 if isinstance(snapshot, WithIntents) else BLOCKS_AT_ONCE
         self.rows: Rows = FoldedRows(blocks, dead) if has_blocks else DeltaRows(snapshot, dead)
         self.on_unreadable: Callable[[CorruptionError], KvError] | None = None
         """Set by the store."""
@@ -65,19 +69,21 @@ class SnapshotScan:
         bounds: rows outside of them may be left out.  tally: counts blocks. Raises IntentsFoundError instead of a batch.  Earlier batches
         remain valid.
         """
-        request = Request(self.span, self.view, writes, bounds, tally=tally, dead=self._dead)
-        return scan_steps(self.blocks, request, columns, at_once_max=BLOCKS_AT_ONCE)
+        return scan_steps(self.blocks, self._request(writes, bounds, tally), columns, at_once_max=self._at_once_max)
 
     def tables(self, columns: Columns, writes: Layer, bounds: Sequence[Bounds] = (), tally: Tally | None = None) -> Iterator[Step]:
         """Like `batches`, but in any order.  A column may mark the selected rows (`selected.SELECTED`), which saves copying."""
         if self.on_tables is not None:
             self.on_tables(columns)
-        request = Request(self.span, self.view, writes, bounds, tally=tally, dead=self._dead)
-        return scan_tables(self.blocks, request, columns, at_once_max=BLOCKS_AT_ONCE)
+        return scan_tables(self.blocks, self._request(writes, bounds, tally), columns, at_once_max=self._at_once_max)
 
     def nearest(self, search: Search, columns: Columns, writes: Layer, bounds: Sequence[Bounds], tally: Tally) -> Iterator[Step]:
         """Like `batches`, but in any order, and only the rows that a search keeps."""
-        return search.steps(self.blocks, Request(self.span, self.view, writes, bounds, tally=tally, dead=self._dead), columns)
+        return search.steps(self.blocks, self._request(writes, bounds, tally), columns)
+
+    def _request(self, writes: Layer, bounds: Sequence[Bounds], tally: Tally | None) -> Request:
+        request = Request(self.span, self.view, writes, bounds, tally=tally, dead=self._dead)
+        return request._replace(delta_rows=INTENT_ROWS_AT_ONCE) if isinstance(self.snapshot, WithIntents) else request
 
     def __enter__(self) -> "SnapshotScan":
         return self
