@@ -115,6 +115,7 @@ def main(rows: int, rate: float, jobs: Sequence[str]) -> None:
     ):
         cluster.wait_replicated(3)
         fill(connection, rows, has_ballast="join" in chosen)
+        read_metrics(cluster.nodes[0])  # the first request imports modules
         mix = Mix(table="loaded", rows=rows // 2, value_bytes=12, write_part=WRITE_PART)
         with PacedClients([node.address for node in cluster.nodes], CLIENTS, mix) as clients:
             clients.begin(rate)

@@ -9,6 +9,7 @@ In a dead span the delta is not read, and no row of a block is visible.
 Not here: reading columns (`merge`).
 """
 
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
@@ -25,7 +26,7 @@ from dsdb.storage.columnar.caches.write_tracker import Segment
 from dsdb.storage.columnar.scans.overlay import Layer, LayerStream, VersionPicker, cut_layer, merge_layers
 from dsdb.storage.columnar.scans.skipping import Skipping
 from dsdb.storage.keys import Span, key_after
-from dsdb.storage.versions import View
+from dsdb.storage.versions import View, user_key_of
 
 Places = npt.NDArray[np.int64]
 
@@ -259,9 +260,10 @@ def _older(blocks: Blocks, entry: BlockEntry, view: View, span: Span, seen: npt.
     """Return the rows that a read in the past sees in a block's history: those whose current row is too new."""
     picker = VersionPicker(View(view.ts))
     keys, stored = blocks.history(entry)
-    if not keys:
+    begin, end = (bisect_left(keys, bound, key=user_key_of) for bound in span)
+    if begin == end:
         return NO_WRITES
-    layer = cut_layer(picker.take(keys, stored), *span)
+    layer = picker.take(keys[begin:end], stored[begin:end])
     if not len(seen) or not layer[0]:
         return layer
     places, found = blocks.keys(entry).find(layer[0])
