@@ -66,7 +66,7 @@ OPTIONAL_ROOMS = ("dsdb.driver.aio", "dsdb.sqlalchemy")
 ATTRIBUTES_OF_DSDB = {"__version__"}
 """Names that every layer may import from the package itself."""
 
-TOP_LEVEL = {"pyproject.toml", "README.md", "Makefile", "LICENSE", "dsdb", "sql", "storage", "tests", "bench", "docs"}
+TOP_LEVEL = {"pyproject.toml", "README.md", "Makefile", "LICENSE", "mkdocs.yml", "dsdb", "sql", "storage", "tests", "bench", "docs"}
 """All top-level entries that do not begin with a dot."""
 
 FOLDER_MODULES_MAX = 28
