@@ -53,8 +53,7 @@ class StoreContext:
     ) -> None:
         self.engine = engine
         self.cluster_format = ClusterFormat(engine)
-        self.tasks = tasks
-        self.pacer = tasks.pacer
+        self.tasks, self.pacer = tasks, tasks.pacer
         self.store_id = store_id
         self.config = config
         self.clock = clock
