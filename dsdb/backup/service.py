@@ -5,12 +5,14 @@ Invariants:
 """
 
 import os
+from contextlib import nullcontext
 from pathlib import Path
 
 from dsdb.backup.cloning import Clone
 from dsdb.backup.folder import BackupFolder
 from dsdb.backup.incremental import IncrementalBackup
 from dsdb.backup.inspecting import inspect
+from dsdb.backup.outcomes import BackupOutcomes
 from dsdb.backup.own_keys import OPTIONS, with_own_keys
 from dsdb.backup.placing import warning
 from dsdb.backup.restoring import Restore
@@ -39,9 +41,14 @@ class NodeBackups:
 
     def __init__(self, cluster_id: str) -> None:
         self._cluster_id = cluster_id
+        self.outcomes = BackupOutcomes()
 
     async def run(self, statement: BackupRequest, execution: Execution) -> Result:
         """Run a statement.  Raises SqlErrors, PortError."""
+        with self.outcomes.counted(execution.services.now) if isinstance(statement, BackupStatement) else nullcontext():
+            return await self._run(statement, execution)
+
+    async def _run(self, statement: BackupRequest, execution: Execution) -> Result:
         place = _checked_place(statement, execution)
         folder = BackupFolder(place, None if statement.key_file is None else await in_thread(_key_in, statement.key_file))
         row: Row = (execution.services.runner.node_id, folder.name)

@@ -88,6 +88,7 @@ class BackupSchedules(JobLoop[BackupSchedule]):
         # In one commit: a node that took over between two would repeat the backup.
         fields: dict[str, object] = {"node_id": 0, "last_ms": schedule.due_ms, "why": why}
         fields["needs_since"] = (made_at or schedule.kept_since) if schedule.full else MIN_TIMESTAMP
+        fields["succeeded_ms"] = schedule.last_success_ms if why else schedule.due_ms
         if not why and is_full:
             fields |= {"folder": folder, "full_due_ms": _next(schedule.full, now) if schedule.full else 0}
         next_due: dict[str, object] = {"due_ms": _next(schedule.recurring, now)}

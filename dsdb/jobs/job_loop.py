@@ -24,7 +24,7 @@ from dsdb.jobs.takeovers import BEAT_S, LastBeats
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.services import Services
 from dsdb.sql.ports import PortError, Transaction, TransactionRetryError
-from dsdb.storage.timestamp import Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 
 log = logging.getLogger("dsdb.jobs")
 
@@ -59,6 +59,14 @@ class JobRow(Protocol):
 
 
 R = TypeVar("R", bound=JobRow)
+
+
+class Listing(msgspec.Struct, Generic[R], frozen=True):
+    """The rows of all jobs of a kind, and when they were read: by the oracle, and by the wall clock."""
+
+    rows: Sequence[R] = ()
+    ts: Timestamp = MIN_TIMESTAMP
+    wall_ms: int = 0
 
 
 class Claim(Generic[R]):
@@ -150,6 +158,12 @@ class JobLoop(abc.ABC, Generic[R]):
         self._beats = LastBeats[bytes]()
         self._running: set[bytes] = set()
         """Keys of the jobs that run at this node."""
+        self._listing: Listing[R] = Listing()
+
+    @property
+    def listing(self) -> Listing[R]:
+        """The rows as last read, for metrics; none while another node leads the system range.  May be read from another thread."""
+        return self._listing if self._is_leader() else Listing()
 
     @abc.abstractmethod
     async def rows(self, txn: Transaction) -> Sequence[R]:
@@ -171,9 +185,14 @@ class JobLoop(abc.ABC, Generic[R]):
                 await sleep_to_beat(INTERVAL_S)
                 if self._is_leader():
                     await self._tasks.attempt(f"{self._kind}s", "list", self._step, nursery, expected=(PortError, SqlError))
+                else:
+                    self._listing = Listing()
 
     async def _step(self, nursery: trio.Nursery) -> None:
-        found = [row for row in await self.rows(self._services.begin()) if row.key not in self._running]
+        txn = self._services.begin()
+        rows = await self.rows(txn)
+        self._listing = Listing(rows, await txn.read_timestamp(), self._clock.wall_ms()) if rows else Listing()
+        found = [row for row in rows if row.key not in self._running]
         silent = self._beats.silent({row.key: row.beat for row in found if row.node_id}, self._clock.now())
         for row in found:
             is_lost = row.node_id == self._services.catalogs.node_id or row.key in silent

@@ -218,11 +218,11 @@ class Node:
         if self._config.http is None:
             return None
         from dsdb.node.http.application import HttpApplication
-        from dsdb.node.http.metrics import NodeMetrics, health, metrics
+        from dsdb.node.http.metrics import NodeMetrics, families, health, metrics
         from dsdb.node.http.server import HttpServer
         from dsdb.node.http.statements import NodeStatements
 
-        measured = NodeMetrics(lambda: metrics(self.parts), lambda: () if self.parts is None else self.parts.tasks.reports())
+        measured = NodeMetrics(lambda: metrics(self.parts), lambda: families(self.parts))
         application = HttpApplication(
             lambda: health(self.parts),
             measured,

@@ -111,7 +111,7 @@ class NodeParts:
         credentials: NodeCredentials | None = None,
     ) -> None:
         self.identity = opened.identity
-        self._config = config
+        self._config, self.store_directory = config, config.store
         self._opened = opened
         self._clock = clock
         self._network = network
@@ -393,6 +393,7 @@ class NodeParts:
 
     def _wire_sql(self) -> None:
         """Create the statement executor, jobs and sessions."""
+        self.backups = NodeBackups(self.identity.cluster_id)
         self.services = services = Services(
             catalogs=self.leases,
             begin=self.transactions.begin,
@@ -408,7 +409,7 @@ class NodeParts:
             latest_issued=lambda: self.oracle.latest,
             time_line=lambda: self.oracle.line,
             follower_read_ts=self.store.follower_read_ts,
-            backups=NodeBackups(self.identity.cluster_id),
+            backups=self.backups,
             full_disks=partial(describe_full_disks, self.store, self.directory, self.peers),
             audit=self.audit,
             sent_notifications_share=self.transactions.notifier.usage,

@@ -29,6 +29,7 @@ from dsdb.session.port import StatementPort
 from dsdb.session.postgres.greeting import greet_postgres
 from dsdb.session.session import NEVER, Session, SessionStatistics
 from dsdb.session.slow_statements import SlowStatements
+from dsdb.session.statement_outcomes import StatementOutcomes
 from dsdb.session.statement_slots import StatementSlots
 from dsdb.session.statement_statistics import StatementStatistics
 from dsdb.session.web_client import APPLICATION
@@ -75,6 +76,7 @@ class SessionServer:
         """Passes a process id and a secret on to the session's node: behind a load balancer, a CancelRequest may reach any."""
         self.slow_statements = SlowStatements()
         self.statement_statistics = StatementStatistics()
+        self.outcomes = StatementOutcomes()
         self.latencies: deque[float] = deque(maxlen=LATENCIES_MAX)
         """Seconds of the latest statements, and lags of the event loop between them.  Their reader clears them."""
         self.ended = 0

@@ -25,6 +25,7 @@ from dsdb.session.limits import SessionLimits
 from dsdb.session.log_ins import ANYBODY, Client, LogIns, Prove
 from dsdb.session.port import StatementPort
 from dsdb.session.slow_statements import SLOW_S, SlowStatements
+from dsdb.session.statement_outcomes import StatementOutcomes
 from dsdb.session.statement_statistics import StatementStatistics
 from dsdb.sql.cluster_ports import OpenTransactionInfo, SessionInfo
 from dsdb.sql.errors import (
@@ -68,6 +69,7 @@ class RunningStatements(Protocol):
 
     slow_statements: SlowStatements
     statement_statistics: StatementStatistics
+    outcomes: StatementOutcomes
 
     def statement_began(self, session: "Session") -> None:
         """Record the begin of a statement."""
@@ -296,6 +298,7 @@ class Session:
             running.statement_statistics.record(
                 user=user, database=database, text=text, seconds=seconds, has_failed=self._has_failed, now=now, runs=self._runs
             )
+            running.outcomes.record(seconds, self._runs)
             if seconds > SLOW_S:
                 running.slow_statements.record(user=user, database=database, text=text, parameters=self.parameters, seconds=seconds)
         self._text, self.parameters = "", ()
@@ -309,7 +312,9 @@ class Session:
         self.state.fail_transaction()
         self._has_failed = True
         try:
-            return self._error_for_client(error)
+            shown = self._error_for_client(error)
+            self._running_statements.outcomes.record_error(shown)
+            return shown
         finally:
             _forget_variables(error)
 
@@ -334,6 +339,8 @@ class Session:
             self.state.fail_transaction()
             if reason is not None and self.state.has_committed:
                 reason = after_commit(reason)
+            if reason is not None:
+                self._running_statements.outcomes.record_error(reason)
         return reason, running_id
 
     async def end(self) -> None:

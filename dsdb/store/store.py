@@ -525,8 +525,8 @@ class Store(LoopEvents):
         return None if replica is None else replica.descriptor
 
     def descriptors(self) -> list[RangeDescriptor]:
-        """Return the applied descriptors of all replicas here, by range id."""
-        return [self._replicas[range_id].descriptor for range_id in sorted(self._replicas)]
+        """Return the applied descriptors of all replicas here, by range id.  May be called from another thread."""
+        return [replica.descriptor for _, replica in sorted(self._replicas.items())]
 
     def descriptors_from(self, key: bytes) -> Iterator[RangeDescriptor]:
         """Yield the applied descriptors of the replicas here that end after a key, by start key."""

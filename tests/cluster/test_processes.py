@@ -186,7 +186,7 @@ def test_an_empty_store_at_the_address_of_a_member_founds_no_cluster_for_its_cli
 def test_monitoring_files_name_metrics_that_nodes_have(cluster: ProcessCluster) -> None:
     base = f"http://{cluster.nodes[0].http_address}"
     served = urllib.request.urlopen(f"{base}/metrics", timeout=10).read().decode()
-    known = {"dsdb_certificate_expires_seconds", *re.findall(r"^(dsdb_\w+)", served, re.MULTILINE)}
+    known = {"dsdb_certificate_expires_seconds", *re.findall(r"^(?:# TYPE )?(dsdb_\w+)", served, re.MULTILINE)}
     for name in ("alerts.yml", "grafana.json"):
         text = urllib.request.urlopen(f"{base}/console/{name}", timeout=10).read().decode()
         used = set(re.findall(r"\bdsdb_\w+", text))

@@ -1,12 +1,17 @@
 """The content of /health and /metrics.  Threads of the HTTP server call it, not the event loop."""
 
-from collections.abc import Callable, Iterable, Sequence
+import shutil
+from collections.abc import Callable, Iterable, Iterator
+from itertools import accumulate
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 
 from dsdb import __version__
-from dsdb.env.tasks import TaskReport
+from dsdb.node.http.job_metrics import job_metrics
+from dsdb.node.http.range_metrics import range_metrics
+from dsdb.session.statement_outcomes import BOUNDS_S
 from dsdb.sql.errors import NODES_DOWN_HINT
 
 if TYPE_CHECKING:
@@ -51,7 +56,10 @@ def metrics(parts: "NodeParts | None") -> dict[str, tuple[str, float, bool]]:
         "memory_held_bytes": ("Memory that sessions hold, of twice --query-memory", float(parts.sessions.memory.taken_bytes), False),
         "memory_refused": ("Times that a session got no more memory", float(parts.sessions.memory.refused), True),
         "statements": ("Statements since the start", float(sessions.statements), True),
+        "statement_errors": ("Errors that clients got", float(parts.sessions.outcomes.errors), True),
+        "statement_conflicts": ("Errors 40001, 40P01 and 55P03 that clients got", float(parts.sessions.outcomes.conflicts), True),
         "nodes_known": ("Nodes in the directory", float(len(parts.directory.entries())), False),
+        **disk_space(parts.store_directory),
     }
     found["connections_refused"] = ("Connections refused for their certificates", float(parts.dispatcher.refused), True)
     if parts.credentials is not None:
@@ -70,24 +78,49 @@ def metrics(parts: "NodeParts | None") -> dict[str, tuple[str, float, bool]]:
     return found
 
 
-class NodeMetrics:
-    """A Prometheus collector over the node's metrics and its background tasks.
+def disk_space(directory: Path | None) -> dict[str, tuple[str, float, bool]]:
+    """Return the metrics of the file system of a store.  There are none for a store in memory, or if the file system does not tell."""
+    if directory is None:
+        return {}
+    try:
+        usage = shutil.disk_usage(directory)
+    except OSError:
+        return {}
+    return {
+        "disk_free_bytes": ("Space that the store may still use on its file system", float(usage.free), False),
+        # Not `total`, which includes the space that is reserved for root.
+        "disk_size_bytes": ("Used and free space of the store's file system", float(usage.used + usage.free), False),
+    }
 
-    snapshot: returns name → (help text, value, whether it is a counter).
+
+def families(parts: "NodeParts | None") -> Iterator[Metric]:
+    """Yield the metrics that are more than one number of every node: with buckets or labels, or with a value at one node only."""
+    if parts is None:
+        return
+    latencies = parts.sessions.outcomes.latencies()
+    buckets = list(zip([*map(str, BOUNDS_S), "+Inf"], accumulate(latencies.counts)))
+    yield HistogramMetricFamily("dsdb_statement_duration_seconds", "Latency of statements", buckets=buckets, sum_value=latencies.total_s)
+    failures = CounterMetricFamily("dsdb_task_failures", "Failures of background tasks, which were tried again", labels=["task"])
+    for task in parts.tasks.reports():
+        failures.add_metric([task.name], task.failures)
+    yield failures
+    yield from range_metrics(parts)
+    yield from job_metrics(parts)
+
+
+class NodeMetrics:
+    """A Prometheus collector over the node's metrics.
+
+    snapshot: returns name → (help text, value, whether it is a counter).  others: returns further metrics.
     """
 
-    def __init__(
-        self, snapshot: Callable[[], dict[str, tuple[str, float, bool]]], tasks: Callable[[], Sequence[TaskReport]] = tuple
-    ) -> None:
+    def __init__(self, snapshot: Callable[[], dict[str, tuple[str, float, bool]]], others: Callable[[], Iterable[Metric]] = tuple) -> None:
         self._snapshot = snapshot
-        self._tasks = tasks
+        self._others = others
 
-    def collect(self) -> Iterable[GaugeMetricFamily | CounterMetricFamily]:
+    def collect(self) -> Iterable[Metric]:
         """Return all metrics with their current values."""
         for name, (help_text, value, is_counter) in sorted(self._snapshot().items()):
             family = CounterMetricFamily if is_counter else GaugeMetricFamily
             yield family(f"dsdb_{name}", help_text, value=value)
-        failures = CounterMetricFamily("dsdb_task_failures", "Failures of background tasks, which were tried again", labels=["task"])
-        for task in self._tasks():
-            failures.add_metric([task.name], task.failures)
-        yield failures
+        yield from self._others()

@@ -46,6 +46,8 @@ class BackupSchedule(msgspec.Struct, frozen=True, array_like=True):
     key_file: str = ""
     needs_since: Timestamp = MIN_TIMESTAMP
     """At or before the timestamp of the backup that runs, or of the last one if the next may be incremental; otherwise MIN_TIMESTAMP."""
+    succeeded_ms: int = 0
+    """When the last complete backup was due.  Earlier versions do not store it."""
 
     @property
     def key(self) -> bytes:
@@ -57,6 +59,11 @@ class BackupSchedule(msgspec.Struct, frozen=True, array_like=True):
         """The oldest timestamp at which its backups will read; MIN_TIMESTAMP if they need no old versions."""
         # Version 0.1.0 stored only when the last backup was due.
         return self.needs_since or from_milliseconds(self.last_ms if self.full and self.folder else 0)
+
+    @property
+    def last_success_ms(self) -> int:
+        """When the last complete backup was due; 0 if none is known."""
+        return self.succeeded_ms or (0 if self.why else self.last_ms)
 
     @property
     def options(self) -> str:

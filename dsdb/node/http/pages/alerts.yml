@@ -8,6 +8,24 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           description: "Ranges with three replicas are served elsewhere. A second lost node can stop them."
+      - alert: DsdbRangesWithoutQuorum
+        expr: dsdb_ranges_without_quorum > 0
+        for: 1m
+        annotations:
+          summary: "{{ $labels.instance }} sees {{ $value }} ranges without a quorum"
+          description: "Statements that need them fail. Start the nodes that are down, mend the network, or free disk space."
+      - alert: DsdbRangesUnderReplicated
+        expr: max by (job) (dsdb_ranges_under_replicated) > 0
+        for: 10m
+        annotations:
+          summary: "{{ $value }} ranges are short of replicas"
+          description: "Another failure may stop them. Start the node that is down, or add one. SHOW JOBS lists the repairs under way."
+      - alert: DsdbDiskSpaceLow
+        expr: dsdb_disk_free_bytes / dsdb_disk_size_bytes < 0.15
+        for: 5m
+        annotations:
+          summary: "Less than 15% of the disk of {{ $labels.instance }} is free"
+          description: "A node with a full disk takes no writes. Free some space, enlarge the disk, or add nodes."
       - alert: DsdbDiskRefusesWrites
         expr: dsdb_store_refuses_writes == 1
         for: 30s
@@ -36,6 +54,18 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses statements (53000)"
           description: "It has more work than it bears. Add nodes, or send less."
+      - alert: DsdbStatementsSlow
+        expr: histogram_quantile(0.9, rate(dsdb_statement_duration_seconds_bucket[5m])) > 1 and rate(dsdb_statements_total[5m]) > 1
+        for: 10m
+        annotations:
+          summary: "A tenth of the statements at {{ $labels.instance }} take more than a second"
+          description: "system.statement_statistics shows which, and system.locks whether they wait for locks."
+      - alert: DsdbManyConflicts
+        expr: rate(dsdb_statement_conflicts_total[5m]) / rate(dsdb_statements_total[5m]) > 0.05
+        for: 10m
+        annotations:
+          summary: "More than 5% of the statements at {{ $labels.instance }} fail with a conflict"
+          description: "Transactions compete for the same rows. Shorten them, or lock the rows first with SELECT … FOR UPDATE."
       - alert: DsdbLeasesMove
         expr: rate(dsdb_store_lease_changes_total[10m]) > 0.5
         for: 30m
@@ -63,3 +93,38 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires within two weeks"
           description: "dsdb cert create-node … --overwrite makes a new one; no restart is needed."
+      # A node forgets its last backup when it restarts; max_over_time does not.  The limit of 26 hours suits daily backups.
+      - alert: DsdbNoRecentBackup
+        expr: time() - max by (job) (max_over_time(dsdb_backup_last_success_seconds[26h])) > 26 * 3600
+        for: 1h
+        annotations:
+          summary: "No backup was completed in the last 26 hours"
+          description: "SHOW SCHEDULES says why a schedule fails. CREATE SCHEDULE makes one."
+      - alert: DsdbBackupFailed
+        expr: increase(dsdb_backups_failed_total[1h]) > 0
+        annotations:
+          summary: "A backup failed at {{ $labels.instance }}"
+          description: "Its client got the error. For a scheduled one, SHOW SCHEDULES has it."
+      - alert: DsdbScheduleFails
+        expr: max by (job, schedule) (dsdb_schedule_failed) == 1
+        for: 5m
+        annotations:
+          summary: "The backups of schedule {{ $labels.schedule }} fail"
+          description: "SHOW SCHEDULES says why."
+      - alert: DsdbScheduleOverdue
+        expr: max by (job, schedule) (dsdb_schedule_overdue_seconds) > 4 * 3600
+        for: 5m
+        annotations:
+          summary: "The backup of schedule {{ $labels.schedule }} has been due for more than four hours"
+          description: "It is slow or hangs. SHOW JOBS has its progress."
+      - alert: DsdbChangefeedFailed
+        expr: max by (job, changefeed, job_id) (dsdb_changefeed_failed) == 1
+        annotations:
+          summary: "Changefeed {{ $labels.changefeed }} has failed"
+          description: "It sends nothing until you resume it. SHOW JOBS says why."
+      - alert: DsdbChangefeedLags
+        expr: max by (job, changefeed, job_id) (dsdb_changefeed_lag_seconds - dsdb_changefeed_interval_seconds unless dsdb_changefeed_paused + dsdb_changefeed_failed > 0) > 300
+        for: 5m
+        annotations:
+          summary: "Changefeed {{ $labels.changefeed }} is more than five minutes late"
+          description: "Its sink is slow or does not answer, and old versions of rows pile up. SHOW JOBS has the last error."

@@ -1,0 +1,69 @@
+"""The metrics of backups, their schedules and changefeeds.
+
+Schedules and feeds have values only at the node that leads the system range, which reads their rows every second anyway (`JobLoop`).
+
+Invariants:
+- Nothing here reads the database or waits.
+- Labels hold names, never places: these may contain keys, and /metrics needs no log-in.
+"""
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+
+from dsdb.backup.outcomes import BackupOutcomes
+from dsdb.jobs.job_loop import Listing
+from dsdb.sql.catalog.change_feeds import ChangeFeed, FeedState
+from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule
+from dsdb.storage.timestamp import to_milliseconds
+
+if TYPE_CHECKING:
+    from dsdb.node.parts import NodeParts
+
+
+def job_metrics(parts: "NodeParts") -> Iterator[Metric]:
+    """Yield the metrics of jobs."""
+    yield from _backups(parts.backups.outcomes)
+    yield from _schedules(parts.schedules.listing)
+    yield from _feeds(parts.change_feeds.listing)
+
+
+def _backups(outcomes: BackupOutcomes) -> Iterator[Metric]:
+    yield CounterMetricFamily("dsdb_backups_succeeded", "Backups that this node has completed", value=outcomes.succeeded)
+    yield CounterMetricFamily("dsdb_backups_failed", "Backups that failed or were cancelled at this node", value=outcomes.failed)
+    text = "When this node last completed a backup, since the epoch; 0 if it has not since its start"
+    yield GaugeMetricFamily("dsdb_backup_last_success_seconds", text, value=outcomes.succeeded_at_s)
+
+
+def _schedules(listing: Listing[BackupSchedule]) -> Iterator[Metric]:
+    def gauge(name: str, text: str) -> GaugeMetricFamily:
+        return GaugeMetricFamily(f"dsdb_schedule_{name}", text, labels=["schedule"])
+
+    succeeded = gauge("last_success_seconds", "When the last complete backup of a schedule was due, since the epoch; 0 if there is none")
+    failed = gauge("failed", "1 if the last attempt of a schedule failed")
+    overdue = gauge("overdue_seconds", "For how long the backup of a schedule has been due and not ended; 0 if it is paused")
+    for row in listing.rows:
+        succeeded.add_metric([row.name], row.last_success_ms / 1000)
+        failed.add_metric([row.name], float(bool(row.why) and not row.is_paused))
+        overdue.add_metric([row.name], 0 if row.is_paused else max(listing.wall_ms - row.due_ms, 0) / 1000)
+    yield from (succeeded, failed, overdue)
+
+
+def _feeds(listing: Listing[ChangeFeed]) -> Iterator[Metric]:
+    def gauge(name: str, text: str) -> GaugeMetricFamily:
+        # Feeds of different databases may have the same name.
+        return GaugeMetricFamily(f"dsdb_changefeed_{name}", text, labels=["changefeed", "job_id"])
+
+    lag = gauge("lag_seconds", "Age of the time up to which the sink of a changefeed has all changes")
+    interval = gauge("interval_seconds", "The pause between two rounds of a changefeed")
+    failed = gauge("failed", "1 if a changefeed cannot continue by itself")
+    paused = gauge("paused", "1 if a changefeed is paused")
+    for row in listing.rows:
+        labels = [row.name, str(row.job_id)]
+        # Both timestamps are the oracle's, whose time may differ from the wall clock.
+        lag.add_metric(labels, max(to_milliseconds(listing.ts) - to_milliseconds(row.kept_since), 0) / 1000)
+        interval.add_metric(labels, row.interval_ms / 1000)
+        failed.add_metric(labels, float(row.state is FeedState.FAILED))
+        paused.add_metric(labels, float(row.state is FeedState.PAUSED))
+    yield from (lag, interval, failed, paused)

@@ -1,0 +1,52 @@
+"""Counts the statements of a node by their latency, and those that failed, for metrics.
+
+Invariants:
+- Counts only rise.  The difference of two snapshots describes the time between them.
+- The event loop records; any thread may take a snapshot.
+
+Not here: counts by the form of a statement (`statement_statistics`).
+"""
+
+from bisect import bisect_left
+
+import msgspec
+
+from dsdb.sql.errors import SqlError
+
+BOUNDS_S = (0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0)
+"""Upper bounds of the buckets, inclusive.  One more bucket takes the rest."""
+CONFLICTS = ("40001", "40P01", "55P03")
+"""SQLSTATEs of a serialization failure, a deadlock, and a lock that was not available."""
+
+
+class Latencies(msgspec.Struct, frozen=True):
+    """A histogram.  counts: statements in each bucket of BOUNDS_S, and above them; total_s: the sum of their times."""
+
+    counts: tuple[int, ...]
+    total_s: float
+
+
+class StatementOutcomes:
+    """One for each node."""
+
+    def __init__(self) -> None:
+        self._counts = [0] * (len(BOUNDS_S) + 1)
+        self._total_s = 0.0
+        self.errors = 0
+        """Errors that clients got, conflicts included."""
+        self.conflicts = 0
+        """Errors that another transaction caused.  Conflicts that a retry or a replay has hidden do not count."""
+
+    def record(self, seconds: float, runs: int) -> None:
+        """Record runs of a statement that took so long together."""
+        self._counts[bisect_left(BOUNDS_S, seconds / runs)] += runs
+        self._total_s += seconds
+
+    def record_error(self, error: SqlError) -> None:
+        """Record the error of a statement."""
+        self.errors += 1
+        self.conflicts += error.sqlstate in CONFLICTS
+
+    def latencies(self) -> Latencies:
+        """Return the histogram since the start."""
+        return Latencies(tuple(self._counts), self._total_s)
