@@ -7,6 +7,8 @@
     incremental, history                  BACKUP … INCREMENTAL; `sequence_values` has its part for sequences
     chain                                 a full backup with its incremental ones, and what they have of a moment
     restoring                             RESTORE: `placing` and `new_ids` for descriptors, `row_source` for rows
+    cluster/                              BACKUP CLUSTER and its RESTORE: all databases, with roles and settings
+    collection                            a directory with several backups: LATEST IN, SHOW BACKUPS
     cloning, index_copies                 CREATE DATABASE … TEMPLATE, which needs no files
     inspecting                            SHOW BACKUP, CHECK BACKUP
     old_backups, old_statements           backups of version 1, which have SQL statements

@@ -93,26 +93,40 @@ def check_complete(chain: Sequence[Link]) -> None:
             )
 
 
-def at_moment(chain: Sequence[Link], moment: Timestamp | None) -> Manifest:
-    """Return a manifest with the definitions and sequences of a moment; None: the latest.  Raises SqlErrors, DatabaseError."""
+def timestamp_for(chain: Sequence[Link], moment: Timestamp | None) -> Timestamp:
+    """Return the timestamp that a user means by a moment; None: the latest."""
     if moment is None:
-        return chain[-1].saved
+        return chain[-1].saved.timestamp
     # Texts have milliseconds, and timestamps more digits.
-    exact = [link.saved for link in chain if to_milliseconds(link.saved.timestamp) == to_milliseconds(moment)]
-    if exact:
-        return exact[0]
-    place = next((place for place, link in enumerate(chain) if link.saved.timestamp > moment), 0)
+    near = [link.saved.timestamp for link in chain if to_milliseconds(link.saved.timestamp) == to_milliseconds(moment)]
+    return near[0] if near and moment not in near else moment
+
+
+def place_of(chain: Sequence[Link], moment: Timestamp) -> int:
+    """Return the place of the first backup at or after a moment.  Raises InvalidParameterError if the moment cannot be restored."""
+    place = next((place for place, link in enumerate(chain) if link.saved.timestamp >= moment), 0)
+    following = chain[place].saved
+    if following.timestamp == moment:
+        return place
     if not place:
         first, last = chain[0].saved.time, chain[-1].saved.time
         raise InvalidParameterError(f"the backup has no rows of {time_text(moment)}: it goes from {first} to {last}")
-    earlier, following = chain[place - 1].saved, chain[place].saved
     if moment >= following.inner_end:
-        limit = time_text(max(following.inner_end, earlier.timestamp))
-        why = "tables were altered, created, dropped or emptied" if following.definitions is None else "versions were no longer kept"
+        limit = time_text(max(following.inner_end, following.since))
+        why = "tables were altered, created, dropped or emptied" if following.version == 1 else "versions were no longer kept"
         raise InvalidParameterError(
             f"{time_text(moment)} cannot be restored: since {limit}, {why}", hint=f"Choose a moment before that, or {following.time}."
         )
-    saved = _of_statements(earlier, following) if following.definitions is None else _of_definitions(chain[place], moment)
+    return place
+
+
+def at_moment(chain: Sequence[Link], moment: Timestamp) -> Manifest:
+    """Return a manifest with the definitions and sequences of a moment.  Raises SqlErrors, DatabaseError."""
+    place = place_of(chain, moment)
+    following = chain[place].saved
+    if following.timestamp == moment:
+        return following
+    saved = _of_statements(chain[place - 1].saved, following) if following.definitions is None else _of_definitions(chain[place], moment)
     return msgspec.structs.replace(saved, timestamp=moment, time=time_text(moment))
 
 

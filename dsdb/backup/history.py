@@ -8,7 +8,7 @@ Invariants:
 - A period ends just before the commit that begins the next one.
 """
 
-from collections.abc import AsyncIterator, Collection, Iterable
+from collections.abc import Collection, Iterable
 from contextlib import aclosing
 from typing import Any
 
@@ -94,35 +94,14 @@ class History:
     async def read(self, catalog: Catalog, txn: Transaction) -> None:
         """Read all changes.  catalog: at the begin.  Raises InvalidParameterError if they are no longer kept, PortError."""
         self._note(catalog, self._since)
-        commits: dict[Timestamp, dict[tuple[str, int], Any]] = {}
-        async for ts, key, descriptor in self._versions(catalog, txn):
-            commits.setdefault(ts, {})[key] = descriptor
-        for ts in sorted(commits):
-            earlier, catalog = catalog, catalog.with_objects(commits[ts])
-            changed = [each for key, new in commits[ts].items() for each in (earlier.descriptor(*key), new) if each is not None]
+        for ts, written in await catalog_commits(_KINDS, catalog, txn, self._since, self._until):
+            earlier, catalog = catalog, catalog.with_objects(written)
+            changed = [each for key, new in written.items() for each in (earlier.descriptor(*key), new) if each is not None]
             if self._is_concerned(changed):
                 before = self._definitions
                 self._note(catalog, ts)
                 self.undos += [] if before == self._definitions else [undo_of(ts, before, self._definitions)]
             await trio.lowlevel.checkpoint()
-
-    async def _versions(self, catalog: Catalog, txn: Transaction) -> AsyncIterator[tuple[Timestamp, tuple[str, int], Any]]:
-        """Yield each version of each descriptor with its timestamp, kind and id; None for its removal."""
-        for kind, struct in _KINDS.items():
-            ids = {system_key(kind, number): number for each, number in catalog.keys() if each == kind}  # noqa: SIM118 (no mapping)
-            removals: list[tuple[Timestamp, bytes]] = []
-            async with aclosing(txn.changes(prefix_span(system_key(kind)), self._since, self._until)) as pieces:  # type: ignore[type-var]
-                async for piece in pieces:
-                    for key, ts, value in zip(*piece):
-                        if value is None:
-                            removals.append((ts, key))
-                        else:
-                            descriptor = msgspec.msgpack.decode(value, type=struct)
-                            ids[key] = key_of(descriptor)[1]
-                            yield ts, (kind, ids[key]), descriptor
-            for ts, key in removals:
-                if key in ids:
-                    yield ts, (kind, ids[key]), None
 
     def _is_concerned(self, descriptors: Iterable[Any]) -> bool:
         """Tell whether a change of some descriptors may change the definitions.  Those of roles have no database."""
@@ -145,3 +124,29 @@ class History:
             if table_id not in self._open:
                 self._open[table_id] = Period(table, schema_name(catalog, table), ts, self._until)
                 self.periods.append(self._open[table_id])
+
+
+async def catalog_commits(
+    kinds: Iterable[str], catalog: Catalog, txn: Transaction, since: Timestamp, until: Timestamp
+) -> list[tuple[Timestamp, dict[tuple[str, int], Any]]]:
+    """Return the descriptors of some kinds that each commit wrote, by kind and id, the oldest commit first; None for a removal.
+
+    catalog: at `since`.  Raises InvalidParameterError if the versions are no longer kept, PortError.
+    """
+    commits: dict[Timestamp, dict[tuple[str, int], Any]] = {}
+    for kind in kinds:
+        ids = {system_key(kind, number): number for each, number in catalog.keys() if each == kind}  # noqa: SIM118 (no mapping)
+        removals: list[tuple[Timestamp, bytes]] = []
+        async with aclosing(txn.changes(prefix_span(system_key(kind)), since, until)) as pieces:  # type: ignore[type-var]
+            async for piece in pieces:
+                for key, ts, value in zip(*piece):
+                    if value is None:
+                        removals.append((ts, key))
+                    else:
+                        descriptor = msgspec.msgpack.decode(value, type=_KINDS[kind])
+                        ids[key] = key_of(descriptor)[1]
+                        commits.setdefault(ts, {})[kind, ids[key]] = descriptor
+        for ts, key in removals:
+            if key in ids:
+                commits.setdefault(ts, {})[kind, ids[key]] = None
+    return [(ts, commits[ts]) for ts in sorted(commits)]

@@ -15,9 +15,8 @@ from contextlib import aclosing
 import msgspec
 import pyarrow as pa
 
-from dsdb.backup.chain import check_complete, folder_name, read_chain
+from dsdb.backup.chain import Link, check_complete, folder_name
 from dsdb.backup.history import History, Period
-from dsdb.backup.jobs import running
 from dsdb.backup.manifest import IS_DELETED, KEY, UNFINISHED, WRITTEN_AT, Manifest, SavedTable, TableFile, write_manifest
 from dsdb.backup.sequence_values import write_next_values
 from dsdb.backup.table_files import TableFileWriter
@@ -47,21 +46,17 @@ _replace = msgspec.structs.replace
 class IncrementalBackup(Backup):
     """One run of BACKUP … INCREMENTAL."""
 
-    async def run(self) -> Manifest:
-        """Write the changes since the last backup in the directory.  Raises SqlErrors, PortError."""
-        chain = (await in_thread(read_chain, self._folder)).links
+    async def add_to(self, chain: Sequence[Link], until: Timestamp) -> Manifest:
+        """Write the changes from the last backup in the directory until a timestamp.  Raises SqlErrors, PortError."""
         await in_thread(check_complete, chain)
         last = chain[-1].saved
         if self._statement.database not in (None, last.database):
             raise InvalidCatalogNameError(f'{self._folder.name} is a backup of database "{last.database}"')
-        until = await self._execution.txn.read_timestamp()
         if last.cluster_id not in ("", self._cluster_id) or last.timestamp > until:
             raise other_cluster(self._folder)
-        # The collector of old versions asks this transaction for its timestamp, which it has after a first look.
-        self._execution.session.statement_txn = protecting = self._services.begin(read_ts=last.timestamp)
-        await protecting.read_timestamp()
+        protecting = await self._protected(last.timestamp)
         txn = self._services.begin(read_ts=until)
-        catalog = await load_catalog(txn)
+        catalog = await self._catalog_of(txn)
         self._statement = _replace(self._statement, database=last.database, tables=_left_of(last, catalog))
         planned = await self._plan(catalog, txn, until)
         if not last.cluster_id:
@@ -73,8 +68,7 @@ class IncrementalBackup(Backup):
         planned = _replace(planned, since=last.timestamp)
         await in_thread(self._folder.make)
         await in_thread(write_manifest, self._folder, UNFINISHED, planned)
-        job = self._begin_job(last.database)
-        async with running(job):
+        async with self._running(f"database {last.database}") as job:
             planned = await self._with_changes(planned, last, protecting, job)
             await self._write_files(self._missing(planned, txn), planned, job)
             return await self._finish(planned)
@@ -98,7 +92,7 @@ class IncrementalBackup(Backup):
         since, until = last.timestamp, planned.timestamp
         history = History(last.database, None if last.is_whole else {(each.schema, each.name) for each in last.tables}, since, until)
         try:
-            await history.read(await load_catalog(then), self._services.begin())
+            await history.read(await self._catalog_of(then), self._services.begin())
             sequence_files = await write_next_values(self._services, self._folder, history.sequence_ids, since, until)
         except InvalidParameterError:
             return planned

@@ -10,10 +10,11 @@ from collections.abc import Mapping, Sequence
 import msgspec
 import trio
 
-from dsdb.backup.chain import Link, Rows, read_chain, rows_at
+from dsdb.backup.chain import Chain, Link, Rows, rows_at
+from dsdb.backup.cluster.contents import all_databases, cluster_of, read_database
 from dsdb.backup.definitions import Definitions, Part
 from dsdb.backup.folder import BackupFolder
-from dsdb.backup.manifest import SavedColumn, TableFile, sizes_differ
+from dsdb.backup.manifest import SavedColumn, TableFile, sizes_differ, time_text
 from dsdb.backup.new_ids import OBJECT_FIELDS, ids_in
 from dsdb.backup.old_backups import OldBackup
 from dsdb.backup.placing import Placing, warning
@@ -45,27 +46,44 @@ _OF_THE_BACKUP = ("0A", "22", "2B", "3F", "42", "XX")
 """Classes of SQLSTATEs that say that definitions are wrong, and not that the cluster is busy."""
 
 
-async def inspect(folder: BackupFolder, execution: Execution, *, is_check: bool) -> Result:
+async def inspect(chain: Chain, execution: Execution, *, is_check: bool) -> Result:
     """List the tables, each with its first problem.  Raises SqlErrors; is_check: DataCorruptedError if there is any problem."""
-    chain = await in_thread(read_chain, folder)
-    rows: list[Row] = []
-    for link in chain.links:
-        rows += await _listed(link, is_check=is_check)
+    folder, first = chain.links[0]
+    rows, databases = ([], [chain.links]) if first.cluster is None else await _of_cluster(chain.links)
+    for link in itertools.chain(*databases):
+        listed = await _listed(link, is_check=is_check)
+        rows += listed if listed or first.cluster is None else [(link.saved.database, None, None, 0, 0, 0, link.saved.time, None)]
     problems = [str(row[-1]) for row in rows if row[-1] is not None]
     notices = unfinished_warning(chain)
-    for link in chain.links if is_check else ():
-        try:
-            notices += await _check_definitions(link, rows_at(chain.links, link.saved.timestamp), execution)
-        except SqlError as error:
-            if not error.sqlstate.startswith(_OF_THE_BACKUP):
-                raise
-            problems.append(f"the tables of {link.saved.time} cannot be made: {error}")
+    for links in databases if is_check else ():
+        for link in links:
+            try:
+                notices += await _check_definitions(link, rows_at(links, link.saved.timestamp), execution, first.cluster is not None)
+            except SqlError as error:
+                if not error.sqlstate.startswith(_OF_THE_BACKUP):
+                    raise
+                problems.append(f"the tables of {link.saved.time} cannot be made: {error}")
     if is_check and problems:
         raise DataCorruptedError(
             f"the backup in {folder.name} is damaged: {problems[0]}", detail="\n".join(problems[1:]) or None, hint="Make a new full backup."
         )
     once = tuple([notice for at, notice in enumerate(notices) if notice not in notices[:at]])
     return Result("CHECK BACKUP" if is_check else "SHOW", columns=_COLUMNS, rows=rows, row_count=len(rows), notices=once)
+
+
+async def _of_cluster(chain: Sequence[Link]) -> tuple[list[Row], list[list[Link]]]:
+    """Return rows for the roles, the settings and the unreadable databases in backups of the cluster, and the backups of the others."""
+    rows: list[Row] = []
+    for _, saved in chain:
+        counts = {"roles": len(cluster_of(saved).roles), "settings": len(cluster_of(saved).settings)}
+        rows += [(None, "system", name, count, 0, 0, saved.time, None) for name, count in counts.items()]
+    databases: list[list[Link]] = []
+    for database in all_databases(chain):
+        try:
+            databases.append(await in_thread(read_database, chain, database))
+        except DataCorruptedError as error:
+            rows.append((database.name, None, None, None, None, None, time_text(database.end), error.message))
+    return rows, databases
 
 
 async def _listed(link: Link, *, is_check: bool) -> list[Row]:
@@ -108,8 +126,11 @@ def _read_values(folder: BackupFolder, file: TableFile, columns: Sequence[SavedC
             stored_values(batch, column)
 
 
-async def _check_definitions(link: Link, rows: dict[int, Rows], execution: Execution) -> list[Notice]:
-    """Make the objects of a backup in a catalogue that nobody else sees.  Return what a restore would warn of.  Raises SqlErrors."""
+async def _check_definitions(link: Link, rows: dict[int, Rows], execution: Execution, has_roles: bool) -> list[Notice]:
+    """Make the objects of a backup in a catalogue that nobody else sees.  Return what a restore would warn of.  Raises SqlErrors.
+
+    has_roles: whether it is part of a backup of the cluster.
+    """
     definitions, notices = link.saved.definitions, list[Notice]()
     if definitions is None:
         old = OldBackup(link.saved, execution, None, is_check=True)
@@ -118,7 +139,7 @@ async def _check_definitions(link: Link, rows: dict[int, Rows], execution: Execu
     elif not rows.keys() >= set(definitions.stored):
         raise DataCorruptedError("the backup lacks the rows of one of them")
     missing = sorted(name for name in definitions.roles.values() if execution.catalog.role(name) is None)
-    if missing:
+    if missing and not has_roles:
         notices.append(warning(f"create these roles before a restore, which do not exist here: {', '.join(missing)}"))
     catalog = await _made(definitions, is_whole=link.saved.is_whole)
     binder = StatementBinder(catalog, SessionState(), (), 0)

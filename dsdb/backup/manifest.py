@@ -5,6 +5,7 @@
     DIR/unfinished.json      a Manifest in which files without a checksum are missing; it does not count beside backup.json
     DIR/backup.json          the Manifest, written last
     DIR/0001/…               the first incremental backup, with the same files (`chain`)
+    DIR/database-7-…/…       in a backup of the cluster: a database, with the same files (`cluster`)
 
 Invariants:
 - A directory without `backup.json` is no backup.
@@ -24,6 +25,7 @@ import msgspec
 from dsdb.backup.definitions import Definitions, Undo
 from dsdb.backup.folder import BackupFolder
 from dsdb.backup.threads import UndefinedFileError
+from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.errors import DataCorruptedError, FeatureNotSupportedError
 from dsdb.sql.execute.show.create_database import CreateStatement
 from dsdb.sql.types.sql_type import SqlType
@@ -35,6 +37,8 @@ UNFINISHED = "unfinished.json"
 SCHEMA = "schema.sql"
 SCHEDULED = re.compile(r"\d{4}-\d\d-\d\d-\d{6}")
 """Names of directories in which schedules make backups."""
+OF_DATABASE = re.compile(r"database-\d+-\d+")
+"""Names of the directories of databases in a backup of the cluster."""
 KEY, WRITTEN_AT, IS_DELETED = CHANGE_NAMES = ("_key", "_timestamp", "_deleted")
 """Columns of a version in a file, before those of its row."""
 OWN_NAME = "{database}"
@@ -94,6 +98,41 @@ class SavedTable(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return sum(file.rows for file in self.files) if self.count is None else self.count
 
 
+class SavedDatabase(msgspec.Struct, frozen=True, kw_only=True):
+    """A database in a backup of the cluster, for the time in which it had one name.
+
+    begin, end: the timestamps of the full backup in its directory, and of the last incremental one that counts.
+    """
+
+    database_id: int
+    name: str
+    begin: Timestamp
+    end: Timestamp
+    is_lost: bool = False
+    """Whether the backup lacks this time, because its versions were no longer kept."""
+
+    @property
+    def directory(self) -> str:
+        """Name of its directory, which does not tell that of the database."""
+        return f"database-{self.database_id}-{self.begin}"
+
+
+class SavedCluster(msgspec.Struct, frozen=True, kw_only=True):
+    """What a backup of the cluster has beside the backups of its databases."""
+
+    format: int = formats.CLUSTER
+    """Of the catalogue, as in `Definitions`."""
+    databases: tuple[SavedDatabase, ...]
+    """Those that existed at the timestamp, or at some time since the backup before."""
+    roles: tuple[RoleDescriptor, ...]
+    settings: dict[str, float]
+    """The cluster settings that were set."""
+    role_versions: tuple[tuple[Timestamp, int, RoleDescriptor | None], ...] = ()
+    """Since the backup before, the oldest first, each with the role's id; None when it was dropped."""
+    settings_versions: tuple[tuple[Timestamp, dict[str, float]], ...] = ()
+    """Since the backup before, the oldest first."""
+
+
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """A backup.  timestamp: of all rows, in the oracle's unit; time: the same for people."""
 
@@ -111,6 +150,8 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """Of the sequences, by id."""
     tables: tuple[SavedTable, ...]
     """The tables at the timestamp.  One that is not full has the rows of its latest copy, with the changes since."""
+    cluster: SavedCluster | None = None
+    """Only in a backup of the cluster, which has no database and no tables itself."""
 
     # Of an incremental backup:
     since: Timestamp = MIN_TIMESTAMP
@@ -167,7 +208,7 @@ def read_manifest(folder: BackupFolder, name: str = MANIFEST) -> Manifest:
     if not folder.has(name):
         is_begun = folder.has(UNFINISHED)
         dated = max(filter(SCHEDULED.fullmatch, folder.sizes()), default=None)
-        hint = None if dated is None else f"A schedule made backups there, the last one in {folder.inner(dated).name}."
+        hint = None if dated is None else f"A schedule made backups there, the last one in {folder.inner(dated).name}. LATEST IN finds it."
         raise UndefinedFileError(
             f"{folder.name} holds no {'complete ' if is_begun else ''}backup: there is no {name}",
             hint="Repeat the BACKUP statement to complete it." if is_begun else hint,
@@ -178,7 +219,7 @@ def read_manifest(folder: BackupFolder, name: str = MANIFEST) -> Manifest:
         version = head.version
         if not 1 <= version <= formats.BACKUP:
             raise FeatureNotSupportedError(f"{folder.name} is a backup of version {version}: versions up to {formats.BACKUP} can be read")
-        if head.definitions is not None and head.definitions.format > formats.CLUSTER:
+        if any(each is not None and each.format > formats.CLUSTER for each in (head.definitions, head.cluster)):
             raise FeatureNotSupportedError(f"{folder.name} was made by a newer version of dsdb, whose tables this one cannot describe")
         manifest = msgspec.json.decode(data, type=Manifest)
     except msgspec.DecodeError as error:
@@ -196,6 +237,7 @@ class _Format(msgspec.Struct):
 class _Versions(msgspec.Struct):
     version: int
     definitions: _Format | None = None
+    cluster: _Format | None = None
 
 
 def sizes_differ(sizes: Mapping[str, int | None], files: Sequence[TableFile]) -> list[str]:

@@ -12,7 +12,7 @@ Invariants:
 - Nothing that exists is changed, except that the database gets types.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from itertools import count
 from typing import TypeVar
 
@@ -53,9 +53,19 @@ class Placing:
     """Places the definitions of one restore."""
 
     def __init__(
-        self, definitions: Definitions, only: Collection[int] | None, catalog: Catalog, target: DatabaseDescriptor, access: Access
+        self,
+        definitions: Definitions,
+        only: Collection[int] | None,
+        catalog: Catalog,
+        target: DatabaseDescriptor,
+        access: Access,
+        roles: Mapping[int, RoleDescriptor] | None = None,
     ) -> None:
-        """only: ids of the tables to restore, None for the whole database; target: a database of the catalogue, empty for a whole one."""
+        """only: ids of the tables to restore, None for the whole database; target: a database of the catalogue, empty for a whole one.
+
+        roles: those that a restore of the cluster will publish, by their old ids.
+        """
+        self._new_roles = roles
         self._definitions = definitions
         self._old = definitions.catalog()
         self._only = only
@@ -248,7 +258,7 @@ class Placing:
 
     def _role_for(self, role_id: int, name: str) -> RoleDescriptor | None:
         """Return the role of this cluster that stands for one of the definitions."""
-        return self._catalog.role(name)
+        return self._catalog.role(name) if self._new_roles is None else self._new_roles.get(role_id)
 
     def _owned(self, part: Part) -> Part:
         role = self._access.role

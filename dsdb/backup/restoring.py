@@ -13,7 +13,7 @@ Not here: new ids, roles and names (`placing`), and backups of version 1 (`old_b
 """
 
 import contextlib
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import AsyncIterator, Collection, Iterator, Mapping, Sequence
 from functools import partial
 
 import msgspec
@@ -21,9 +21,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import trio
 
-from dsdb.backup.chain import Chain, Rows, at_moment, check_complete, read_chain, rows_at
+from dsdb.backup.chain import Chain, Link, Rows, at_moment, check_complete, rows_at
 from dsdb.backup.definitions import Definitions
-from dsdb.backup.folder import BackupFolder
 from dsdb.backup.jobs import running
 from dsdb.backup.manifest import Manifest, TableFile
 from dsdb.backup.old_backups import OldBackup
@@ -39,6 +38,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.catalog.stored.collation_versions import without_versions
 from dsdb.sql.cluster_ports import ImportJob
@@ -57,11 +57,11 @@ from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.ownership import check_changes
 from dsdb.sql.execute.sequences.counting import counting_of
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.execute.transactions.as_of import moment_of
 from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.transfer.backup_statements import RestoreStatement
 from dsdb.sql.plurals import counted
 from dsdb.sql.table.writer import TableWriter
+from dsdb.storage.timestamp import Timestamp
 
 MARK = " (restoring)"
 """Ends the name of a database until it is complete."""
@@ -78,16 +78,24 @@ class Contents(msgspec.Struct, kw_only=True):
     rows: dict[int, Rows]
     tables: list[int]
     """Ids of the tables and materialized views."""
+    is_whole: bool
+    """Whether it makes a database."""
+
+    @property
+    def row_count(self) -> int:
+        """About how many rows it has."""
+        return sum(rows.copy.saved.rows if rows.row_count is None else rows.row_count for rows in self.rows.values())
 
 
 class Restore:
     """One run of RESTORE."""
 
-    def __init__(self, statement: RestoreStatement, execution: Execution, folder: BackupFolder) -> None:
+    def __init__(self, statement: RestoreStatement, execution: Execution, roles: Mapping[int, RoleDescriptor] | None = None) -> None:
+        """roles: as of `Placing`."""
         self._statement = statement
         self._execution = execution
         self._services = execution.services
-        self._folder = folder
+        self._roles = roles
         self._new_ids: dict[int, int] = {}
         self.notices: list[Notice] = []
         self.database = ""
@@ -95,32 +103,33 @@ class Restore:
         self.tables = self.rows = self.bytes = 0
         """What was restored, and the size of its files."""
 
-    async def run(self) -> Manifest:
-        """Restore, and return the manifest of the moment.  Raises SqlErrors."""
+    async def run(self, chain: Sequence[Link], moment: Timestamp) -> None:
+        """Restore a moment of the backups of a database.  Raises SqlErrors."""
+        contents = await self.plan(chain, moment)
+        job = self._services.steering.begin_import(f"RESTORE of database {self.database} from {chain[0].folder.name}", "restore")
+        job.total = contents.row_count
+        async with running(job):
+            await (self._restore_database if contents.is_whole else self._restore_tables)(contents, job)
+
+    async def plan(self, chain: Sequence[Link], moment: Timestamp) -> Contents:
+        """Return what to restore, after the checks that need no rows.  Raises SqlErrors."""
         statement = self._statement
-        chain = await in_thread(read_chain, self._folder)
-        now = await self._execution.txn.read_timestamp()
-        saved = await in_thread(at_moment, chain.links, None if statement.as_of is None else moment_of(statement.as_of, now))
+        saved = await in_thread(at_moment, chain, moment)
         if statement.database not in (None, saved.database):
-            raise InvalidCatalogNameError(f'{self._folder.name} is a backup of database "{saved.database}"')
-        await in_thread(check_complete, chain.links)
-        self.notices += unfinished_warning(chain) if statement.as_of is None else ()
+            raise InvalidCatalogNameError(f'{chain[0].folder.name} is a backup of database "{saved.database}"')
+        await in_thread(check_complete, chain)
         is_whole = saved.is_whole and not statement.tables
         self.database = statement.target or (saved.database if is_whole else self._execution.session.database)
         self._check_target(is_whole=is_whole)
-        contents = await self._contents(saved, rows_at(chain.links, saved.timestamp), is_whole=is_whole)
-        job = self._services.steering.begin_import(f"RESTORE of database {self.database} from {self._folder.name}", "restore")
-        job.total = sum(rows.copy.saved.rows if rows.row_count is None else rows.row_count for rows in contents.rows.values())
-        async with running(job):
-            await (self._restore_database if is_whole else self._restore_tables)(contents, job)
+        contents = await self._contents(saved, rows_at(chain, saved.timestamp), is_whole=is_whole)
         self.tables = len(contents.tables)
         self.bytes = sum(file.bytes for rows in contents.rows.values() for each in (rows.copy, *rows.changes) for file in each.saved.files)
-        return saved
+        return contents
 
     def _check_target(self, *, is_whole: bool) -> None:
         catalog = self._execution.catalog
         existing = catalog.database(self.database)
-        if is_whole and existing is not None and not _is_empty(existing, catalog):
+        if is_whole and existing is not None and not is_empty(existing, catalog):
             raise DuplicateDatabaseError(f'database "{self.database}" already exists', hint="RESTORE ... INTO another_name keeps both.")
         if not is_whole and existing is None:
             hint = "Create it first, because only backups of a whole database do so."
@@ -148,11 +157,20 @@ class Restore:
                     f'the backup lacks the rows that "{table.name}" had at {saved.time}: {found.copy.saved.lost if found else "no files"}',
                     hint="Choose another moment, such as one that SHOW BACKUP lists, or other tables.",
                 )
-        return Contents(definitions=definitions, next_values=next_values, rows=kept, tables=[table.table_id for table in tables])
+        ids = [table.table_id for table in tables]
+        return Contents(definitions=definitions, next_values=next_values, rows=kept, tables=ids, is_whole=is_whole)
 
     # ---- A whole database ----
 
     async def _restore_database(self, contents: Contents, job: ImportJob) -> None:
+        async with self.unpublished(contents, job) as session:
+            await self.refresh(session, contents)
+            await job.begin_commit()
+            await self._services.catalogs.change(self.publish, committed=self._execution.session.note_commit)
+
+    @contextlib.asynccontextmanager
+    async def unpublished(self, contents: Contents, job: ImportJob) -> AsyncIterator[OwnSession]:
+        """Make the database under its marked name, and yield a session in it.  Drop it if anything fails.  Raises SqlErrors."""
         made = self.database + MARK
         outer = OwnSession(self._execution, self._execution.session.database)
         drop = f"DROP DATABASE IF EXISTS {quoted_name(made)} CASCADE"
@@ -170,25 +188,27 @@ class Restore:
                         await session.step(partial(load.write, files), self._new_ids[table_id])
                         await session.run("COMMIT")
                 self.rows += load.finish()
-            await self._refresh(session, contents)
-            await job.begin_commit()
-            await self._services.catalogs.change(partial(self._publish, made), committed=self._execution.session.note_commit)
+            yield session
         except BaseException:
             with trio.CancelScope(shield=True), contextlib.suppress(SqlError):
                 await outer.run(drop)
             raise
 
-    async def _publish(self, made: str, editor: CatalogEditor) -> None:
-        """Give the database its name, in place of an empty one.  Raises DuplicateDatabaseError."""
+    async def publish(self, editor: CatalogEditor) -> DatabaseDescriptor:
+        """Give the database its name, in place of an empty one, and return it.  Raises DuplicateDatabaseError."""
+        made = self.database + MARK
         existing, database = editor.catalog.database(self.database), editor.catalog.database(made)
-        if database is None:
+        # Another restore may have dropped it, and begun its own.
+        if database is None or database.database_id not in self._new_ids.values():
             raise InvalidCatalogNameError(f'database "{made}" was dropped meanwhile')
         if existing is not None:
-            if not _is_empty(existing, editor.catalog):
+            if not is_empty(existing, editor.catalog):
                 raise DuplicateDatabaseError(f'database "{self.database}" already exists')
             Access(editor.catalog, self._execution.session.current_user).check_owner(existing)
             editor.remove_database(existing)
-        editor.replace_database(database, _replace(database, name=self.database))
+        named = _replace(database, name=self.database)
+        editor.replace_database(database, named)
+        return named
 
     # ---- Some tables ----
 
@@ -204,7 +224,7 @@ class Restore:
             await job.begin_commit()
             await session.run("COMMIT")
             self._execution.session.note_commit()
-        await self._refresh(session, contents)
+        await self.refresh(session, contents)
 
     # ---- Steps of both ----
 
@@ -214,7 +234,8 @@ class Restore:
         empty = set(contents.tables) - set(contents.rows)
         tables = [_replace(each, is_populated=False) if each.table_id in empty else each for each in definitions.tables]
         target = current_database(catalog, execution.session)
-        placing = Placing(_replace(definitions, tables=tuple(map(without_versions, tables))), only, catalog, target, execution.access)
+        definitions = _replace(definitions, tables=tuple(map(without_versions, tables)))
+        placing = Placing(definitions, only, catalog, target, execution.access, self._roles)
         editor = CatalogEditor(catalog, execution.services.catalogs.take_id)
         await placing.edit(editor)
         placing.notices += check_restored(placing.routines, self._execution)
@@ -235,7 +256,7 @@ class Restore:
         old = next(table for table in contents.definitions.tables if table.table_id == table_id)
         return _Load(contents.rows[table_id], old, self._new_ids[table_id], contents.next_values, job)
 
-    async def _refresh(self, session: OwnSession, contents: Contents) -> None:
+    async def refresh(self, session: OwnSession, contents: Contents) -> None:
         """Compute the materialized views whose rows the backup lacks, the oldest first.  One that fails stays empty."""
         catalog = contents.definitions.catalog()
         for view in contents.definitions.tables:
@@ -321,7 +342,7 @@ def _found(path: tuple[str, str], known: Collection[tuple[str, str]]) -> tuple[s
     return path
 
 
-def _is_empty(database: DatabaseDescriptor, catalog: Catalog) -> bool:
+def is_empty(database: DatabaseDescriptor, catalog: Catalog) -> bool:
     """Tell whether nothing was created in a database."""
     number = database.database_id
     return not (database.types or catalog.schemas(number) or catalog.relations(number) or catalog.members(number))

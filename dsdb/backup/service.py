@@ -8,27 +8,35 @@ import os
 from contextlib import nullcontext
 from pathlib import Path
 
+from dsdb.backup.chain import Chain, read_chain, timestamp_for
 from dsdb.backup.cloning import Clone
+from dsdb.backup.cluster.contents import read_named
+from dsdb.backup.cluster.restoring import ClusterRestore
+from dsdb.backup.cluster.writing import ClusterBackup
+from dsdb.backup.collection import latest_in, list_backups
 from dsdb.backup.folder import BackupFolder
 from dsdb.backup.incremental import IncrementalBackup
 from dsdb.backup.inspecting import inspect
+from dsdb.backup.manifest import Manifest, time_text
 from dsdb.backup.outcomes import BackupOutcomes
 from dsdb.backup.own_keys import OPTIONS, with_own_keys
 from dsdb.backup.placing import warning
-from dsdb.backup.restoring import Restore
+from dsdb.backup.restoring import Restore, unfinished_warning
 from dsdb.backup.threads import in_thread
 from dsdb.backup.writing import Backup
 from dsdb.sql.catalog.rights import Access
-from dsdb.sql.errors import InsufficientPrivilegeError, InvalidParameterError, SqlError
+from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError, InvalidParameterError, SqlError, WrongObjectTypeError
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
+from dsdb.sql.execute.transactions.as_of import moment_of
 from dsdb.sql.parse.object_statements import CreateDatabaseStatement
-from dsdb.sql.parse.transfer.backup_statements import BackupRequest, BackupStatement, RestoreStatement
+from dsdb.sql.parse.transfer.backup_statements import BackupRequest, BackupStatement, ListBackupsStatement, RestoreStatement
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BIGINT, TEXT
 from dsdb.storage.encryption.secret_key import read_key_file
 from dsdb.storage.errors import EncryptionError
+from dsdb.storage.timestamp import Timestamp
 
 _DONE = tuple(
     ResultColumn(name, TEXT if name in ("place", "database", "system_time") else BIGINT)
@@ -51,22 +59,35 @@ class NodeBackups:
     async def _run(self, statement: BackupRequest, execution: Execution) -> Result:
         place = _checked_place(statement, execution)
         folder = BackupFolder(place, None if statement.key_file is None else await in_thread(_key_in, statement.key_file))
-        row: Row = (execution.services.runner.node_id, folder.name)
+        if isinstance(statement, ListBackupsStatement):
+            return await in_thread(list_backups, folder)
+        if isinstance(statement, BackupStatement) and not statement.is_incremental:
+            backup = (ClusterBackup if statement.is_cluster else Backup)(statement, execution, folder, self._cluster_id)
+            return _backup_result(backup, await backup.run(), folder, execution)
+        moment = None
+        if isinstance(statement, RestoreStatement) and statement.as_of is not None:
+            moment = moment_of(statement.as_of, await execution.txn.read_timestamp())
+        chain, notices = await in_thread(latest_in, folder, moment) if statement.is_latest else (await in_thread(read_chain, folder), [])
         match statement:
             case BackupStatement():
-                backup = (IncrementalBackup if statement.is_incremental else Backup)(statement, execution, folder, self._cluster_id)
-                saved = await backup.run()
-                notices = (warning(backup.warning),) if backup.warning else ()
-                count = sum(table.rows for table in saved.tables)
-                row += (saved.database, saved.time, len(saved.tables), count, sum(file.bytes for file in saved.files))
-                return Result("BACKUP", columns=_DONE, rows=[row], row_count=count, notices=notices)
+                result = await self._add(statement, chain, execution)
             case RestoreStatement():
-                restore = Restore(statement, execution, folder)
-                saved = await restore.run()
-                row += (restore.database, saved.time, restore.tables, restore.rows, restore.bytes)
-                return Result("RESTORE", columns=_DONE, rows=[row], row_count=restore.rows, notices=tuple(restore.notices))
+                notices += unfinished_warning(chain) if moment is None else ()
+                result = await _restore(statement, chain, timestamp_for(chain.links, moment), execution)
             case _:
-                return await inspect(folder, execution, is_check=statement.reads_files)
+                result = await inspect(chain, execution, is_check=statement.reads_files)
+        result.notices = (*notices, *result.notices)
+        return result
+
+    async def _add(self, statement: BackupStatement, chain: Chain, execution: Execution) -> Result:
+        """Run BACKUP … INCREMENTAL.  Raises SqlErrors, PortError."""
+        folder, first = chain.links[0]
+        _check_kind(statement, chain)
+        if first.cluster is not None and statement.database is not None:
+            hint = "Write BACKUP CLUSTER INTO '...' INCREMENTAL."
+            raise WrongObjectTypeError(f"{folder.name} is a backup of the cluster, to which one database cannot be added", hint=hint)
+        backup = (IncrementalBackup if first.cluster is None else ClusterBackup)(statement, execution, folder, self._cluster_id)
+        return _backup_result(backup, await backup.add_to(chain.links, await execution.txn.read_timestamp()), folder, execution)
 
     async def clone(self, statement: CreateDatabaseStatement, execution: Execution) -> Result:
         """Run CREATE DATABASE with a template.  Raises SqlErrors, PortError."""
@@ -87,6 +108,53 @@ class NodeBackups:
             return list(await in_thread(BackupFolder(directory).sizes))
         except SqlError:
             return []
+
+
+def _backup_result(backup: Backup, saved: Manifest, folder: BackupFolder, execution: Execution) -> Result:
+    """Return a row for each database of a new backup."""
+    databases = backup.databases if isinstance(backup, ClusterBackup) else [saved]
+    start = execution.services.runner.node_id, folder.name
+    counts = [sum(table.rows for table in each.tables) for each in databases]
+    rows: list[Row] = [
+        (*start, each.database, each.time, len(each.tables), count, sum(file.bytes for file in each.files))
+        for each, count in zip(databases, counts)
+    ]
+    warnings = [backup.warning, *(backup.omissions if isinstance(backup, ClusterBackup) else ())]
+    return Result("BACKUP", columns=_DONE, rows=rows, row_count=sum(counts), notices=tuple([warning(text) for text in warnings if text]))
+
+
+async def _restore(statement: RestoreStatement, chain: Chain, moment: Timestamp, execution: Execution) -> Result:
+    """Run RESTORE, and return a row for each database.  Raises SqlErrors, PortError."""
+    _check_kind(statement, chain)
+    folder, first = chain.links[0]
+    if first.cluster is not None and statement.database is None and not statement.tables:
+        whole = ClusterRestore(statement, execution)
+        restores, notices = await whole.run(chain.links, moment), whole.notices
+    else:
+        links = chain.links
+        if first.cluster is not None:
+            links = await in_thread(read_named, links, moment, _source_of(statement, execution.session.database))
+        restore = Restore(statement, execution)
+        await restore.run(links, moment)
+        restores, notices = [restore], restore.notices
+    start = execution.services.runner.node_id, folder.name
+    rows: list[Row] = [(*start, each.database, time_text(moment), each.tables, each.rows, each.bytes) for each in restores]
+    return Result("RESTORE", columns=_DONE, rows=rows, row_count=sum(each.rows for each in restores), notices=tuple(notices))
+
+
+def _source_of(statement: RestoreStatement, current: str) -> str:
+    """Return the database of a cluster's backup that a statement means.  Raises FeatureNotSupportedError."""
+    names = {parts[-3] if len(parts) > 2 else current for parts in statement.tables}
+    if len(names) > 1:
+        raise FeatureNotSupportedError("one RESTORE cannot take tables from several databases", hint="Use a statement for each database.")
+    return statement.database or names.pop()
+
+
+def _check_kind(statement: BackupStatement | RestoreStatement, chain: Chain) -> None:
+    """Check that a statement about the cluster names a backup of one.  Raises WrongObjectTypeError."""
+    folder, first = chain.links[0]
+    if statement.is_cluster and first.cluster is None:
+        raise WrongObjectTypeError(f'{folder.name} is a backup of database "{first.database}", not of the cluster')
 
 
 def _checked_place(statement: BackupRequest, execution: Execution) -> str:

@@ -11,8 +11,8 @@ Invariants:
 """
 
 import os
-from collections.abc import Sequence
-from contextlib import aclosing
+from collections.abc import Iterable, Sequence
+from contextlib import AbstractAsyncContextManager, aclosing, nullcontext
 from typing import NamedTuple
 
 import msgspec
@@ -92,10 +92,20 @@ class Piece(NamedTuple):
     txn: Transaction
 
 
+class Whole(NamedTuple):
+    """The backup of the cluster to which that of a database belongs.  It protects the old versions.  catalog: at its earliest timestamp."""
+
+    job: ImportJob
+    catalog: Catalog
+
+
 class Backup:
     """One run of BACKUP."""
 
-    def __init__(self, statement: BackupStatement, execution: Execution, folder: BackupFolder, cluster_id: str) -> None:
+    def __init__(
+        self, statement: BackupStatement, execution: Execution, folder: BackupFolder, cluster_id: str, whole: Whole | None = None
+    ) -> None:
+        self._whole = whole
         self._cluster_id = cluster_id
         self._statement = statement
         self._execution = execution
@@ -119,8 +129,8 @@ class Backup:
             what = "holds a backup already" if MANIFEST in names else "is not empty"
             raise DuplicateObjectError(f"{self._folder.name} {what}", hint="Give another directory.")
         begun = await in_thread(read_manifest, self._folder, UNFINISHED) if names else None
-        if begun is not None and not begun.cluster_id:
-            begun = None  # version 1 has other files
+        if begun is not None and (not begun.cluster_id or (begun.cluster is not None) != self._statement.is_cluster):
+            begun = None  # version 1 has other files, and so have a cluster and a database
         elif begun is not None:
             self._check_cluster(begun)
         wanted = None if self._statement.as_of is None else await past_timestamp(self._statement.as_of, self._services)
@@ -138,22 +148,37 @@ class Backup:
             error.hint = _TOO_OLD
             raise
 
+    async def run_at(self, timestamp: Timestamp) -> Manifest:
+        """Write or continue the backup in a directory that only backups of this timestamp use.  Raises SqlErrors, PortError."""
+        is_begun = await in_thread(self._folder.has, UNFINISHED)
+        return await self._run_at(timestamp, await in_thread(read_manifest, self._folder, UNFINISHED) if is_begun else None)
+
     def _check_cluster(self, saved: Manifest) -> None:
         """Check that this cluster has made the backup that it adds to.  Raises ObjectNotInStateError."""
         if saved.cluster_id != self._cluster_id:
             raise other_cluster(self._folder)
 
     async def _run_at(self, timestamp: Timestamp, begun: Manifest | None) -> Manifest:
-        txn = self._services.begin(read_ts=timestamp)
-        self._execution.session.statement_txn = txn  # the collector of old versions asks it for its timestamp
-        catalog = await load_catalog(txn)
-        planned = await self._plan(catalog, txn, timestamp)
+        txn = await self._protected(timestamp)
+        planned = await self._plan(await self._catalog_of(txn), txn, timestamp)
         if begun is not None and _is_same(begun, planned):
             planned, sizes = begun, await in_thread(self._folder.sizes)
             self._written = {file.name: file for file in begun.files if file.sha256 and sizes.get(file.name) == file.bytes}
         await in_thread(self._folder.make)
         await in_thread(write_manifest, self._folder, UNFINISHED, planned)
         return await self._write(planned, txn)
+
+    async def _protected(self, timestamp: Timestamp) -> Transaction:
+        """Return a transaction that reads at a timestamp, and keeps the versions from then on until the statement ends."""
+        txn = self._services.begin(read_ts=timestamp)
+        if self._whole is None:
+            # The collector of old versions asks this transaction for its timestamp, which it has after a first look.
+            self._execution.session.statement_txn = txn
+            await txn.read_timestamp()
+        return txn
+
+    async def _catalog_of(self, txn: Transaction) -> Catalog:
+        return await load_catalog(txn, None if self._whole is None else self._whole.catalog)
 
     # ---- What to write ----
 
@@ -224,11 +249,9 @@ class Backup:
     # ---- Writing ----
 
     async def _write(self, planned: Manifest, txn: Transaction) -> Manifest:
-        job = self._begin_job(planned.database)
-        known = [self._services.statistics.of(table) for table in self._tables.values()]
-        job.total = sum(found.rows for found in known if found is not None)
-        job.note(sum(file.rows for file in self._written.values()))
-        async with running(job):
+        async with self._running(f"database {planned.database}") as job:
+            job.total = job.total or self._expected_rows(self._tables.values())
+            job.note(sum(file.rows for file in self._written.values()))
             try:
                 await self._write_files(self._missing(planned, txn), planned, job)
             except BaseException:
@@ -237,9 +260,17 @@ class Backup:
                 raise
             return await self._finish(planned)
 
-    def _begin_job(self, database: str) -> ImportJob:
-        what = f"BACKUP of database {database} into {self._folder.name}"
-        return self._services.steering.begin_import(f"{what} ({self.warning})" if self.warning else what, "backup")
+    def _running(self, subject: str) -> AbstractAsyncContextManager[ImportJob]:
+        """Return the context of the job: a new one, or that of the whole backup."""
+        if self._whole is not None:
+            return nullcontext(self._whole.job)
+        what = f"BACKUP of {subject} into {self._folder.name}"
+        return running(self._services.steering.begin_import(f"{what} ({self.warning})" if self.warning else what, "backup"))
+
+    def _expected_rows(self, tables: Iterable[TableDescriptor]) -> int:
+        """Return the number of rows that the statistics know of; 0 for a part, because the whole backup counts them."""
+        known = [] if self._whole is not None else [self._services.statistics.of(table) for table in tables]
+        return sum(found.rows for found in known if found is not None)
 
     def _missing(self, planned: Manifest, txn: Transaction) -> list[Piece]:
         """Return the files of the tables at the timestamp that are not written yet."""

@@ -248,6 +248,11 @@ CLUSTER_SETTINGS = {
 """By name."""
 
 
+def decode_settings(stored: bytes | None) -> dict[str, float]:
+    """Return the values in the row of SETTINGS_KEY, by name."""
+    return {} if stored is None else msgspec.msgpack.decode(stored, type=dict[str, float])
+
+
 def cluster_setting(name: str) -> ClusterSetting:
     """Find a setting by name, ignoring case.  Raises UndefinedObjectError."""
     found = CLUSTER_SETTINGS.get(name.lower())

@@ -21,7 +21,7 @@ from dsdb.kv.ids import SYSTEM_RANGE
 from dsdb.kv.requests import ScanReply, ScanRequest
 from dsdb.ranges import Router
 from dsdb.session import SessionServer
-from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS, NEW_CLUSTER_VALUES, SETTINGS_KEY
+from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS, NEW_CLUSTER_VALUES, SETTINGS_KEY, decode_settings
 from dsdb.sql.ports import RangeUnavailableError, TransactionRetryError
 from dsdb.storage.keys import KEY_MIN, point_span
 from dsdb.store.store import Store
@@ -36,7 +36,6 @@ SESSION_TIMEOUTS = ("idle_in_transaction_session_timeout", "statement_timeout")
 """Session settings in milliseconds whose defaults are cluster settings."""
 
 _ENCODE = msgspec.msgpack.Encoder().encode
-_DECODE = msgspec.msgpack.Decoder(dict[str, float]).decode
 
 
 class ClusterSettings:
@@ -98,7 +97,7 @@ class ClusterSettings:
         for attempt in range(1, CHANGE_TRIES + 1):
             txn = self._transactions.begin()
             (stored,) = await txn.get([SETTINGS_KEY])
-            values = {} if stored is None else _DECODE(stored)
+            values = decode_settings(stored)
             values.pop(name, None)
             if value is not None:
                 values[name] = value
@@ -116,7 +115,7 @@ class ClusterSettings:
     async def _read(self) -> dict[str, float]:
         reply = await self._router.send(KEY_MIN, lambda _: ScanRequest(SYSTEM_RANGE, point_span(SETTINGS_KEY), None, 1, 1 << 20))
         assert isinstance(reply, ScanReply), reply
-        return _DECODE(reply.values[0]) if reply.values else {}
+        return decode_settings(reply.values[0] if reply.values else None)
 
     def _apply(self, values: dict[str, float]) -> None:
         moves = values.get("rebalance_moves_max")

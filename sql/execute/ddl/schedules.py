@@ -6,6 +6,7 @@ import msgspec
 
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.session import find_table
+from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE
 from dsdb.sql.catalog.jobs.backup_schedules import (
     BackupSchedule,
     backup_schedule,
@@ -23,6 +24,7 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
 )
 from dsdb.sql.execute.result import Notice, Result
+from dsdb.sql.execute.roles.administration import check_superuser
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.hidden_passwords import without_passwords
 from dsdb.sql.names import quoted_name, quoted_text
@@ -64,6 +66,8 @@ class SchedulePlan:
             if "://" not in statement.backup.place and not statement.backup.place.startswith("/"):
                 raise InvalidParameterError("the path of a schedule must be absolute, because any node may write there")
             self._subject = _subject(statement.backup, binder)
+            if statement.backup.is_cluster:
+                self._database = DEFAULT_DATABASE  # the session's may be dropped
 
     async def run(self, execution: Execution) -> Result:
         """Run the statement.  Raises DuplicateObjectError, UndefinedObjectError, InsufficientPrivilegeError."""
@@ -88,6 +92,8 @@ class SchedulePlan:
             raise FeatureNotSupportedError("this node cannot make backups")
         await execution.services.backups.check_place(statement.backup, execution)
         await execution.services.catalogs.check_versions("schedules are", format=2)
+        if statement.backup.is_cluster:
+            await execution.services.catalogs.check_versions("schedules for the whole cluster are", format=3)
         now = datetime.fromtimestamp(execution.services.now() / 1_000_000, UTC)
         schedule = BackupSchedule(
             name=statement.name,
@@ -114,6 +120,9 @@ def _subject(backup: BackupStatement, binder: StatementBinder) -> str:
 
     Raises InvalidCatalogNameError, UndefinedTableError, InsufficientPrivilegeError.
     """
+    if backup.is_cluster:
+        check_superuser(binder.access, "back up the cluster")
+        return "CLUSTER"
     if not backup.tables:
         name = backup.database or binder.database.name
         database = binder.catalog.database(name)

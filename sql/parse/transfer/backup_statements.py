@@ -1,9 +1,10 @@
 """Parses the statements about backups, which a node writes and reads.
 
-BACKUP [DATABASE d | TABLE t, …] INTO 'directory or URL' [AS OF SYSTEM TIME '-10s']
-BACKUP [DATABASE d] INTO 'directory or URL' INCREMENTAL
-RESTORE [DATABASE d | TABLE t, …] FROM 'directory or URL' [AS OF SYSTEM TIME '2026-01-31 12:00:00'] [INTO [DATABASE] name]
-SHOW BACKUP 'directory or URL'       CHECK BACKUP 'directory or URL'
+BACKUP [CLUSTER | DATABASE d | TABLE t, …] INTO 'directory or URL' [AS OF SYSTEM TIME '-10s']
+BACKUP [CLUSTER | DATABASE d] INTO [LATEST IN] 'directory or URL' INCREMENTAL
+RESTORE [CLUSTER | DATABASE d | TABLE t, …] FROM [LATEST IN] 'directory or URL' [AS OF SYSTEM TIME '…'] [INTO [DATABASE] name]
+SHOW | CHECK BACKUP [[FROM] LATEST IN] 'directory or URL'
+SHOW BACKUPS IN 'directory or URL'
 
 Each may end with WITH (key_file = 'path').  Keys themselves never stand in statements, which logs and statistics show.
 """
@@ -29,6 +30,9 @@ class BackupStatement(msgspec.Struct, frozen=True, kw_only=True):
     """Whether it adds to the backup that the place has."""
     key_file: str | None = None
     """File of the node with the key that encrypts the backup."""
+    is_cluster: bool = False
+    is_latest: bool = False
+    """Whether the place has several backups, of which the newest is meant."""
 
 
 class RestoreStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -40,6 +44,8 @@ class RestoreStatement(msgspec.Struct, frozen=True, kw_only=True):
     target: str | None = None
     as_of: str | None = None
     key_file: str | None = None
+    is_cluster: bool = False
+    is_latest: bool = False
 
 
 class InspectBackupStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -47,6 +53,14 @@ class InspectBackupStatement(msgspec.Struct, frozen=True, kw_only=True):
 
     place: str
     reads_files: bool
+    key_file: str | None = None
+    is_latest: bool = False
+
+
+class ListBackupsStatement(msgspec.Struct, frozen=True, kw_only=True):
+    """SHOW BACKUPS."""
+
+    place: str
     key_file: str | None = None
 
 
@@ -56,38 +70,76 @@ class RestoreStep(msgspec.Struct, frozen=True, kw_only=True):
     work: Callable[[Any], Awaitable[None]]
 
 
-BackupRequest = BackupStatement | RestoreStatement | InspectBackupStatement
+BackupRequest = BackupStatement | RestoreStatement | InspectBackupStatement | ListBackupsStatement
 BackupCommand = BackupRequest | RestoreStep
 BACKUP_VERBS = frozenset({"BACKUP", "CHECK", "RESTORE", "SHOW"})
 
 
 def parse_backup(words: Words, verb: str) -> BackupCommand | None:
     """Parse one of these statements.  Return None if the words are another statement.  Raises SqlSyntaxError."""
+    if verb == "SHOW" and words.take("BACKUPS", "IN"):
+        return ListBackupsStatement(place=words.string(), key_file=key_file_at_end(words))
     if verb in ("SHOW", "CHECK"):
         if verb == "SHOW" and not (words.peek() == "BACKUP" and words.after(1)):
             return None
         words.expect("BACKUP")
-        return InspectBackupStatement(place=words.string(), reads_files=verb == "CHECK", key_file=key_file_at_end(words))
-    database, tables = parse_subject(words)
-    if verb == "BACKUP":
-        words.expect("INTO")
+        words.take("FROM")
+        is_latest = _is_latest(words)
         place = words.string()
-        if words.take("INCREMENTAL"):
-            if tables:
-                hint = "Write BACKUP INTO '...' INCREMENTAL."
-                raise SqlSyntaxError("an incremental backup names no tables: it has those of its full backup", hint=hint)
-            return BackupStatement(place=place, database=database, is_incremental=True, key_file=key_file_at_end(words))
-        as_of = parse_as_of(words)
-        return BackupStatement(place=place, database=database, tables=tables, as_of=as_of, key_file=key_file_at_end(words))
+        return InspectBackupStatement(place=place, reads_files=verb == "CHECK", is_latest=is_latest, key_file=key_file_at_end(words))
+    return _backup(words) if verb == "BACKUP" else _restore(words)
+
+
+def _backup(words: Words) -> BackupStatement:
+    is_cluster, database, tables = parse_subject(words)
+    words.expect("INTO")
+    is_latest = _is_latest(words)
+    place = words.string()
+    # As in CockroachDB, a backup into the latest one is incremental without the word.
+    is_incremental = words.take("INCREMENTAL") or is_latest
+    if is_incremental and tables:
+        hint = "Write BACKUP INTO '...' INCREMENTAL."
+        raise SqlSyntaxError("an incremental backup names no tables: it has those of its full backup", hint=hint)
+    return BackupStatement(
+        place=place,
+        database=database,
+        tables=tables,
+        as_of=None if is_incremental else parse_as_of(words),
+        is_incremental=is_incremental,
+        key_file=key_file_at_end(words),
+        is_cluster=is_cluster,
+        is_latest=is_latest,
+    )
+
+
+def _restore(words: Words) -> RestoreStatement:
+    is_cluster, database, tables = parse_subject(words)
     words.expect("FROM")
+    is_latest = _is_latest(words)
     place = words.string()
     as_of = parse_as_of(words)
     target = None
-    if words.take("INTO"):
+    if not is_cluster and words.take("INTO"):
         words.take("DATABASE")
         target = words.word()
-    key_file = key_file_at_end(words)
-    return RestoreStatement(place=place, database=database, tables=tables, target=target, as_of=as_of, key_file=key_file)
+    return RestoreStatement(
+        place=place,
+        database=database,
+        tables=tables,
+        target=target,
+        as_of=as_of,
+        key_file=key_file_at_end(words),
+        is_cluster=is_cluster,
+        is_latest=is_latest,
+    )
+
+
+def _is_latest(words: Words) -> bool:
+    """Parse LATEST IN, if it follows."""
+    if not words.take("LATEST"):
+        return False
+    words.expect("IN")
+    return True
 
 
 def key_file_at_end(words: Words) -> str | None:
@@ -101,13 +153,15 @@ def key_file_at_end(words: Words) -> str | None:
     return path
 
 
-def parse_subject(words: Words) -> tuple[str | None, tuple[TableName, ...]]:
-    """Parse DATABASE d or TABLE t, …"""
+def parse_subject(words: Words) -> tuple[bool, str | None, tuple[TableName, ...]]:
+    """Parse CLUSTER, DATABASE d or TABLE t, …  Return whether it is the cluster, the database, and the tables."""
+    if words.take("CLUSTER"):
+        return True, None, ()
     if words.take("DATABASE"):
-        return words.word(), ()
+        return False, words.word(), ()
     tables: list[TableName] = []
     if words.take("TABLE") or words.take("TABLES"):
         tables.append(words.name())
         while words.take(","):
             tables.append(words.name())
-    return None, tuple(tables)
+    return False, None, tuple(tables)

@@ -1,6 +1,6 @@
 """Parses statements about schedules of backups, in CockroachDB's words.
 
-CREATE SCHEDULE [IF NOT EXISTS] name FOR BACKUP [DATABASE d | TABLE t, …] INTO 'directory or URL' RECURRING '@hourly'
+CREATE SCHEDULE [IF NOT EXISTS] name FOR BACKUP [CLUSTER | DATABASE d | TABLE t, …] INTO 'directory or URL' RECURRING '@hourly'
     [FULL BACKUP '@daily' | ALWAYS] [WITH (key_file = 'path')]
 ALTER BACKUP SCHEDULE name EXECUTE IMMEDIATELY
 PAUSE, RESUME, DROP SCHEDULE [IF EXISTS] name     SHOW SCHEDULES
@@ -71,12 +71,12 @@ def _create(words: Words) -> CreateScheduleStatement:
     if_not_exists = words.take("IF", "NOT", "EXISTS")
     name = words.word()
     words.expect("FOR", "BACKUP")
-    database, tables = parse_subject(words)
+    is_cluster, database, tables = parse_subject(words)
     words.expect("INTO")
     place = words.string()
     words.expect("RECURRING")
     recurring, full = words.string(), None
     if words.take("FULL", "BACKUP") and not words.take("ALWAYS"):
         full = words.string()
-    backup = BackupStatement(place=place, database=database, tables=tables, key_file=key_file_at_end(words))
+    backup = BackupStatement(place=place, database=database, tables=tables, is_cluster=is_cluster, key_file=key_file_at_end(words))
     return CreateScheduleStatement(name=name, backup=backup, recurring=recurring, full=full, if_not_exists=if_not_exists)
