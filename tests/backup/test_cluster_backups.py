@@ -3,6 +3,7 @@
 import base64
 import json
 import os
+import re
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
@@ -33,7 +34,7 @@ IN_SHOP = """
     ALTER DEFAULT PRIVILEGES FOR ROLE ann GRANT SELECT ON TABLES TO staff; INSERT INTO orders (who) VALUES ('ann'), ('bob')
 """
 FACTS = (
-    "SELECT rolname, rolsuper, rolcanlogin, rolconnlimit, rolvaliduntil, rolpassword, shobj_description(oid, 'pg_authid') FROM pg_authid",
+    "SELECT rolname, rolsuper, rolcanlogin, rolconnlimit, rolvaliduntil, shobj_description(oid, 'pg_authid') FROM pg_authid",
     "SELECT roleid::regrole::text, member::regrole::text, admin_option FROM pg_auth_members",
     "SELECT datname, pg_get_userbyid(datdba), datacl::text, datistemplate, datallowconn FROM pg_database",
     "SELECT datname, setrole::regrole::text, setconfig::text FROM pg_db_role_setting LEFT JOIN pg_database d ON d.oid = setdatabase",
@@ -57,6 +58,12 @@ def run_in(connection: Connection, database: str, text: str) -> None:
 def facts(connection: Connection) -> list[list[str]]:
     """Return what a cluster says about its roles, databases and settings."""
     return [sorted(map(str, rows(connection, text))) for text in FACTS]
+
+
+def passwords(connection: Connection, place: Path) -> dict[str, str | None]:
+    """Return the verifiers by role, which only a backup shows."""
+    connection.execute(f"BACKUP CLUSTER INTO '{place}'")
+    return {role["name"]: role["password"] for role in json.loads((place / "backup.json").read_text())["cluster"]["roles"]}
 
 
 def now(connection: Connection) -> int:
@@ -192,14 +199,18 @@ def test_only_superusers_back_up_and_restore_the_cluster(source: Connection, tmp
 
 @pytest.mark.long
 def test_roles_of_the_empty_cluster_stay_or_are_replaced(source: Connection, empty: Connection, tmp_path: Path) -> None:
-    source.execute(f"BACKUP CLUSTER INTO '{tmp_path}/b'")
+    saved = passwords(source, tmp_path / "b")
     empty.execute("ALTER ROLE root PASSWORD 'of the new cluster'; CREATE ROLE admin SUPERUSER LOGIN; CREATE ROLE staff LOGIN")
     empty.execute("""CREATE DATABASE "shop (restoring)"; SET ROLE admin""")
     run_in(empty, "shop (restoring)", "CREATE TABLE left_by_a_dead_node (id INT)")
+    own = passwords(empty, tmp_path / "own")
+    assert '"shop (restoring)" was left out' in empty.notices[-1]
     empty.execute(f"RESTORE CLUSTER FROM '{tmp_path}/b'")
     assert "these roles existed, and are now as in the backup: staff" in empty.notices[-1]
-    found = rows(empty, "SELECT rolname, rolcanlogin, rolpassword IS NOT NULL FROM pg_authid WHERE rolname !~ '^pg_' ORDER BY 1")
-    assert found == [("admin", True, False), ("ann", True, True), ("root", True, True), ("staff", False, False)]
+    found = rows(empty, "SELECT rolname, rolcanlogin FROM pg_authid WHERE rolname !~ '^pg_' ORDER BY 1")
+    assert found == [("admin", True), ("ann", True), ("root", True), ("staff", False)]
+    assert None not in (saved["ann"], own["root"])
+    assert passwords(empty, tmp_path / "after") == {"admin": None, "ann": saved["ann"], "root": own["root"], "staff": None}
     for text in (FACTS[1], FACTS[2]):
         assert sorted(rows(empty, text)) == sorted(rows(source, text))
 
@@ -315,3 +326,15 @@ def test_a_schedule_backs_up_the_cluster(source: Connection, empty: Connection, 
     assert [(row[1], row[5]) for row in rows(source, f"SHOW BACKUPS IN {place} {key}")] == [("cluster", 1)]
     empty.execute(f"RESTORE CLUSTER FROM LATEST IN {place} {key}")
     assert facts(empty) == facts(source)
+
+
+@pytest.mark.long
+def test_the_examples_of_the_manual_run(source: Connection, empty: Connection, tmp_path: Path) -> None:
+    page = (Path(__file__).parents[2] / "docs/backups.md").read_text()
+    blocks = re.findall(r"```text\n(.*?)```", page.replace("'/backups", f"'{tmp_path}"), re.DOTALL)
+    moment = ""
+    for statement in "".join(blocks).splitlines():
+        connection = empty if statement.startswith("RESTORE CLUSTER") else source
+        cursor = connection.execute(statement.replace("2026-01-31 12:00", moment))
+        moment = moment or str(cursor.fetchall()[0][3])
+    assert rows(empty, "TABLE orders", "shop") == rows(source, "TABLE orders", "earlier") == rows(source, "TABLE orders")

@@ -42,6 +42,7 @@ class Servers:
         """Its connection string."""
         self.python = python
         """The command that runs Python with the nodes' version of dsdb."""
+        self.launcher = (*python, "-m", _NODE_MODULE)
         self.is_spoilt = False
         """Whether the next life needs a new cluster."""
         self.cluster = self._start_cluster()
@@ -52,7 +53,7 @@ class Servers:
 
     def _start_cluster(self) -> ProcessCluster:
         shutil.rmtree(self.directory / "nodes", ignore_errors=True)
-        cluster = ProcessCluster(self.directory / "nodes", nodes=NODES, launcher=(*self.python, "-m", _NODE_MODULE))
+        cluster = ProcessCluster(self.directory / "nodes", nodes=NODES, launcher=self.launcher)
         try:
             cluster.wait_replicated(NODES)
             with dsdb.connect(cluster.url, autocommit=True) as connection:
@@ -65,11 +66,7 @@ class Servers:
 
     def connect(self, driver: str, node: int, database: str = DATABASE, options: str = "") -> Client:
         """Connect to a node, counted from 1.  options: as libpq has them; not for the native driver."""
-        address = self.cluster.nodes[node - 1].address
-        if driver == "native":
-            return NativeClient(address, database)
-        host, port = address.split(":")
-        return PsycopgClient(f"host={host} port={port} sslmode=disable gssencmode=disable", database, driver, options)
+        return connect(self.cluster.nodes[node - 1].address, driver, database, options)
 
     @contextlib.contextmanager
     def deadline(self) -> Iterator[threading.Event]:
@@ -110,6 +107,14 @@ class Servers:
         self.cluster, self.is_spoilt = self._start_cluster(), False
         with dsdb.connect(self.cluster.url, autocommit=True) as connection:
             _renew(connection, "defaultdb")
+
+
+def connect(address: str, driver: str, database: str = DATABASE, options: str = "") -> Client:
+    """Connect to a node of dsdb by its address."""
+    if driver == "native":
+        return NativeClient(address, database)
+    host, port = address.split(":")
+    return PsycopgClient(f"host={host} port={port} sslmode=disable gssencmode=disable", database, driver, options)
 
 
 def _renew(connection: psycopg.Connection | Connection, own: str, force: str = "") -> None:

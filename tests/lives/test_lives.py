@@ -22,7 +22,7 @@ COPIES = r"""
 a> CREATE TYPE mood AS ENUM ('calm', 'open')
 a> CREATE TABLE "Order" (id serial PRIMARY KEY, m mood DEFAULT 'open', at timestamptz CHECK (at < now()))
 b> INSERT INTO "Order" (id, at) SELECT i, '2020-03-01' FROM generate_series(1, 20) AS series (i)
-\backup
+\backup CLUSTER
 \feed 'public."Order"' 0
 \mark
 \moment
@@ -31,6 +31,7 @@ b> DELETE FROM "Order" WHERE id % 2 = 0
 \past 1
 \increment
 \restore_moment
+\restore_cluster
 \dump parquet
 \pg_dump out ""
 \health

@@ -4,12 +4,13 @@ import contextlib
 import subprocess
 from collections.abc import Iterator
 
+from dsdb.cli.processes import ProcessCluster
 from tests.lives.contents import expect_contents, read_contents
 from tests.lives.draw import Draw, kind
 from tests.lives.families.past import Moment, timestamp_now
 from tests.lives.life import SESSION_START, DifferenceError, Life, command, expect_rows, without_names
 from tests.lives.script import Command, call
-from tests.lives.servers import DATABASE
+from tests.lives.servers import DATABASE, connect
 
 COPY = "copied"
 """The database into which copies go."""
@@ -25,6 +26,7 @@ class Chain:
 
     def __init__(self) -> None:
         self.folder = ""
+        self.is_cluster = False
         self.last: Moment | None = None
         """That of the last backup."""
         self.began = 0
@@ -63,7 +65,7 @@ def _compare_copy(life: Life, moment: Moment, kinds: str) -> None:
 def back_up(draw: Draw) -> Iterator[Command]:
     chain = draw.life.memory(Chain)
     if chain.last is None or draw.chance(0.15):
-        yield call("backup")
+        yield call("backup", "CLUSTER") if len(draw.life.script) % 2 else call("backup")
     elif draw.chance(0.5):
         yield call("moment")
         return
@@ -80,13 +82,14 @@ def restore_earlier(draw: Draw) -> Iterator[Command]:
         yield call("increment")
         yield call("restore_moment")
     elif chain.last:
-        yield call("restore")
+        yield call("restore_cluster" if chain.is_cluster else "restore")
 
 
 @command
-def backup(life: Life) -> None:
+def backup(life: Life, subject: str = "") -> None:
     chain, folder = life.memory(Chain), str(life.directory / f"backup{len(life.script)}")
-    life.ask(f"BACKUP INTO '{folder}'")
+    life.ask(f"BACKUP {subject} INTO '{folder}'")
+    chain.is_cluster = subject == "CLUSTER"
     chain.folder, chain.began, chain.between, chain.last = folder, len(life.script), [], _moment(life)
 
 
@@ -114,10 +117,26 @@ def restore(life: Life) -> str | None:
         return "skipped"
     life.ask(f"CHECK BACKUP '{chain.folder}'")
     with copy_of(life):
-        answer = life.ask(f"RESTORE FROM '{chain.folder}' INTO {COPY}", or_else=_for_dropped_roles(life, chain.last))
+        answer = life.ask(f"RESTORE DATABASE {DATABASE} FROM '{chain.folder}' INTO {COPY}", or_else=_for_dropped_roles(life, chain.last))
         if not answer.sqlstate:
             _compare_copy(life, chain.last, "rvmS")
     return answer.sqlstate
+
+
+@command
+def restore_cluster(life: Life) -> str | None:
+    """Restore the last backup into a new node.  It has the roles of that moment, so the copy has no excuse for a difference."""
+    chain = life.memory(Chain)
+    if chain.last is None or not chain.is_cluster:
+        return "skipped"
+    directory, launcher = life.directory / f"restored{len(life.script)}", life.servers.launcher
+    with contextlib.closing(ProcessCluster(directory, nodes=1, launcher=launcher)) as restored:
+        with contextlib.closing(connect(restored.nodes[0].address, "psycopg", "defaultdb")) as client:
+            life.ask(f"RESTORE CLUSTER FROM '{chain.folder}'", client)
+        with contextlib.closing(connect(restored.nodes[0].address, "psycopg")) as client:
+            client.run(SESSION_START)
+            expect_contents(read_contents(life, chain.last.schema, client), chain.last.contents)
+    return None
 
 
 def _for_dropped_roles(life: Life, moment: Moment) -> list[str]:
@@ -135,7 +154,8 @@ def restore_moment(life: Life) -> str | None:
     with copy_of(life):
         allowed = [NOT_COVERED] if life.has_run(SCHEMA_CHANGES, chain.began) else []
         allowed += _for_dropped_roles(life, wanted)
-        answer = life.ask(f"RESTORE FROM '{chain.folder}' AS OF SYSTEM TIME {wanted.timestamp} INTO {COPY}", or_else=allowed)
+        text = f"RESTORE DATABASE {DATABASE} FROM '{chain.folder}' AS OF SYSTEM TIME {wanted.timestamp} INTO {COPY}"
+        answer = life.ask(text, or_else=allowed)
         if not answer.sqlstate:
             # Sequences are not transactional, so they have no state at a past moment.
             _compare_copy(life, wanted, "rvm")
