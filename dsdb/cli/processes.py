@@ -17,6 +17,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+from dsdb.cli.deployment.option_sources import without_options
+
 START_S = 90.0
 """Time for a node to start serving.  It takes a second or two, but much longer on a busy machine."""
 STOP_S = 30.0
@@ -120,7 +122,9 @@ class NodeProcess:
         # Ctrl-C reaches the process group in the foreground.
         group: dict[str, Any] = {} if self._hears_terminal else {"process_group": 0}
         with _signals_held_back():
-            self._process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, **group)
+            self._process = subprocess.Popen(
+                command, env=without_options(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, **group
+            )
         threading.Thread(target=self._read, args=(self._process, self._serves), daemon=True).start()
 
     def wait_serving(self, *, patience_s: float = START_S) -> "NodeProcess":

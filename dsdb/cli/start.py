@@ -5,31 +5,27 @@ second signal: end at once
 an event loop that stands still: end after --stall-limit, or soon after a signal (`dsdb.env.watchdog`)
 SIGHUP: with certificates, read their files again now; without them, as SIGTERM, since the terminal is gone
 
-Invariants:
-- One process at a time writes a store's log.
-- The log's last line tells how the process ended: LAST_WORDS, or the fatal error of a library or the interpreter.  SIGKILL and a loss of
-  power leave no such line; the next process with this store then says so.
+Not here: options from a file and the environment, and the log (`deployment`).
 """
 
 import contextlib
-import faulthandler
 import gc
-import io
 import ipaddress
 import logging
-import logging.handlers
 import os
 import signal
 import sys
 import threading
 from collections.abc import Sequence
 from pathlib import Path
-from typing import NoReturn, TextIO
+from typing import NoReturn
 
 import click
 import msgspec
 import trio
 
+from dsdb.cli.deployment.node_log import FORMATS, LEVELS, close_log, log_path, open_log, tell
+from dsdb.cli.deployment.option_sources import ConfiguredCommand
 from dsdb.cli.garbage_collector import SettledHeap
 from dsdb.cli.key_options import key_options, key_source
 from dsdb.coordinator.coordinator import DEAD_AFTER_S
@@ -41,13 +37,9 @@ from dsdb.node.http.access import checked_origin
 from dsdb.node.node import Node
 from dsdb.node.node_config import DEFAULT_HTTP_PORT, DEFAULT_PORT, QUERY_BYTES, NodeConfig, PythonConfig, StartError
 from dsdb.node.shutdown_notice import describe_shutdown
-from dsdb.rpc.peer import REFUSALS
 from dsdb.storage.encryption.encrypted_store import EncryptedStore, check_plain
 from dsdb.storage.encryption.secret_key import KeySource
 from dsdb.storage.errors import DiskError, DiskFullError, OpenFilesError, StorageError
-
-if sys.platform != "win32":
-    import fcntl
 
 SWITCH_INTERVAL_S = 0.0005
 """How long a thread of the engine or the disk may keep the event loop waiting.  Python's 5 ms would halve the durable writes."""
@@ -61,13 +53,8 @@ QUICK_STOP_S = 2.0
 """The same after a second signal."""
 FAILED_STOP_S = 1.0
 """The same after the store has failed.  Usually the node has closed it long before, but a broken disk may hang."""
-LAST_WORDS = "the process ends with code"
 ENDING_SIGNALS = ("SIGTERM", "SIGINT", "SIGQUIT", "SIGXCPU")
 """Signals that stop the node."""
-LOG_BYTES_MAX, LOG_FILES = 16 * 1024 * 1024, 5
-"""Size of a store's log file, and how many old ones are kept."""
-LINE_BYTES_MAX = 4096
-"""Bytes at the end of a log that are searched for LAST_WORDS."""
 
 log = logging.getLogger("dsdb")
 _last_duties = contextlib.ExitStack()
@@ -106,10 +93,11 @@ def _check_loopback(address: Address) -> None:
         raise ValueError(
             f"{address} is reachable from other machines: give --certs-dir with certificates (`dsdb cert` makes them), "
             "or say --insecure if everybody in the network may read and change everything"
+            + ("; nodes read DSDB_NODE_CERTS_DIR, and only clients DSDB_CERTS_DIR" if "DSDB_CERTS_DIR" in os.environ else "")
         )
 
 
-@click.command("start")
+@click.command("start", cls=ConfiguredCommand)
 @click.option(
     "--store", type=click.Path(path_type=Path, file_okay=False), default=Path("dsdb-data"), show_default=True, help="Data directory."
 )
@@ -187,6 +175,9 @@ def _check_loopback(address: Address) -> None:
     metavar="MIB",
     help="Memory of each of these processes.",
 )
+@click.option("--log-level", type=click.Choice(LEVELS, case_sensitive=False), default="info", show_default=True, help="Least level to log.")
+@click.option("--log-format", type=click.Choice(FORMATS), default="text", show_default=True, help="json: one object a line.")
+@click.option("--log-stderr", is_flag=True, help="Write the log also to standard error, for journald or a container's log.")
 @click.option("--insecure", is_flag=True, help="No TLS, also at addresses that other machines can reach.")
 def start_command(
     store: Path,
@@ -208,6 +199,9 @@ def start_command(
     python_workers: int,
     python_timeout: float,
     python_memory: int,
+    log_level: str,
+    log_format: str,
+    log_stderr: bool,
     insecure: bool,
 ) -> None:
     """Start a node: found a cluster, restart the store's own, or (--join) join one."""
@@ -239,7 +233,7 @@ def start_command(
     config = _with_readable_store(config, key)
     # Backups and changefeeds contain rows, so only the node's user may read their files, as those of the store.
     os.umask(0o077)
-    _log_to(config)
+    open_log(config.store, level=log_level, format=log_format, to_stderr=log_stderr)
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     # Exempt the imported objects: a full collection of them stops the interpreter for 100 ms, every few seconds under load.
     gc.collect()
@@ -297,8 +291,7 @@ def _end_stalled(reason: str | None) -> NoReturn:
     with _failing:
         if reason is None:
             _leave(0)
-        with contextlib.suppress(OSError):  # the terminal may be gone
-            click.echo(f"dsdb: the node ends, because {reason}; its log has the stack.", err=True)
+        tell(f"the node ends, because {reason}; its log has the stack.", err=True, is_logged=False)
         _leave(EXIT_UNEXPECTED)
 
 
@@ -307,16 +300,16 @@ def _told(error: BaseException) -> int:
     first = _first(error)
     if isinstance(first, StartError):
         log.error("%s", first)
-        click.echo(f"dsdb: {first}", err=True)
+        tell(str(first), err=True)
         return 1
     if isinstance(first, KeyboardInterrupt):
         return 128 + signal.SIGINT
     if (trouble := _disk_trouble(error)) is not None:
         log.critical("%s", trouble)
-        click.echo(f"dsdb: {trouble}", err=True)
+        tell(trouble, err=True)
         return EXIT_UNEXPECTED
     log.critical("the node ends by an error that nobody expected", exc_info=error)
-    click.echo(f"dsdb: the node ends by an error that nobody expected: {type(first).__name__}: {first}; its log has more.", err=True)
+    tell(f"the node ends by an error that nobody expected: {type(first).__name__}: {first}; its log has more.", err=True)
     return EXIT_UNEXPECTED
 
 
@@ -338,8 +331,7 @@ def _disk_trouble(error: BaseException) -> str | None:
 
 def _leave(code: int) -> NoReturn:
     """End the process without the interpreter's clean-up, in which the engine's bindings would report every object left."""
-    log.info("%s %d", LAST_WORDS, code)
-    logging.shutdown()
+    close_log(code)
     _last_duties.close()
     sys.stdout.flush()
     sys.stderr.flush()
@@ -357,12 +349,12 @@ async def _serve(config: NodeConfig, watchdog: Watchdog) -> None:
     install_poller()
     node = Node(config)
     if config.join:
-        click.echo(f"dsdb: asks {', '.join(map(str, config.join))} for the cluster (--join)")
+        tell(f"asks {', '.join(map(str, config.join))} for the cluster (--join)", is_logged=False)
     node.on_store_failure = _fail_soon
     async with trio.open_nursery() as nursery:
         names = ENDING_SIGNALS if config.certs_dir is not None else (*ENDING_SIGNALS, "SIGHUP")
         nursery.start_soon(watchdog.run)
-        await nursery.start(_obey_signals, node, names, nursery.cancel_scope, watchdog, _log_path(config))
+        await nursery.start(_obey_signals, node, names, nursery.cancel_scope, watchdog, log_path(config.store))
         if config.certs_dir is not None and hasattr(signal, "SIGHUP"):
             nursery.start_soon(_read_certificates_on_hangup, node)
         await nursery.start(node.run)
@@ -370,12 +362,12 @@ async def _serve(config: NodeConfig, watchdog: Watchdog) -> None:
         nursery.start_soon(SettledHeap(node.announce_pause).run)
         gc.enable()
         where = "in memory" if config.store is None else f"in {config.store}"
-        click.echo(f"dsdb: node {node.node_id} serves at {node.address}, data {where}")
+        tell(f"node {node.node_id} serves at {node.address}, data {where}")
         if node.has_founded:
-            click.echo("dsdb: this is the first node of a new cluster; --join would add it to another one")
+            tell("this is the first node of a new cluster; --join would add it to another one")
         if node.http_address is not None:
             scheme = "http" if config.certs_dir is None else "https"
-            click.echo(f"dsdb: console, metrics and health at {scheme}://{node.http_address}/")
+            tell(f"console, metrics and health at {scheme}://{node.http_address}/", is_logged=False)
         await node.ended.wait()
         nursery.cancel_scope.cancel()
 
@@ -391,7 +383,7 @@ async def _obey_signals(
     names: Sequence[str],
     scope: trio.CancelScope,
     watchdog: Watchdog,
-    log_path: Path | None,
+    log_file: Path | None,
     *,
     task_status: trio.TaskStatus[None],
 ) -> None:
@@ -400,7 +392,7 @@ async def _obey_signals(
     scope: everything that runs, also the start of the node.  watchdog: obeys the signals if the loop stands still.
     """
     numbers = [getattr(signal, name) for name in names if hasattr(signal, name)]
-    with trio.open_signal_receiver(*numbers) as signals, watchdog.obeying(numbers, log_path):
+    with trio.open_signal_receiver(*numbers) as signals, watchdog.obeying(numbers, log_file):
         task_status.started()
         count = 0
         async for number in signals:
@@ -415,86 +407,7 @@ async def _obey_signals(
             node.stop()
             if (left := describe_shutdown(node.parts)) is not None:
                 log.info("%s", left)
-                with contextlib.suppress(OSError):  # the terminal may be gone
-                    click.echo(f"dsdb: {left}")
-
-
-class _LogFile(logging.handlers.RotatingFileHandler):
-    """The store's log.  Fatal errors of libraries and the interpreter go there, too.
-
-    The file is locked while it is open.  Raises BlockingIOError if another process has it.
-    """
-
-    def _open(self) -> io.TextIOWrapper:
-        stream = super()._open()
-        if sys.platform != "win32":
-            try:
-                fcntl.flock(stream, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
-                stream.close()
-                raise
-            except OSError:
-                pass  # some network file systems have no locks
-        _log_faults_to(stream)
-        return stream
-
-    def handleError(self, record: logging.LogRecord) -> None:
-        """Write a line that the disk does not take to the terminal."""
-        if isinstance(sys.exc_info()[1], OSError):
-            with contextlib.suppress(OSError):
-                sys.stderr.write(f"{self.format(record)}\n")
-        else:
-            super().handleError(record)
-
-
-def _log_faults_to(stream: TextIO) -> None:
-    """Have the stacks of all threads written to a stream at a fatal error, and at SIGUSR2."""
-    faulthandler.enable(stream)
-    if sys.platform != "win32":
-        faulthandler.register(signal.SIGUSR2, stream)
-
-
-def _log_path(config: NodeConfig) -> Path | None:
-    return None if config.store is None else config.store / "dsdb.log"
-
-
-def _log_to(config: NodeConfig) -> None:
-    """Send log lines to the store's file, or to the terminal for a node in memory."""
-    handler: logging.Handler = logging.StreamHandler()
-    left = None
-    if (path := _log_path(config)) is None:
-        _log_faults_to(sys.stderr)
-    else:
-        try:
-            path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            handler = _LogFile(path, maxBytes=LOG_BYTES_MAX, backupCount=LOG_FILES)
-            left = _last_line(path)
-        except BlockingIOError:
-            click.echo(f"dsdb: the store {config.store} is in use by another process.", err=True)
-            sys.exit(1)
-        except OSError as error:
-            click.echo(f"dsdb: the store {config.store} cannot be written: {error.strerror}.", err=True)
-            sys.exit(1)
-    handler.setFormatter(logging.Formatter("%(asctime)s.%(msecs)03d %(levelname)s %(name)s: %(message)s", "%Y-%m-%d %H:%M:%S"))
-    root = logging.getLogger()
-    root.addHandler(handler)
-    root.setLevel(logging.INFO)
-    if config.store is not None:
-        at_terminal = logging.StreamHandler()
-        at_terminal.setFormatter(logging.Formatter("dsdb: %(message)s"))
-        REFUSALS.addHandler(at_terminal)
-    threading.excepthook = lambda args: log.critical("a thread ended by an error: %s", args.thread, exc_info=args.exc_value)
-    if left and LAST_WORDS not in left:
-        log.warning("the process before this one was killed, or the machine lost its power, unless the lines above say why it ended")
-
-
-def _last_line(path: Path) -> str:
-    """Return the last line of a log, or an empty one."""
-    if not path.exists():
-        return ""
-    with path.open("rb") as file:
-        file.seek(max(path.stat().st_size - LINE_BYTES_MAX, 0))
-        return (file.read().splitlines() or [b""])[-1].decode(errors="replace")
+                tell(left)
 
 
 def _first(error: BaseException) -> BaseException:

@@ -13,7 +13,7 @@ import pytest
 
 import dsdb
 from dsdb.cli.processes import NodeProcess, ProcessCluster
-from dsdb.cli.start import LAST_WORDS
+from dsdb.cli.deployment.node_log import LAST_WORDS
 from tests.cluster.cut_cluster import SLEEP, ask, wait_until
 from tests.cluster.writer import Writer
 

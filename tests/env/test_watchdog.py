@@ -16,7 +16,8 @@ from pathlib import Path
 import pytest
 
 import dsdb
-from dsdb.cli.start import EXIT_UNEXPECTED, LAST_WORDS
+from dsdb.cli.deployment.node_log import LAST_WORDS
+from dsdb.cli.start import EXIT_UNEXPECTED
 from dsdb.env import watchdog
 from dsdb.node.embedded import open_embedded
 
