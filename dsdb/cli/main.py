@@ -12,6 +12,7 @@ import click
 
 _COMMANDS = {
     "start": ("dsdb.cli.start", "start_command"),
+    "init": ("dsdb.cli.deployment.init", "init_command"),
     "sql": ("dsdb.cli.shell.command", "sql_command"),
     "import": ("dsdb.cli.import_export", "import_command"),
     "export": ("dsdb.cli.import_export", "export_command"),

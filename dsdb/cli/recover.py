@@ -104,10 +104,8 @@ async def _recover(addresses: "Sequence[Address]", yes: bool, certs_dir: Path | 
 
 def _recovery_client(certs_dir: Path | None) -> "RecoveryClient":
     from dsdb.env import SystemClock, TcpNetwork, TlsNetwork
-    from dsdb.kv.ids import NodeId
+    from dsdb.node.cluster.founding import peers_of_stranger
     from dsdb.node.cluster.lost_quorums import RecoveryClient
-    from dsdb.rpc import Peers
-    from dsdb.rpc.server import Hello
     from dsdb.tls.credentials import NodeCredentials
     from dsdb.tls.errors import CertificateError
 
@@ -115,13 +113,7 @@ def _recovery_client(certs_dir: Path | None) -> "RecoveryClient":
         network = TcpNetwork() if certs_dir is None else TlsNetwork(NodeCredentials(certs_dir))
     except CertificateError as error:
         raise click.UsageError(str(error)) from error
-
-    def peers_of(address: "Address") -> Peers:
-        peers = Peers(network, SystemClock(), address_of=lambda _: address)
-        peers.hello = Hello("", NodeId(0))
-        return peers
-
-    return RecoveryClient(peers_of)
+    return RecoveryClient(lambda address: peers_of_stranger(network, SystemClock(), address))
 
 
 def _show(lost: "Sequence[LostRange]", states: "Sequence[RecoveryState]") -> None:

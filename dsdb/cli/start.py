@@ -33,6 +33,7 @@ from dsdb.env import Address, memory_bytes, parse_address
 from dsdb.env.clock import LoopClock
 from dsdb.env.poller import install_poller
 from dsdb.env.watchdog import STALL_LIMIT_S, Watchdog
+from dsdb.node.cluster.founding import WAITS
 from dsdb.node.http.access import checked_origin
 from dsdb.node.node import Node
 from dsdb.node.node_config import DEFAULT_HTTP_PORT, DEFAULT_PORT, QUERY_BYTES, NodeConfig, PythonConfig, StartError
@@ -97,6 +98,19 @@ def _check_loopback(address: Address) -> None:
         )
 
 
+def _check_together(config: NodeConfig, key: KeySource | None, *, insecure: bool) -> None:
+    """Refuse options that contradict each other.  Raises ValueError."""
+    if config.certs_dir is not None and insecure:
+        raise ValueError("--certs-dir turns TLS on and --insecure turns it off: say one of them")
+    if key is not None and config.store is None:
+        raise ValueError("--memory keeps no store that a key could encrypt")
+    if config.waits_for_init and not config.join:
+        raise ValueError("--wait-for-init needs --join with the addresses of the first nodes, the same list at each of them")
+    for address in (config.listen, config.advertise, config.http):
+        if address is not None and config.certs_dir is None and not insecure:
+            _check_loopback(address)
+
+
 @click.command("start", cls=ConfiguredCommand)
 @click.option(
     "--store", type=click.Path(path_type=Path, file_okay=False), default=Path("dsdb-data"), show_default=True, help="Data directory."
@@ -107,6 +121,7 @@ def _check_loopback(address: Address) -> None:
 )
 @click.option("--advertise", default=None, help="HOST:PORT at which other nodes reach this one; default: that of --listen.")
 @click.option("--join", default=None, help="HOST:PORT[,HOST:PORT…] of nodes of the cluster to join.")
+@click.option("--wait-for-init", is_flag=True, help="With an empty store, wait until `dsdb init` founds the cluster of the nodes of --join.")
 @click.option(
     "--http",
     default=f"127.0.0.1:{DEFAULT_HTTP_PORT}",
@@ -185,6 +200,7 @@ def start_command(
     listen: str,
     advertise: str | None,
     join: str | None,
+    wait_for_init: bool,
     http: str,
     http_origin: tuple[str, ...],
     locality: str | None,
@@ -211,6 +227,7 @@ def start_command(
             listen=parse_address(listen, default_port=DEFAULT_PORT),
             advertise=parse_address(advertise, default_port=DEFAULT_PORT) if advertise else None,
             join=_addresses(join),
+            waits_for_init=wait_for_init,
             http=None if http == "off" else parse_address(http, default_port=DEFAULT_HTTP_PORT),
             http_origins=tuple(map(checked_origin, http_origin)),
             locality=_locality(locality),
@@ -220,14 +237,8 @@ def start_command(
             query_bytes=query_memory << 20,
             python=PythonConfig(workers=python_workers, timeout_s=python_timeout, memory_bytes=python_memory << 20) if python else None,
         )
-        if certs_dir is not None and insecure:
-            raise ValueError("--certs-dir turns TLS on and --insecure turns it off: say one of them")
         key = key_source(key_file, key_command)
-        if key is not None and memory:
-            raise ValueError("--memory keeps no store that a key could encrypt")
-        for address in (config.listen, config.advertise, config.http):
-            if address is not None and certs_dir is None and not insecure:
-                _check_loopback(address)
+        _check_together(config, key, insecure=insecure)
     except ValueError as error:
         raise click.UsageError(str(error)) from error
     config = _with_readable_store(config, key)
@@ -351,6 +362,7 @@ async def _serve(config: NodeConfig, watchdog: Watchdog) -> None:
     if config.join:
         tell(f"asks {', '.join(map(str, config.join))} for the cluster (--join)", is_logged=False)
     node.on_store_failure = _fail_soon
+    node.on_waiting = lambda: tell(WAITS)
     async with trio.open_nursery() as nursery:
         names = ENDING_SIGNALS if config.certs_dir is not None else (*ENDING_SIGNALS, "SIGHUP")
         nursery.start_soon(watchdog.run)

@@ -13,6 +13,7 @@ Invariants:
 """
 
 import logging
+from typing import Protocol
 
 import trio
 
@@ -32,8 +33,7 @@ from dsdb.protocol.postgres.messages import (
 from dsdb.rpc import RpcServer
 from dsdb.rpc.frames import RPC_MAGIC
 from dsdb.session.log_ins import Client
-from dsdb.session.server import SessionServer
-from dsdb.sql.errors import InvalidAuthorizationError
+from dsdb.sql.errors import InvalidAuthorizationError, SqlError
 from dsdb.tls.credentials import NodeCredentials
 from dsdb.tls.identity import Identity
 from dsdb.tls.openssl_errors import CLOSED
@@ -53,11 +53,21 @@ _UNKNOWN_PROTOCOL = (
 )
 
 
+class Sessions(Protocol):
+    """Takes the connections of clients."""
+
+    async def serve(self, stream: NodeStream, first_bytes: bytes, *, client: Client) -> None:
+        """Serve one connection until it ends."""
+
+    async def refuse(self, stream: NodeStream, error: SqlError, data: bytes) -> None:
+        """Send a client the reason why it gets no session.  data: the bytes that the caller has read."""
+
+
 class ConnectionDispatcher:
     """Accepts connections and hands each to its protocol."""
 
     def __init__(
-        self, rpc: RpcServer, sessions: SessionServer, credentials: NodeCredentials | None, tasks: BackgroundTasks | None = None
+        self, rpc: RpcServer, sessions: Sessions, credentials: NodeCredentials | None, tasks: BackgroundTasks | None = None
     ) -> None:
         self._tasks = tasks or BackgroundTasks()
         self._rpc = rpc

@@ -13,7 +13,7 @@ import secrets
 import socket
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import trio
 
@@ -22,7 +22,8 @@ from dsdb.env.open_files import raise_limit
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import NodeId, RangeId, StoreId
 from dsdb.kv.requests import TransferLeaseRequest
-from dsdb.node.cluster.joining import MEET
+from dsdb.node.cluster.founding import WAITS, WaitingNode
+from dsdb.node.cluster.joining import MEET, JoinReply
 from dsdb.node.foreground import Foreground
 from dsdb.node.node_config import DRAIN_S, NodeConfig, StartError
 from dsdb.node.opening import OpenStore, open_store
@@ -79,6 +80,9 @@ class Node:
         self._random = chance or random.Random(secrets.randbits(64))
         self._stop_asked = trio.Event()
         self._misplaced = ""
+        self._is_waiting = False
+        self.on_waiting: Callable[[], None] = lambda: None
+        """Called when the node begins to wait for `dsdb init`."""
         self.has_founded = False
         """Whether this run has founded a cluster."""
         self.ended = trio.Event()
@@ -102,7 +106,12 @@ class Node:
         try:
             http = self._open_http()
             opened = await open_store(
-                self._config, self._engine, self._network, self._clock, lambda: f"{self._random.getrandbits(96):024x}"
+                self._config,
+                self._engine,
+                self._network,
+                self._clock,
+                lambda: f"{self._random.getrandbits(96):024x}",
+                partial(self._wait_for_init, listener),
             )
             try:
                 await self._serve(opened, listener, task_status)
@@ -162,6 +171,17 @@ class Node:
         self.address = listener.address
         return listener
 
+    async def _wait_for_init(self, listener: NodeListener) -> JoinReply | None:
+        """Return the ids that a cluster has given this node, or None if it is to found one.  Raises StartError."""
+        advertised = self._config.advertise or self.address
+        advertised = Address(advertised.host, advertised.port or self.address.port)
+        self._is_waiting = True
+        self.on_waiting()
+        try:
+            return await WaitingNode(advertised, self._config.join, self._network, self._clock, self._credentials).wait(listener)
+        finally:
+            self._is_waiting = False
+
     async def _serve(self, opened: OpenStore, listener: NodeListener, task_status: trio.TaskStatus[None]) -> None:
         parts = NodeParts(
             self._config, opened, self.address, self._clock, self._network, self._disk, self._worker, self._random, self._credentials
@@ -176,7 +196,9 @@ class Node:
                 ACCOUNT.set(Account(parts.sessions.memory))
                 await parts.start(nursery, partial(self._run_store, parts.store))
                 parts.tasks.start_soon(nursery, "latency of statements", Foreground(parts).run)
-                await self._check_join(parts)
+                # After `dsdb init` all nodes start at once, and would only wait for each other's answers.
+                if not (self._config.waits_for_init and (opened.is_founder or opened.nodes)):
+                    await self._check_join(parts)
                 if opened.is_founder:
                     self.has_founded = True
                     parts.rpc.on_misplaced = partial(self._stop_misplaced, parts)
@@ -218,14 +240,20 @@ class Node:
         if self._config.http is None:
             return None
         from dsdb.node.http.application import HttpApplication
+        from dsdb.node.http.liveness import Liveness
         from dsdb.node.http.metrics import NodeMetrics, families, health, metrics
         from dsdb.node.http.server import HttpServer
         from dsdb.node.http.statements import NodeStatements
 
+        def readiness() -> tuple[bool, dict[str, Any]]:
+            is_ready, body = health(self.parts)
+            return is_ready, {**body, "reason": WAITS} if self._is_waiting else body
+
         measured = NodeMetrics(lambda: metrics(self.parts), lambda: families(self.parts))
         application = HttpApplication(
-            lambda: health(self.parts),
+            readiness,
             measured,
+            liveness=Liveness(trio.lowlevel.current_trio_token(), self._clock, lambda: self.parts is not None).problem,
             runner=NodeStatements(lambda: self.parts, trio.lowlevel.current_trio_token()),
             host_names={self._config.http.host, (self._config.advertise or self._config.listen).host, socket.gethostname()},
             origins=self._config.http_origins,

@@ -3,24 +3,26 @@
 directory ── has an identity? ─ yes ─▶ restart (with --join, `node` checks that the cluster is the same)
                              └─ no ── --join? ─ yes ─▶ request ids from the cluster, write them
                                              └─ no ──▶ found a cluster
+
+With --wait-for-init, `cluster.founding` decides between the last two.
 """
 
 import logging
 import shutil
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from dsdb.env import Address, Clock, Network
+from dsdb.env import Clock, Network
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import NodeId, StoreId
+from dsdb.node.cluster.founding import peers_of_stranger
 from dsdb.node.cluster.joining import JoinReply, ask_to_join
 from dsdb.node.cluster.node_directory import NodeEntry
 from dsdb.node.node_config import NodeConfig, StartError
 from dsdb.node.store_directory import make_engine, open_engine
-from dsdb.rpc import Peers
-from dsdb.rpc.server import Hello
 from dsdb.sql.catalog.catalog_format import FIRST_FORMAT
 from dsdb.storage.engine import Engine
 from dsdb.storage.engine.memory import MemoryEngine
@@ -46,7 +48,12 @@ class OpenStore(NamedTuple):
 
 
 async def open_store(
-    config: NodeConfig, given: Engine | None, network: Network, clock: Clock, new_cluster_id: Callable[[], str]
+    config: NodeConfig,
+    given: Engine | None,
+    network: Network,
+    clock: Clock,
+    new_cluster_id: Callable[[], str],
+    wait_for_init: Callable[[], Awaitable[JoinReply | None]],
 ) -> OpenStore:
     """Restart, join or found.  given: an engine to use instead of the configured one.  Raises StartError with a sentence."""
     engine = given
@@ -61,7 +68,10 @@ async def open_store(
             log.info("restarting node %d of cluster %s", identity.node_id, identity.cluster_id)
             return OpenStore(engine, identity, (), None, is_founder=False, since=since)
         # Write nothing before the cluster has assigned the ids.
-        reply = await _join(config, network, clock) if config.join else None
+        if config.waits_for_init:
+            reply = await wait_for_init()
+        else:
+            reply = await _join(config, network, clock) if config.join else None
         if reply is None:
             identity = StoreIdentity(cluster_id=new_cluster_id(), node_id=NodeId(1), store_id=StoreId(1), created_ms=clock.wall_ms())
         else:
@@ -92,15 +102,10 @@ def _founded(config: NodeConfig, engine: Engine | None, identity: StoreIdentity,
 
 
 async def _join(config: NodeConfig, network: Network, clock: Clock) -> JoinReply:
-    def peers_of(address: Address) -> Peers:
-        peers = Peers(network, clock, address_of=lambda _: address)
-        peers.hello = Hello("", NodeId(0))
-        return peers
-
     others = tuple([address for address in config.join if address not in (config.listen, config.advertise)])
     if not others:
         raise StartError("--join names only this node's own address: name another node of the cluster, or leave --join out to found one.")
-    return await ask_to_join(network, peers_of, others, config.join_timeout_s)
+    return await ask_to_join(network, partial(peers_of_stranger, network, clock), others, config.join_timeout_s)
 
 
 @contextmanager

@@ -13,6 +13,7 @@ from dsdb.flow import (
 )
 from dsdb.node.activity import ACTIVITY, CANCEL
 from dsdb.node.cluster.administration import NODES, SET_NODE_STATE
+from dsdb.node.cluster.founding import INIT, serve_init_as_member
 from dsdb.node.cluster.joining import (
     CATALOG_RENEW,
     JOIN,
@@ -55,6 +56,7 @@ def serve_methods(parts: NodeParts) -> None:
     registry.serve_downloads(JOIN_PARTS, parts.joiner.serve)
     registry.serve_downloads(SURVEY, parts.statistics.surveys.serve)
     registry.serve_calls(LEADERS, parts.leaders.serve)
+    registry.serve_calls(INIT, serve_init_as_member)
     registry.serve_calls(JOIN, parts.membership.serve_join)
     registry.serve_calls(MEET, parts.membership.serve_meet)
     registry.serve_calls(CATALOG_RENEW, partial(serve_catalog_renew, parts.leases))

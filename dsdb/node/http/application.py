@@ -1,6 +1,7 @@
 """The ASGI application of the HTTP port.
 
     GET  /health, /metrics      for probes and Prometheus; need no log-in
+    GET  /health/ready          the same as /health; /health/live fails only if a restart would help
     GET  /                      the console for browsers, the content of /health for others
     GET  /console/FILE          its files; also alerts.yml for Prometheus, and grafana.json, a dashboard
     POST /console/sql           runs a text (`access` says who may), also for the console's own pages
@@ -80,11 +81,13 @@ class HttpApplication:
         health: Callable[[], tuple[bool, dict[str, Any]]],
         metrics: NodeMetrics,
         *,
+        liveness: Callable[[], str | None] = lambda: None,
         runner: StatementRunner | None = None,
         host_names: Collection[str] = (),
         origins: Collection[str] = (),
     ) -> None:
         self._health = health
+        self._liveness = liveness
         self._registry = CollectorRegistry()
         self._registry.register(metrics)
         self._runner = runner
@@ -118,14 +121,18 @@ class HttpApplication:
             await answer(HTTPStatus.OK, CONTENT_TYPE_LATEST, await trio.to_thread.run_sync(generate_latest, self._registry))
         elif path == "/" and "text/html" in headers.get("accept", "") and self._runner is not None:
             await answer(HTTPStatus.OK, _TYPES["html"], self._files[_PAGE])
-        elif path in ("/", "/health"):
-            is_healthy, body = await trio.to_thread.run_sync(self._health)
+        elif path in ("/", "/health", "/health/ready", "/health/live"):
+            is_healthy, body = await trio.to_thread.run_sync(self._live if path == "/health/live" else self._health)
             status = HTTPStatus.OK if is_healthy else HTTPStatus.SERVICE_UNAVAILABLE
             await answer(status, JSON, json.dumps(body, indent=2).encode() + b"\n")
         elif path.startswith("/console/") and (name := path.removeprefix("/console/")) in self._files:
             await answer(HTTPStatus.OK, _TYPES[name.rpartition(".")[2]], self._files[name])
         else:
             await answer(HTTPStatus.NOT_FOUND, "text/plain", b"There is /health and /metrics, and the console for browsers at / itself.\n")
+
+    def _live(self) -> tuple[bool, dict[str, Any]]:
+        problem = self._liveness()
+        return problem is None, {"status": "ok" if problem is None else "unavailable", "reason": problem}
 
     async def _log_in(self, host: str, receive: Receive, answer: "_Answer") -> None:
         request = await _read_request(receive, answer, LogInRequest)
