@@ -14,6 +14,7 @@ nav:
       - Changefeeds: changefeeds.md
   - Deployment:
       - Starting nodes: deployment/README.md
+      - systemd, Docker, Kubernetes: deployment/services.md
       - All cores: deployment/cores.md
   - Operations:
       - Running a cluster: operations.md

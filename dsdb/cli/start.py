@@ -121,7 +121,9 @@ def _check_together(config: NodeConfig, key: KeySource | None, *, insecure: bool
 )
 @click.option("--advertise", default=None, help="HOST:PORT at which other nodes reach this one; default: that of --listen.")
 @click.option("--join", default=None, help="HOST:PORT[,HOST:PORT…] of nodes of the cluster to join.")
-@click.option("--wait-for-init", is_flag=True, help="With an empty store, wait until `dsdb init` founds the cluster of the nodes of --join.")
+@click.option(
+    "--wait-for-init", is_flag=True, help="With an empty store, wait until `dsdb init` founds the cluster of the nodes of --join."
+)
 @click.option(
     "--http",
     default=f"127.0.0.1:{DEFAULT_HTTP_PORT}",

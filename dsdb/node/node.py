@@ -173,7 +173,7 @@ class Node:
 
     async def _wait_for_init(self, listener: NodeListener) -> JoinReply | None:
         """Return the ids that a cluster has given this node, or None if it is to found one.  Raises StartError."""
-        advertised = self._config.advertise or self.address
+        advertised = self._config.listed_as or self._config.advertise or self.address
         advertised = Address(advertised.host, advertised.port or self.address.port)
         self._is_waiting = True
         self.on_waiting()

@@ -52,6 +52,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Nodes of the cluster to join.  Without any, a new store founds a cluster."""
     waits_for_init: bool = False
     """A new store waits without a time limit: until it can join, or until `dsdb init` has it found the cluster."""
+    listed_as: Address | None = None
+    """The address by which the lists of --join name this node while it waits, such as a machine's shared port; None: the advertised one."""
     locality: tuple[tuple[str, str], ...] = ()
     """Where the node is, as (key, value) pairs from the widest tier to the narrowest."""
     dead_after_s: float = DEAD_AFTER_S

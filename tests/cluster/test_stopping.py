@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 import dsdb
-from dsdb.cli.processes import NodeProcess, ProcessCluster
 from dsdb.cli.deployment.node_log import LAST_WORDS
+from dsdb.cli.processes import NodeProcess, ProcessCluster
 from tests.cluster.cut_cluster import SLEEP, ask, wait_until
 from tests.cluster.writer import Writer
 

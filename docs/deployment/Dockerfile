@@ -1,0 +1,17 @@
+# From the root of the repository: docker build -f docs/deployment/Dockerfile -t dsdb .
+FROM python:3.12-slim
+RUN apt-get update && apt-get install -y --no-install-recommends tini && rm -rf /var/lib/apt/lists/*
+COPY pyproject.toml README.md LICENSE /src/
+COPY dsdb /src/dsdb
+RUN pip install --no-cache-dir /src
+RUN useradd --uid 10001 --user-group --create-home dsdb && install -d -o dsdb -g dsdb -m 700 /var/lib/dsdb
+USER 10001:10001
+WORKDIR /var/lib/dsdb
+ENV DSDB_STORE=/var/lib/dsdb/store
+ENV DSDB_LISTEN=0.0.0.0:7432
+ENV DSDB_HTTP=0.0.0.0:7480
+ENV DSDB_LOG_STDERR=true
+EXPOSE 7432 7480
+# The node must not be process 1, or its guard process could not kill it when it hangs.
+ENTRYPOINT ["tini", "--", "dsdb"]
+CMD ["start"]
