@@ -1,6 +1,6 @@
 """`python -m dsdb`: the same as the `dsdb` command."""
 
-import runpy
+from dsdb.cli.main import main
 
 if __name__ == "__main__":
-    runpy.run_module("dsdb.cli", run_name="__main__")
+    main(prog_name="dsdb")

@@ -20,6 +20,7 @@ from sqlglot import exp
 ROOT = Path(__file__).resolve().parent.parent
 
 FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
+    (("dsdb.__main__",), "`python -m dsdb`"),
     (("dsdb.cli",), "the commands; nobody imports them"),
     (("dsdb.sqlalchemy",), "SQLAlchemy's dialect over the driver"),
     (("dsdb",), "what `import dsdb` gives: the driver's names"),

@@ -111,7 +111,7 @@ class Node:
                 self._network,
                 self._clock,
                 lambda: f"{self._random.getrandbits(96):024x}",
-                partial(self._wait_for_init, listener),
+                partial(self._wait_for_init, listener) if self._config.waits_for_init else None,
             )
             try:
                 await self._serve(opened, listener, task_status)

@@ -53,9 +53,12 @@ async def open_store(
     network: Network,
     clock: Clock,
     new_cluster_id: Callable[[], str],
-    wait_for_init: Callable[[], Awaitable[JoinReply | None]],
+    wait_for_init: Callable[[], Awaitable[JoinReply | None]] | None = None,
 ) -> OpenStore:
-    """Restart, join or found.  given: an engine to use instead of the configured one.  Raises StartError with a sentence."""
+    """Restart, join or found.  Raises StartError with a sentence.
+
+    given: an engine to use instead of the configured one.  wait_for_init: gets the ids for a new store, or None if it is to found.
+    """
     engine = given
     with _as_start_errors(config):
         if engine is None:
@@ -68,7 +71,7 @@ async def open_store(
             log.info("restarting node %d of cluster %s", identity.node_id, identity.cluster_id)
             return OpenStore(engine, identity, (), None, is_founder=False, since=since)
         # Write nothing before the cluster has assigned the ids.
-        if config.waits_for_init:
+        if wait_for_init is not None:
             reply = await wait_for_init()
         else:
             reply = await _join(config, network, clock) if config.join else None
