@@ -373,10 +373,11 @@ class ImportJob(Protocol):
 
 
 class ScatterResult(msgspec.Struct, frozen=True, array_like=True):
-    """Result of one SCATTER.  begun: moves that were started; left: ranges that need another SCATTER."""
+    """Result of one SCATTER.  begun: moves that were started; left: ranges that need another SCATTER; waits_for: why."""
 
     begun: int
     left: int
+    waits_for: str = ""
 
 
 class ClusterSteering(Protocol):

@@ -19,7 +19,6 @@ import click
 from dsdb.cli.key_options import rotate_key
 from dsdb.cli.operator_session import Asking, check_url, format_option, print_rows, url_options
 from dsdb.cli.upgrade_check import upgrade_check
-from dsdb.cli.wait_for_cluster import wait
 
 _COLUMNS = {
     "node_id": "node",
@@ -91,7 +90,7 @@ def drain(node_id: int, no_wait: bool, url: str) -> None:
         def left() -> int:
             return _figure(asking, node_id, "leases", "draining")
 
-        wait(f"Draining node {node_id}", asking.looked(left), unit="leases", why=lambda: _job(asking, node_id))
+        asking.wait(f"Draining node {node_id}", left, unit="leases", why=lambda: _job(asking, node_id))
         click.echo(f"node {node_id} is drained: it leads no range, and takes no sessions; it may be stopped")
 
 
@@ -118,7 +117,7 @@ def decommission(node_id: int, no_wait: bool, url: str) -> None:
             _check_state(node_id, row[0], ("decommissioning", "decommissioned"))
             return 0 if row[0] == "decommissioned" else max(row[1] or 0, 1)
 
-        wait(f"Decommissioning node {node_id}", asking.looked(left), unit="replicas", why=lambda: _job(asking, node_id))
+        asking.wait(f"Decommissioning node {node_id}", left, unit="replicas", why=lambda: _job(asking, node_id))
         click.echo(f"node {node_id} is decommissioned: it has no replica left, and may be stopped for good")
 
 
@@ -135,7 +134,7 @@ def recommission(node_id: int, url: str) -> None:
             (row,) = asking.rows("SELECT state FROM system.nodes WHERE node_id = ?", (node_id,))
             return int(row[0] != "active")
 
-        wait(f"Recommissioning node {node_id}", asking.looked(left), unit="step")
+        asking.wait(f"Recommissioning node {node_id}", left, unit="step", why=lambda: "the coordinator has not confirmed the new state yet")
         click.echo(f"node {node_id} is active")
 
 

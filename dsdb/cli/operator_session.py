@@ -12,6 +12,7 @@ import click
 from dsdb.cli.certs_option import certs_dir_option
 from dsdb.cli.password_prompt import connect
 from dsdb.cli.shell.command import DEFAULT_URL
+from dsdb.cli.wait_for_cluster import wait
 
 if TYPE_CHECKING:
     from dsdb.driver.connection import Connection
@@ -88,26 +89,36 @@ class Asking:
             names = [column[0] for column in cursor.description or ()]
             return [dict(zip(names, row)) for row in cursor.fetchall()]
 
-    def looked(self, look: Callable[[], int]) -> Callable[[], int]:
-        """Make a look tolerate some failures in a row, as nodes may restart during a long wait.  It then returns its last result."""
+    def take_notices(self) -> list[str]:
+        """Return the notices since the last call."""
+        if self._connection is None:
+            return []
+        found = [str(notice) for notice in self._connection.notices]
+        self._connection.notices.clear()
+        return found
+
+    def wait(self, description: str, look: Callable[[], int], *, unit: str, why: Callable[[], str]) -> None:
+        """Show how much is left until nothing is, and what delays it (`wait_for_cluster`).
+
+        Some looks in a row may fail, as nodes may restart during a long wait.  Their error is the reason meanwhile.
+        """
         from dsdb.driver.errors import OperationalError
 
-        failed = 0
-        last = 1
+        failed, last, error_text = 0, 1, ""
 
         def patient() -> int:
-            nonlocal failed, last
+            nonlocal failed, last, error_text
             try:
                 last = look()
-            except OperationalError:
-                failed += 1
+            except OperationalError as error:
+                failed, error_text = failed + 1, str(error).partition("\n")[0]
                 if failed >= TRIES:
                     raise
             else:
                 failed = 0
             return last
 
-        return patient
+        wait(description, patient, unit=unit, why=lambda: f"the cluster does not answer: {error_text}" if failed else why())
 
 
 def print_rows(columns: Sequence[str], rows: Sequence[Sequence[object]], output_format: str) -> None:

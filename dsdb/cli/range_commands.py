@@ -3,7 +3,6 @@
 import click
 
 from dsdb.cli.operator_session import EXIT_REFUSED, Asking, format_option, print_rows, print_table, url_options
-from dsdb.cli.wait_for_cluster import wait
 
 EVENTS_SHOWN = 20
 MOVES_PER_RANGE_MAX = 6
@@ -62,16 +61,16 @@ def scatter(what: str, url: str) -> None:
     with Asking(url) as asking:
         asking.go_on = "What was begun is finished by the cluster; nothing more is moved. The same command goes on."
         ids = what if what.isdecimal() else _ids_of(asking, what)
-        moved = 0
+        moved, reason = 0, ""
         most = MOVES_PER_RANGE_MAX * (ids.count(",") + 1)
 
         def left() -> int:
-            nonlocal moved
+            nonlocal moved, reason
             ((begun, waiting),) = asking.rows(statement)
-            moved += begun
+            moved, reason = moved + begun, "; ".join(asking.take_notices())
             return int(begun + waiting) if moved <= most else 0
 
-        wait(f"Scattering {name}", asking.looked(left), unit="ranges")
+        asking.wait(f"Scattering {name}", left, unit="ranges", why=lambda: reason)
         moves = f"{moved} move{'' if moved == 1 else 's'}"
         if moved <= most:
             click.echo(f"{moves}: {name} {verb} spread evenly")

@@ -91,6 +91,7 @@ async def _recover(addresses: "Sequence[Address]", yes: bool, certs_dir: Path | 
             click.echo(f"Refused: {getattr(getattr(error, 'detail', None), 'reason', error)}.", err=True)
             return EXIT_REFUSED
         recovered |= {one.range_id for one in usable}
+        click.echo(f"Waiting up to {SERVED_S:.0f} s until the recovered ranges have elected their leaders.", err=True)
         deadline = time.monotonic() + SERVED_S
         while time.monotonic() < deadline:
             again = {one.range_id for one in find_lost(await rescuer.ask(addresses))}

@@ -14,14 +14,14 @@ WHY_S = 4.0
 """After so long without progress, the reason is shown."""
 
 
-def wait(description: str, left: Callable[[], int], *, unit: str, why: Callable[[], str] | None = None) -> None:
+def wait(description: str, left: Callable[[], int], *, unit: str, why: Callable[[], str]) -> None:
     """Show how much is left until nothing is.
 
     left: returns how much is left; it may grow.  why: returns the reason for a wait; called after WHY_S without progress.
     Raises KeyboardInterrupt at Ctrl-C, and what `left` and `why` raise.
     """
     show = _bar if sys.stderr.isatty() else _lines
-    show(description, _looks(left), unit, why or (lambda: ""))
+    show(description, _looks(left), unit, why)
 
 
 def _looks(left: Callable[[], int]) -> Iterator[int]:

@@ -24,7 +24,7 @@ from dsdb.coordinator.placement import Placements
 from dsdb.coordinator.plan import steps
 from dsdb.coordinator.plan_context import PlanContext, Settings
 from dsdb.coordinator.scatter import scatter
-from dsdb.coordinator.status import MoveStatuses, NodeStatus, node_statuses, refusal_of, too_few_machines
+from dsdb.coordinator.status import MoveStatuses, NodeStatus, node_statuses, refusal_of, too_few_machines, why_scatter_waits
 from dsdb.coordinator.store_reports import AskForReport, Member, ReportCollector
 from dsdb.coordinator.view import ClusterView, NodeState, RangeView, StoreState
 from dsdb.env import Clock
@@ -327,8 +327,7 @@ class Coordinator:
     async def status(self) -> list[NodeStatus]:
         """Describe all nodes.  Raises KvError if this node does not coordinate."""
         collector = await self._fresh_collector()
-        underway = {range_id: str(move) for range_id, move in self._underway.items()}
-        moves = MoveStatuses(underway, self._failures)
+        moves = self._move_statuses()
         return node_statuses(
             collector.view, collector.silence_s, moves, collector.behind, collector.reliable_in_s, collector.newcomer_for_s, collector.disk
         )
@@ -338,17 +337,22 @@ class Coordinator:
         await self._fresh_collector()
         return [(move, self._began_ms[range_id]) for range_id, move in sorted(self._underway.items())]
 
-    async def scatter(self, wanted: Callable[[RangeView], bool]) -> tuple[int, int]:
+    async def scatter(self, wanted: Callable[[RangeView], bool]) -> tuple[int, int, str]:
         """Begin to spread some ranges evenly over the stores.
 
-        Returns how many moves began, and how many ranges must wait for a later call.  Raises KvError if this node does not coordinate.
+        Returns how many moves began, how many ranges must wait for a later call, and for what.
+        Raises KvError if this node does not coordinate.
         """
-        view = (await self._fresh_collector()).view
+        collector = await self._fresh_collector()
+        view = collector.view
         chosen = [range_id for range_id, found in view.ranges.items() if wanted(found)]
         context = PlanContext(view, tuple(self._underway.values()), self._settings)
         left = scatter(context, chosen)
         self._begin(context.moves)
-        return len(context.moves), left
+        return len(context.moves), len(left), why_scatter_waits(view, left, self._move_statuses(), collector.reliable_in_s)
+
+    def _move_statuses(self) -> MoveStatuses:
+        return MoveStatuses({range_id: str(move) for range_id, move in self._underway.items()}, self._failures)
 
     # ---- Settings ----
 

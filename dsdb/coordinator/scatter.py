@@ -9,7 +9,7 @@ Invariants:
 from collections.abc import Sequence
 
 from dsdb.coordinator.plan_context import PlanContext, overlap_of
-from dsdb.coordinator.view import RangeView, is_joint, voters_of
+from dsdb.coordinator.view import RangeView, StoreView, is_joint, voters_of
 from dsdb.kv.ids import RangeId, StoreId
 
 REASON = "scattered"
@@ -17,8 +17,8 @@ _GAP = 2
 """Least difference between two stores' numbers of chosen ranges that causes a move."""
 
 
-def scatter(context: PlanContext, range_ids: Sequence[RangeId]) -> int:
-    """Plan the next moves.  Return how many ranges must wait for a later call."""
+def scatter(context: PlanContext, range_ids: Sequence[RangeId]) -> dict[RangeId, StoreView | None]:
+    """Plan the next moves.  Return the ranges that must wait for a later call, each with the store that it waits for, if any."""
     view = context.view
     chosen = [view.ranges[range_id] for range_id in sorted(range_ids) if range_id in view.ranges]
     replicas = {store.store_id: 0 for store in context.takers}
@@ -28,22 +28,22 @@ def scatter(context: PlanContext, range_ids: Sequence[RangeId]) -> int:
             replicas[store_id] = replicas.get(store_id, 0) + 1
         if range_view.leaseholder is not None:
             leases[range_view.leaseholder] = leases.get(range_view.leaseholder, 0) + 1
-    left = 0
+    left: dict[RangeId, StoreView | None] = {}
     for range_view in chosen:
         is_settled = range_view.leaseholder is not None and not range_view.is_changing and not is_joint(range_view.desc)
         if not is_settled or range_view.desc.range_id in context.busy or range_view.desc.range_id in view.faulty:
-            left += 1
-        elif _move_replica(context, range_view, replicas):
-            left += range_view.desc.range_id not in context.busy
-        else:
+            left[range_view.desc.range_id] = None
+        elif (taker := _move_replica(context, range_view, replicas)) is None:
             _move_lease(context, range_view, leases)
+        elif range_view.desc.range_id not in context.busy:
+            left[range_view.desc.range_id] = taker
     return left
 
 
-def _move_replica(context: PlanContext, range_view: RangeView, counts: dict[StoreId, int]) -> bool:
+def _move_replica(context: PlanContext, range_view: RangeView, counts: dict[StoreId, int]) -> StoreView | None:
     """Plan to move a replica from the store with most of the chosen ranges to the one with fewest.
 
-    Returns whether the range should move, even if the move must wait.
+    Returns the store to which the range should move, even if the move must wait; None if it should stay.
     """
     view = context.view
     members = voters_of(range_view.desc)
@@ -69,8 +69,8 @@ def _move_replica(context: PlanContext, range_view: RangeView, counts: dict[Stor
                 context.change(range_view, REASON, add=[taker], remove=[source])
                 counts[source] -= 1
                 counts[taker.store_id] += 1
-            return True
-    return False
+            return taker
+    return None
 
 
 def _move_lease(context: PlanContext, range_view: RangeView, counts: dict[StoreId, int]) -> None:

@@ -196,6 +196,33 @@ def _exchange_delay(
     )
 
 
+def why_scatter_waits(
+    view: ClusterView, left: Mapping[RangeId, StoreView | None], moves: MoveStatuses, reliable_in_s: Callable[[StoreId], float]
+) -> str:
+    """Say what delays the ranges that `scatter` has left.  Failures come first, because an operator may have to act."""
+    reasons = []
+    for range_id, taker in sorted(left.items())[:EXAMINED_MAX]:
+        found = view.ranges[range_id]
+        stores = [view.stores[voter.store_id] for voter in found.desc.voters if voter.store_id in view.stores]
+        unhealthy = [store for store in stores if store.state is not StoreState.LIVE]
+        if range_id in moves.underway:
+            reasons.append((3, moves.underway[range_id]))
+        elif taker is not None and not taker.is_reliable:
+            reasons.append((2, _hindrances([taker], reliable_in_s)))
+        elif taker is not None:
+            reasons.append((4, f"range {range_id} goes to node {taker.node_id} when other moves have ended"))
+        elif unhealthy:
+            lack = "needs repair first" if 2 * len(unhealthy) < len(stores) else "has no quorum"
+            reasons.append((0, f"range {range_id} {lack}: {_hindrances(unhealthy, reliable_in_s)}"))
+        elif found.leaseholder is None:
+            reasons.append((1, f"range {range_id} has no leaseholder"))
+        elif range_id in moves.failed:
+            reasons.append((1, f"range {range_id}, the last try failed: {moves.failed[range_id]}"))
+        else:
+            reasons.append((4, f"range {range_id} must first get the replicas and the lease that its placement asks for"))
+    return min(reasons, key=lambda reason: reason[0], default=(0, ""))[1]
+
+
 def _hindrances(stores: Sequence[StoreView], reliable_in_s: Callable[[StoreId], float]) -> str:
     """Say why each of some stores gets no replicas."""
 

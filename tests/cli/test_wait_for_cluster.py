@@ -5,6 +5,8 @@ import sys
 import pytest
 
 from dsdb.cli import wait_for_cluster
+from dsdb.cli.operator_session import Asking
+from dsdb.driver.errors import OperationalError
 
 
 def test_a_command_says_what_it_waits_for_when_nothing_changes(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
@@ -29,3 +31,20 @@ def test_a_narrow_terminal_shows_the_whole_reason(monkeypatch: pytest.MonkeyPatc
     reason = "no node can take a replica of range 2 now: node 4 has just started or recovered, and gets replicas in about 42 s"
     wait_for_cluster.wait("Decommissioning node 3", lambda: next(counts), unit="replicas", why=lambda: reason)
     assert reason in " ".join(capsys.readouterr().err.split())
+
+
+def test_a_command_says_that_the_cluster_does_not_answer(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+    for name in ("LOOK_S", "LINE_S", "WHY_S"):
+        monkeypatch.setattr(wait_for_cluster, name, 0.0)
+    counts = iter((2, None, 2, 0))
+
+    def look() -> int:
+        if (count := next(counts)) is None:
+            raise OperationalError("the system range has no quorum")
+        return count
+
+    Asking("dsdb://unused").wait("Draining node 3", look, unit="leases", why=lambda: "range 7 has no leaseholder")
+    assert capsys.readouterr().err.splitlines()[1:] == [
+        "Draining node 3: 2 leases left (the cluster does not answer: the system range has no quorum)",
+        "Draining node 3: 2 leases left (range 7 has no leaseholder)",
+    ]

@@ -11,7 +11,8 @@ from dsdb.coordinator.moves import ChangeReplicas, Move, SplitRange, Target, Tra
 from dsdb.coordinator.placement import Placements
 from dsdb.coordinator.plan_context import PlanContext, Settings
 from dsdb.coordinator.scatter import scatter
-from dsdb.coordinator.view import ClusterView, NodeState, RangeView, StoreView, voters_of
+from dsdb.coordinator.status import MoveStatuses, why_scatter_waits
+from dsdb.coordinator.view import ClusterView, NodeState, RangeView, StoreState, StoreView, voters_of
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
 from dsdb.kv.ids import NodeId, RangeId, StoreId
 from dsdb.raft.messages import ReplicaId
@@ -119,7 +120,7 @@ def test_scattering_skips_draining_nodes_and_ranges_with_a_move() -> None:
     view = cluster(4, 8)
     underway = TransferLease(desc=view.ranges[RangeId(1)].desc, leaseholder=StoreId(1), to=StoreId(2), reason="")
     context = PlanContext(view, (underway,), Settings())
-    assert scatter(context, ids) >= 1
+    assert scatter(context, ids)[RangeId(1)] is None
     assert all(move.range_id != 1 for move in context.moves)
 
 
@@ -145,3 +146,20 @@ def test_a_move_in_progress_counts_once_at_its_target() -> None:
         assert set(context.replicas.values()) == {6}
         scatter(context, list(view.ranges))
         assert context.moves == []
+
+
+def test_scattering_says_what_it_waits_for() -> None:
+    def reason(view: ClusterView) -> str:
+        context = PlanContext(view, (), Settings())
+        return why_scatter_waits(view, scatter(context, list(view.ranges)), MoveStatuses(), lambda _: 41.5)
+
+    assert reason(cluster(3, 1)) == ""
+    view = cluster(4, 4)
+    assert reason(view) == "range 2 goes to node 4 when other moves have ended"
+    view.put_store(StoreView(store_id=StoreId(4), node_id=NodeId(4), is_reliable=False))
+    assert reason(view) == "node 4 has just started or recovered, and gets replicas in about 42 s"
+    view.faulty.add(RangeId(3))
+    view.put_store(StoreView(store_id=StoreId(3), node_id=NodeId(3), state=StoreState.DEAD))
+    assert reason(view) == "range 3 needs repair first: node 3 does not answer"
+    view.put_store(StoreView(store_id=StoreId(2), node_id=NodeId(2), state=StoreState.SUSPECT, is_full=True))
+    assert reason(view) == "range 3 has no quorum: the disk of node 2 is full or hangs; node 3 does not answer"

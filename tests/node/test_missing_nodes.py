@@ -54,3 +54,23 @@ def test_a_node_declines_to_renew_its_catalogue_without_a_quorum(caplog: pytest.
 
     simulate(body)
     assert [record.getMessage() for record in caplog.records if record.levelno >= logging.ERROR] == []
+
+
+@pytest.mark.long
+def test_scatter_names_the_new_node_that_it_waits_for() -> None:
+    async def body(hosts: Hosts) -> None:
+        one = await hosts.start(Host("h1", Address("10.0.0.1", 7432)))
+        _, three = [await hosts.start(Host(f"h{number}", Address(f"10.0.0.{number}", 7432)), one) for number in (2, 3)]
+        await until(lambda: has_replicas(one, {1, 2, 3}))
+        assert three.node is not None
+        session, executor = Session(three.node), three.parts.executor
+        await session.run("CREATE TABLE t (n INT PRIMARY KEY)")
+        await session.run("ALTER TABLE t SPLIT AT VALUES (1), (2), (3)")
+        await trio.sleep(10)
+        await hosts.start(Host("h4", Address("10.0.0.4", 7432)), one)
+        await trio.sleep(1)
+        result = await executor.run(session.state, executor.prepare("ALTER TABLE t SCATTER")[0], [])
+        assert result.rows == [(0, 4)]
+        assert str(result.notices[0]).startswith("node 4 has just started or recovered, and gets replicas in about ")
+
+    simulate(body)

@@ -65,7 +65,9 @@ class ClusterCommandPlan:
             case ScatterStatement(range_id=range_id):
                 done = await _translate_refusal(steering.scatter(self._span, range_id))
                 columns = (ResultColumn("moves_begun", BIGINT), ResultColumn("ranges_left", BIGINT))
-                return Result("SCATTER", columns=columns, rows=[(done.begun, done.left)], row_count=1)
+                # Not a third column, which would break programs that unpack the row.
+                notices = (Notice(done.waits_for),) if done.waits_for else ()
+                return Result("SCATTER", columns=columns, rows=[(done.begun, done.left)], row_count=1, notices=notices)
             case SetClusterStatement(name=name, value=text):
                 setting = cluster_setting(name)
                 if setting.name == "version":
