@@ -24,6 +24,11 @@ def health(node: NodeProcess) -> tuple[int, str | None]:
     return status, body["reason"]
 
 
+def ranges_without_quorum(node: NodeProcess) -> float:
+    with urllib.request.urlopen(f"http://{node.http_address}/metrics", timeout=5) as response:
+        return next(float(line.split()[1]) for line in response if line.startswith(b"dsdb_ranges_without_quorum "))
+
+
 @pytest.mark.long
 def test_a_node_without_a_quorum_is_unhealthy(cluster: ProcessCluster) -> None:
     first, *others = cluster.nodes
@@ -32,9 +37,11 @@ def test_a_node_without_a_quorum_is_unhealthy(cluster: ProcessCluster) -> None:
         node.kill()
     wait_until(lambda: health(first)[0] == 503, timeout_s=15)
     wait_until(lambda: health(first)[1] == "2 of 3 replicas of the system range are down: nodes 2, 3", timeout_s=15)
+    wait_until(lambda: ranges_without_quorum(first) >= 2, timeout_s=15)
     for node in others:
         node.start()
     wait_until(lambda: [health(node)[0] for node in cluster.nodes] == [200, 200, 200], timeout_s=15)
+    wait_until(lambda: not any(map(ranges_without_quorum, cluster.nodes)), timeout_s=15)
 
 
 @pytest.mark.long
