@@ -70,6 +70,9 @@ class ClusterView(Protocol):
     async def slow_statements(self) -> tuple[list["SlowStatementInfo"], list[str]]:
         """Return the slowest statements of all nodes, and a sentence for each node that did not answer."""
 
+    async def history(self) -> tuple[list["LoadSample"], list[str]]:
+        """Return the load of all nodes over the last hours, by node and time, and a sentence for each node that is missing."""
+
     async def cancel_session(self, pid: int, *, is_ended: bool) -> bool:
         """Cancel a session's statement, or end the session.  Return whether the session exists.  Raises RangeUnavailableError."""
 
@@ -224,7 +227,10 @@ class SlowStatementInfo(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StatementInfo(msgspec.Struct, frozen=True, kw_only=True):
-    """The runs of statements of one form on one node since its start.  last_us: wall clock at the end of the last run."""
+    """The runs of statements of one form on one node since its start.  last_us: wall clock at the end of the last run.
+
+    example, parameters: the text of the slowest successful run, and a JSON list of texts.  None if it has no plan, or is too long.
+    """
 
     node_id: int
     user: str
@@ -236,6 +242,26 @@ class StatementInfo(msgspec.Struct, frozen=True, kw_only=True):
     mean_ms: float
     worst_ms: float
     last_us: int
+    example: str | None = None
+    parameters: str | None = None
+
+
+class LoadSample(msgspec.Struct, frozen=True, array_like=True):
+    """The load of one node in the `seconds` before ended_us, by its wall clock.  Sizes are None where they are unknown."""
+
+    node_id: int
+    ended_us: int
+    seconds: float
+    latencies: tuple[tuple[float, float | None, int], ...]
+    """The buckets that have statements: lower and upper bound in milliseconds, and the count.  The last bucket has no upper bound."""
+    conflicts: int
+    """Errors that clients got because of other transactions."""
+    restarts: int
+    """Attempts of transactions that conflicts ended, also those that ran again without an error."""
+    processor_s: float
+    memory_bytes: int | None
+    disk_bytes: int | None
+    free_bytes: int | None
 
 
 class OpenTransactionInfo(msgspec.Struct, frozen=True, kw_only=True):

@@ -1,4 +1,4 @@
-"""Collects sessions, open transactions, row locks and failed background tasks from all nodes, for the tables of schema `system`.
+"""Collects sessions, open transactions, row locks, load and failed tasks from all nodes, for the tables of schema `system`.
 
     system.locks ─▶ _gather ─┬─ rows of this node ─────────────────────────▶ rows
                              └─ ACTIVITY to all other nodes in parallel ───▶ rows, or a sentence for each node that is missing
@@ -27,6 +27,7 @@ from dsdb.rpc import Method, MethodKind, Peers, RpcError
 from dsdb.sql.cluster_ports import (
     PIDS_OF_NODE,
     AuditEvent,
+    LoadSample,
     LockInfo,
     OpenTransactionInfo,
     SessionInfo,
@@ -68,6 +69,7 @@ class ActivityRequest(msgspec.Struct, frozen=True, kw_only=True):
     waits: bool = False
     writer_of: tuple[Timestamp, int] | None = None
     resets_statements: bool = False
+    history: bool = False
 
 
 class ActivityReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -85,6 +87,8 @@ class ActivityReply(msgspec.Struct, frozen=True, kw_only=True):
     audit: tuple[AuditEvent, ...] = ()
     waits: tuple[WaitInfo, ...] = ()
     writer: WriterInfo | None = None
+    history: tuple[LoadSample, ...] = ()
+    """Empty only if it was not asked for, or from older nodes."""
 
 
 class CancelRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -136,7 +140,7 @@ CANCEL: Method[CancelRequest, CancelReply] = Method(62, "cancel session", Method
 class Activity:
     """Returns the rows of this node to other nodes, and collects the rows of all nodes.
 
-    sessions: returns this node's sessions; called only after the node has started.
+    sessions, history: return this node's sessions and its load; called only after the node has started.
     """
 
     def __init__(
@@ -144,6 +148,7 @@ class Activity:
         *,
         node_id: NodeId,
         sessions: Callable[[], Sessions],
+        history: Callable[[], tuple[LoadSample, ...]],
         store: Store,
         clock: Clock,
         directory: Directory,
@@ -160,6 +165,7 @@ class Activity:
         self._audit = audit
         self._node_id = node_id
         self._sessions = sessions
+        self._history = history
         self._store = store
         self._clock = clock
         self._directory = directory
@@ -185,6 +191,7 @@ class Activity:
             waits=tuple(self._waits()[:ROWS_MAX]) if request.waits else (),
             writer=None if request.writer_of is None else self.commits.writer(*request.writer_of),
             count=0 if request.count_of is None else self._sessions().count_of(request.count_of),
+            history=self._history() if request.history else (),
         )
 
     async def serve_cancel(self, request: CancelRequest) -> CancelReply:
@@ -254,6 +261,12 @@ class Activity:
         """Return the statements that all nodes have run, by node and form, and a sentence for each gap."""
         replies, missing = await self._gather(ActivityRequest(statements=True))
         return [row for reply in replies.values() for row in reply.statements], missing
+
+    async def history(self) -> tuple[list[LoadSample], list[str]]:
+        """Return the load of all nodes over the last hours, by node and time, and a sentence for each gap."""
+        replies, missing = await self._gather(ActivityRequest(history=True))
+        missing += [f"node {node_id} runs an older version, which keeps no history" for node_id in replies if not replies[node_id].history]
+        return [row for reply in replies.values() for row in reply.history], missing
 
     async def reset_statements(self) -> list[str]:
         """Let all nodes forget them.  Return a sentence for each gap."""

@@ -57,6 +57,7 @@ from dsdb.node.cluster.steering import Steering
 from dsdb.node.connections import ConnectionDispatcher
 from dsdb.node.duplicate import DuplicateSearch
 from dsdb.node.full_disks import describe_full_disks
+from dsdb.node.http.history import LoadHistory, read_node
 from dsdb.node.http.loop_lag import LoopLag
 from dsdb.node.http.readiness import Readiness
 from dsdb.node.layouts import CatalogLayouts
@@ -149,6 +150,7 @@ class NodeParts:
         self._wire_cluster_view()
         self._wire_sql()
         self.lag = LoopLag()
+        self.history = LoadHistory(node_id, clock, partial(read_node, self, config.store, opened.engine))
         self.readiness = Readiness(self.oracle, clock)
         self.lease_changes = 0
         self.rpc = RpcServer(Registry())
@@ -355,6 +357,7 @@ class NodeParts:
             audit=self.audit,
             node_id=self.identity.node_id,
             sessions=lambda: self.sessions,
+            history=lambda: self.history.samples(),
             store=self.store,
             clock=self._clock,
             directory=self.directory,
@@ -466,6 +469,7 @@ class NodeParts:
             await self.tasks.start(nursery, name, run)
         self.tasks.start_vital(nursery, "place in the cluster", self.membership.run_while_member)
         self.tasks.start_soon(nursery, "records of dead gateways", self.janitor.run)
+        self.tasks.start_soon(nursery, "history of the load", self.history.run)
         self.tasks.start_soon(nursery, "parts of joins", self.exchange_buffers.drop_old)
         self.tasks.start_soon(nursery, "catalogue lease", partial(keep_catalog_lease, self.leases, self.found, self.membership))
         if self._config.http is not None:

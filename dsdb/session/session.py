@@ -296,7 +296,14 @@ class Session:
         if is_recorded:
             user, database, text, seconds = state.login_user, state.database, self._text, now - self._began
             running.statement_statistics.record(
-                user=user, database=database, text=text, seconds=seconds, has_failed=self._has_failed, now=now, runs=self._runs
+                user=user,
+                database=database,
+                text=text,
+                seconds=seconds,
+                has_failed=self._has_failed,
+                now=now,
+                runs=self._runs,
+                parameters=self.parameters,
             )
             running.outcomes.record(seconds, self._runs)
             if seconds > SLOW_S:

@@ -5,23 +5,33 @@
 
 Invariants:
 - Constants are not part of a form, so it shows no values, and one statement of a program is one entry.
+- A plan needs values, so an entry also keeps its slowest successful run as an example, whole or not at all.
 - A form is made once for a fingerprint, which the plan cache has just scanned (`dsdb.sql.fingerprint`).
 - There are at most ENTRIES_MAX entries.  The one that has run longest ago makes room for a new one.
 """
 
+import json
 import re
+from collections.abc import Sequence, Sized
 from functools import lru_cache
 
 import msgspec
 import trio
 
 from dsdb.sql.cluster_ports import StatementInfo
+from dsdb.sql.errors import SqlError
+from dsdb.sql.execute.result import Parameter
 from dsdb.sql.fingerprint import SCANNED_CHARS_MAX, Fingerprint, scan
+from dsdb.sql.hidden_passwords import without_passwords
 from dsdb.sql.scanner import MASKED_NAME, MASKED_STRING, masked, written
+from dsdb.sql.types.text_format import format_text
 
 ENTRIES_MAX = 1_000
 FORM_CHARS_MAX = 2_000
 """Longer texts are cut before their form is found: bulk statements differ only in their rows."""
+EXAMPLE_CHARS_MAX = 6_000
+"""Of an example's text and parameters together."""
+_HAS_PLAN = re.compile(r"[( ]*(?:SELECT|INSERT|UPDATE|DELETE|MERGE|WITH|VALUES|TABLE)\b[^;]*", re.IGNORECASE)
 _CONSTANT = re.compile(rf"(?P<kept>\$\d+|{MASKED_NAME})|{MASKED_STRING}|'#*|\d+(?:\.\d*)?(?:[eE][+-]?\d+)?|\.\d+")
 _LIST = re.compile(r"\?(?:\s*,\s*\?)+")
 _ROWS = re.compile(r"(\((?:\?|\?, …)\))(?:\s*,\s*\((?:\?|\?, …)\))+")
@@ -41,6 +51,20 @@ def _form_of(fingerprint: Fingerprint) -> str:
     return _SPACE.sub(" ", found).strip().rstrip(";")
 
 
+def _example_of(text: str, parameters: Sequence[Parameter]) -> tuple[str, str] | None:
+    """Return a text without secrets, and its parameters as a JSON list of texts; None if they are too long."""
+    room = EXAMPLE_CHARS_MAX - len(text)
+    # Large values are not even formatted.
+    if len(parameters) + sum([len(each.value) for each in parameters if isinstance(each.value, Sized)]) > room:
+        return None
+    try:
+        texts = [None if each.value is None else format_text(each.value, each.type) for each in parameters]
+    except (SqlError, ArithmeticError, ValueError):
+        return None  # a value out of range, which the statement has not used
+    shown = json.dumps([each and without_passwords(each) for each in texts], ensure_ascii=False)
+    return (without_passwords(text.strip()), shown) if len(shown) <= room else None
+
+
 class _Entry(msgspec.Struct):
     """The runs of one form: times in seconds, and the end of the last run in trio's time."""
 
@@ -49,6 +73,9 @@ class _Entry(msgspec.Struct):
     total_s: float = 0.0
     worst_s: float = 0.0
     ended: float = 0.0
+    example: tuple[str, str] | None = None
+    example_s: float = -1.0
+    """Only a slower run replaces the example, so few runs pay for one."""
 
 
 class StatementStatistics:
@@ -58,9 +85,20 @@ class StatementStatistics:
         # The least recently run first.
         self._entries: dict[tuple[str, str, str], _Entry] = {}
 
-    def record(self, *, user: str, database: str, text: str, seconds: float, has_failed: bool, now: float, runs: int = 1) -> None:
+    def record(
+        self,
+        *,
+        user: str,
+        database: str,
+        text: str,
+        seconds: float,
+        has_failed: bool,
+        now: float,
+        runs: int = 1,
+        parameters: Sequence[Parameter] = (),
+    ) -> None:
         """Record runs that end now, and took so long together.  now: in trio's time."""
-        key = (user, database, form_of(text))
+        key = (user, database, form := form_of(text))
         entry = self._entries.pop(key, None)
         if entry is None:
             entry = _Entry()
@@ -73,6 +111,11 @@ class StatementStatistics:
         entry.ended = now
         if seconds > entry.worst_s * runs:
             entry.worst_s = seconds / runs
+        # A later fetch from a portal counts as a run, but has no parameters.
+        if seconds > entry.example_s * runs and not has_failed and (parameters or "$1" not in form):
+            entry.example_s = seconds / runs
+            if _HAS_PLAN.fullmatch(form):
+                entry.example = _example_of(text, parameters) or entry.example
 
     def reset(self) -> None:
         """Forget all runs."""
@@ -93,6 +136,8 @@ class StatementStatistics:
                 mean_ms=round(entry.total_s * 1000 / entry.runs, 3),
                 worst_ms=round(entry.worst_s * 1000, 1),
                 last_us=now_us - int((now - entry.ended) * 1_000_000),
+                example=None if entry.example is None else entry.example[0],
+                parameters=None if entry.example is None else entry.example[1],
             )
             for (user, database, form), entry in self._entries.items()
         ]

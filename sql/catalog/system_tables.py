@@ -88,6 +88,11 @@ _COLUMNS: dict[str, tuple[tuple[str, SqlType], ...]] = {
         ("waiters", BIGINT),
         ("strength", TEXT),
     ),
+    "node_history": (
+        *(("node_id", BIGINT), ("ended_at", TIMESTAMPTZ), ("seconds", DOUBLE)),
+        *(("statements", BIGINT), ("latencies", TEXT), ("conflicts", BIGINT), ("restarts", BIGINT)),
+        *(("processor_s", DOUBLE), ("memory_bytes", BIGINT), ("disk_bytes", BIGINT), ("free_bytes", BIGINT)),
+    ),
     "nodes": (
         ("node_id", BIGINT),
         ("address", TEXT),
@@ -157,6 +162,8 @@ _COLUMNS: dict[str, tuple[tuple[str, SqlType], ...]] = {
         ("mean_ms", DOUBLE),
         ("worst_ms", DOUBLE),
         ("last_at", TIMESTAMPTZ),
+        ("example", TEXT),
+        ("parameters", TEXT),
     ),
     "stores": (
         ("store_id", BIGINT),

@@ -3,6 +3,7 @@
 import http.client
 import json
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +24,7 @@ def browser(tmp_path: Path) -> Iterator[Browser]:
 
 
 def ask(node: NodeProcess, method: str, path: str, body: Any = None, headers: dict[str, str] = JSON) -> tuple[int, bytes]:
-    connection = http.client.HTTPConnection(str(node.http_address), timeout=10)
+    connection = http.client.HTTPConnection(str(node.http_address), timeout=60)
     connection.request(method, path, None if body is None else json.dumps(body), headers)
     answer = connection.getresponse()
     found = answer.status, answer.read()
@@ -94,8 +95,39 @@ def test_the_console_shows_the_cluster_and_runs_sql(cluster: ProcessCluster, bro
     browser.run(f"({run})('SELECT ctiy FROM sales')")
     assert "SELECT ctiy FROM sales\n       ^" in browser.wait_for("42703", ".error")
     browser.run("[...document.querySelectorAll('.tools button')][1].click()")
-    browser.open(f"{url}#statements")
+    browser.open(f"{url}#statements/slowest")
     browser.wait_for("Slowest of the last hour", "#main")
+    assert browser.complaints() == []
+
+
+@needs_browser
+@pytest.mark.long
+def test_the_console_shows_load_plans_and_waits(cluster: ProcessCluster, browser: Browser) -> None:
+    first, second, third = cluster.nodes
+    url = f"http://{first.http_address}/"
+    with dsdb.connect(f"dsdb://{second.address}", autocommit=True) as holder, ThreadPoolExecutor(1) as pool:
+        holder.execute("CREATE TABLE seats (id INT PRIMARY KEY, taken INT); INSERT INTO seats VALUES (1, 0)")
+        holder.execute("SELECT pg_stat_statements_reset()")
+        holder.execute("UPDATE seats SET taken = 1 WHERE id = ?", [1])
+        browser.open(f"{url}#statements/total")
+        browser.wait_for("UPDATE seats SET taken = ? WHERE id = ", "table")
+        browser.run("[...document.querySelectorAll('tr')].find((row) => row.innerText.includes('seats')).querySelector('button').click()")
+        browser.wait_for("seats", ".plan pre")
+
+        holder.execute("BEGIN; SELECT * FROM seats WHERE id = 1 FOR UPDATE")
+        ((pid,),) = holder.execute("SELECT pg_backend_pid()").fetchall()
+        waiting = pool.submit(ask, third, "POST", "/console/sql", {"sql": "SELECT taken FROM seats WHERE id = 1 FOR UPDATE"})
+        browser.open(f"{url}#statements")
+        assert f"for a row lock of pid {pid}" in browser.wait_for("blocks 1 session", "table")
+        browser.run("window.confirm = () => true; document.querySelector('tbody button').click()")
+        assert json.loads(waiting.result()[1])["results"][0]["rows"] == [["1"]]
+
+    browser.open(f"{url}#graphs/nodes/10m")
+    browser.wait_for("node 3", ".legend")
+    browser.wait_for("MiB", ".legend")
+    third.kill()
+    browser.wait_for("did not answer", ".notice", timeout_s=90)
+    assert "node 3" in browser.text(".legend")
     assert browser.complaints() == []
 
 

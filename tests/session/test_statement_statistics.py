@@ -3,7 +3,9 @@
 import pytest
 import trio
 
-from dsdb.session.statement_statistics import ENTRIES_MAX, StatementStatistics, form_of
+from dsdb.session.statement_statistics import ENTRIES_MAX, EXAMPLE_CHARS_MAX, StatementStatistics, form_of
+from dsdb.sql.execute.result import Parameter
+from dsdb.sql.types.sql_type import TEXT
 
 
 @pytest.mark.parametrize(
@@ -31,5 +33,27 @@ def test_runs_are_counted_and_old_forms_make_room() -> None:
         assert len(found) == ENTRIES_MAX
         assert (found[0].statement, found[0].runs, found[0].errors, found[0].mean_ms, found[0].worst_ms) == ("SELECT c5", 2, 1, 2.0, 3.0)
         assert "SELECT c0" not in {each.statement for each in found}
+
+    trio.run(main)
+
+
+def test_the_example_is_the_slowest_whole_run_that_has_a_plan() -> None:
+    async def main() -> None:
+        counted = StatementStatistics()
+
+        def example_after(text: str, seconds: float, *values: str, has_failed: bool = False) -> tuple[str | None, str | None]:
+            parameters = [Parameter(TEXT, value) for value in values]
+            counted.record(user="u", database="d", text=text, seconds=seconds, has_failed=has_failed, now=0.0, parameters=parameters)
+            (found,) = [each for each in counted.describe(1, 0) if each.statement == form_of(text)]
+            return found.example, found.parameters
+
+        assert example_after("SELECT 1, $1", 9) == (None, None)
+        assert example_after("SELECT 1, $1", 1, "a") == ("SELECT 1, $1", '["a"]')
+        slowest = example_after("SELECT 2, $1", 2, "s3://K:SECRET@b/d")
+        assert slowest == ("SELECT 2, $1", '["s3://K:****@b/d"]')
+        assert example_after("SELECT 3, $1", 1.5, "faster") == slowest
+        assert example_after("SELECT 4, $1", 3, "failed", has_failed=True) == slowest
+        assert example_after("SELECT 5, $1", 4, "x" * EXAMPLE_CHARS_MAX) == slowest
+        assert example_after("ALTER ROLE ann PASSWORD 'x'", 1) == example_after("SELECT 1; SELECT 2", 1) == (None, None)
 
     trio.run(main)

@@ -18,6 +18,7 @@ from dsdb.sql.catalog.placement_constraints import Constraints
 from dsdb.sql.cluster_ports import (
     AuditEvent,
     EventInfo,
+    LoadSample,
     LockInfo,
     NodeInfo,
     OpenTransactionInfo,
@@ -514,6 +515,9 @@ class LocalCluster:
 
     async def audit(self) -> tuple[list[AuditEvent], list[str]]:
         return [AuditEvent(1, 0, "root", "d", "", "change", "CREATE TABLE t ()", "ok")], self.missing
+
+    async def history(self) -> tuple[list[LoadSample], list[str]]:
+        return [LoadSample(1, 0, 10.0, ((0.5, 1.0, 7),), 1, 2, 0.25, 4096, None, None)], self.missing
 
     async def reset_statements(self) -> list[str]:
         return []

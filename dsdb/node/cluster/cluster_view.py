@@ -78,6 +78,7 @@ class NodeClusterView:
         self.sessions = activity.sessions
         self.slow_statements = activity.slow_statements
         self.audit = activity.audit
+        self.history = activity.history
         self.statements = activity.statements
         self.reset_statements = activity.reset_statements
         self.cancel_session = activity.cancel_session

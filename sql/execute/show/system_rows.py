@@ -250,8 +250,22 @@ async def _statement_statistics(execution: Execution) -> list[Row]:
             info.mean_ms,
             info.worst_ms,
             info.last_us,
+            *((info.example, info.parameters) if viewer.is_own(info.user) else (None, None)),
         )
         for info in found
+    ]
+
+
+async def _node_history(execution: Execution) -> list[Row]:
+    found, missing = await execution.services.cluster.history()
+    execution.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
+    return [
+        (
+            *(sample.node_id, sample.ended_us, round(sample.seconds, 3)),
+            *(sum([count for _, _, count in sample.latencies]), msgspec.json.encode(sample.latencies).decode()),
+            *(sample.conflicts, sample.restarts, round(sample.processor_s, 4), sample.memory_bytes, sample.disk_bytes, sample.free_bytes),
+        )
+        for sample in found
     ]
 
 
@@ -290,6 +304,7 @@ _TABLES: dict[str, Callable[[Execution], Awaitable[Sequence[Row]]]] = {
     "jobs": job_rows,
     "leases": _leases,
     "locks": _locks,
+    "node_history": _node_history,
     "nodes": node_rows,
     "range_settings": _range_settings,
     "ranges": _ranges,

@@ -2,13 +2,13 @@
 
 import { h, number, parsedTime } from "./page.js";
 
-const COLORS = ["#4f7cec", "#e08a2e", "#2fa37c", "#c2549d", "#8a6be0", "#c9a227"];
+export const COLORS = ["#4f7cec", "#e08a2e", "#2fa37c", "#c2549d", "#8a6be0", "#c9a227"];
 const [HEIGHT, LEFT, BOTTOM, TOP] = [360, 56, 40, 12];
 const POINTS_MAX = 2000;
 const BARS_MAX = 60;
 const TIME = /^(date|timestamp)/;
 
-function svg(tag, attributes, ...children) {
+export function svg(tag, attributes, ...children) {
   const made = document.createElementNS("http://www.w3.org/2000/svg", tag);
   for (const [name, value] of Object.entries(attributes)) made.setAttribute(name, value);
   made.append(...children);
@@ -16,7 +16,7 @@ function svg(tag, attributes, ...children) {
 }
 
 /** Choose round steps for an axis. */
-function steps(least, most, count) {
+export function steps(least, most, count) {
   const raw = (most - least) / count || 1;
   const power = 10 ** Math.floor(Math.log10(raw));
   const step = [1, 2, 5, 10].find((factor) => factor * power >= raw) * power;

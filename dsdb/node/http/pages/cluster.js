@@ -1,7 +1,6 @@
-// Nodes; running and slowest statements; jobs and events.
+// Nodes; jobs and events.
 
-import { QueryError, ago, bar, bytes, card, fill, h, many, milliseconds, number, parsedTime, pill, rows, run, table, time } from "./page.js";
-import { planButton } from "./plan.js";
+import { QueryError, bar, bytes, card, fill, h, many, number, pill, rows, table, time } from "./page.js";
 
 const figure = (title, value, note) => h("div", { class: "figure" }, h("span", { class: "soft" }, title), h("b", {}, value), note && h("span", { class: "soft" }, note));
 
@@ -29,7 +28,7 @@ export function nodesPage(place) {
       ["Leads", (row) => number(row.leases), true],
       ["Requests/s", (row) => number(row.requests_per_s, 1), true],
       ["Disk", (row) => row.capacity_bytes == null ? bytes(row.used_bytes) : [`${bytes(row.used_bytes)} of ${bytes(row.capacity_bytes)}`, bar(row.used_bytes / row.capacity_bytes)], true],
-    ]);
+    ], { onchoose: (row) => { location.hash = `graphs/${row.node_id}`; } });
   };
   let [found, known] = [[], []];
   return async () => {
@@ -44,43 +43,6 @@ export function nodesPage(place) {
     ]);
     if (found.length) nodes.replaceChildren(show(found, known));
   };
-}
-
-export function statementsPage(place) {
-  const [running, slow, plan] = [h("div"), h("div"), h("div")];
-  place.append(h("h1", {}, "Statements"), plan, card("Running and open transactions", "", running),
-    card("Slowest of the last hour", "above 0.1 s, by node", slow));
-  const show = (row) => planButton(row, plan);
-  const refreshRunning = async () => {
-    const found = await rows("SELECT * FROM system.sessions WHERE state <> 'idle' AND pid <> pg_backend_pid() ORDER BY state_since");
-    const cancel = async (row, event) => {
-      event.target.disabled = true;
-      await run(`CANCEL STATEMENT ${row.pid}`);
-      await fill(running, refreshRunning);
-    };
-    return [found.notices.map((text) => h("div", { class: "error" }, text)), table(found, [
-      ["For", (row) => milliseconds(Math.max(0, Date.now() - parsedTime(row.state_since))), true],
-      ["Statement", (row) => h("div", { class: "statement" }, row.statement)],
-      ["State", (row) => pill(row.state, row.state === "active" ? "good" : "warn")],
-      ["Session", (row) => [`${row.user_name}, ${row.database_name}`, h("div", { class: "soft line" }, `node ${row.node_id}, pid ${row.pid}${row.application_name ? `, ${row.application_name}` : ""}`)]],
-      ["", (row) => row.state === "active" && [show(row), " ", h("button", { class: "small", onclick: (event) => cancel(row, event) }, "Cancel")]],
-    ], { empty: "No statement runs now." })].flat();
-  };
-  return () => Promise.all([
-    fill(running, refreshRunning),
-    fill(slow, async () => {
-      const found = await rows("SELECT * FROM system.slow_statements ORDER BY worst_ms DESC LIMIT 50");
-      const worst = Math.max(...found.map((row) => row.worst_ms), 1);
-      return table(found, [
-        ["Slowest", (row) => [milliseconds(row.worst_ms), bar(row.worst_ms / worst)], true],
-        ["Mean", (row) => milliseconds(row.mean_ms), true],
-        ["Runs", (row) => number(row.runs), true],
-        ["Statement", (row) => [h("div", { class: "statement" }, row.statement), row.parameters !== "[]" && h("div", { class: "soft" }, `parameters ${row.parameters}`)]],
-        ["Where", (row) => [row.database_name, h("div", { class: "soft line" }, `node ${row.node_id}, ${row.user_name}`), h("div", { class: "soft line" }, ago(row.last_at))]],
-        ["", show],
-      ], { empty: "No statement took longer than 0.1 s." });
-    }),
-  ]);
 }
 
 export function jobsPage(place) {

@@ -1,9 +1,11 @@
 // Chooses the page by the address, refreshes it, and says how the node is.
 
 import { h, leavePage, logIn } from "./page.js";
-import { jobsPage, nodesPage, statementsPage } from "./cluster.js";
+import { jobsPage, nodesPage } from "./cluster.js";
+import { graphsPage } from "./graphs.js";
 import { rangesPage } from "./ranges.js";
 import { sqlPage } from "./sql.js";
+import { statementsPage } from "./statements.js";
 import { tablesPage } from "./tables.js";
 
 const REFRESH_MS = 5000;
@@ -11,6 +13,7 @@ const REFRESH_MS = 5000;
 // A page makes its elements once, and returns a function that refreshes them, or nothing.
 const PAGES = {
   nodes: ["Nodes", nodesPage],
+  graphs: ["Graphs", graphsPage],
   ranges: ["Ranges", rangesPage],
   statements: ["Statements", statementsPage],
   jobs: ["Jobs & events", jobsPage],

@@ -127,6 +127,9 @@ export function table(found, columns, { empty = "There is nothing here.", onchoo
 
 export const card = (title, note, ...body) => h("section", { class: "card" }, h("div", { class: "head" }, h("h2", {}, title), note && h("span", { class: "note" }, note)), body);
 
+/** The notices of a query's rows, which name the nodes that are missing. */
+export const noticeBoxes = (found) => found.notices.map((text) => h("div", { class: "notice", role: "status" }, text));
+
 /** Describe an error as psql does: message, place, detail, hint. */
 export function errorBox(error, sql = "") {
   const lines = [`${error.sqlstate ? `${error.sqlstate}: ` : ""}${error.message}`];
