@@ -257,7 +257,7 @@ class LoadSample(msgspec.Struct, frozen=True, array_like=True):
     conflicts: int
     """Errors that clients got because of other transactions."""
     restarts: int
-    """Attempts of transactions that conflicts ended, also those that ran again without an error."""
+    """Commits that failed because of a conflict, also those whose transactions then ran again without an error."""
     processor_s: float
     memory_bytes: int | None
     disk_bytes: int | None

@@ -4,6 +4,7 @@ import http.client
 import json
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -105,7 +106,7 @@ def test_the_console_shows_the_cluster_and_runs_sql(cluster: ProcessCluster, bro
 def test_the_console_shows_load_plans_and_waits(cluster: ProcessCluster, browser: Browser) -> None:
     first, second, third = cluster.nodes
     url = f"http://{first.http_address}/"
-    with dsdb.connect(f"dsdb://{second.address}", autocommit=True) as holder, ThreadPoolExecutor(1) as pool:
+    with ThreadPoolExecutor(1) as pool, closing(dsdb.connect(f"dsdb://{second.address}", autocommit=True)) as holder:
         holder.execute("CREATE TABLE seats (id INT PRIMARY KEY, taken INT); INSERT INTO seats VALUES (1, 0)")
         holder.execute("SELECT pg_stat_statements_reset()")
         holder.execute("UPDATE seats SET taken = 1 WHERE id = ?", [1])

@@ -18,13 +18,14 @@ def computed(file: str, body: str) -> Any:
 
 
 def test_samples_of_nodes_add_up_and_outlast_a_restart() -> None:
+    # The clock of node 2 is 500 seconds behind.
     body = """
         const sample = (node_id, ended, seconds, rate, latencies = []) =>
           ({ node_id, ended, seconds, statements: rate * seconds, conflicts: 0, restarts: 0, processor_s: 0, memory_bytes: 5, latencies });
         const known = new Map();
-        remember(known, [sample(1, 1000, 20, 1), sample(2, 995, 15, 10, [[1, 2, 150]]), sample(2, 1000, 5, 30)]);
-        const now = remember(known, [sample(1, 1025, 45, 1, [[2, 4, 450]]), sample(2, 1025, 5, 100)]);
-        const axis = timeAxis(now, 50);
+        remember(known, [sample(1, 1000, 20, 1), sample(2, 495, 15, 10, [[1, 2, 150]]), sample(2, 500, 5, 30)], 1000);
+        remember(known, [sample(1, 1025, 45, 1, [[2, 4, 450]]), sample(2, 525, 5, 100)], 1025);
+        const axis = timeAxis(1025, 50);
         const points = together([...known.values()].map((own) => pointsOf(own, axis)), axis);
         const quartiles = points.map((point) => point && Math.round(quantile(point.latencies, 0.75)));
         return [points.map((point) => point && point.statements), points.map((point) => point && point.memory), quartiles,

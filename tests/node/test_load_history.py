@@ -44,6 +44,7 @@ def test_old_samples_are_merged_without_loss_and_then_dropped() -> None:
     assert [sample.memory_bytes for sample in samples[:6]] == [900, 100, 100, 100, 100, 900]
 
 
+@pytest.mark.long
 def test_any_node_shows_the_history_of_all_and_names_those_without_one(monkeypatch: pytest.MonkeyPatch) -> None:
     async def body(hosts: Hosts) -> None:
         first = await hosts.start(Host("a", Address("10.0.0.1", 7432)))

@@ -116,3 +116,10 @@ def test_pg_stat_statements_counts_runs_until_it_is_reset(operator: Connection) 
     assert operator.execute(counted).fetchall() == [(3, True, True)]
     operator.execute("SELECT pg_stat_statements_reset()")
     assert operator.execute(counted).fetchall() == []
+
+
+def test_the_history_of_the_load_counts_statements(operator: Connection) -> None:
+    counted = "SELECT sum(statements), sum(processor_s) > 0 FROM system.node_history"
+    ((before, _),) = operator.execute(counted).fetchall()
+    operator.execute("SELECT 1")
+    assert operator.execute(counted).fetchall() == [(before + 2, True)]

@@ -15,10 +15,10 @@ const rate = (value) => number(value, value < 10 ? 2 : 0);
 // lines: values of a point by name, of which the first is drawn when nodes are compared; least: the lowest top of the axis.
 const GRAPHS = [
   { title: "Statements", note: "per second", text: rate, least: 1, lines: { statements: (point) => point.statements } },
-  { title: "Latency", note: "of statements", text: duration, least: 1, none: "No statement ran in this time.",
+  { title: "Latency", note: "of statements", text: duration, isLogarithmic: true, least: 1, none: "No statement ran in this time.",
     lines: { "99th percentile": (point) => quantile(point.latencies, 0.99), median: (point) => quantile(point.latencies, 0.5) } },
   { title: "Conflicts", note: "per second", text: rate, least: 1,
-    lines: { "errors for clients": (point) => point.conflicts, "aborted attempts": (point) => point.restarts } },
+    lines: { "errors for clients": (point) => point.conflicts, "failed commits": (point) => point.restarts } },
   { title: "Processor", note: "100% is one core", text: (value) => `${number(value, value < 10 ? 1 : 0)}%`, least: 10, lines: { used: (point) => 100 * point.processor } },
   { title: "Memory", note: "resident", text: bytes, isBytes: true, least: 1024, lines: { used: (point) => point.memory } },
   { title: "Disk", note: "files of the stores", text: bytes, isBytes: true, least: 1024, none: "A store in memory has no files.", lines: { used: (point) => point.disk } },
@@ -30,8 +30,14 @@ const known = new Map();
 const clock = (seconds, options = {}) => new Date(seconds * 1000).toLocaleTimeString("en-GB", { hour: "2-digit", minute: "2-digit", ...options });
 const colorOf = (at) => COLORS[at] ?? `hsl(${at * 137 % 360} 45% 55%)`;
 
-/** Return round values from 0 to at least `most`. */
-function ticksOf(most, isBytes) {
+/** Return round values for an axis that has room for all values. */
+function ticksOf(values, { least, isBytes, isLogarithmic }) {
+  const most = Math.max(least, ...values);
+  if (isLogarithmic) {
+    const top = Math.ceil(Math.log10(most));
+    const bottom = Math.min(top - 1, Math.floor(Math.log10(Math.min(...values))));
+    return Array.from({ length: top - bottom + 1 }, (_, at) => 10 ** (bottom + at));
+  }
   const unit = isBytes ? 1024 ** Math.floor(Math.log2(most) / 10) : 1;
   const found = steps(0, most / unit, 5).map((value) => value * unit);
   return found.at(-1) < most ? [...found, found.at(-1) + found[1]] : found;
@@ -45,9 +51,10 @@ function draw(place, graph, lines, axis, [, span, labelEvery], onpoint) {
     return () => {};
   }
   const width = Math.max(240, place.clientWidth - 32);
-  const ticks = ticksOf(Math.max(graph.least, ...all), graph.isBytes);
+  const ticks = ticksOf(all, graph);
   const x = (time) => LEFT + (width - LEFT - RIGHT) * Math.min(1, Math.max(0, 1 - (axis.now - time) / span));
-  const y = (value) => TOP + (HEIGHT - TOP - BOTTOM) * (1 - value / ticks.at(-1));
+  const scale = graph.isLogarithmic ? (value) => Math.log(value / ticks[0]) : (value) => value;
+  const y = (value) => TOP + (HEIGHT - TOP - BOTTOM) * (1 - scale(value) / scale(ticks.at(-1)));
   const timeOf = (at) => Math.min(axis.now, axis.first + (at + 0.5) * axis.step);
   const image = svg("svg", { class: "chart", viewBox: `0 0 ${width} ${HEIGHT}`, role: "img", "aria-label": `${graph.title} over time` });
   for (const value of ticks) {
@@ -128,7 +135,8 @@ export function graphsPage(place, who = "cluster", span = "1h") {
       if (!(error instanceof TypeError)) grid.hidden = true;
       throw error;
     });
-    const now = remember(known, found.map((row) => ({ ...row, ended: parsedTime(row.ended_at) / 1000, latencies: JSON.parse(row.latencies) })));
+    const now = Date.now() / 1000;
+    remember(known, found.map((row) => ({ ...row, ended: parsedTime(row.ended_at) / 1000, latencies: JSON.parse(row.latencies) })), now);
     const [axis, nodes] = [timeAxis(now, SPANS[span][1]), [...known.keys()].sort((a, b) => a - b)];
     const points = new Map(nodes.map((node) => [node, pointsOf(known.get(node), axis)]));
     const latest = nodes.filter((node) => !/^\d/.test(who) || node === Number(who)).map((node) => known.get(node).at(-1));

@@ -9,24 +9,26 @@ const KEPT_S = 12 * 3600;
 const COVERED_S_MIN = 2;
 const RATES = ["statements", "conflicts", "restarts", "processor"];
 
-/** Add new samples to the known ones, by node.  Those of a node that is down or has restarted stay.  Times are seconds since the epoch. */
-export function remember(known, samples) {
+/**
+ * Add new samples to the known ones, by node.  Those of a node that is down or has restarted stay.  Times are seconds since the epoch.
+ * The clocks of nodes may differ, so each node's samples are shifted until the last one ends now.
+ */
+export function remember(known, samples, now) {
   const fresh = new Map();
-  for (const sample of samples) {
+  for (const sample of samples.toSorted((a, b) => a.ended - b.ended)) {
     if (!fresh.has(sample.node_id)) fresh.set(sample.node_id, []);
     fresh.get(sample.node_id).push(sample);
   }
-  for (const [node, own] of fresh) {
+  for (const [node, unshifted] of fresh) {
+    const own = unshifted.map((sample) => ({ ...sample, ended: sample.ended + now - unshifted.at(-1).ended }));
     const began = own[0].ended - own[0].seconds;
-    known.set(node, [...(known.get(node) ?? []).filter(({ ended }) => ended <= began + 0.01), ...own]);
+    known.set(node, [...(known.get(node) ?? []).filter(({ ended, seconds }) => ended - seconds / 2 < began), ...own]);
   }
-  const now = samples.reduce((latest, { ended }) => Math.max(latest, ended), 0);
   for (const [node, own] of known) {
     const kept = own.filter(({ ended }) => ended > now - KEPT_S);
     if (kept.length) known.set(node, kept);
     else known.delete(node);
   }
-  return now;
 }
 
 /** Return the steps of the span that ends now: the start of the first, the length of each, and their number. */
@@ -60,12 +62,10 @@ export function pointsOf(samples, { first, step, count }) {
 }
 
 /** Return the points of several nodes together. */
-export function together(nodes, { count, first, step, now }) {
-  // In a step that has just begun, some nodes have a point and others have none yet.
-  const isEarly = (at) => now - (first + at * step) < COVERED_S_MIN + 1;
+export function together(nodes, { count }) {
   return Array.from({ length: count }, (_, at) => {
     const points = nodes.map((each) => each[at]).filter(Boolean);
-    if (!points.length || isEarly(at)) return null;
+    if (!points.length) return null;
     const sum = (name) => points.reduce((total, point) => point[name] == null ? total : total + point[name], null);
     const sums = [...RATES, "memory", "disk"].map((name) => [name, sum(name)]);
     return { ...Object.fromEntries(sums), latencies: points.flatMap((point) => point.latencies) };

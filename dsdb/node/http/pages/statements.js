@@ -5,11 +5,13 @@ import { planButton } from "./plan.js";
 import { waitTree } from "./wait_tree.js";
 
 const HIDDEN = "<insufficient privilege>";
+const NO_WAITS = "No session waits for another.";
 const SHOWN_MAX = 50;
 const DEPTH_MAX = 6;
 const AWAITED = { tuple: "a row lock", transactionid: "a transaction", relation: "a table lock", advisory: "an advisory lock" };
 const ACTIVITY = `SELECT pid, usename AS user_name, datname AS database_name, application_name, state, state_change, wait_event, query AS statement,
   array_to_string(pg_blocking_pids(pid), ',') AS blockers FROM pg_stat_activity WHERE pid <> pg_backend_pid()`;
+const BUSY = "SELECT * FROM system.sessions WHERE state <> 'idle' AND pid <> pg_backend_pid() ORDER BY state_since";
 const WANTED_ROWS = `SELECT t.pid, l.table_name, l.key FROM system.locks l JOIN system.transactions t ON t.attempt = l.holder WHERE l.waiters > 0`;
 
 const since = (time) => time == null ? "–" : milliseconds(Math.max(0, Date.now() - parsedTime(time)));
@@ -25,7 +27,7 @@ const action = (title, sql, act, question = "") => h("button", { class: "small",
 } }, title);
 
 async function waits(act) {
-  const found = await rows(ACTIVITY);
+  const found = await rows(ACTIVITY, { timeout_ms: 30000 });
   const tree = waitTree(found.map((row) => ({ ...row, blockers: row.blockers ? row.blockers.split(",").map(Number) : [] })));
   const wanted = tree.length ? await rows(WANTED_ROWS) : [];
   const who = (row) => {
@@ -34,7 +36,7 @@ async function waits(act) {
     return made;
   };
   const state = (row) => {
-    const held = wanted.filter(({ pid }) => pid === row.pid).map(({ table_name, key }) => `${table_name ?? ""} ${key}`);
+    const held = wanted.filter(({ pid }) => pid === row.pid).map(({ table_name, key }) => table_name == null ? key : `row ${key} of ${table_name}`);
     const others = `${row.blockers.slice(0, 3).join(", ")}${row.blockers.length > 3 ? ` and ${row.blockers.length - 3} more` : ""}`;
     return [row.blockers.length ? [pill("waits", "warn"), h("div", { class: "soft" }, `for ${AWAITED[row.wait_event] ?? "a lock"} of pid ${others}`)]
       : [pill(`blocks ${many(row.behind, "session")}`, "bad"), h("div", { class: "soft" }, row.state)],
@@ -47,13 +49,12 @@ async function waits(act) {
     ["Statement", text],
     ["", (row) => row.state != null && (row.state === "active" ? action("Cancel", `CANCEL STATEMENT ${row.pid}`, act)
       : action("End session", `CANCEL SESSION ${row.pid}`, act, `End session ${row.pid}, and roll its transaction back?`))],
-  ], { empty: "No session waits for another." }), ...more(tree.length)];
+  ], { empty: NO_WAITS }), ...more(tree.length)];
 }
 
 const more = (count) => count > SHOWN_MAX ? [h("div", { class: "body soft" }, `The first ${SHOWN_MAX} of ${number(count)}.`)] : [];
 
-async function running(act, plan) {
-  const found = await rows("SELECT * FROM system.sessions WHERE state <> 'idle' AND pid <> pg_backend_pid() ORDER BY state_since");
+function running(found, act, plan) {
   return [...noticeBoxes(found), table(found, [
     ["For", (row) => since(row.state_since), true],
     ["Statement", text],
@@ -111,10 +112,18 @@ export function statementsPage(place, view = "now") {
     refused.replaceChildren(answer.error ? h("section", { class: "card" }, errorBox(answer.error)) : "");
     await showNow();
   };
-  // One after the other, or each list would show the console's query for the other.
+  // Finding the waits takes several rounds to all nodes.  So it comes last, and only if a statement runs.
   const showNow = async () => {
-    await fill(first, () => waits(act));
-    await fill(second, () => running(act, plan));
+    let mayWait = true;
+    const listed = fill(second, async () => {
+      const found = await rows(BUSY);
+      mayWait = found.some((row) => row.state === "active");
+      return running(found, act, plan);
+    });
+    await Promise.all([listed, fill(first, async () => {
+      await listed;
+      return mayWait ? waits(act) : h("div", { class: "empty" }, NO_WAITS);
+    })]);
   };
   const views = {
     now: ["Now", showNow, () => [card("Who waits for whom", "each session below the one that blocks it", first), card("Running and open transactions", "", second)]],
