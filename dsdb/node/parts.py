@@ -150,7 +150,9 @@ class NodeParts:
         self._wire_cluster_view()
         self._wire_sql()
         self.lag = LoopLag()
-        self.history = LoadHistory(node_id, clock, partial(read_node, self, config.store, opened.engine))
+        self.history = LoadHistory(
+            node_id, clock, partial(read_node, self.sessions.outcomes, self.txn_counters, config.store, opened.engine)
+        )
         self.readiness = Readiness(self.oracle, clock)
         self.lease_changes = 0
         self.rpc = RpcServer(Registry())

@@ -12,7 +12,7 @@ import time
 from collections import Counter, deque
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import msgspec
 
@@ -21,12 +21,10 @@ from dsdb.env import Clock
 from dsdb.env.beats import sleep_to_beat
 from dsdb.env.memory import resident_bytes
 from dsdb.node.store_directory import measure_disk
-from dsdb.session.statement_outcomes import BOUNDS_S
+from dsdb.session.statement_outcomes import BOUNDS_S, StatementOutcomes
 from dsdb.sql.cluster_ports import LoadSample
 from dsdb.storage.engine.port import Engine
-
-if TYPE_CHECKING:
-    from dsdb.node.parts import NodeParts
+from dsdb.txn import TxnCounters
 
 STEP_S = 10.0
 RECENT_MAX = 360
@@ -47,14 +45,13 @@ class Reading(NamedTuple):
     disk: DiskUse | None
 
 
-def read_node(parts: "NodeParts", directory: Path | None, engine: Engine) -> Reading:
+def read_node(outcomes: StatementOutcomes, txn: TxnCounters, directory: Path | None, engine: Engine) -> Reading:
     """Read the counters of a node.  directory: of its store; None for one in memory."""
     try:
         _, disk = measure_disk(directory, engine, 0)
     except OSError:
         disk = None  # the other figures matter most when the disk fails, or the process has too many open files
-    outcomes, restarts = parts.sessions.outcomes, parts.txn_counters.restarts
-    return Reading(outcomes.latencies().counts, outcomes.conflicts, restarts, time.process_time(), resident_bytes(), disk)
+    return Reading(outcomes.latencies().counts, outcomes.conflicts, txn.restarts, time.process_time(), resident_bytes(), disk)
 
 
 class LoadHistory:

@@ -110,7 +110,10 @@ export function statementsPage(place, view = "now") {
   const act = async (sql) => {
     const answer = await run(sql).catch((error) => ({ error }));
     refused.replaceChildren(answer.error ? h("section", { class: "card" }, errorBox(answer.error)) : "");
-    await showNow();
+    await showNow().catch((error) => {
+      // The page was left, or the banner says that the node does not answer.
+      if (error.name !== "AbortError" && !(error instanceof TypeError)) throw error;
+    });
   };
   // Finding the waits takes several rounds to all nodes.  So it comes last, and only if a statement runs.
   const showNow = async () => {
