@@ -25,7 +25,7 @@ SAMPLES = 5_000
 def main() -> None:
     """Print the figures."""
     with tempfile.TemporaryDirectory() as name:
-        engine, outcomes, clock = RocksEngine.open(Path(name)), StatementOutcomes(), SystemClock()
+        engine, outcomes, clock = RocksEngine.open(Path(name), create=True), StatementOutcomes(), SystemClock()
         clock.now = partial(next, itertools.count(0.0, STEP_S))
         read = partial(read_node, outcomes, TxnCounters(), Path(name), engine)
         history, began = LoadHistory(1, clock, read), time.process_time()
