@@ -118,16 +118,16 @@ class ConnectionDispatcher:
             oldest.cancel()
         self._openings[scope] = None
         try:
-            data = await _read_magic(stream)
+            data = await read_magic(stream)
             while self._credentials is not None and data in (POSTGRES_TLS, POSTGRES_GSS):
                 # Nothing after these 8 bytes has been read, so TLS protects all that follows.
                 await stream.send_all(ACCEPTS_TLS if data == POSTGRES_TLS else REFUSES_ENCRYPTION)
-                data = await _read_magic(stream)
+                data = await read_magic(stream)
             if self._credentials is not None and data[:1] == bytes([_TLS_HANDSHAKE]):
                 assert isinstance(stream, TcpStream), stream
                 context = self._credentials.server()
                 stream = await accept_tls(stream, context, data, self._credentials.binding)
-                data = await _read_magic(stream)
+                data = await read_magic(stream)
             return data, stream
         finally:
             self._openings.pop(scope, None)
@@ -198,7 +198,8 @@ class ConnectionDispatcher:
         log.warning("a connection from %s is refused: %s", _peer_of(stream), reason)
 
 
-async def _read_magic(stream: NodeStream) -> bytes:
+async def read_magic(stream: NodeStream) -> bytes:
+    """Return the bytes that tell the protocols apart; fewer if the connection ends."""
     data = b""
     while len(data) < _MAGIC_BYTES:
         more = await stream.receive_some(_MAGIC_BYTES - len(data))

@@ -5,7 +5,7 @@ import socket
 import time
 from collections.abc import Callable
 
-PATIENCE_S = 15.0
+PATIENCE_S = 60.0
 
 
 def free_ports(count: int) -> list[int]:

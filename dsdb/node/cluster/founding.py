@@ -24,9 +24,9 @@ from dsdb.env import Address, Clock, Network, NodeListener, NodeStream
 from dsdb.kv.errors import KvError, Unavailable
 from dsdb.kv.ids import NodeId
 from dsdb.node.cluster.joining import JOIN, JoinReply, JoinRequest, ask_to_join
-from dsdb.node.connections import ConnectionDispatcher
+from dsdb.node.connections import OPENING_S, ConnectionDispatcher, read_magic
 from dsdb.node.node_config import StartError
-from dsdb.protocol.postgres.messages import error_response, is_postgres
+from dsdb.protocol.postgres.messages import POSTGRES_GSS, POSTGRES_TLS, REFUSES_ENCRYPTION, error_response, is_postgres
 from dsdb.rpc import Method, MethodKind, NotTrusted, Peers, Refused, Registry, RpcError, RpcServer
 from dsdb.rpc.errors import UnknownMethod
 from dsdb.rpc.server import Hello
@@ -207,6 +207,13 @@ class _NoSessions:
 
     async def serve(self, stream: NodeStream, first_bytes: bytes, *, client: Client) -> None:
         """Refuse a client with 57P03."""
+        # PostgreSQL's clients show no error that answers their request for encryption.
+        while first_bytes in (POSTGRES_TLS, POSTGRES_GSS):
+            await stream.send_all(REFUSES_ENCRYPTION)
+            with trio.move_on_after(OPENING_S) as scope:
+                first_bytes = await read_magic(stream)
+            if scope.cancelled_caught:
+                return
         await self.refuse(stream, CannotConnectNowError(WAITS), first_bytes)
 
     async def refuse(self, stream: NodeStream, error: SqlError, data: bytes) -> None:
