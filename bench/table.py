@@ -8,6 +8,7 @@ the same name; a new name goes to the end, and the headline's figures come first
 
 import os
 import platform
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -22,6 +23,8 @@ BEGIN, END = "<!-- figures: begin -->", "<!-- figures: end -->"
 HEADLINE = "bench.everyday"
 PRODUCT = ("dsdb", "sql", "storage")
 """Folders whose uncommitted changes mark a commit as changed."""
+OTHER_COMMIT = re.compile(r"(?<![\w.,])(?=\d*[a-f]|\d{7})[0-9a-f]{7,40}\b")
+"""The name of a commit, which `--against` makes a peer."""
 
 
 class Figure(msgspec.Struct, frozen=True, kw_only=True):
@@ -57,7 +60,7 @@ def keep(name: str, value: str, compared: str = "", path: Path = FIGURES) -> Non
         module=_module(),
         value=value,
         compared=compared,
-        commit=_commit(),
+        commit=current_commit(),
         python=platform.python_version(),
         cores=os.cpu_count() or 0,
     )
@@ -69,7 +72,9 @@ def _module() -> str:
     return spec.name.removesuffix(".__main__") if spec is not None else ""
 
 
-def _commit() -> str:
+def current_commit() -> str:
+    """Return the short name of the commit, with + if the product has uncommitted changes."""
+
     def git(*arguments: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run(["git", *arguments], cwd=ROOT, capture_output=True, text=True, check=False)
 
@@ -79,11 +84,16 @@ def _commit() -> str:
     return f"{commit}+" if git("diff", "--quiet", "HEAD", "--", *PRODUCT).returncode else commit
 
 
+def without_commits(compared: str) -> str:
+    """Leave out the comparisons with other commits of dsdb: they serve its developers, and the page compares databases."""
+    return ", ".join(part for part in compared.split(", ") if not OTHER_COMMIT.search(part))
+
+
 def markdown(figures: dict[str, Figure]) -> str:
     """Return the table."""
-    lines = ["|module|measured|dsdb|compared with|commit|Python|cores|", "|---|---|--:|---|---|---|--:|"]
+    lines = ["|module|measured|dsdb|compared with|measured at|Python|cores|", "|---|---|--:|---|---|---|--:|"]
     for name, one in sorted(figures.items(), key=lambda named: named[1].module != HEADLINE):
-        lines.append(f"|{one.module}|{name}|{one.value}|{one.compared}|{one.commit}|{one.python}|{one.cores}|")
+        lines.append(f"|{one.module}|{name}|{one.value}|{without_commits(one.compared)}|{one.commit}|{one.python}|{one.cores}|")
     return "\n".join(lines)
 
 
@@ -93,7 +103,7 @@ def with_table(text: str, table: str) -> str:
     _, end, after = rest.partition(END)
     if not begin or not end:
         raise ValueError(f"the page lacks the markers {BEGIN} and {END}")
-    return f"{before}{BEGIN}\n{table}\n{END}{after}"
+    return f"{before}{BEGIN}\n\n{table}\n\n{END}{after}"
 
 
 @click.command()

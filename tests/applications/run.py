@@ -3,12 +3,14 @@
     scripts/NAME.py ─▶ an environment of its own (uv) ─▶ an empty database on PostgreSQL, then on node 3 of a cluster ─▶ a row of the table
 
 A script names its packages in its first line, takes a `postgresql://` URL, and exits with 0 if all is well.  The exit code of this module
-is 1 if a script fails on dsdb and is not in LACKING, and 2 if PostgreSQL or a script is missing.
+is 1 if a script fails on dsdb and is not in LACKING, and 2 if PostgreSQL or a script is missing.  Each result also goes into the table
+of docs/postgresql.md (`table`).
 """
 
 import argparse
 import contextlib
 import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -20,17 +22,20 @@ from typing import NamedTuple
 import psycopg
 from psycopg.conninfo import conninfo_to_dict
 
+from bench.table import current_commit
 from dsdb.cli.processes import NodeProcess
+from tests.applications.table import SCRIPTS, Result, keep
 from tests.differential.postgres import NoPostgresError, find_programs, run_postgres
 
 ROOT = Path(__file__).resolve().parents[2]
-SCRIPTS = Path(__file__).with_name("scripts")
 RESULTS = ROOT / "build" / "applications"
 SCRIPT_S = 900
 LACKING: dict[str, str] = {}
 """Scripts that need a feature which dsdb lacks, with the feature."""
 WITH_POSTGRES_MODE = frozenset({"django_workers", "optuna_study", "pgbench_default"})
 """Scripts with concurrent clients that repeat no transaction.  On dsdb, their databases get isolation_mode = 'postgres'."""
+POSTGRES_PROGRAMS = {"pg_dump_restore": "pg_dump", "pgbench_default": "pgbench"}
+"""Scripts that try a program of PostgreSQL.  The others try the first package that they need."""
 NO_TELEMETRY = {"DO_NOT_TRACK": "1", "DAGSTER_DISABLE_TELEMETRY": "1", "LANGSMITH_TRACING": "false"}
 
 
@@ -45,9 +50,23 @@ class Outcome(NamedTuple):
         return f"{'passes' if self.has_passed else 'FAILS'} {self.seconds:4.0f} s"
 
 
+def packages_of(name: str) -> list[str]:
+    """Return the requirements in a script's first line."""
+    return (SCRIPTS / f"{name}.py").read_text().splitlines()[0].removeprefix("# needs:").split()
+
+
+def program_of(name: str, python: Path) -> str:
+    """Return the name and the installed version of the program that a script tries."""
+    if program := POSTGRES_PROGRAMS.get(name):
+        return f"{program} {subprocess.check_output([find_programs() / program, '--version'], text=True).split()[2]}"
+    package = re.split(r"[\[<>=]", packages_of(name)[0])[0]
+    code = f"from importlib.metadata import metadata; found = metadata({package!r}); print(found['Name'], found['Version'])"
+    return subprocess.check_output([python, "-c", code], text=True).strip()
+
+
 def environment_of(name: str) -> Path:
     """Install the packages of a script, and return the interpreter that has them.  Raises CalledProcessError."""
-    packages = (SCRIPTS / f"{name}.py").read_text().splitlines()[0].removeprefix("# needs:").split()
+    packages = packages_of(name)
     folder, uv = RESULTS / "environments" / name, [sys.executable, "-m", "uv", "--quiet"]
     if not folder.exists():
         subprocess.run([*uv, "venv", "--python", sys.executable, folder], check=True)
@@ -93,6 +112,14 @@ def compare(names: Sequence[str], postgres: str, cluster: str) -> int:
         reference, found = run_script(name, python, postgres), run_script(name, python, cluster)
         (RESULTS / f"{name}.postgres.log").write_text(reference.output)
         (RESULTS / f"{name}.dsdb.log").write_text(found.output)
+        result = Result(
+            program=program_of(name, python),
+            isolation_mode="postgres" if name in WITH_POSTGRES_MODE else "strict",
+            has_passed=found.has_passed,
+            lacking=LACKING.get(name, ""),
+            commit=current_commit(),
+        )
+        keep(name, result)
         passed += [name] * found.has_passed
         reason = "" if found.has_passed else LACKING.get(name, "nothing: this is a fault")
         print(f"{name:24}{reference!s:16}{found!s:16}{reason}", flush=True)

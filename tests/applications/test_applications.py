@@ -7,8 +7,9 @@ from pathlib import Path
 import psycopg
 import pytest
 
+from bench.table import BEGIN, END, with_table
 from dsdb.cli.processes import NodeProcess
-from tests.applications import run
+from tests.applications import run, table
 from tests.differential.postgres import NoPostgresError, find_programs
 
 
@@ -49,3 +50,19 @@ def test_pgbench_fills_its_tables_and_keeps_their_sums_equal(server):
 def test_the_runner_names_a_missing_script(capsys):
     assert run.main(["rails"]) == 2
     assert "There is no script rails" in capsys.readouterr().err
+
+
+def test_the_page_has_the_latest_results():
+    text = table.PAGE.read_text()
+    assert with_table(text, table.markdown(table.read_results())) == text, "run `make applications`"
+
+
+def test_a_new_result_replaces_only_the_row_of_its_script(tmp_path):
+    kept, page = tmp_path / "results.json", tmp_path / "page.md"
+    kept.write_text("{}")
+    page.write_text(f"{BEGIN}{END}")
+    for name, has_passed, commit in (("polars_frames", True, "first"), ("django_site", True, "first"), ("polars_frames", False, "second")):
+        result = table.Result(program=name, isolation_mode="strict", has_passed=has_passed, lacking="rules", commit=commit)
+        table.keep(name, result, kept, page)
+    rows = [line.strip("| ").split(" | ") for line in page.read_text().splitlines() if line.startswith("| ")][1:]
+    assert [(row[0], *row[3:]) for row in rows] == [("django_site", "passes", "first"), ("polars_frames", "**fails**: needs rules", "second")]

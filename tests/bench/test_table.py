@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.table import PAGE, keep, markdown, read_figures, with_table
+from bench.table import PAGE, keep, markdown, read_figures, with_table, without_commits
 
 
 def test_the_page_has_the_latest_figures() -> None:
@@ -18,6 +18,19 @@ def test_a_new_figure_replaces_the_earlier_one(tmp_path: Path) -> None:
     for name, value in (("read", "1/s"), ("insert", "2/s"), ("read", "3/s")):
         keep(name, value, path=path)
     assert [(name, one.value) for name, one in read_figures(path).items()] == [("read", "3/s"), ("insert", "2/s")]
+
+
+@pytest.mark.parametrize(
+    ("compared", "shown"),
+    [
+        ("0.27× postgres (CPU 3.5), 0.74× 86c58855 (CPU 1.4)", "0.27× postgres (CPU 3.5)"),
+        ("at most 13.2× (django: Exists), 25b3505 22.0×, goal 6×", "at most 13.2× (django: Exists), goal 6×"),
+        ("0.5× duckdb, 1.1× 62447446", "0.5× duckdb"),
+        ("postgres 1,760,801 rows/s, 0.0000001× etcd", "postgres 1,760,801 rows/s, 0.0000001× etcd"),
+    ],
+)
+def test_the_page_compares_with_no_other_commit(compared: str, shown: str) -> None:
+    assert without_commits(compared) == shown
 
 
 def test_a_page_without_markers_is_an_error() -> None:

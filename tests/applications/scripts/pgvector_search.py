@@ -1,5 +1,5 @@
 # needs: pgvector psycopg[binary] numpy
-"""Nearest neighbours. PostgreSQL needs its extension `vector` for this."""
+"""Nearest neighbours, exactly and by an HNSW index. PostgreSQL needs its extension `vector` for this."""
 
 import sys
 
