@@ -65,4 +65,5 @@ def test_a_new_result_replaces_only_the_row_of_its_script(tmp_path):
         result = table.Result(program=name, isolation_mode="strict", has_passed=has_passed, lacking="rules", commit=commit)
         table.keep(name, result, kept, page)
     rows = [line.strip("| ").split(" | ") for line in page.read_text().splitlines() if line.startswith("| ")][1:]
-    assert [(row[0], *row[3:]) for row in rows] == [("django_site", "passes", "first"), ("polars_frames", "**fails**: needs rules", "second")]
+    shown = [(row[0], *row[3:]) for row in rows]
+    assert shown == [("django_site", "passes", "first"), ("polars_frames", "**fails**: needs rules", "second")]

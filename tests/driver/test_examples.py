@@ -1,27 +1,47 @@
 """Runs the examples of README.md and docs/: shell commands, SQL and Python, as a user would type them.
 
-Fenced blocks name their language: `sh`, `sql`, `python`, or `text` for syntax and drawings.  README.md runs from top to bottom.  Each
-of docs/ runs alone, with a node that has some tables and files.
+Fenced blocks name their language: `sh`, `sql`, `python`, or `text` for syntax and drawings.  README.md and the pages in
+WHOLE_PAGES run from top to bottom.  Each block of another page runs alone, with a node that has some tables and files.
+
+- A Python block that begins with a comment such as `# shop/models.py` is saved as that file.
+- `print(…)  # text` must print that text.  In whole pages, so must a block before a `text` block with nothing between them.
+- `<!-- test: kill 7432 -->` kills that node, once the cluster can do without it.
 
 Not here: commands in LEFT_OUT, `text`, and indented blocks without SQL, which are drawings or start simulators and benchmarks.
 """
 
 import contextlib
+import io
+import os
 import re
 import shlex
+import subprocess
+import sys
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pandas
+import psycopg
 import pytest
 from click.testing import CliRunner
+from psycopg.conninfo import conninfo_to_dict
 
 import dsdb
 from dsdb.cli.main import main
 from dsdb.cli.processes import NodeProcess
+from tests.differential.postgres import NoPostgresError, find_programs, run_postgres
 
 ROOT = Path(__file__).parents[2]
 PAGES = (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")))
+WHOLE_PAGES = (
+    *("tutorial.md", "postgresql.md", "python.md", "statements.md"),
+    *("guides/django.md", "guides/sqlalchemy.md", "guides/data-frames.md"),
+)
+"""Pages whose examples build on each other."""
+PROGRAMS = ("python", "psql", "pg_dump", "pg_dumpall", "pg_restore")
+"""Commands that a shell runs."""
+PATIENCE_S = 300
 LEFT_OUT = {
     "make ": "the tests themselves, and the demo, which takes most of a minute",
     "pip install .": "needs the network; `make` has installed what runs here",
@@ -37,13 +57,16 @@ LEFT_OUT = {
     "dsdb debug recover": "needs nodes that are lost: `tests/cluster/test_recover.py`",
 }
 """Beginnings of commands that do not run here, with reasons."""
-BLOCK = re.compile(r"^```(\w*)\n(.*?)^```|((?:^ {4}.*\n)+)", re.DOTALL | re.MULTILINE)
+BLOCK = re.compile(r"^```(\w*)\n(.*?)^```|((?:^ {4}[^\n]*\n)+)|^<!-- test: kill (\d+) -->", re.DOTALL | re.MULTILINE)
+FILE_NAME = re.compile(r"# ([\w/]+\.py)\n")
+PRINTED = re.compile(r"^ *print\(.*\)  # (.*)", re.MULTILINE)
 STATEMENT = re.compile(r"\s*(SELECT|INSERT|UPDATE|DELETE|EXPLAIN|ANALYZE|SHOW|ALTER|CREATE|WITH|BEGIN|SET) ")
 HOSTS = {"n1.example.com": "127.0.0.1", "10.0.0.1": "127.0.0.1", "0.0.0.0:": "127.0.0.1:"}
 """Hosts of the examples, each replaced by an address of this machine."""
 OBJECT_STORE = re.compile(r"(?:s3|gs)://(?=\w)")
 """URLs of the examples become directories, so that no example reaches another machine."""
-ADDRESS = re.compile(r"127\.0\.0\.1:(743\d)")
+PORT = re.compile(r"\b(?:743\d|5432)\b")
+"""Ports of nodes and of PostgreSQL.  One without a server of the test fails its example."""
 TABLES = """
     CREATE TABLE accounts (id INT PRIMARY KEY, balance INT);
     CREATE TABLE users (id INT PRIMARY KEY, name TEXT, city TEXT, age INT, email TEXT);
@@ -69,21 +92,41 @@ class Terminal:
     def __init__(self, node: NodeProcess | None = None) -> None:
         self._nodes: dict[str, NodeProcess] = {} if node is None else {"7432": node}
         self._started: list[NodeProcess] = []
-        self.names: dict[str, object] = {}
+        self._variables: dict[str, str] = {}
+        self.ports: dict[str, str] = {}
+        """The real ports of servers other than nodes."""
+        self.names: dict[str, object] = {"__name__": "example"}
         """Python's global variables, kept between blocks."""
+        self.output = io.StringIO()
+        """All that the last block has printed."""
 
     def run(self, language: str, text: str) -> None:
         """Run a block."""
         for host, here in HOSTS.items():
             text = text.replace(host, here)
         text = OBJECT_STORE.sub(f"{Path.cwd()}/", text)
+        self.output = io.StringIO()
         if language == "sh":
-            for words in [shlex.split(line, comments=True) for line in text.splitlines()]:
-                self._command(words)
+            for line in text.splitlines():
+                self._line(line)
         elif language == "sql":
             self._client("sql", self.url, text=text)
         elif language == "python":
-            exec(self._reachable(text), self.names)
+            self._python(self._reachable(text))
+        elif language == "kill":
+            self._kill(text)
+
+    def read(self, page: Path) -> None:
+        """Run a page from top to bottom, and compare the outputs that it shows."""
+        end = 0
+        for line, language, text in blocks(page):
+            if language != "text":
+                self.run(language, text)
+            elif line == end + 2:
+                printed = iter(" ".join(one.split()) for one in self.output.getvalue().splitlines())
+                for shown in text.splitlines():
+                    assert any(" ".join(shown.split()) in one for one in printed), f"{page.name}:{line}: {self.output.getvalue()}"
+            end = line + text.count("\n") + 1
 
     @property
     def url(self) -> str:
@@ -96,7 +139,39 @@ class Terminal:
             node.kill()
 
     def _reachable(self, text: str) -> str:
-        return ADDRESS.sub(lambda found: self._nodes[found[1]].address, text)
+        ports = self.ports | {port: node.address.rpartition(":")[2] for port, node in self._nodes.items()}
+        return PORT.sub(lambda found: ports[found[0]], text)
+
+    def _python(self, text: str) -> None:
+        if named := FILE_NAME.match(text):
+            Path(named[1]).parent.mkdir(parents=True, exist_ok=True)
+            Path(named[1]).write_text(text)
+            return
+        with contextlib.redirect_stdout(self.output):
+            exec(text, self.names)
+        if shown := PRINTED.findall(text):
+            assert self.output.getvalue().splitlines() == shown
+
+    def _line(self, line: str) -> None:
+        words = shlex.split(line, comments=True)
+        if words[:1] == ["export"]:
+            self._variables |= dict(self._reachable(word).split("=", 1) for word in words[1:])
+        elif words and words[0] in PROGRAMS:
+            folders = [Path(sys.executable).parent, *([] if words[0] == "python" else [find_programs()]), os.environ["PATH"]]
+            environment = {**os.environ, **self._variables, "PATH": os.pathsep.join(map(str, folders))}
+            command = ["bash", "-o", "pipefail", "-c", self._reachable(line)]
+            done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+            assert done.returncode == 0, f"{line}: {done.stdout}{done.stderr}"
+            self.output.write(done.stdout + done.stderr)
+        else:
+            self._command(words)
+
+    def _kill(self, port: str) -> None:
+        deadline = time.monotonic() + PATIENCE_S
+        while (result := CliRunner().invoke(main, ["node", "upgrade-check", "--url", self.url])).exit_code:
+            assert time.monotonic() < deadline, result.output
+            time.sleep(0.5)
+        self._nodes[port].kill()
 
     def _command(self, words: list[str]) -> None:
         if not words or any(" ".join(words).startswith(left_out) for left_out in LEFT_OUT):
@@ -113,10 +188,14 @@ class Terminal:
     def _client(self, *words: str, text: str | None = None) -> None:
         result = CliRunner().invoke(main, words, input=text, env={"DSDB_CERTS_DIR": None})
         assert result.exit_code == 0, f"{words}: {result.output}"
+        self.output.write(result.output)
 
     def _start(self, options: dict[str, str]) -> None:
         """Start a node on free ports."""
         port = options.pop("--listen", "127.0.0.1:7432").rpartition(":")[2]
+        if port in self._nodes and not self._nodes[port].is_running:
+            self._nodes[port].start()
+            return
         for address in ("--http", "--advertise"):
             options.pop(address, None)
         join = [self._reachable(options.pop("--join"))] if "--join" in options else []
@@ -131,7 +210,9 @@ def blocks(page: Path) -> Iterator[tuple[int, str, str]]:
     text = page.read_text()
     for found in BLOCK.finditer(text):
         line = text.count("\n", 0, found.start()) + 1
-        if found[3] is None:
+        if found[4] is not None:
+            yield line, "kill", found[4]
+        elif found[3] is None:
             assert found[1] in ("sh", "sql", "python", "text"), f"{page}:{line}: say what the block is"
             yield line, found[1], found[2]
         elif STATEMENT.match(found[3]):
@@ -162,15 +243,56 @@ def terminal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callab
 
 def test_the_readme_runs_from_top_to_bottom(terminal: Callable[..., Terminal]) -> None:
     reader = terminal()
-    for _, language, text in blocks(ROOT / "README.md"):
-        reader.run(language, text)
+    reader.read(ROOT / "README.md")
     with dsdb.connect(reader.url) as connection:
         assert connection.execute("SELECT balance FROM accounts ORDER BY id").fetchall() == [(90,), (260.5,)]
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("name", [name for name in WHOLE_PAGES if name != "postgresql.md"])
+def test_a_page_runs_from_top_to_bottom(name: str, terminal: Callable[..., Terminal]) -> None:
+    reader = terminal()
+    if name != "tutorial.md":
+        reader.run("sh", "dsdb start")
+    reader.read(ROOT / "docs" / name)
+
+
+@pytest.mark.long
+def test_a_database_comes_from_postgresql_and_goes_back(terminal: Callable[..., Terminal]) -> None:
+    try:
+        find_programs()
+    except NoPostgresError as error:
+        pytest.skip(str(error))
+    with run_postgres() as postgres:
+        with psycopg.connect(postgres, autocommit=True) as connection:
+            connection.execute("CREATE DATABASE shop")
+        with psycopg.connect(postgres, dbname="shop") as connection:
+            connection.execute(f"{TABLES} INSERT INTO accounts VALUES (1, 100)")
+        reader = terminal()
+        reader.ports["5432"] = str(conninfo_to_dict(postgres)["port"])
+        reader.run("sh", "dsdb start")
+        reader.read(ROOT / "docs" / "postgresql.md")
+        for server, database in ((reader.url.replace("dsdb://", "postgresql://root@"), "large_shop"), (postgres, "shop_again")):
+            with psycopg.connect(server, dbname=database) as connection:
+                assert connection.execute("SELECT * FROM accounts").fetchall() == [(1, 100)]
+
+
+@pytest.mark.parametrize(("language", "text"), [("python", "print(1 + 1)  # 3\n"), ("sh", "python -c 'print(2)'\n```\n\n```text\n3\n")])
+def test_a_wrong_output_on_a_page_is_noticed(language: str, text: str, terminal: Callable[..., Terminal]) -> None:
+    Path("page.md").write_text(f"```{language}\n{text}```\n")
+    with pytest.raises(AssertionError, match="2"):
+        terminal().read(Path("page.md"))
+
+
 @pytest.mark.parametrize(
     ("language", "text"),
-    [pytest.param(*block, id=f"{page.name}:{line}") for page in PAGES[1:] for line, *block in blocks(page) if block[0] != "text"],
+    [
+        pytest.param(*block, id=f"{page.name}:{line}")
+        for page in PAGES[1:]
+        if page.relative_to(ROOT / "docs").as_posix() not in WHOLE_PAGES
+        for line, *block in blocks(page)
+        if block[0] != "text"
+    ],
 )
 def test_examples_of_the_docs_run(language: str, text: str, node: NodeProcess, terminal: Callable[..., Terminal]) -> None:
     for name, keys in FILES.items():
