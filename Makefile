@@ -7,7 +7,7 @@ STAMP := $(VENV)/.installed
 # If set, every node process would compile all of dsdb at its start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo test test-long lint platforms oldest model sim sim-many mutants differential scripts lives regress applications bench everyday crash chaos failover ranges ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
+.PHONY: setup demo docs test test-long lint platforms oldest model sim sim-many mutants differential scripts lives regress applications bench everyday crash chaos failover ranges ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
 
 setup: $(STAMP)
 
@@ -23,6 +23,14 @@ $(VENV)/.installed-clients: $(STAMP) tests/clients/install.py
 
 demo: $(STAMP)
 	$(BIN)/dsdb demo
+
+# make docs: the manual as a site in build/site; a broken link or anchor fails it
+docs: $(VENV)/.installed-docs
+	$(BIN)/mkdocs build --strict
+
+$(VENV)/.installed-docs: $(STAMP)
+	$(BIN)/python -m pip install --quiet --editable '.[docs]'
+	touch $@
 
 # make test [WORKERS=3]: a third worker uses the time in which tests wait for clusters
 test: $(STAMP) $(VENV)/.installed-clients

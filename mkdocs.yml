@@ -2,14 +2,26 @@
 site_name: dsdb
 site_dir: build/site
 strict: true
+use_directory_urls: false  # so that the files also open without a web server
+theme:
+  name: mkdocs
+  highlightjs: false  # it would be loaded from another site
+  navigation_depth: 3
+markdown_extensions:
+  - toc: {permalink: true}
 validation:
   omitted_files: warn
   absolute_links: warn
   unrecognized_links: warn
   anchors: warn
 nav:
+  - Overview: README.md
+  - Tutorial: tutorial.md
   - Coming from PostgreSQL: postgresql.md
   - Guides:
+      - Django: guides/django.md
+      - SQLAlchemy: guides/sqlalchemy.md
+      - Data frames: guides/data-frames.md
       - Moving data: data.md
       - Changefeeds: changefeeds.md
   - Deployment:
@@ -26,6 +38,7 @@ nav:
   - Reference:
       - Python API: python.md
       - SQL: sql.md
+      - dsdb's own statements: statements.md
       - Functions and operators: sql-functions.md
       - Routines and triggers: routines.md
       - Collations: collations.md
@@ -35,4 +48,23 @@ nav:
       - Extensions: extensions.md
       - System tables: system-tables.md
       - Benchmarks: benchmarks.md
+  - Internals:
+      - Architecture:
+          - Overview: architecture/README.md
+          - Connections: architecture/network.md
+          - Queries: architecture/queries.md
+          - Tables: architecture/tables.md
+          - Transactions: architecture/transactions.md
+          - The rules of transactions: architecture/rules.md
+          - Coordinator: architecture/coordinator.md
+          - Store: architecture/store.md
+          - Storage: architecture/storage.md
+      - Decisions:
+          - Overview: decisions/README.md
+          - Transactions: decisions/transactions.md
+          - Cluster: decisions/cluster.md
+          - Storage: decisions/storage.md
+          - Queries: decisions/queries.md
+          - Dependencies: decisions/dependencies.md
+      - Testing: testing.md
       - Glossary: glossary.md

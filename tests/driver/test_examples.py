@@ -15,6 +15,7 @@ import io
 import os
 import re
 import shlex
+import socket
 import subprocess
 import sys
 import time
@@ -35,7 +36,7 @@ from tests.differential.postgres import NoPostgresError, find_programs, run_post
 ROOT = Path(__file__).parents[2]
 PAGES = (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")))
 WHOLE_PAGES = (
-    *("tutorial.md", "postgresql.md", "python.md", "statements.md"),
+    *("tutorial.md", "postgresql.md", "python.md", "statements.md", "changefeeds.md"),
     *("guides/django.md", "guides/sqlalchemy.md", "guides/data-frames.md"),
 )
 """Pages whose examples build on each other."""
@@ -65,8 +66,8 @@ HOSTS = {"n1.example.com": "127.0.0.1", "10.0.0.1": "127.0.0.1", "0.0.0.0:": "12
 """Hosts of the examples, each replaced by an address of this machine."""
 OBJECT_STORE = re.compile(r"(?:s3|gs)://(?=\w)")
 """URLs of the examples become directories, so that no example reaches another machine."""
-PORT = re.compile(r"\b(?:743\d|5432)\b")
-"""Ports of nodes and of PostgreSQL.  One without a server of the test fails its example."""
+PORT = re.compile(r"\b(?:743\d|5432|8080)\b")
+"""Ports of nodes, of PostgreSQL and of the receiver of a changefeed.  One without a server of the test fails its example."""
 TABLES = """
     CREATE TABLE accounts (id INT PRIMARY KEY, balance INT);
     CREATE TABLE users (id INT PRIMARY KEY, name TEXT, city TEXT, age INT, email TEXT);
@@ -110,7 +111,7 @@ class Terminal:
             for line in text.splitlines():
                 self._line(line)
         elif language == "sql":
-            self._client("sql", self.url, text=text)
+            self._client("sql", self.url, text=self._reachable(text))
         elif language == "python":
             self._python(self._reachable(text))
         elif language == "kill":
@@ -147,8 +148,11 @@ class Terminal:
             Path(named[1]).parent.mkdir(parents=True, exist_ok=True)
             Path(named[1]).write_text(text)
             return
+        # `create_function` reads the source of a function from its file.
+        source = Path("example.py").resolve()
+        source.write_text(text)
         with contextlib.redirect_stdout(self.output):
-            exec(text, self.names)
+            exec(compile(text, source, "exec"), self.names)
         if shown := PRINTED.findall(text):
             assert self.output.getvalue().splitlines() == shown
 
@@ -221,7 +225,8 @@ def blocks(page: Path) -> Iterator[tuple[int, str, str]]:
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
-    running = NodeProcess(tmp_path_factory.mktemp("examples") / "store", options=("--locality", "region=eu,zone=a,machine=m1")).start()
+    options = ("--locality", "region=eu,zone=a,machine=m1", "--python")
+    running = NodeProcess(tmp_path_factory.mktemp("examples") / "store", options=options).start()
     try:
         with dsdb.connect(f"dsdb://{running.address}", autocommit=True) as connection:
             connection.execute(TABLES)
@@ -249,12 +254,21 @@ def test_the_readme_runs_from_top_to_bottom(terminal: Callable[..., Terminal]) -
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name", [name for name in WHOLE_PAGES if name != "postgresql.md"])
+@pytest.mark.parametrize("name", [name for name in WHOLE_PAGES if name not in ("postgresql.md", "changefeeds.md")])
 def test_a_page_runs_from_top_to_bottom(name: str, terminal: Callable[..., Terminal]) -> None:
     reader = terminal()
     if name != "tutorial.md":
         reader.run("sh", "dsdb start")
     reader.read(ROOT / "docs" / name)
+
+
+@pytest.mark.long
+def test_the_changefeeds_of_the_page_are_accepted(terminal: Callable[..., Terminal]) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as receiver:
+        reader = terminal()
+        reader.ports["8080"] = str(receiver.getsockname()[1])
+        reader.run("sh", "dsdb start")
+        reader.read(ROOT / "docs" / "changefeeds.md")
 
 
 @pytest.mark.long
