@@ -64,8 +64,8 @@ PRINTED = re.compile(r"^ *print\(.*\)  # (.*)", re.MULTILINE)
 STATEMENT = re.compile(r"\s*(SELECT|INSERT|UPDATE|DELETE|EXPLAIN|ANALYZE|SHOW|ALTER|CREATE|WITH|BEGIN|SET) ")
 HOSTS = {"n1.example.com": "127.0.0.1", "10.0.0.1": "127.0.0.1", "0.0.0.0:": "127.0.0.1:"}
 """Hosts of the examples, each replaced by an address of this machine."""
-OBJECT_STORE = re.compile(r"(?:s3|gs)://(?=\w)")
-"""URLs of the examples become directories, so that no example reaches another machine."""
+OBJECT_STORE = re.compile(r"(?:s3|gs)://(?=\w)|/tmp/(?=dsdb-)")
+"""URLs and absolute paths of the examples become directories of the test, so that no example reaches anything else."""
 PORT = re.compile(r"\b(?:743\d|5432|8080)\b")
 """Ports of nodes, of PostgreSQL and of the receiver of a changefeed.  One without a server of the test fails its example."""
 TABLES = """
@@ -301,7 +301,7 @@ def test_a_wrong_output_on_a_page_is_noticed(language: str, text: str, terminal:
 @pytest.mark.parametrize(
     ("language", "text"),
     [
-        pytest.param(*block, id=f"{page.name}:{line}")
+        pytest.param(*block, id=f"{page.name}:{line}", marks=[pytest.mark.long] if "create_function" in block[1] else [])
         for page in PAGES[1:]
         if page.relative_to(ROOT / "docs").as_posix() not in WHOLE_PAGES
         for line, *block in blocks(page)
