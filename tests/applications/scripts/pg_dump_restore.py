@@ -1,5 +1,5 @@
 # needs: psycopg[binary]
-"""PostgreSQL's pg_dump and psql (on PATH): a database is dumped, emptied, restored from the dump, and compared."""
+"""A database is dumped by pg_dump, emptied, restored by psql, and compared."""
 
 import subprocess
 import sys

@@ -1,5 +1,5 @@
 # needs: psycopg[binary]
-"""PostgreSQL's pgbench (on PATH) as it comes: initialisation, then four clients that repeat nothing."""
+"""Initialisation by pgbench, then its default script with four clients that repeat no transaction."""
 
 import subprocess
 import sys

@@ -1,5 +1,7 @@
 # needs: pgvector psycopg[binary] numpy
-"""Nearest neighbours, exactly and by an HNSW index. PostgreSQL needs its extension `vector` for this."""
+"""Nearest neighbours, exactly and by an HNSW index."""
+
+# The run on PostgreSQL fails unless its extension `vector` is installed.
 
 import sys
 
