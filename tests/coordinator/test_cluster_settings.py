@@ -1,5 +1,8 @@
 """Cluster settings: documented defaults match the code, values survive formatting and parsing, and changes take effect at once."""
 
+from pathlib import Path
+
+import pytest
 import trio
 from hypothesis import given as generated
 from hypothesis import strategies as st
@@ -76,13 +79,28 @@ def test_setting_and_reset_take_effect_while_the_node_runs() -> None:
             for text in ("SET CLUSTER SETTING {} = {}", "RESET CLUSTER SETTING {}"):
                 for name, value in given.items():
                     await execute(node, text.format(name, value if name in ("closed_lag", "dead_after", "version_age") else int(value)))
-                wanted = given if text.startswith("SET") else defaults
-                with trio.fail_after(10):
-                    while obeyed(node) != wanted:  # noqa: ASYNC110 (the node has no event to wait for)
-                        await trio.sleep(0.02)
+                assert obeyed(node) == (given if text.startswith("SET") else defaults)
             nursery.cancel_scope.cancel()
 
     trio.run(main)
+
+
+def test_a_restarted_node_reads_the_settings_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dsdb.node.cluster.read_settings.READ_S", 3600.0)
+
+    async def main(is_restart: bool) -> None:
+        node = Node(NodeConfig(store=tmp_path, listen=Address("127.0.0.1", 0)))
+        async with trio.open_nursery() as nursery:
+            await nursery.start(node.run)
+            if not is_restart:
+                await execute(node, "SET CLUSTER SETTING version_hold = 12")
+            with trio.fail_after(60):
+                while obeyed(node)["version_hold"] != 12:  # noqa: ASYNC110 (the node has no event to wait for)
+                    await trio.sleep(0.02)
+            nursery.cancel_scope.cancel()
+
+    trio.run(main, False)
+    trio.run(main, True)
 
 
 def obeyed(node: Node) -> dict[str, float]:

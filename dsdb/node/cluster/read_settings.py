@@ -4,6 +4,7 @@
 
 Invariants:
 - A change takes effect within about READ_S at every node that reaches the system range.  Until then the old value holds.
+- The node that makes a change applies it at once, and a node that starts reads the settings at once.
 - Unknown names stay stored, because a newer node may have written them.
 """
 
@@ -73,17 +74,16 @@ class ClusterSettings:
         """Read and apply settings until cancelled."""
         task_status.started()
         while True:
+            try:
+                values = await self._read()
+                # After a change at this node meanwhile, these may be the old values.
+                if not self._wakeup.is_set():
+                    self._use(values)
+            except KvError as error:
+                log.info("the cluster's settings were not read: %s", error)
             with trio.move_on_after(READ_S):
                 await self._wakeup.wait()
             self._wakeup = trio.Event()
-            try:
-                values = await self._read()
-            except KvError as error:
-                log.info("the cluster's settings were not read: %s", error)
-                continue
-            if values != self._applied:
-                self._apply(values)
-                self._applied = values
 
     async def read(self) -> dict[str, float]:
         """Return the stored settings by name.  Raises RangeUnavailableError."""
@@ -110,12 +110,18 @@ class ClusterSettings:
                 continue
             break
         log.info("cluster setting %s is %s", name, "its default" if value is None else value)
+        self._use(values)
         self._wakeup.set()
 
     async def _read(self) -> dict[str, float]:
         reply = await self._router.send(KEY_MIN, lambda _: ScanRequest(SYSTEM_RANGE, point_span(SETTINGS_KEY), None, 1, 1 << 20))
         assert isinstance(reply, ScanReply), reply
         return decode_settings(reply.values[0] if reply.values else None)
+
+    def _use(self, values: dict[str, float]) -> None:
+        if values != self._applied:
+            self._apply(values)
+            self._applied = values
 
     def _apply(self, values: dict[str, float]) -> None:
         moves = values.get("rebalance_moves_max")
