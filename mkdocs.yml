@@ -24,6 +24,7 @@ nav:
       - Data frames: guides/data-frames.md
       - Moving data: data.md
       - Changefeeds: changefeeds.md
+      - Testing with pytest: guides/pytest.md
   - Deployment:
       - Starting nodes: deployment/README.md
       - systemd, Docker, Kubernetes: deployment/services.md

@@ -6,6 +6,8 @@
     connection = dsdb.connect()                                           # an embedded database in memory
 
 The names here are those of PEP 249.  `dsdb.driver` contains the driver and `dsdb.node` the node; `connect` imports them when needed.
+
+PYTEST_DONT_REWRITE: without this word, pytest warns if a program has imported dsdb before pytest loads its plugin.
 """
 
 import os

@@ -26,6 +26,7 @@ from typing import Any
 ROOT = Path(__file__).parent.parent
 MODULES = (
     "dsdb.cli",
+    "dsdb.testing.node_main",
     "tests.cluster.broken_node",
     "tests.cluster.exchange_node",
     "tests.differential.small_sizes",
@@ -131,8 +132,8 @@ def _arguments(command: Any) -> list[str] | None:
     """Return the arguments for Python, or None if the command cannot be forked."""
     words = [str(word) for word in command] if isinstance(command, list | tuple) else []
     match words:
-        case [sys.executable, "-m", module, *_] if module in MODULES:
-            return words[1:]
+        case [sys.executable, "-m", module, *others] | [sys.executable, "-P", "-m", module, *others] if module in MODULES:
+            return ["-m", module, *others]
         case [sys.executable, script, *_] if script in SCRIPTS or _is_program(script):
             return words[1:]
         case [name, *others] if name in COMMANDS:

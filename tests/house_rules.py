@@ -21,7 +21,8 @@ ROOT = Path(__file__).resolve().parent.parent
 
 FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.__main__",), "`python -m dsdb`"),
-    (("dsdb.cli",), "the commands; nobody imports them"),
+    (("dsdb.testing",), "nodes for the tests of applications; nobody imports them"),
+    (("dsdb.cli",), "the commands, and the processes that run them"),
     (("dsdb.sqlalchemy",), "SQLAlchemy's dialect over the driver"),
     (("dsdb",), "what `import dsdb` gives: the driver's names"),
     (("dsdb.node", "dsdb.driver"), "the two ends: a node's composition root, and the client library"),
@@ -61,7 +62,7 @@ LAZY_IMPORTS = {
 }
 """Allowed upward imports inside functions, with reasons."""
 
-OPTIONAL_ROOMS = ("dsdb.driver.aio", "dsdb.sqlalchemy")
+OPTIONAL_ROOMS = ("dsdb.driver.aio", "dsdb.sqlalchemy", "dsdb.testing.plugin")
 """Rooms that exist for an optional library, and import it at their top.  Nobody imports them early."""
 
 ATTRIBUTES_OF_DSDB = {"__version__"}
@@ -115,7 +116,7 @@ TYPE_TESTERS_MAX = 70
 PARSER_OF_BODIES = "dsdb.sql.parse.plpgsql"
 """Execution compiles its typed structs.  They have their SQL as text, and no tree."""
 
-BLOCKING_ROOMS = ("dsdb.cli", "dsdb.driver", "dsdb.env.thread_pauses")
+BLOCKING_ROOMS = ("dsdb.testing", "dsdb.cli", "dsdb.driver", "dsdb.env.thread_pauses")
 """Rooms without an event loop, where waiting may block the thread."""
 
 ROOT_COMMENT = re.compile(r"\broots?\b|raises bare Exception")

@@ -54,7 +54,7 @@ class NodeProcess:
 
     def __init__(
         self,
-        store: Path,
+        store: Path | None,
         *,
         listen: str = "127.0.0.1:0",
         advertise: str | None = None,
@@ -66,7 +66,8 @@ class NodeProcess:
     ) -> None:
         """Describe a node; `start` starts it.
 
-        options: further ones of `dsdb start`.  hears_terminal: Ctrl-C at the terminal reaches the node, too, not only this process.
+        store: None keeps its data in memory.  options: further ones of `dsdb start`.
+        hears_terminal: Ctrl-C at the terminal reaches the node, too, not only this process.
         """
         self.store = store
         self._options = tuple(options)
@@ -85,6 +86,8 @@ class NodeProcess:
         """Lines printed before its last start."""
         self._serves = threading.Event()
         """Set once it serves, or has ended."""
+        self._has_served = False
+        """Whether its last start has succeeded."""
 
     @property
     def address(self) -> str:
@@ -110,7 +113,8 @@ class NodeProcess:
 
     def launch(self) -> None:
         """Start the process, without waiting for it."""
-        command = [*self.launcher, "start", "--store", str(self.store), "--listen", self.listen]
+        store = ["--memory"] if self.store is None else ["--store", str(self.store)]
+        command = [*self.launcher, "start", *store, "--listen", self.listen]
         command += ["--http", "127.0.0.1:0" if self._http else "off"]
         if self._advertise:
             command += ["--advertise", self._advertise]
@@ -119,6 +123,7 @@ class NodeProcess:
         command += self._options
         self._said = len(self.lines)
         self._serves = threading.Event()
+        self._has_served = False
         # Ctrl-C reaches the process group in the foreground.
         group: dict[str, Any] = {} if self._hears_terminal else {"process_group": 0}
         with _signals_held_back():
@@ -130,9 +135,10 @@ class NodeProcess:
     def wait_serving(self, *, patience_s: float = START_S) -> "NodeProcess":
         """Wait until a launched node serves.  Raises RuntimeError with what it said, and leaves no process then."""
         try:
-            if not self._serves.wait(patience_s) or not self.node_id:
+            if not self._serves.wait(patience_s) or not self._has_served:
                 said = "".join(self.lines[self._said :]) or "it said nothing"
-                raise RuntimeError(f"node with store {self.store} did not start: {said}")
+                where = "in memory" if self.store is None else f"with store {self.store}"
+                raise RuntimeError(f"node {where} did not start: {said}")
         except BaseException:
             self.kill()
             raise
@@ -174,6 +180,7 @@ class NodeProcess:
                 if found := _SERVES.search(line):
                     self.node_id = int(found[1])
                     self.listen = f"{found[2]}:{found[3]}"
+                    self._has_served = True
                     if not self._http:
                         serves.set()
                 if found := _HTTP.search(line):

@@ -4,12 +4,11 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from types import TracebackType
 from typing import TypeVar
 
 import dsdb
 from dsdb.cli.processes import NodeProcess
-from tests.faults.proxy import CutNetwork
+from dsdb.testing import Cluster
 
 Result = TypeVar("Result")
 
@@ -20,22 +19,12 @@ PATIENCE_S = 20.0
 
 
 class CutCluster:
-    """Nodes 1, 2 and 3, each behind a proxy of `network`."""
+    """Nodes 1, 2 and 3 of a `Cluster`, for tests that use dsdb's driver."""
 
     def __init__(self, directory: Path) -> None:
-        self.network = CutNetwork()
-        self.nodes: list[NodeProcess] = []
-        try:
-            for number in (1, 2, 3):
-                door = self.network.open_door()
-                join = [self.network.doors[0].address] if self.nodes else []
-                node = NodeProcess(directory / f"node{number}", advertise=door.address, join=join, http=True)
-                self.nodes.append(node.start())
-                door.lead_to(node.node_id, node.address)
-            self._wait_replicated()
-        except BaseException:
-            self.close()
-            raise
+        cluster = Cluster(directory, http=True)
+        self.network, self.nodes = cluster.network, cluster.nodes
+        self.isolate, self.leader, self.close = cluster.isolate, cluster.leaseholder, cluster.close
 
     def url(self, *nodes: NodeProcess) -> str:
         """Return a URL that lists these nodes, or all nodes if none are named."""
@@ -47,34 +36,10 @@ class CutCluster:
     def others(self, node: NodeProcess) -> list[NodeProcess]:
         return [other for other in self.nodes if other is not node]
 
-    def isolate(self, node: NodeProcess) -> None:
-        self.network.isolate(node.node_id, [other.node_id for other in self.others(node)])
-
-    def leader(self, table: str, via: NodeProcess | None = None) -> NodeProcess:
-        """Wait until a table's range has a leaseholder, and return its node."""
-        found: list[int] = []
-
-        def has_leader() -> bool:
-            rows = ask(self.url(*([via] if via else [])), f"SHOW RANGES FROM TABLE {table}", column=3)
-            found[:] = [node_id for (node_id,) in rows if isinstance(node_id, int)]
-            return bool(found)
-
-        wait_until(has_leader)
-        return self.node(found[0])
-
-    def _wait_replicated(self) -> None:
-        wait_until(lambda: all(replicas == "{1,2,3}" for (replicas,) in ask(self.url(), "SHOW RANGES", column=4)), timeout_s=60)
-
-    def close(self) -> None:
-        self.network.heal()
-        for node in reversed(self.nodes):
-            node.terminate()
-        self.network.close()
-
     def __enter__(self) -> "CutCluster":
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, value: BaseException | None, traceback: TracebackType | None) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
 
 

@@ -3,10 +3,10 @@
 from pathlib import Path
 
 from tests.faults import chaos
-from tests.faults.proxy import CutNetwork
+from tests.faults.proxy import ProxyNetwork
 
 
 def test_transactions_stay_correct_under_faults(tmp_path: Path) -> None:
     picture = tmp_path / "timeline.svg"
-    assert chaos.run(tmp_path, seed=2, nodes=3, network=CutNetwork(), seconds=6, picture=picture) == []
+    assert chaos.run(tmp_path, seed=2, nodes=3, network=ProxyNetwork(), seconds=6, picture=picture) == []
     assert picture.read_text().startswith("<svg")

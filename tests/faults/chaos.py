@@ -37,7 +37,7 @@ from tests.faults.chaos_cluster import START_S, ChaosCluster
 from tests.faults.elastic import Administrator
 from tests.faults.namespaces import NamespaceNetwork
 from tests.faults.node_main import Hurts, hurt, lose_unsynced
-from tests.faults.proxy import CutNetwork
+from tests.faults.proxy import ProxyNetwork
 from tests.faults.timeline import draw
 from tests.faults.verdict import FaultSpan, Load, Told, pauses, report
 
@@ -76,7 +76,7 @@ class Chaos:
         directory: Path,
         seed: int,
         nodes: int,
-        network: CutNetwork | NamespaceNetwork,
+        network: ProxyNetwork | NamespaceNetwork,
         *,
         is_elastic: bool = False,
         has_tls: bool = False,
@@ -435,7 +435,7 @@ def main() -> int:
     # End all child processes, as after Ctrl-C.  By default, the first process of a process namespace ignores this signal.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))
     seed = random.SystemRandom().randrange(1 << 32) if arguments.seed is None else arguments.seed
-    network = CutNetwork() if arguments.network == "proxy" or not namespaces.is_inside() else NamespaceNetwork()
+    network = ProxyNetwork() if arguments.network == "proxy" or not namespaces.is_inside() else NamespaceNetwork()
     through = "network namespaces" if isinstance(network, NamespaceNetwork) else "a proxy"
     how = f"{', elastic' if arguments.elastic else ''}{', TLS' if arguments.tls else ''}, lists {arguments.isolation}"
     print(f"seed {seed}, {arguments.nodes} nodes through {through}{how}, {arguments.minutes:g} minutes", flush=True)
@@ -467,7 +467,7 @@ def run(
     directory: Path,
     seed: int,
     nodes: int,
-    network: CutNetwork | NamespaceNetwork,
+    network: ProxyNetwork | NamespaceNetwork,
     seconds: float,
     picture: Path,
     *,

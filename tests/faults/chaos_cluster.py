@@ -17,7 +17,7 @@ from typing import NamedTuple
 import dsdb
 from dsdb.cli.processes import NodeProcess
 from tests.faults.namespaces import NamespaceNetwork
-from tests.faults.proxy import CutNetwork
+from tests.faults.proxy import ProxyNetwork
 
 LAUNCHER = (sys.executable, str(Path(__file__).parent / "node_main.py"))
 START_S = 120.0
@@ -43,7 +43,7 @@ class Said(NamedTuple):
 class ChaosCluster:
     """The nodes of the cluster.  Each starts only on request."""
 
-    def __init__(self, directory: Path, network: CutNetwork | NamespaceNetwork, *, has_tls: bool = False) -> None:
+    def __init__(self, directory: Path, network: ProxyNetwork | NamespaceNetwork, *, has_tls: bool = False) -> None:
         self.directory = directory
         self.network = network
         self.certs_dir = directory / "certs" if has_tls else None

@@ -19,7 +19,6 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
 from dsdb.driver.errors import Error, OperationalError, error_of
-from dsdb.sql.scanner import MASKED_NAME, masked
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -37,7 +36,6 @@ RETRY_PAUSE_MAX_S = 2.0
 _TEMPORARY = ("08", "40", "53", "57")
 """Classes of SQLSTATE after which a round is repeated."""
 _CANCELLED = "57014"
-_NAME = re.compile(rf"{MASKED_NAME}(?:\.{MASKED_NAME}){{0,2}}")
 
 
 class ChangeStream:
@@ -164,5 +162,8 @@ class ChangeStreams:
 
 def check_name(table: str) -> None:
     """Raises ProgrammingError unless the text is the name of a table."""
-    if _NAME.fullmatch(masked(table)) is None:
+    # Not at the top: the scanner would take most of the time of `import dsdb`, which every run of pytest pays for the plugin.
+    from dsdb.sql.scanner import MASKED_NAME, masked
+
+    if re.fullmatch(rf"{MASKED_NAME}(?:\.{MASKED_NAME}){{0,2}}", masked(table)) is None:
         raise error_of("42601", f"{table!r} is not the name of a table", hint="Write it as in SQL, for example sales.orders.")

@@ -1,0 +1,177 @@
+"""Proxies between real nodes that can cut links.  Each node advertises its proxy (`Door`), and its peers connect through it.
+
+    node 1 ── connects to node 2's door ──▶ Door 2 ──▶ node 2      the Hello message tells which node connects
+                                              └─ bytes of a cut link wait, as if TCP repeated them
+
+Invariants:
+- Links are one-way.  Bytes from a to b wait while (a, b) is cut, on every connection.
+- Bytes keep their order.  Only `drop_connections` loses any.
+"""
+
+import contextlib
+import socket
+import threading
+from collections.abc import Iterable
+from types import TracebackType
+
+import msgspec
+
+from dsdb.rpc.frames import RPC_MAGIC, FrameReader
+from dsdb.rpc.server import Hello
+
+_READ_BYTES = 256 << 10
+UNKNOWN = 0
+"""Stands for the ID of a node that has none yet."""
+
+
+class CutNetwork:
+    """The doors of a cluster's nodes, and the cut links."""
+
+    def __init__(self) -> None:
+        self.doors: list[Door] = []
+        self.delay_s = 0.0
+        """Delay of data in each direction."""
+        self._cut: set[tuple[int, int]] = set()
+        self._changed = threading.Condition()
+        self._is_closed = False
+
+    def open_door(self) -> "Door":
+        """Create a door for a node that is not started yet."""
+        door = Door(self)
+        self.doors.append(door)
+        return door
+
+    def cut(self, links: Iterable[tuple[int, int]]) -> None:
+        """Hold back all data from the first node of each pair to the second."""
+        with self._changed:
+            self._cut.update(links)
+
+    def isolate(self, node_id: int, others: Iterable[int]) -> None:
+        """Cut a node off from others in both directions."""
+        for other in others:
+            self.cut([(node_id, other), (other, node_id)])
+
+    def heal(self) -> None:
+        """End all cuts, and deliver the waiting data first."""
+        with self._changed:
+            self._cut.clear()
+            self._changed.notify_all()
+
+    def mend(self, links: Iterable[tuple[int, int]]) -> None:
+        """End `cut` for these links, and deliver the waiting data first."""
+        with self._changed:
+            self._cut.difference_update(links)
+            self._changed.notify_all()
+
+    def drop_connections(self) -> None:
+        """Break all connections between nodes.  New ones can be made at once."""
+        for door in self.doors:
+            door.drop_connections()
+
+    def wait_open(self, link: tuple[int, int]) -> None:
+        """Wait while a link is cut."""
+        with self._changed:
+            self._changed.wait_for(lambda: self._is_closed or link not in self._cut)
+        if self.delay_s:
+            threading.Event().wait(self.delay_s)
+
+    def close(self) -> None:
+        """Close all doors."""
+        with self._changed:
+            self._is_closed = True
+            self._changed.notify_all()
+        for door in self.doors:
+            door.close()
+
+    def __enter__(self) -> "CutNetwork":
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, value: BaseException | None, traceback: TracebackType | None) -> None:
+        self.close()
+
+
+class Door:
+    """A proxy to which the peers of one node connect."""
+
+    def __init__(self, network: CutNetwork) -> None:
+        self._network = network
+        self._listener = socket.create_server(("127.0.0.1", 0))
+        self.address = "{}:{}".format(*self._listener.getsockname())
+        self._node_id = UNKNOWN
+        self._target: tuple[str, int] | None = None
+        self._has_target = threading.Event()
+        self._sockets: set[socket.socket] = set()
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def lead_to(self, node_id: int, address: str) -> None:
+        """Set the node behind the door, once it is started."""
+        host, _, port = address.rpartition(":")
+        self._node_id, self._target = node_id, (host, int(port))
+        self._has_target.set()
+
+    def drop_connections(self) -> None:
+        """Break the connections through this door."""
+        for sock in sorted(self._sockets, key=socket.socket.fileno):
+            with contextlib.suppress(OSError):
+                sock.shutdown(socket.SHUT_RDWR)
+
+    def close(self) -> None:
+        """Close the door and its connections."""
+        # Wake the accepting thread, which would keep the socket open.
+        with contextlib.suppress(OSError):
+            self._listener.shutdown(socket.SHUT_RDWR)
+        self._listener.close()
+        self._has_target.set()
+        self.drop_connections()
+
+    def _accept(self) -> None:
+        while True:
+            try:
+                peer, _ = self._listener.accept()
+            except OSError:
+                return
+            threading.Thread(target=self._carry, args=(peer,), daemon=True).start()
+
+    def _carry(self, peer: socket.socket) -> None:
+        self._has_target.wait()
+        with peer, contextlib.suppress(OSError):
+            if self._target is None:
+                return
+            first, from_id = _read_hello(peer)
+            with socket.create_connection(self._target) as node:
+                ends = {peer, node}
+                for end in (peer, node):
+                    # Otherwise a small message could wait 40 ms for the acknowledgement of the one before.
+                    end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                self._sockets |= ends
+                back = threading.Thread(target=self._pump, args=(node, peer, (self._node_id, from_id)), daemon=True)
+                back.start()
+                self._network.wait_open((from_id, self._node_id))
+                node.sendall(first)
+                self._pump(peer, node, (from_id, self._node_id))
+                back.join()
+                self._sockets -= ends
+
+    def _pump(self, source: socket.socket, sink: socket.socket, link: tuple[int, int]) -> None:
+        try:
+            while data := source.recv(_READ_BYTES):
+                self._network.wait_open(link)
+                sink.sendall(data)
+            self._network.wait_open(link)
+        except OSError:
+            pass
+        for sock in (source, sink):
+            with contextlib.suppress(OSError):
+                sock.shutdown(socket.SHUT_RDWR)
+
+
+def _read_hello(peer: socket.socket) -> tuple[bytes, int]:
+    """Read from a peer up to its Hello.  Return the bytes and the node ID."""
+    data = b""
+    while more := peer.recv(_READ_BYTES):
+        data += more
+        if len(data) >= len(RPC_MAGIC):
+            frames = FrameReader().feed(data[len(RPC_MAGIC) :])
+            if frames:
+                return data, msgspec.msgpack.decode(frames[0].payload, type=Hello).node_id
+    return data, UNKNOWN

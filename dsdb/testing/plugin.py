@@ -1,0 +1,82 @@
+"""The pytest plugin: fixtures for a database and for a cluster.  See docs/guides/pytest.md.
+
+Invariants:
+- pytest loads this module wherever dsdb is installed.  Nothing more is imported or started until a test asks for a fixture.
+- Each pytest process has its own server, so the workers of pytest-xdist share nothing.
+"""
+
+import sys
+from collections.abc import Iterator, Sequence
+from importlib.machinery import ModuleSpec, PathFinder
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+if TYPE_CHECKING:
+    from dsdb.testing.cluster import Cluster
+    from dsdb.testing.database import Database
+    from dsdb.testing.server import Server
+
+
+class _PlainImports:
+    """Imports dsdb's modules as Python does.  pytest would rewrite the asserts of all that a plugin ships, which takes many seconds."""
+
+    def find_spec(self, name: str, path: Sequence[str] | None, target: object = None) -> ModuleSpec | None:
+        return PathFinder.find_spec(name, path) if name.startswith("dsdb.") else None
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
+    """Take dsdb's modules out of pytest's hands before a conftest.py imports them."""
+    finder = _PlainImports()
+    sys.meta_path.insert(0, finder)
+    early_config.add_cleanup(lambda: sys.meta_path.remove(finder) if finder in sys.meta_path else None)
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    """Declare the options of pytest's configuration file."""
+    parser.addini("dsdb_settings", "cluster settings of dsdb's fixtures, one NAME=VALUE a line", type="linelist")
+    parser.addini("dsdb_options", "options of `dsdb start` for dsdb's fixtures", type="args")
+
+
+def _configured(config: pytest.Config) -> dict[str, Any]:
+    """Return the arguments that the configuration file gives to a server or a cluster."""
+    settings = {}
+    for line in config.getini("dsdb_settings"):
+        name, _, value = (part.strip() for part in line.partition("="))
+        if not name or not value:
+            raise pytest.UsageError(f"dsdb_settings has {line!r}, expected NAME=VALUE")
+        settings[name] = value.strip("'")
+    return {"settings": settings, "options": config.getini("dsdb_options")}
+
+
+@pytest.fixture(scope="session")
+def dsdb_server(pytestconfig: pytest.Config) -> Iterator["Server"]:
+    """A dsdb node in memory, shared by the tests of this process."""
+    from dsdb.testing.server import Server
+
+    with Server(**_configured(pytestconfig)) as server:
+        yield server
+
+
+@pytest.fixture(scope="session")
+def dsdb_template() -> "Database | None":
+    """The database that `dsdb_database` copies, by default none.  Override it to give every test your schema."""
+    return None
+
+
+@pytest.fixture
+def dsdb_database(dsdb_server: "Server", dsdb_template: "Database | None") -> Iterator["Database"]:
+    """A new database for this test, empty or a copy of `dsdb_template`.  Its `url` begins with postgresql://."""
+    database = dsdb_server.create_database(template=dsdb_template)
+    yield database
+    dsdb_server.drop_database(database)
+
+
+@pytest.fixture
+def dsdb_cluster(pytestconfig: pytest.Config, tmp_path_factory: pytest.TempPathFactory) -> Iterator["Cluster"]:
+    """A new cluster of three dsdb nodes for this test, which may kill, restart, freeze and isolate them."""
+    from dsdb.testing.cluster import Cluster
+
+    with Cluster(tmp_path_factory.mktemp("dsdb"), **_configured(pytestconfig)) as cluster:
+        yield cluster
