@@ -9,6 +9,10 @@ theme:
   navigation_depth: 3
 markdown_extensions:
   - toc: {permalink: true}
+hooks: [docs/site_hook.py]
+exclude_docs: |
+  site_hook.py
+  __pycache__/
 validation:
   omitted_files: warn
   absolute_links: warn
