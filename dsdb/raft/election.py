@@ -245,3 +245,5 @@ class Election(Leading):
             self._unfollow()
         if self._may_campaign():
             self._start_campaign(is_transfer=True)
+        elif self._has_unapplied_membership():
+            self._early_timeout = message

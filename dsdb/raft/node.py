@@ -306,6 +306,10 @@ class RaftNode(Election):
     def applied(self, index: int) -> None:
         """Report that all entries up to `index` are applied."""
         self.log.applied_to(index)
+        if self._early_timeout is not None:
+            # As if the network had delayed it.  Otherwise the successor of a removed leader would wait for its election timeout.
+            message, self._early_timeout = self._early_timeout, None
+            self.step(message)
         if self.role is Role.LEADER and self.membership.is_joint:
             self._leave_joint_when_due()
 

@@ -17,7 +17,7 @@ Invariants:
 import random
 
 from dsdb.raft.log import RaftLog
-from dsdb.raft.messages import NO_REPLICA, HardState, Message, ReplicaId
+from dsdb.raft.messages import NO_REPLICA, HardState, Message, ReplicaId, TimeoutNow
 from dsdb.raft.progress import Progress
 from dsdb.raft.raft_config import RaftConfig
 from dsdb.raft.ready import ReadState, Role
@@ -46,6 +46,7 @@ class RaftState:
         self._is_supported = False  # the promise to the store of `followed` holds
         self._is_barred = False  # a promise from before the last start may hold
         self._resigned_term = -1  # the last term in which this replica led and stepped down
+        self._early_timeout: TimeoutNow | None = None  # it came before a committed change of membership was applied
         self._votes: dict[ReplicaId, bool] = {}  # answers to the present campaign
         self._is_campaign_transfer = False  # the former leader requested this campaign, or is this replica
         self._elapsed = 0  # ticks since the leader was heard (follower), the campaign began (candidate), the quorum was checked (leader)
