@@ -9,6 +9,8 @@ Invariants:
   it, and one range more or less does not fill a store.
 - A lease only moves to a store that accepts leases and has a voter of the range.  If load counts, a plan moves at most one lease from or
   to a store, because its load there is only known afterwards.  If only the number counts, it moves many.
+- A range with one replica has no other voter.  Its lease moves with its replica, and only among the processes of one machine: they fail
+  together, so the range is as safe as before.
 - The system range's lease is neither counted nor moved.  So a small cluster's few leases stay on the same store, next to the oracle, which
   saves each statement a message.
 """
@@ -149,7 +151,15 @@ def balance_leases(context: PlanContext) -> Iterator[None]:
         if choice is not None:
             range_view, to = choice
             have, want = totals[store_id].requests_per_s, totals[to].requests_per_s
-            context.transfer(range_view, to, f"{_counted(context, store_id, to)}, and {have:.0f} and {want:.0f} requests/s")
+            _move_lease(context, range_view, to, f"{_counted(context, store_id, to)}, and {have:.0f} and {want:.0f} requests/s")
+
+
+def _move_lease(context: PlanContext, range_view: RangeView, to: StoreId, reason: str) -> None:
+    voters = voters_of(range_view.desc)
+    if to in voters:
+        context.transfer(range_view, to, reason)
+    else:
+        context.change(range_view, reason, add=(context.view.stores[to],), remove=voters)
 
 
 def _counted(context: PlanContext, source: StoreId, to: StoreId) -> str:
@@ -166,7 +176,7 @@ def _spread_leases(context: PlanContext, source: StoreId, weights: dict[StoreId,
         range_view = context.view.ranges[range_id]
         to = min(_takers(context, range_view, source, weights), key=lambda store_id: (weights[store_id], store_id), default=None)
         if to is not None and weights[source] - weights[to] >= scale.one + scale.margin:
-            context.transfer(range_view, to, _counted(context, source, to))
+            _move_lease(context, range_view, to, _counted(context, source, to))
             weights[source] -= scale.one
             weights[to] += scale.one
 
@@ -184,7 +194,24 @@ def _takers(context: PlanContext, range_view: RangeView, source: StoreId, weight
     placement = view.placements.of(range_view.desc)
     keeps_to = bool(placement.lease_preference) and placement.prefers(view.stores[source].locality)
     others = [store_id for store_id in voters_of(range_view.desc) if store_id != source and store_id in weights]
+    if len(range_view.desc.replicas) == 1:
+        others = _other_processes(context, range_view, view.stores[source])
     return [store_id for store_id in others if not keeps_to or placement.prefers(view.stores[store_id].locality)]
+
+
+def _other_processes(context: PlanContext, range_view: RangeView, source: StoreView) -> list[StoreId]:
+    """Return the other processes of a store's machine that may get the only replica of a range now."""
+    if not source.is_process or not context.has_room or source.store_id in context.sending:
+        return []
+    if range_view.desc.range_id in context.view.faulty:
+        return []
+    return [
+        store.store_id
+        for store in context.takers
+        if store.is_process and store.host == source.host and store.store_id != source.store_id
+        if store.is_reliable and store.store_id not in context.receiving and fits(context, range_view, source, store)
+        if context.is_safe(range_view, add=(store,), remove=(source.store_id,))
+    ]
 
 
 def _lease_for(context: PlanContext, source: StoreId, weights: dict[StoreId, float], scale: Scale) -> tuple[RangeView, StoreId] | None:

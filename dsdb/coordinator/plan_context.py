@@ -106,15 +106,14 @@ class PlanContext:
         self.busy.add(move.range_id)
         if isinstance(move, TransferLease):
             self.transfers += 1
-            self.lease_movers |= {move.leaseholder, move.to}
-            if self._leaseholder(move.range_id) == move.leaseholder:
-                self.leases[move.leaseholder] = self.leases.get(move.leaseholder, 0) - 1
-                self.leases[move.to] = self.leases.get(move.to, 0) + 1
+            self._count_lease(move, move.to)
             return
         if isinstance(move, SplitRange):
             self.splits += 1
             return
         self.changes += 1
+        if len(move.add) == len(move.desc.voters) == 1 and move.leaseholder in move.remove:
+            self._count_lease(move, move.add[0].store_id)
         on = self.stores_of(move.range_id)
         for target in move.add:
             self.receiving.add(target.store_id)
@@ -126,6 +125,12 @@ class PlanContext:
             if store_id in on:
                 self.replicas[store_id] = self.replicas.get(store_id, 0) - 1
         self._through[move.range_id] = (on | {target.store_id for target in move.add}).difference(move.remove)
+
+    def _count_lease(self, move: Move, to: StoreId) -> None:
+        self.lease_movers |= {move.leaseholder, to}
+        if self._leaseholder(move.range_id) == move.leaseholder:
+            self.leases[move.leaseholder] = self.leases.get(move.leaseholder, 0) - 1
+            self.leases[to] = self.leases.get(to, 0) + 1
 
     def _leaseholder(self, range_id: RangeId) -> StoreId | None:
         found = self.view.ranges.get(range_id)

@@ -24,6 +24,8 @@ from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 
 MACHINE = "machine"
 """The key of the locality tier that names a machine."""
+PROCESS = "process"
+"""The key of the tier that numbers the processes of `dsdb start --processes`.  They share a disk, and start and stop together."""
 FULL_PART = 0.9
 """A store whose replicas fill more of its capacity gets no further ones."""
 
@@ -82,6 +84,11 @@ class StoreView(msgspec.Struct, frozen=True, kw_only=True):
             if key == MACHINE:
                 return self.locality[: number + 1]
         return (*self.locality, ("node", str(self.node_id)))
+
+    @property
+    def is_process(self) -> bool:
+        """Whether its node is one of several processes that run as one machine."""
+        return bool(self.locality) and self.locality[-1][0] == PROCESS
 
     @property
     def takes_replicas(self) -> bool:
