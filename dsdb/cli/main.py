@@ -51,17 +51,22 @@ def _unavailable(name: str) -> click.Command:
     return click.Command(name, context_settings=settings, callback=refuse, help="Not available on Windows.")
 
 
+def prepare_process(*, uses_pandas: bool) -> None:
+    """Set up a process of dsdb before it imports its command.
+
+    pyarrow would import pandas at its first conversion: only the demo needs it, and it costs 0.3 s and 35 MiB.
+    """
+    warnings.showwarning = _show_warning
+    # Products of matrices run in the event loop, which must not wait for other threads to be scheduled.
+    os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
+    if not uses_pandas:
+        sys.meta_path.insert(0, _NoPandas())
+
+
 class _LazyGroup(click.Group):
     def __call__(self, *arguments: Any, **options: Any) -> Any:
-        """Run a command in a process of its own.
-
-        pyarrow would import pandas at its first conversion: only the demo needs it, and it costs 0.3 s and 35 MiB.
-        """
-        warnings.showwarning = _show_warning
-        # Products of matrices run in the event loop, which must not wait for other threads to be scheduled.
-        os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
-        if sys.argv[1:2] != ["demo"]:
-            sys.meta_path.insert(0, _NoPandas())
+        """Run a command in a process of its own."""
+        prepare_process(uses_pandas=sys.argv[1:2] == ["demo"])
         return super().__call__(*arguments, **options)
 
     def list_commands(self, ctx: click.Context) -> list[str]:

@@ -5,7 +5,7 @@ second signal: end at once
 an event loop that stands still: end after --stall-limit, or soon after a signal (`dsdb.env.watchdog`)
 SIGHUP: with certificates, read their files again now; without them, as SIGTERM, since the terminal is gone
 
-Not here: options from a file and the environment, and the log (`deployment`).
+Not here: options from a file and the environment, and the log (`deployment`); several nodes as one machine (`machine`).
 """
 
 import contextlib
@@ -28,6 +28,10 @@ from dsdb.cli.deployment.node_log import FORMATS, LEVELS, close_log, log_path, o
 from dsdb.cli.deployment.option_sources import ConfiguredCommand
 from dsdb.cli.garbage_collector import SettledHeap
 from dsdb.cli.key_options import key_options, key_source
+from dsdb.cli.machine.layout import checked_count, process_count
+from dsdb.cli.machine.member import Member, end_with_supervisor
+from dsdb.cli.machine.messages import ProcessSettings, Serves
+from dsdb.cli.machine.supervisor import Supervisor
 from dsdb.coordinator.coordinator import DEAD_AFTER_S
 from dsdb.env import Address, memory_bytes, parse_address
 from dsdb.env.clock import LoopClock
@@ -167,6 +171,13 @@ def _check_together(config: NodeConfig, key: KeySource | None, *, insecure: bool
     metavar="SECONDS",
     help="End the node if its event loop stands still for so long; 0: never.",
 )
+@click.option(
+    "--processes",
+    type=checked_count,
+    default=None,
+    metavar="N|auto",
+    help="Run so many nodes as one machine, which share --listen and the memory; auto: one a core; default: those of the store, or 1.",
+)
 @click.option("--python", is_flag=True, help="Run superusers' functions in Python, with the rights of this process's user.")
 @click.option(
     "--python-workers",
@@ -213,6 +224,7 @@ def start_command(
     cache: int | None,
     query_memory: int,
     stall_limit: float,
+    processes: str | None,
     python: bool,
     python_workers: int,
     python_timeout: float,
@@ -246,7 +258,39 @@ def start_command(
     config = _with_readable_store(config, key)
     # Backups and changefeeds contain rows, so only the node's user may read their files, as those of the store.
     os.umask(0o077)
-    open_log(config.store, level=log_level, format=log_format, to_stderr=log_stderr)
+    settings = ProcessSettings(node=config, stall_limit_s=stall_limit, log_level=log_level, log_format=log_format, log_stderr=log_stderr)
+    _run_machine(settings, processes)
+
+
+def _run_machine(settings: ProcessSettings, wanted: str | None) -> NoReturn:
+    """Run the only node in this process, or supervise several."""
+    config = settings.node
+    try:
+        count = process_count(config, wanted)
+    except (StartError, OSError) as error:
+        tell(str(error), err=True)
+        _last_duties.close()
+        sys.exit(1)
+    if count == 1:
+        run_node(settings)
+    # The logs in the store belong to the nodes.
+    if settings.log_stderr or config.store is None:
+        open_log(None, level=settings.log_level, format=settings.log_format, to_stderr=settings.log_stderr)
+    else:
+        log.addHandler(logging.NullHandler())
+    try:
+        supervisor = Supervisor(settings, count, lambda address, first: _announce(config, address, first, is_logged=False))
+        _leave(trio.run(supervisor.run, [signal.Signals[name] for name in _ending_signals(config)]))
+    except BaseException as error:  # the root of the process
+        _fail(error)
+
+
+def run_node(settings: ProcessSettings, member: Member | None = None) -> NoReturn:
+    """Run a node until the process ends.  member: its link to the supervisor, if it is one of several."""
+    config = settings.node
+    open_log(config.store, level=settings.log_level, format=settings.log_format, to_stderr=settings.log_stderr)
+    if member is not None:
+        end_with_supervisor(lambda: _leave(0))
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     # Exempt the imported objects: a full collection of them stops the interpreter for 100 ms, every few seconds under load.
     gc.collect()
@@ -254,7 +298,7 @@ def start_command(
     # The objects made while the node opens stay, so collections would find nothing, and take a third of the time.
     gc.disable()
     try:
-        trio.run(_serve, config, Watchdog(limit_s=stall_limit, end=_end_stalled), clock=LoopClock())
+        trio.run(_serve, config, Watchdog(limit_s=settings.stall_limit_s, end=_end_stalled), member, clock=LoopClock())
     except BaseException as error:  # the root of the process: log every error
         _fail(error)
     _leave(0)
@@ -358,32 +402,44 @@ def _leave_after(seconds: float) -> None:
     timer.start()
 
 
-async def _serve(config: NodeConfig, watchdog: Watchdog) -> None:
+async def _serve(config: NodeConfig, watchdog: Watchdog, member: Member | None) -> None:
     install_poller()
-    node = Node(config)
-    if config.join:
+    node = Node(config, listener=member)
+    if member is not None:
+        node.after_drain = member.wait_others_drained
+    if config.join and (member is None or config.listed_as is not None):
         tell(f"asks {', '.join(map(str, config.join))} for the cluster (--join)", is_logged=False)
     node.on_store_failure = _fail_soon
     node.on_waiting = lambda: tell(WAITS)
     async with trio.open_nursery() as nursery:
-        names = ENDING_SIGNALS if config.certs_dir is not None else (*ENDING_SIGNALS, "SIGHUP")
         nursery.start_soon(watchdog.run)
-        await nursery.start(_obey_signals, node, names, nursery.cancel_scope, watchdog, log_path(config.store))
+        await nursery.start(_obey_signals, node, _ending_signals(config), nursery.cancel_scope, watchdog, log_path(config.store), member)
         if config.certs_dir is not None and hasattr(signal, "SIGHUP"):
             nursery.start_soon(_read_certificates_on_hangup, node)
         await nursery.start(node.run)
         watchdog.is_serving = True
         nursery.start_soon(SettledHeap(node.announce_pause).run)
         gc.enable()
-        where = "in memory" if config.store is None else f"in {config.store}"
-        tell(f"node {node.node_id} serves at {node.address}, data {where}")
-        if node.has_founded:
-            tell("this is the first node of a new cluster; --join would add it to another one")
-        if node.http_address is not None:
-            scheme = "http" if config.certs_dir is None else "https"
-            tell(f"console, metrics and health at {scheme}://{node.http_address}/", is_logged=False)
+        if member is None:
+            _announce(config, node.address, Serves(node.node_id, node.has_founded, node.http_address), is_logged=True)
+        else:
+            nursery.start_soon(member.report_state, node)
         await node.ended.wait()
         nursery.cancel_scope.cancel()
+
+
+def _announce(config: NodeConfig, address: Address, node: Serves, *, is_logged: bool) -> None:
+    where = "in memory" if config.store is None else f"in {config.store}"
+    tell(f"node {node.node_id} serves at {address}, data {where}", is_logged=is_logged)
+    if node.has_founded:
+        tell("this is the first node of a new cluster; --join would add it to another one")
+    if node.http is not None:
+        scheme = "http" if config.certs_dir is None else "https"
+        tell(f"console, metrics and health at {scheme}://{node.http}/", is_logged=False)
+
+
+def _ending_signals(config: NodeConfig) -> Sequence[str]:
+    return ENDING_SIGNALS if config.certs_dir is not None else (*ENDING_SIGNALS, "SIGHUP")
 
 
 async def _read_certificates_on_hangup(node: Node) -> None:
@@ -398,12 +454,14 @@ async def _obey_signals(
     scope: trio.CancelScope,
     watchdog: Watchdog,
     log_file: Path | None,
+    member: Member | None,
     *,
     task_status: trio.TaskStatus[None],
 ) -> None:
     """Stop at the first of these signals, and at once at the second.  Signals that the system lacks are left out.
 
     scope: everything that runs, also the start of the node.  watchdog: obeys the signals if the loop stands still.
+    A member ignores the second signal, because a service manager and the supervisor may both send one.
     """
     numbers = [getattr(signal, name) for name in names if hasattr(signal, name)]
     with trio.open_signal_receiver(*numbers) as signals, watchdog.obeying(numbers, log_file):
@@ -411,6 +469,8 @@ async def _obey_signals(
         count = 0
         async for number in signals:
             watchdog.beat()
+            if count and member is not None:
+                continue
             count += 1
             log.info("%s: the node is to stop%s", signal.Signals(number).name, " at once" if count > 1 else "")
             if count > 1 or node.parts is None:
@@ -419,7 +479,7 @@ async def _obey_signals(
                 return
             _leave_after(CLEAN_STOP_S)
             node.stop()
-            if (left := describe_shutdown(node.parts)) is not None:
+            if member is None and (left := describe_shutdown(node.parts)) is not None:
                 log.info("%s", left)
                 tell(left)
 

@@ -11,7 +11,7 @@ import logging
 import random
 import secrets
 import socket
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -24,6 +24,7 @@ from dsdb.kv.ids import NodeId, RangeId, StoreId
 from dsdb.kv.requests import TransferLeaseRequest
 from dsdb.node.cluster.founding import WAITS, WaitingNode
 from dsdb.node.cluster.joining import MEET, JoinReply
+from dsdb.node.cluster.machine_metrics import MachineMetrics
 from dsdb.node.foreground import Foreground
 from dsdb.node.node_config import DRAIN_S, NodeConfig, StartError
 from dsdb.node.opening import OpenStore, open_store
@@ -67,7 +68,10 @@ class Node:
         worker: Offload | None = None,
         chance: random.Random | None = None,
         engine: Engine | None = None,
+        listener: NodeListener | None = None,
     ) -> None:
+        """listener: brings the connections if the node is one of several processes of a machine."""
+        self._listener = listener
         self._config = config
         self._engine = engine
         self._clock = clock or SystemClock()
@@ -95,6 +99,8 @@ class Node:
         """The parts of the node; None until `run` has opened the store."""
         self.on_store_failure: Callable[[Exception], None] = lambda _: None
         """Called at once with the error that stops the store.  `run` raises it only after it has closed the engine, which may hang."""
+        self.after_drain: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
+        """Awaited in a clean stop when the sessions have ended.  The node serves other nodes until it returns."""
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Start, serve until `stop` or cancellation, and close everything.  Raises StartError."""
@@ -165,7 +171,7 @@ class Node:
 
     async def _listen(self) -> NodeListener:
         try:
-            listener = await self._network.listen(self._config.listen)
+            listener = self._listener or await self._network.listen(self._config.listen)
         except OSError as error:
             raise StartError(f"cannot listen at {self._config.listen}: {error.strerror or error}.") from error
         self.address = listener.address
@@ -204,7 +210,8 @@ class Node:
                     parts.rpc.on_misplaced = partial(self._stop_misplaced, parts)
                     await parts.found()  # the first session needs its database
                 parts.tasks.start_soon(nursery, "connections accepted", partial(parts.dispatcher.accept, listener, nursery))
-                log.info("node %d serves at %s", self.node_id, self.address)
+                # Scripts take "serves at" for the address of clients.
+                log.info("node %d %s at %s", self.node_id, "serves" if self._listener is None else "has its own port", self.address)
                 task_status.started()
                 try:
                     await self._stop_asked.wait()
@@ -220,6 +227,7 @@ class Node:
                 with trio.move_on_after(GIVE_BACK_S):
                     await parts.sequences.stop()
                 await parts.cleaner.drain(FINISH_S)
+                await self.after_drain()
                 with trio.move_on_after(LEASE_HANDOVER_S):
                     await hand_over_leases(parts.store, parts.identity.store_id)
                 nursery.cancel_scope.cancel()
@@ -252,7 +260,7 @@ class Node:
         measured = NodeMetrics(lambda: metrics(self.parts), lambda: families(self.parts))
         application = HttpApplication(
             readiness,
-            measured,
+            measured if self._listener is None else MachineMetrics(lambda: self.parts, trio.lowlevel.current_trio_token()),
             liveness=Liveness(trio.lowlevel.current_trio_token(), self._clock, lambda: self.parts is not None).problem,
             runner=NodeStatements(lambda: self.parts, trio.lowlevel.current_trio_token()),
             host_names={self._config.http.host, (self._config.advertise or self._config.listen).host, socket.gethostname()},
@@ -293,7 +301,7 @@ class Node:
     async def _check_join(self, parts: "NodeParts") -> None:
         """On a restart with --join, check that the named nodes belong to the store's cluster.  Skips nodes that do not answer."""
         for number, address in enumerate(self._config.join):
-            if address in (self.address, self._config.advertise):
+            if address in (self.address, self._config.advertise, self._config.listed_as):
                 continue
             probe_id = NodeId(-1 - number)
             parts.probe_addresses[probe_id] = address

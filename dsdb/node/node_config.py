@@ -6,6 +6,7 @@ import msgspec
 
 from dsdb.coordinator.coordinator import DEAD_AFTER_S
 from dsdb.env import Address
+from dsdb.store.store_config import ROWS_CACHE_BYTES
 from dsdb.txn.limits import TxnLimits
 
 DEFAULT_PORT = 7432
@@ -53,7 +54,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     waits_for_init: bool = False
     """A new store waits without a time limit: until it can join, or until `dsdb init` has it found the cluster."""
     listed_as: Address | None = None
-    """The address by which the lists of --join name this node while it waits, such as a machine's shared port; None: the advertised one."""
+    """The address by which the lists of --join name this node, such as a machine's shared port; None: the advertised one."""
     locality: tuple[tuple[str, str], ...] = ()
     """Where the node is, as (key, value) pairs from the widest tier to the narrowest."""
     dead_after_s: float = DEAD_AFTER_S
@@ -61,6 +62,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     join_timeout_s: float = JOIN_TIMEOUT_S
     cache_bytes: int = CACHE_BYTES
     """Size of the cache of decoded columns."""
+    rows_cache_bytes: int = ROWS_CACHE_BYTES
+    """What that cache gets in addition, for reads of single rows."""
     query_bytes: int = QUERY_BYTES
     """Memory of the query engine, and of the rows that one query collects."""
     transactions: TxnLimits = TxnLimits()

@@ -15,6 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from dsdb.coordinator.view import PROCESS
 from dsdb.env import Clock, Network
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import NodeId, StoreId
@@ -22,7 +23,7 @@ from dsdb.node.cluster.founding import peers_of_stranger
 from dsdb.node.cluster.joining import JoinReply, ask_to_join
 from dsdb.node.cluster.node_directory import NodeEntry
 from dsdb.node.node_config import NodeConfig, StartError
-from dsdb.node.store_directory import make_engine, open_engine
+from dsdb.node.store_directory import count_processes, make_engine, open_engine
 from dsdb.sql.catalog.catalog_format import FIRST_FORMAT
 from dsdb.storage.engine import Engine
 from dsdb.storage.engine.memory import MemoryEngine
@@ -60,6 +61,8 @@ async def open_store(
     given: an engine to use instead of the configured one.  wait_for_init: gets the ids for a new store, or None if it is to found.
     """
     engine = given
+    if config.store is not None and PROCESS not in dict(config.locality) and (count := count_processes(config.store)) > 1:
+        raise StartError(f"the store {config.store} has {count} processes, and each holds a part of the data: run it with `dsdb start`.")
     with _as_start_errors(config):
         if engine is None:
             engine = MemoryEngine() if config.store is None else open_engine(config.store)
@@ -105,7 +108,7 @@ def _founded(config: NodeConfig, engine: Engine | None, identity: StoreIdentity,
 
 
 async def _join(config: NodeConfig, network: Network, clock: Clock) -> JoinReply:
-    others = tuple([address for address in config.join if address not in (config.listen, config.advertise)])
+    others = tuple([address for address in config.join if address not in (config.listen, config.advertise, config.listed_as)])
     if not others:
         raise StartError("--join names only this node's own address: name another node of the cluster, or leave --join out to found one.")
     return await ask_to_join(network, partial(peers_of_stranger, network, clock), others, config.join_timeout_s)

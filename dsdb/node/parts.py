@@ -85,7 +85,7 @@ from dsdb.sql.execute.python.pool import WorkerPool
 from dsdb.sql.execute.services import Services
 from dsdb.storage import formats
 from dsdb.store.store import Store
-from dsdb.store.store_config import ROWS_CACHE_BYTES, StoreConfig
+from dsdb.store.store_config import StoreConfig
 from dsdb.tls.credentials import NodeCredentials
 from dsdb.txn import AttemptIds, ConflictResolver, Janitor, LockHeartbeats, TransactionFactory, TxnCleaner, TxnCounters
 from dsdb.txn.locking.deadlocks import DeadlockDetector
@@ -133,7 +133,7 @@ class NodeParts:
         self.store = Store(
             engine=opened.engine,
             identity=self.identity,
-            config=StoreConfig(column_cache_bytes=config.cache_bytes + ROWS_CACHE_BYTES),
+            config=StoreConfig(column_cache_bytes=config.cache_bytes + config.rows_cache_bytes),
             clock=clock,
             random=chance,
             disk=disk,

@@ -29,8 +29,21 @@ if sys.platform != "win32":
     import fcntl
 
 ENGINE = "db"
+PROCESSES = "processes"
+"""The directory with the stores of the second and further processes of a machine, named by their numbers."""
 _NEW = "new"
 _SALVAGED = "salvaged"
+
+
+def has_engine(directory: Path) -> bool:
+    """Say whether a directory holds a store."""
+    return (directory / ENGINE).exists() or (directory / _SALVAGED).exists()
+
+
+def count_processes(directory: Path) -> int:
+    """Return the highest number of a process that has a store in a directory; 1 if it never ran with several."""
+    stores = (directory / PROCESSES).glob("*")
+    return max((int(store.name) for store in stores if store.name.isdecimal() and has_engine(store)), default=1)
 
 
 def open_engine(directory: Path) -> RocksEngine | None:

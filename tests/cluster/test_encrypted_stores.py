@@ -68,3 +68,23 @@ def test_the_disk_has_rows_of_a_plain_store_but_not_of_an_encrypted_one(disk: Pa
     subprocess.run(["umount", disk], check=True)
     data = disk.with_suffix(".img").read_bytes()
     assert [text.encode() in data for text in (PLAIN, ENCRYPTED)] == [True, False]
+
+
+@pytest.mark.long
+def test_one_key_encrypts_the_stores_of_all_processes(disk: Path) -> None:
+    key = disk.parent / "key"
+    key.write_text(os.urandom(32).hex())
+    key.chmod(0o600)
+    machine = NodeProcess(disk / "m", options=("--key-file", str(key), "--processes", "2"))
+    try:
+        write(machine.start(), ENCRYPTED)
+        assert (machine.store / "encrypted/processes/2/db/CURRENT").exists()
+        machine.terminate()
+        assert not (machine.store / "encrypted/processes").exists(), "the kernel still has the key"
+        with pytest.raises(RuntimeError, match="has 2 processes"):
+            NodeProcess(machine.store, options=("--key-file", str(key), "--processes", "1")).start()
+        assert not (machine.store / "encrypted/processes").exists(), "the kernel still has the key"
+        with dsdb.connect(f"dsdb://{machine.start().address}") as connection:
+            assert connection.execute("SELECT name FROM safes").fetchall() == [(ENCRYPTED,)]
+    finally:
+        machine.terminate()

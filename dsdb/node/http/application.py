@@ -23,9 +23,9 @@ import msgspec
 import trio
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.exposition import CONTENT_TYPE_LATEST
+from prometheus_client.registry import Collector
 
 from dsdb.node.http.access import JSON, Refusal, check_request, client_of, cookie_of
-from dsdb.node.http.metrics import NodeMetrics
 from dsdb.session.console import ConsoleAnswer, ConsoleError, ConsoleRequest
 from dsdb.session.web_client import WebClient
 from dsdb.tls.identity import Identity
@@ -79,7 +79,7 @@ class HttpApplication:
     def __init__(
         self,
         health: Callable[[], tuple[bool, dict[str, Any]]],
-        metrics: NodeMetrics,
+        metrics: Collector,
         *,
         liveness: Callable[[], str | None] = lambda: None,
         runner: StatementRunner | None = None,

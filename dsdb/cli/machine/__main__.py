@@ -1,0 +1,19 @@
+"""The process of one member of a machine.  Only the supervisor starts it: `python -m dsdb.cli.machine CHANNEL`."""
+
+import gc
+import socket
+import sys
+
+from dsdb.cli.main import prepare_process
+
+if __name__ == "__main__":
+    prepare_process(uses_pandas=False)
+    gc.disable()  # imports make objects that stay
+    from dsdb.cli.machine.member import Member
+    from dsdb.cli.machine.messages import decode_settings
+    from dsdb.cli.start import run_node
+
+    # No line: the machine stops before this member has begun.
+    if line := sys.stdin.buffer.readline():
+        settings = decode_settings(line)
+        run_node(settings, Member(socket.socket(fileno=int(sys.argv[1])), settings.node.listen))

@@ -1,0 +1,199 @@
+"""`dsdb start --processes`: several nodes serve at one port, and start, stop and crash as one machine."""
+
+import os
+import re
+import signal
+import socket
+import subprocess
+import urllib.request
+from collections import Counter
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Any
+
+import psycopg
+import pytest
+from prometheus_client.parser import text_string_to_metric_families
+
+import dsdb
+from dsdb.cli.processes import LAUNCHER, NodeProcess
+from dsdb.tls.authority import Authority, Validity
+from tests.cluster.cut_cluster import wait_until
+
+pytestmark = [pytest.mark.long, pytest.mark.skipif(not Path("/proc/self/stat").exists(), reason="finds processes in /proc")]
+
+Machines = Callable[..., NodeProcess]
+
+
+@pytest.fixture
+def machines(tmp_path: Path) -> Iterator[Machines]:
+    """Return a function that describes a machine, by the name of its store and its options."""
+    with ExitStack() as stack:
+
+        def machine(name: str, *options: str, **others: Any) -> NodeProcess:
+            node = NodeProcess(tmp_path / name, options=options, **others)
+            stack.callback(node.kill)
+            return node
+
+        yield machine
+
+
+def rows(machine: NodeProcess, sql: str) -> list[Any]:
+    with dsdb.connect(f"dsdb://{machine.address}", autocommit=True) as connection:
+        cursor = connection.execute(sql)
+        return cursor.fetchall() if cursor.description else []
+
+
+def parent_of(pid: int) -> int | None:
+    """Return None if the process has ended."""
+    with suppress(OSError):
+        state, parent = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[:2]
+        return None if state == "Z" else int(parent)
+    return None
+
+
+def members_of(machine: NodeProcess) -> list[int]:
+    return sorted(int(path.name) for path in Path("/proc").glob("[0-9]*") if parent_of(int(path.name)) == machine.pid)
+
+
+def gateway_of(connection: Any) -> int:
+    [(node_id,)] = connection.execute("SELECT node_id FROM system.sessions WHERE pid = pg_backend_pid()").fetchall()
+    return int(node_id)
+
+
+def replicas(machine: NodeProcess, table: str | None = None) -> list[list[str]]:
+    with dsdb.connect(f"dsdb://{machine.address}", autocommit=True) as connection:
+        cursor = connection.execute("SHOW RANGES" + (f" FROM TABLE {table}" if table else ""))
+        column = [column[0] for column in cursor.description or ()].index("replicas")
+        return [re.findall(r"\d+", str(row[column])) for row in cursor.fetchall()]
+
+
+def fill_and_spread(machine: NodeProcess) -> None:
+    """Create a table of 100 rows, and wait until the coordinator has given a part of it to the second process."""
+    rows(machine, "CREATE TABLE t (id int PRIMARY KEY)")
+    rows(machine, "INSERT INTO t SELECT generate_series(1, 100)")
+    rows(machine, "ALTER TABLE t SPLIT AT VALUES (25), (50), (75)")
+    wait_until(lambda: ["2"] in replicas(machine, "t"), timeout_s=120)
+
+
+def test_connections_are_shared_evenly_and_avoid_a_drained_process(machines: Machines) -> None:
+    machine = machines("m", "--processes", "2", "--memory", http=True).start()
+    with ExitStack() as stack:
+
+        def connect() -> int:
+            return gateway_of(stack.enter_context(psycopg.connect(f"postgresql://root@{machine.address}/defaultdb", autocommit=True)))
+
+        assert Counter(connect() for _ in range(6)) == {1: 3, 2: 3}
+        with urllib.request.urlopen(f"http://{machine.http_address}/metrics") as page:
+            metrics = {family.name: family.samples for family in text_string_to_metric_families(page.read().decode())}
+        assert {sample.labels["process"]: sample.value for sample in metrics["dsdb_sessions"]} == {"1": 3, "2": 3}
+        subprocess.run([*LAUNCHER, "node", "drain", "2", "--url", f"dsdb://{machine.address}"], check=True, stdout=subprocess.PIPE)
+
+        def is_avoided() -> bool:
+            with suppress(psycopg.OperationalError):
+                return [connect() for _ in range(4)] == [1] * 4
+            return False
+
+        wait_until(is_avoided)
+    os.kill(members_of(machine)[1], signal.SIGKILL)
+    wait_until(lambda: not machine.is_running and "because its data was in memory" in "".join(machine.lines))
+
+
+def test_a_store_grows_keeps_its_processes_and_shrinks_only_by_decommissioning(machines: Machines) -> None:
+    single = machines("m").start()
+    rows(single, "CREATE TABLE old AS SELECT 7 AS n")
+    with pytest.raises(RuntimeError, match="in use by another process"):
+        machines("m", "--processes", "3").start()
+    single.terminate()
+    grown = machines("m", "--processes", "2").start()
+    fill_and_spread(grown)
+    grown.terminate()
+    with pytest.raises(RuntimeError, match="has 2 processes"):
+        machines("m", "--processes", "1").start()
+    kept = machines("m").start()
+    assert rows(kept, "SELECT count(*), min(n) FROM t, old") == [(100, 7)]
+    subprocess.run([*LAUNCHER, "node", "decommission", "2", "--url", f"dsdb://{kept.address}"], check=True, capture_output=True)
+    kept.terminate()
+    (kept.store / "processes/2").rename(kept.store.parent / "removed")
+    shrunk = machines("m", "--processes", "1").start()
+    assert rows(shrunk, "SELECT count(*), min(n) FROM t, old") == [(100, 7)]
+
+
+def test_a_crash_restarts_all_processes_and_a_killed_supervisor_leaves_none(machines: Machines) -> None:
+    machine = machines("m", "--processes", "2").start()
+    fill_and_spread(machine)
+    before = members_of(machine)
+    os.kill(before[1], signal.SIGKILL)
+    wait_until(lambda: "".join(machine.lines).count("run as one machine") == 2, timeout_s=120)
+    after = members_of(machine)
+    assert len(after) == 2
+    assert not set(before) & set(after)
+    assert rows(machine, "SELECT count(*) FROM t") == [(100,)]
+    os.kill(after[0], signal.SIGSTOP)
+    machine.kill()
+    wait_until(lambda: all(parent_of(pid) is None for pid in after))
+    assert rows(machine.start(), "SELECT count(*) FROM t") == [(100,)]
+
+
+def test_a_stop_lets_a_statement_finish_that_needs_another_process(machines: Machines) -> None:
+    machine = machines("m", "--processes", "2").start()
+    rows(machine, "CREATE TABLE t (id int PRIMARY KEY)")
+    with ExitStack() as stack, ThreadPoolExecutor() as pool:
+        connections = [stack.enter_context(dsdb.connect(f"dsdb://{machine.address}", autocommit=True)) for _ in range(4)]
+        by_node = {gateway_of(connection): connection for connection in connections}
+        running = pool.submit(by_node[2].execute, "INSERT INTO t SELECT 1 FROM pg_sleep(2)")
+        wait_until(lambda: bool(by_node[1].execute("SELECT 1 FROM pg_stat_activity WHERE query LIKE 'INSERT%'").fetchall()))
+        # As systemd does.
+        for pid in (machine.pid, *members_of(machine)):
+            os.kill(pid, signal.SIGTERM)
+        running.result()
+        wait_until(lambda: not machine.is_running)
+    machine.terminate()
+    assert rows(machine.start(), "SELECT id FROM t") == [(1,)]
+
+
+def test_both_protocols_pass_the_shared_port_with_tls(machines: Machines, tmp_path: Path) -> None:
+    certs, authority = tmp_path / "certs", Authority.create(tmp_path / "ca", Validity(1))
+    authority.create_node(certs, ["127.0.0.1"], Validity(1))
+    authority.create_client(certs, "root", Validity(1))
+    machine = machines("m", "--processes", "2", "--certs-dir", str(certs)).start()
+    machine.send_signal(signal.SIGHUP)
+    with ExitStack() as stack:
+        native = [stack.enter_context(dsdb.connect(f"dsdb://{machine.address}/?certs_dir={certs}", autocommit=True)) for _ in range(2)]
+        native[0].execute("ALTER ROLE root PASSWORD 'a long password'")
+        url = f"postgresql://root@{machine.address}/defaultdb?sslmode=verify-full&sslrootcert={certs}/ca.crt"
+        postgres = [stack.enter_context(psycopg.connect(url, password="a long password")) for _ in range(2)]
+        assert [gateway_of(connection) for connection in (*native, *postgres)] == [1, 2, 1, 2]
+    with pytest.raises(dsdb.OperationalError, match="TLS"):
+        rows(machine, "SELECT 1")
+
+
+def free_ports(count: int) -> int:
+    """Return the first of consecutive free ports.  They are below those that the kernel hands out."""
+    for first in range(20_000 + os.getpid() % 1000 * count, 32_000, count):
+        with suppress(OSError), ExitStack() as stack:
+            for port in range(first, first + count):
+                stack.enter_context(socket.socket()).bind(("127.0.0.1", port))
+            return first
+    raise AssertionError("no free ports")
+
+
+def test_three_machines_with_one_command_never_share_a_range_and_survive_the_loss_of_one(machines: Machines) -> None:
+    first = free_ports(9)
+    addresses = [f"127.0.0.1:{first + 3 * number}" for number in range(3)]
+    three = [machines(str(at), "--processes", "2", "--wait-for-init", listen=one, join=addresses) for at, one in enumerate(addresses)]
+    for machine in three:
+        machine.launch()
+    subprocess.run([*LAUNCHER, "init", f"dsdb://{addresses[1]}"], check=True, capture_output=True)
+    for machine in three:
+        machine.wait_serving()
+    rows(three[0], "CREATE TABLE t AS SELECT 7 AS n")
+    wait_until(lambda: all(len(nodes) == 3 for nodes in replicas(three[0])), timeout_s=120)
+    machine_of = {str(node): place.split(",")[0] for node, place in rows(three[0], "SELECT node_id, locality FROM system.nodes")}
+    assert sorted(Counter(machine_of.values()).values()) == [2, 2, 2]
+    assert all(len({machine_of[node] for node in nodes}) >= 3 for nodes in replicas(three[0]))
+    wait_until(lambda: all(len(nodes) == 3 for nodes in replicas(three[1])))
+    three[0].kill()
+    wait_until(lambda: rows(three[2], "SELECT n FROM t") == [(7,)], timeout_s=120)
