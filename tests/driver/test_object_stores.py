@@ -102,6 +102,20 @@ def test_keys_that_are_limited_to_a_prefix_and_may_not_delete_are_enough(store: 
     assert store.denied == []
 
 
+@pytest.mark.long
+def test_the_latest_backup_of_a_cluster_is_found_with_limited_keys(store: ObjectStore) -> None:
+    collection = store.url("rows/own/cluster", key=LIMITED_KEY)
+    with dsdb.connect(autocommit=True) as old, dsdb.connect(autocommit=True) as new:
+        for name in ("tuesday", "monday"):
+            old.execute(f"CREATE ROLE {name}; BACKUP CLUSTER INTO '{store.url(f'rows/own/cluster/{name}', key=LIMITED_KEY)}'")
+        old.execute(f"CREATE TABLE t AS SELECT 1 AS id; ALTER TABLE t OWNER TO monday; BACKUP INTO LATEST IN '{collection}'")
+        listed = old.execute(f"SHOW BACKUPS IN '{collection}'").fetchall()
+        assert [(row[0], row[5]) for row in listed] == [("s3://rows/own/cluster/monday", 1), ("s3://rows/own/cluster/tuesday", 0)]
+        new.execute(f"RESTORE CLUSTER FROM LATEST IN '{collection}'")
+        assert new.execute("SELECT id, tableowner FROM t, pg_tables WHERE tablename = 't'").fetchall() == [(1, "monday")]
+    assert store.denied == []
+
+
 def test_a_failed_upload_leaves_the_object_as_it_was(store: ObjectStore, target: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(uploads, "SPOOLED_BYTES", 100)
     url = store.url("rows/own/kept.csv", key=LIMITED_KEY)
