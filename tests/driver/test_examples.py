@@ -40,8 +40,8 @@ WHOLE_PAGES = (
     *("guides/django.md", "guides/sqlalchemy.md", "guides/data-frames.md"),
 )
 """Pages whose examples build on each other."""
-DEPLOYMENT_PAGES = ("deployment/README.md", "deployment/services.md")
-"""Pages with commands of service managers, which `tests/deployment` runs."""
+RUN_ELSEWHERE = ("deployment/README.md", "deployment/services.md", "guides/pytest.md")
+"""Pages whose examples `tests/deployment` and `tests/testing` run."""
 PROGRAMS = ("python", "psql", "pg_dump", "pg_dumpall", "pg_restore")
 """Commands that a shell runs."""
 PATIENCE_S = 300
@@ -305,7 +305,7 @@ def test_a_wrong_output_on_a_page_is_noticed(language: str, text: str, terminal:
     [
         pytest.param(*block, id=f"{page.name}:{line}", marks=[pytest.mark.long] if "create_function" in block[1] else [])
         for page in PAGES[1:]
-        if page.relative_to(ROOT / "docs").as_posix() not in (*WHOLE_PAGES, *DEPLOYMENT_PAGES)
+        if page.relative_to(ROOT / "docs").as_posix() not in (*WHOLE_PAGES, *RUN_ELSEWHERE)
         for line, *block in blocks(page)
         if block[0] != "text"
     ],
