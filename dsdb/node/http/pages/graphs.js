@@ -71,7 +71,7 @@ function draw(place, graph, lines, axis, [, span, labelEvery], onpoint) {
     image.append(svg("path", { class: "series", stroke: color, d: path.join("") }));
   }
   const marker = svg("line", { class: "marker", y1: TOP, y2: HEIGHT - BOTTOM });
-  const legend = h("div", { class: "legend" });
+  const legend = h("div", { class: lines.length > 2 ? "legend columns" : "legend" });
   image.append(marker);
   image.addEventListener("pointerleave", () => onpoint(null));
   image.addEventListener("pointermove", (event) => {
@@ -85,10 +85,10 @@ function draw(place, graph, lines, axis, [, span, labelEvery], onpoint) {
     marker.setAttribute("visibility", at == null ? "hidden" : "visible");
     for (const end of ["x1", "x2"]) marker.setAttribute(end, x(timeOf(at ?? 0)));
     legend.replaceChildren(...lines.map(({ name, color, values }) => {
-      const [dot, value] = [h("i"), at == null ? values.at(-1) ?? values.at(-2) : values[at]];
+      const [dot, value] = [h("i"), values.at(at ?? -1)];
       dot.style.background = color;
       return h("span", {}, dot, `${name} `, h("b", {}, value == null ? "–" : graph.text(value)));
-    }), h("span", { class: "when" }, at == null ? "now" : clock(axis.first + at * axis.step, { second: "2-digit" })));
+    }), h("span", { class: "when" }, at == null ? "latest" : clock(axis.first + at * axis.step, { second: "2-digit" })));
   };
 }
 

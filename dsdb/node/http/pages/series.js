@@ -31,11 +31,11 @@ export function remember(known, samples, now) {
   }
 }
 
-/** Return the steps of the span that ends now: the start of the first, the length of each, and their number. */
+/** Return the steps of the span that ends now: the start of the first, the length of each, and their number.  A step that has just begun is left out. */
 export function timeAxis(now, span) {
   const step = Math.max(span > RECENT_S ? 120 : 10, span / STEPS);
   const first = Math.floor((now - span) / step) * step;
-  return { first, step, count: Math.ceil((now - first) / step), now };
+  return { first, step, count: Math.floor((now - first - COVERED_S_MIN) / step) + 1, now };
 }
 
 /** Return a node's point for each step; null where it has no samples.  The RATES are per second. */
