@@ -403,10 +403,12 @@ def _leave_after(seconds: float) -> None:
 
 
 async def _serve(config: NodeConfig, watchdog: Watchdog, member: Member | None) -> None:
-    install_poller()
+    poller = install_poller()
     node = Node(config, listener=member)
     if member is not None:
         node.after_drain = member.wait_others_drained
+        if poller is not None:
+            poller.answers_nodes_first = True
     if config.join and (member is None or config.listed_as is not None):
         tell(f"asks {', '.join(map(str, config.join))} for the cluster (--join)", is_logged=False)
     node.on_store_failure = _fail_soon

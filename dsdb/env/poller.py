@@ -39,6 +39,11 @@ _IN, _OUT, _ERROR, _HUNG_UP, _PEER_CLOSED, _EDGES = 0x1, 0x4, 0x8, 0x10, 0x2000,
 _ENDED = _ERROR | _HUNG_UP | _PEER_CLOSED
 _READING = _IN | _PEER_CLOSED | _EDGES
 
+SESSIONS_TURN_S = 0.0001
+"""With `answers_nodes_first`, no further session of a turn begins after this time, …"""
+WRITES_TURN_S = 0.003
+"""… or after this one while a soon call is pending, so that writes still share a turn of the Raft loop."""
+
 _POLLER: "trio.lowlevel.RunVar[Poller | None]" = trio.lowlevel.RunVar("dsdb poller", None)
 
 
@@ -84,6 +89,13 @@ class Poller:
         self._timer_numbers = itertools.count()
         self._has_skipped = False
         """The last `poll` returned without asking the kernel."""
+        self.answers_nodes_first = False
+        """Whether a turn answers other nodes first, and then continues sessions only briefly.
+
+        That suits the processes of a machine.  Their messages take less time than a statement, so they would mostly wait for whole turns.
+        """
+        self._postponed: dict[Watch, int] = {}
+        """The sockets of sessions that wait for such a turn, the oldest first, with their events."""
 
     def call_soon(self, call: Callable[[], None]) -> None:
         """Call a function after the tasks or readers that run now, without their context variables.  It must not raise."""
@@ -108,7 +120,7 @@ class Poller:
 
     def poll(self, timeout: float, events_max: int) -> list[tuple[int, int]]:
         """Wait as `epoll.poll` does.  Handle the events of watched sockets until trio has work, and return the other events."""
-        timers, watches, now = self._timers, self.watches, self._now
+        timers, watches, now, postponed = self._timers, self.watches, self._now, self._postponed
         others: list[tuple[int, int]] = []
         # Tasks that can run already may have paused for the sake of others, so they are left to trio.
         self.direct.has_paused = bool(self._tasks)
@@ -122,11 +134,13 @@ class Poller:
         while True:
             # Callbacks may have woken tasks or set deadlines since trio computed its timeout.
             until = min(until, self._next_deadline())
-            timeout = 0 if self._soon or self._tasks else max((min(until, timers[0][0]) if timers else until) - time, 0)
+            timeout = 0 if self._soon or self._tasks or postponed else max((min(until, timers[0][0]) if timers else until) - time, 0)
             for event in self._epoll.poll(timeout, events_max + len(watches)):
                 watch = watches.get(event[0])
                 if watch is None:
                     others.append(event)
+                elif self.answers_nodes_first and watch.is_of_session():
+                    postponed[watch] = postponed.get(watch, 0) | event[1]
                 else:
                     watch.notify(event[1])
             while timers and timers[0][0] <= now():
@@ -135,8 +149,21 @@ class Poller:
                 self.direct.run_woken()
             if self._soon or self._sends:
                 self._finish_turn()
+            if postponed:
+                self._continue_sessions()
             if others or self._tasks or (time := now()) >= until:
                 return others
+
+    def _continue_sessions(self) -> None:
+        """Give postponed sessions their part of a turn."""
+        began = self._now()
+        while self._postponed:
+            watch = next(iter(self._postponed))
+            watch.notify(self._postponed.pop(watch))
+            if self._now() - began >= (WRITES_TURN_S if self._soon else SESSIONS_TURN_S):
+                break
+        if self._soon or self._sends:
+            self._finish_turn()
 
     def _finish_turn(self) -> bool:
         """Make the soon calls, then send.  Return whether there were soon calls, or sends have added some."""
@@ -205,6 +232,10 @@ class Watch:
         self._report_again()
         self._writer = trio.lowlevel.current_task()
         await trio.lowlevel.wait_task_rescheduled(self._abort_write)
+
+    def is_of_session(self) -> bool:
+        """Say whether the reader is a task that runs directly."""
+        return self._read is None and self._reader in self._poller.direct.tasks
 
     def notify(self, flags: int) -> None:
         """Handle an event of the socket."""

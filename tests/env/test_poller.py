@@ -11,7 +11,7 @@ import trio.testing
 
 from dsdb.env import Address, TcpNetwork, TcpStream, beats
 from dsdb.env.network import RECEIVE_BYTES
-from dsdb.env.poller import current_poller, install_poller
+from dsdb.env.poller import current_poller, install_poller, running_directly
 from dsdb.rpc.send_queue import SendQueue
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the poller needs epoll")
@@ -246,3 +246,42 @@ def test_sleeps_never_end_early_and_can_be_cancelled():
         assert ended == [0, 0.01, 0.03]
 
     run(body)
+
+
+@pytest.mark.parametrize(("answers_nodes_first", "place"), [(False, 3), (True, 1)])
+def test_a_node_may_be_answered_between_two_sessions(answers_nodes_first, place, monkeypatch):
+    monkeypatch.setattr("dsdb.env.poller.SESSIONS_TURN_S", 0.0)
+    served = []
+
+    async def body(near, far, nursery):
+        current_poller().answers_nodes_first = answers_nodes_first
+        node, *sessions = pairs = [socket.socketpair() for _ in range(4)]
+
+        async def session(sock):
+            async with TcpStream(sock) as stream:
+                with running_directly():
+                    await stream.receive_some()
+                    if not served:
+                        node[1].send(b"x")
+                    served.append("session")
+                    await stream.receive_some()
+
+        async def read_node():
+            async with TcpStream(node[0]) as stream:
+                await stream.receive_each(lambda _: served.append("node"))
+            for _, other in pairs:
+                other.shutdown(socket.SHUT_WR)
+
+        async with trio.open_nursery() as readers:
+            readers.start_soon(read_node)
+            for sock, _ in sessions:
+                readers.start_soon(session, sock)
+            await trio.testing.wait_all_tasks_blocked()
+            for _, client in sessions:
+                client.send(b"x")
+        for _, other in pairs:
+            other.close()
+
+    run(body)
+    assert len(served) == 4
+    assert served.index("node") == place
