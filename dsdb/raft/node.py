@@ -160,6 +160,7 @@ class RaftNode(Election):
         running until then.
         """
         self._adopt_membership(change)
+        self._is_left_alone = self.role is Role.FOLLOWER and self.membership.voters == (self.replica,) and not self.membership.is_joint
         return self.membership
 
     def commit_without_quorum(self, entry: ConfigEntry) -> None:
@@ -310,6 +311,11 @@ class RaftNode(Election):
             # As if the network had delayed it.  Otherwise the successor of a removed leader would wait for its election timeout.
             message, self._early_timeout = self._early_timeout, None
             self.step(message)
+        if self._is_left_alone:
+            # The removed leader may be destroyed before it names its successor.  It has held no lease since it committed the change.
+            self._is_left_alone = False
+            if self.role is Role.FOLLOWER:
+                self.campaign()
         if self.role is Role.LEADER and self.membership.is_joint:
             self._leave_joint_when_due()
 

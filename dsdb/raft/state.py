@@ -46,6 +46,7 @@ class RaftState:
         self._is_supported = False  # the promise to the store of `followed` holds
         self._is_barred = False  # a promise from before the last start may hold
         self._resigned_term = -1  # the last term in which this replica led and stepped down
+        self._is_left_alone = False  # the change that is being applied makes this follower the only voter
         self._early_timeout: TimeoutNow | None = None  # it came before a committed change of membership was applied
         self._votes: dict[ReplicaId, bool] = {}  # answers to the present campaign
         self._is_campaign_transfer = False  # the former leader requested this campaign, or is this replica
