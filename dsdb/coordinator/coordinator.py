@@ -290,6 +290,8 @@ class Coordinator:
             return now.leaseholder not in (None, move.leaseholder)
         if isinstance(move, SplitRange):
             return now.desc.end_key <= move.key
+        if move.takes_lease_along and now.leaseholder in (None, move.leaseholder):
+            return False
         return now.desc.generation > move.desc.generation and not now.is_changing
 
     def _back_off(self, range_id: RangeId) -> None:

@@ -30,6 +30,11 @@ class ChangeReplicas(msgspec.Struct, frozen=True, kw_only=True):
         """The range to change."""
         return self.desc.range_id
 
+    @property
+    def takes_lease_along(self) -> bool:
+        """Whether the only replica of the range moves, and so its lease."""
+        return len(self.add) == len(self.desc.voters) == 1 and self.leaseholder in self.remove
+
     def __str__(self) -> str:
         parts = [f"add {', '.join(str(target.store_id) for target in self.add)}"] if self.add else []
         parts += [f"remove {', '.join(map(str, self.remove))}"] if self.remove else []

@@ -112,8 +112,10 @@ class PlanContext:
             self.splits += 1
             return
         self.changes += 1
-        if len(move.add) == len(move.desc.voters) == 1 and move.leaseholder in move.remove:
+        if move.takes_lease_along:
             self._count_lease(move, move.add[0].store_id)
+            if self._leaseholder(move.range_id) is None:
+                self.leases[move.add[0].store_id] = self.leases.get(move.add[0].store_id, 0) + 1
         on = self.stores_of(move.range_id)
         for target in move.add:
             self.receiving.add(target.store_id)

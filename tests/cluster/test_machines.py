@@ -18,6 +18,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 import dsdb
+from dsdb.cli.machine.layout import usable_cores
 from dsdb.cli.processes import LAUNCHER, NodeProcess
 from dsdb.tls.authority import Authority, Validity
 from tests.cluster.cut_cluster import wait_until
@@ -99,6 +100,14 @@ def test_connections_are_shared_evenly_and_avoid_a_drained_process(machines: Mac
         wait_until(is_avoided)
     os.kill(members_of(machine)[1], signal.SIGKILL)
     wait_until(lambda: not machine.is_running and "because its data was in memory" in "".join(machine.lines))
+
+
+def test_the_manuals_command_starts_a_process_for_each_core(machines: Machines) -> None:
+    manual = Path(__file__).parents[2].joinpath("docs/deployment/cores.md").read_text()
+    [options] = re.findall(r"^dsdb start (.*)", manual, re.MULTILINE)
+    cores = sorted(os.sched_getaffinity(0))[: min(usable_cores(), 2)]
+    machine = machines("m", *options.split(), launcher=("taskset", "-c", ",".join(map(str, cores)), *LAUNCHER)).start()
+    assert rows(machine, "SELECT count(*) FROM system.nodes") == [(len(cores),)]
 
 
 def test_a_store_grows_keeps_its_processes_and_shrinks_only_by_decommissioning(machines: Machines) -> None:
