@@ -61,6 +61,8 @@ def _own_without_quorum(parts: "NodeParts") -> set[RangeId]:
     full = store.stores_refusing_writes()
     writable = {entry.node_id for entry in entries if entry.store_id not in full}
     heard = {entry.node_id for entry in entries if entry.node_id in writable and parts.is_live(entry)}
+    if len(heard) == len(entries):
+        return set()
     found = set()
     for desc in store.descriptors():
         # Followers exchange no heartbeats with each other.  So only the leader can tell who is down, as long as there is one.
@@ -75,6 +77,7 @@ def range_health(view: ClusterView) -> RangeHealth:
     stores = list(view.stores.values())
     descriptors = [found.desc for found in list(view.ranges.values())]
     live = {store.node_id for store in stores if store.state is StoreState.LIVE}
+    doubtful = descriptors if len(live) < len(stores) else []
     # Dead nodes count, or a cluster of three that has lost one would seem to need only one replica of each range.
     members = [store for store in stores if store.node_state in (NodeState.ACTIVE, NodeState.DRAINING)]
 
@@ -84,7 +87,7 @@ def range_health(view: ClusterView) -> RangeHealth:
 
     return RangeHealth(
         ranges=len(descriptors),
-        without_quorum=frozenset(desc.range_id for desc in descriptors if not desc.has_quorum(live.__contains__)),
+        without_quorum=frozenset(desc.range_id for desc in doubtful if not desc.has_quorum(live.__contains__)),
         missing=_count_gaps(descriptors),
         short=sum(sum(voter.node_id in live for voter in desc.voters) < wanted(view.placements.of(desc)) for desc in descriptors),
     )
