@@ -44,6 +44,8 @@ RUN_ELSEWHERE = ("deployment/README.md", "deployment/services.md", "guides/pytes
 """Pages whose examples `tests/deployment` and `tests/testing` run."""
 PROGRAMS = ("python", "psql", "pg_dump", "pg_dumpall", "pg_restore")
 """Commands that a shell runs."""
+STARTS_PROCESSES = re.compile("create_function|--processes")
+"""Blocks that take seconds, and are marked long."""
 PATIENCE_S = 300
 LEFT_OUT = {
     "make ": "the tests themselves, and the demo, which takes most of a minute",
@@ -303,7 +305,7 @@ def test_a_wrong_output_on_a_page_is_noticed(language: str, text: str, terminal:
 @pytest.mark.parametrize(
     ("language", "text"),
     [
-        pytest.param(*block, id=f"{page.name}:{line}", marks=[pytest.mark.long] if "create_function" in block[1] else [])
+        pytest.param(*block, id=f"{page.name}:{line}", marks=[pytest.mark.long] if STARTS_PROCESSES.search(block[1]) else [])
         for page in PAGES[1:]
         if page.relative_to(ROOT / "docs").as_posix() not in (*WHOLE_PAGES, *RUN_ELSEWHERE)
         for line, *block in blocks(page)
