@@ -65,6 +65,7 @@ def test_statements_run_only_by_post_and_stop_with_their_client(cluster: Process
 
 
 @needs_browser
+@pytest.mark.long
 def test_the_console_shows_the_cluster_and_runs_sql(cluster: ProcessCluster, browser: Browser) -> None:
     with dsdb.connect(cluster.url, autocommit=True) as connection:
         connection.execute("CREATE TABLE sales (id INT PRIMARY KEY, city TEXT, total INT)")
@@ -133,6 +134,7 @@ def test_the_console_shows_load_plans_and_waits(cluster: ProcessCluster, browser
 
 
 @needs_browser
+@pytest.mark.long
 def test_the_console_says_what_is_down(cluster: ProcessCluster, browser: Browser) -> None:
     first, *others = cluster.nodes
     browser.open(f"http://{first.http_address}/")

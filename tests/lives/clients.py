@@ -157,4 +157,6 @@ def _plain(value: Any) -> Any:
             return value.astimezone(datetime.UTC).isoformat()
         case decimal.Decimal() | float() | bool():
             return repr(value)
+        case _ if hasattr(value, "bounds"):  # each driver has its own class of ranges
+            return "empty" if not value else (_plain(value.lower), _plain(value.upper), value.bounds)
     return value
