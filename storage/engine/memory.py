@@ -13,7 +13,7 @@ Invariants:
 import contextlib
 import random
 import weakref
-from bisect import bisect_left, insort
+from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from itertools import accumulate
 
@@ -23,8 +23,8 @@ from dsdb.storage.errors import StorageError
 
 _PUT, _DELETE = Change.PUT, Change.DELETE
 
-INSERTED_SINGLY_MAX = 32
-"""Up to this number of new keys are inserted one by one.  More are appended and sorted, which is linear for two sorted runs."""
+INSERTED_RUNS_MAX = 64
+"""Up to this number of runs of adjacent new keys are inserted one by one.  The rest are appended and sorted, which compares all keys."""
 
 
 class _MemoryFamily:
@@ -38,20 +38,24 @@ class _MemoryFamily:
         self._keys: list[bytes] = []
         """The same keys in order, without the unplaced ones."""
         self._unplaced: list[bytes] = []
-        """Keys of `values` that are not in `_keys` yet, in the order in which they were added."""
+        """Keys of `values` that are not in `_keys` yet."""
 
     def ordered_keys(self) -> list[bytes]:
         """Return all keys in order.  The list is valid until the next change."""
-        unplaced = self._unplaced
+        keys, unplaced = self._keys, self._unplaced
         if unplaced:
-            if len(unplaced) <= INSERTED_SINGLY_MAX:
-                for key in unplaced:
-                    insort(self._keys, key)
-            else:
-                self._keys += sorted(unplaced)
-                self._keys.sort()
+            unplaced.sort()
+            for _ in range(INSERTED_RUNS_MAX):
+                place = bisect_left(keys, unplaced[-1])
+                first = bisect_left(unplaced, keys[place - 1]) if place else 0
+                keys[place:place] = unplaced[first:]
+                del unplaced[first:]
+                if not unplaced:
+                    return keys
+            keys += unplaced
+            keys.sort()
             unplaced.clear()
-        return self._keys
+        return keys
 
     def put(self, key: bytes, value: bytes) -> None:
         if key not in self.values:

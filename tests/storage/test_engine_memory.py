@@ -6,7 +6,7 @@ import hypothesis.strategies as st
 import pytest
 from hypothesis import given, settings
 
-from dsdb.storage.engine.memory import MemoryEngine
+from dsdb.storage.engine.memory import INSERTED_RUNS_MAX, MemoryEngine
 from dsdb.storage.engine.port import Family
 from dsdb.storage.errors import StorageError
 
@@ -98,3 +98,16 @@ def test_released_snapshots_are_forgotten() -> None:
         snapshot.release()
     assert engine.statistics()["snapshots"] == 0
     assert engine.statistics()["keys"] == 1000
+
+
+@pytest.mark.parametrize("run", [1, 3, 200])
+def test_new_keys_are_ordered_however_many_runs_they_form(run: int) -> None:
+    engine, chance = MemoryEngine(), random.Random(run)
+    written: set[bytes] = set()
+    for runs in (500, 1, INSERTED_RUNS_MAX, INSERTED_RUNS_MAX + 1, 500):
+        batch = engine.new_batch()
+        for key in [start + bytes([last]) for start in [chance.randbytes(2) for _ in range(runs // run + 1)] for last in range(run)]:
+            batch.put(Family.DELTA, key, b"value")
+            written.add(key)
+        engine.write(batch)
+        assert [key for key, _ in content(engine)] == sorted(written)
