@@ -82,6 +82,8 @@ class _LazyGroup(click.Group):
         gc.disable()
         try:
             command: click.Command = getattr(importlib.import_module(module), name)
+            if cmd_name == "start":
+                gc.freeze()  # or the next two collections would visit all these objects, for a sixth of the start's time
         finally:
             gc.enable()
         return command
