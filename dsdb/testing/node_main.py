@@ -1,8 +1,6 @@
 """`python -m dsdb.testing.node_main PARENT start …`: the `dsdb` command for a node that belongs to a run of tests.
 
-Invariants:
-- The node ends soon after the process PARENT, even if that was killed.
-- The node ignores the DSDB_* variables, which could make it join a real cluster or open a real store.
+The node ends soon after the process PARENT, even if that was killed.
 """
 
 import os
@@ -23,6 +21,4 @@ def _end_after(parent: int) -> None:
 
 if __name__ == "__main__":
     threading.Thread(target=_end_after, args=(int(sys.argv.pop(1)),), name="parent", daemon=True).start()
-    for name in [name for name in os.environ if name.startswith("DSDB_")]:
-        del os.environ[name]
     main(prog_name="dsdb")

@@ -13,7 +13,7 @@ import pytest
 from tests.cluster.cut_cluster import wait_until
 
 ROOT = Path(__file__).parents[2]
-EXAMPLES = dict(re.findall(r'```\w+ title="(.+?)"\n(.*?)```', (ROOT / "docs/guides/pytest.md").read_text(), re.DOTALL))
+EXAMPLES = dict(re.findall(r"```\w+\n# (\S+)\n(.*?)```", (ROOT / "docs/guides/pytest.md").read_text(), re.DOTALL))
 
 UNUSED = """
 import sys
