@@ -74,7 +74,7 @@ def compare(name: str, servers: list[NodeProcess], script: Path, clients: int, s
     for turn in range(turns):
         for server in servers[:: -1 if turn % 2 else 1]:
             found[server].append(measure(server, script, clients, seconds))
-    ratio = statistics.median(several.rate / one.rate for one, several in zip(*found.values()))
+    ratio: float = statistics.median(several.rate / one.rate for one, several in zip(*found.values()))
     sides = [Measured(*map(statistics.median, zip(*slices))) for slices in found.values()]
     click.echo(f"{name:18} {' and '.join(f'{side.rate:6,.0f}/s ({side.cpu_us:,.0f} µs of CPU)' for side in sides)}: × {ratio:.2f}")
     return ratio
