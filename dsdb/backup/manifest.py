@@ -208,7 +208,9 @@ def read_manifest(folder: BackupFolder, name: str = MANIFEST) -> Manifest:
     if not folder.has(name):
         is_begun = folder.has(UNFINISHED)
         dated = max(filter(SCHEDULED.fullmatch, folder.sizes()), default=None)
-        hint = None if dated is None else f"A schedule made backups there, the last one in {folder.inner(dated).name}. LATEST IN finds it."
+        hint = "Check the path. If the backups lie in directories below it, SHOW BACKUPS IN lists them, and LATEST IN finds the last one."
+        if dated is not None:
+            hint = f"A schedule made backups there, the last one in {folder.inner(dated).name}. LATEST IN finds it."
         raise UndefinedFileError(
             f"{folder.name} holds no {'complete ' if is_begun else ''}backup: there is no {name}",
             hint="Repeat the BACKUP statement to complete it." if is_begun else hint,

@@ -23,7 +23,7 @@ from dsdb.storage.encryption.encrypted_store import FILES
 if TYPE_CHECKING:
     from dsdb.driver.connection import Connection
 
-_DATA = frozenset({"statement", "parameters", "key", "start_key", "end_key", "least", "greatest", "most_common", "why"})
+_DATA = frozenset({"statement", "example", "parameters", "key", "start_key", "end_key", "least", "greatest", "most_common", "why"})
 """Columns that can have values of rows."""
 LOGS = "dsdb.log*"
 
