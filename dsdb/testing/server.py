@@ -25,6 +25,8 @@ class Server:
 
     def create_database(self, *, template: Database | None = None) -> Database:
         """Create a database with a new name: an empty one, or a copy of another one of this server."""
+        if not isinstance(template, Database | None):
+            raise TypeError(f"a template is a result of create_database(), not {template!r}")
         if template is not None and template.port != self.port:
             raise ValueError(f"the template {template.url} is not on this server, {self.url}")
         database = Database(port=self.port, name=f"dsdb_test_{next(self._numbers)}")
