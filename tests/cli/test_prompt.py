@@ -93,7 +93,7 @@ def test_virtual_tables_complete_after_their_schema(begun: str) -> None:
     with Node() as node:
         shell = Shell(parse_target(node.url), output_format="csv", out=io.StringIO(), err=io.StringIO())
         completions = list(SqlCompleter(shell).get_completions(Document(begun), CompleteEvent()))
-        assert [(completion.text, completion.start_position) for completion in completions] == [("nodes", -2)]
+        assert [(completion.text, completion.start_position) for completion in completions] == [("node_history", -2), ("nodes", -2)]
         every = SqlCompleter(shell).get_completions(Document("TABLE system."), CompleteEvent())
         names = [completion.text for completion in every]
         assert names == sorted(names)
