@@ -312,6 +312,9 @@ class Coordinator:
             stores = [store for store in view.stores.values() if store.node_id == node_id]
             if not stores or any(view.totals[store.store_id].replicas for store in stores):
                 continue
+            # A range that only silent stores hold is missing from the view, and may lie on this node.
+            if any(store.state is not StoreState.LIVE for store in stores) and not view.has_all_ranges():
+                continue
             if await finish_decommission(self._transactions, node_id):
                 self._events.record("node", RangeId(0), f"node {node_id} is decommissioned: it has no replica left")
                 self.wake()
