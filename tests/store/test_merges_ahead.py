@@ -10,10 +10,11 @@ from txn_desk import LEFT, TxnDesk, on_two_ranges
 
 from dsdb.env.pacer import Pacer
 from dsdb.kv.ids import RangeId
-from dsdb.kv.intent_requests import ResolveSpansRequest
+from dsdb.kv.intent_requests import ResolveItem, ResolveSpansRequest
 from dsdb.kv.requests import SplitRequest
 from dsdb.storage.keys import Span
 from dsdb.store import Store, StoreConfig
+from dsdb.store.maintenance import folding
 from tests.sim.protocol_sim import simulate
 
 KEYS = [b"\x10k%02d" % number for number in range(20)]
@@ -83,6 +84,21 @@ def test_a_result_is_dropped_if_its_range_was_split_meanwhile() -> None:
             await store.serve(SplitRequest(LEFT, KEYS[15], RangeId(9)))
         assert store._context.merges_ahead.taken == 1
         assert [await desk.read(key) for key in KEYS] == [value(number) for number in (*range(5), *range(5), *range(10, 20))]
+
+    on_two_ranges(body, stores=3, config=CONFIG)
+
+
+def test_a_result_is_dropped_if_a_fold_was_written_after_it() -> None:
+    async def body(desk: TxnDesk) -> None:
+        await commit_and_clean_up(desk, KEYS)
+        meta, ts = await committed(desk, KEYS[5:10])
+        store = await desk.store(LEFT)
+        replica, context = store._replicas[LEFT], store._context
+        await context.merges_ahead.begin(replica.machine, (ResolveItem(meta.attempt, (KEYS[5],), ts),)).wait()
+        assert await store.folding._write(replica, replica.machine, folding._stamp(replica), context.engine.new_batch(), 0)
+        await desk.resolve(meta, ts, KEYS[5])
+        assert context.merges_ahead.taken == 1
+        assert [await desk.read(key) for key in KEYS[5:10]] == [value(number) for number in range(5)]
 
     on_two_ranges(body, stores=3, config=CONFIG)
 
