@@ -53,6 +53,7 @@ nav:
       - Extensions: extensions.md
       - System tables: system-tables.md
       - Benchmarks: benchmarks.md
+      - Limits: limits.md
   - Internals:
       - Architecture:
           - Overview: architecture/README.md
