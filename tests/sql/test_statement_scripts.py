@@ -76,9 +76,9 @@ def comparable(script: str) -> list[list[str]]:
 
 
 def forced_runs() -> Iterator[object]:
-    """Yield each script with each executor.  `make test` takes those that find rows to change by the engine, as in large tables."""
+    """Yield each script with each executor.  `make test` takes those that often find rows to change, by the engine, as in large tables."""
     for path in SCRIPTS:
-        has_changes = re.search(r"^(UPDATE|DELETE) .*WHERE", path.read_text(), re.MULTILINE)
+        has_changes = len(re.findall(r"^(UPDATE|DELETE) .*WHERE", path.read_text(), re.MULTILINE)) >= 3
         yield pytest.param(path, "engine", id=f"{path.stem}-engine", marks=() if has_changes else pytest.mark.long)
         yield pytest.param(path, "rows", id=f"{path.stem}-rows", marks=pytest.mark.long)
 
