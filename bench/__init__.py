@@ -8,6 +8,7 @@ __main__ ─▶ run ─▶ sides/*                   start the servers, load the
 tpch, lineitem, planning, mixed, heavy       analytical queries, scans, planning; effects on other statements
 ingest, folding, backups                     bulk load; folding into columnar blocks; backup and restore
 disk                                         how soon the disk of dropped and deleted rows is free
+large_table                                  one table of 50,000,000 rows, from its load to DROP
 queue                                        a table of jobs, while its history grows
 failover, join, hot_split, ranges            nodes that die or join, hot ranges, very many ranges
 lag, tls                                     event-loop lag under full load; the cost of TLS

@@ -31,7 +31,7 @@ import pyarrow.parquet as pq
 import dsdb
 from bench.ingest_clients import CLIENTS, IngestJob, IngestResult, create_table
 from bench.lag import LAG_P99, LAG_WORST, WINDOW_S, read_metrics
-from bench.machine import filesystem_of, other_load, peak_mib, read_machine
+from bench.machine import directory_bytes, filesystem_of, other_load, peak_mib, read_machine
 from bench.sides.port import SideMissing, end_servers_on_sigterm
 from bench.sides.postgres import PostgresSide
 from bench.table import keep
@@ -126,7 +126,7 @@ def ingest_dsdb(bench: Bench, directory: Path, *, client: str, nodes: int, round
         dsdb.connect(cluster.url, autocommit=True) as connection,
     ):
         cluster.wait_replicated(nodes)
-        idle = [_directory_bytes(node.store) for node in cluster.nodes]
+        idle = [directory_bytes(node.store) for node in cluster.nodes]
         for number in range(rounds):
             table = f"line{number}"
             connection.execute(create_table(table))
@@ -145,7 +145,7 @@ def ingest_dsdb(bench: Bench, directory: Path, *, client: str, nodes: int, round
             lag, worst = found[LAG_P99] * 1e3, found[LAG_WORST] * 1e3
             click.echo(f"    node {node.node_id}: loop lag p99 of the last minute {lag:.1f} ms, worst since its start {worst:.0f} ms")
         [(stored,)] = connection.execute("SELECT sum(bytes) FROM system.ranges WHERE table_name LIKE 'line%'").fetchall()
-        on_disk = [_directory_bytes(node.store) - before for node, before in zip(cluster.nodes, idle)]
+        on_disk = [directory_bytes(node.store) - before for node, before in zip(cluster.nodes, idle)]
         arrow = bench.source.arrow_bytes * rounds
         shares = ", ".join(f"{size / arrow:.2f}" for size in on_disk)
         click.echo(f"    a replica's data ÷ Arrow {float(stored) / arrow:.3f}; files of each store, with its log, ÷ Arrow: {shares}")
@@ -160,17 +160,6 @@ def ingest_dsdb(bench: Bench, directory: Path, *, client: str, nodes: int, round
 
 def _leaders(connection: Connection, table: str) -> set[int]:
     return {node for (node,) in connection.execute("SELECT leaseholder FROM system.ranges WHERE table_name = ?", [table]).fetchall()}
-
-
-def _directory_bytes(directory: Path) -> int:
-    return sum(found.st_size for found in (_stat(path) for path in directory.rglob("*") if path.is_file()) if found is not None)
-
-
-def _stat(path: Path) -> os.stat_result | None:
-    try:
-        return path.stat()
-    except FileNotFoundError:
-        return None  # removed by a compaction
 
 
 def ingest_peers(bench: Bench, directory: Path, peers: Sequence[str], rounds: int) -> None:

@@ -144,6 +144,21 @@ def peak_mib(pid: int) -> float:
     return int(line.split()[1]) / 1024
 
 
+def reset_peak(pid: int) -> None:
+    """Let `peak_mib` of a child process begin again at its present memory."""
+    (_PROC / str(pid) / "clear_refs").write_text("5")
+
+
+def directory_bytes(directory: Path) -> int:
+    """Return the size of all files below a directory."""
+    size = 0
+    for folder, _, names in os.walk(directory):
+        for name in names:
+            with contextlib.suppress(FileNotFoundError):  # removed by a compaction
+                size += Path(folder, name).stat().st_size
+    return size
+
+
 def filesystem_of(path: Path) -> str:
     """Return the type of the file system that holds a path."""
     best, kind = "", "unknown"

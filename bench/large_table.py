@@ -1,0 +1,394 @@
+"""`python -m bench.large_table [STEP…]`: the life of one table of 50,000,000 rows with an index, from its load to DROP.
+
+The nodes have default options.  Each line gives the time, the servers' processor time, the peak memory of the largest node, and the size of
+the largest store afterwards.  Each result is compared with one that `bench.large_rows` computes, and a difference ends the run.
+
+With --directory the stores are kept, so that later runs can repeat steps without a new load.  docs/limits.md has the figures.
+"""
+
+import io
+import os
+import random
+import shutil
+import statistics
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+from typing import Any
+
+import click
+import psycopg
+import pyarrow as pa
+from pyarrow import csv
+
+import dsdb
+from bench.bulk import cpu_s
+from bench.large_rows import COLUMNS, TOP, Orders, Rows
+from bench.machine import directory_bytes, other_load, peak_mib, read_machine, reset_peak
+from bench.sides.port import end_servers_on_sigterm
+from bench.sides.postgres import PostgresSide
+from dsdb.cli.processes import NodeProcess
+
+ROWS, SMALL_ROWS, BATCH_ROWS = 50_000_000, 100_000, 500_000
+READS, WRITES = 500, 200
+IDLE_SHARE, IDLE_S, SETTLE_S = 0.03, 10.0, 1_800.0
+"""The nodes have settled once each uses less than this share of a processor for so long.  They get so much time for that."""
+TOTALS = """SELECT count(*), sum(id), sum(customer), sum(extract(second FROM placed)::int), sum(amount), sum(length(status) + length(note))
+    FROM {}"""
+
+
+def expect(what: str, found: object, wanted: object) -> None:
+    """End the run if a result is wrong."""
+    if found != wanted:
+        raise click.ClickException(f"{what}: found {found!r:.500}, expected {wanted!r:.500}")
+
+
+class Server:
+    """A database under test, with one connection of psycopg."""
+
+    name: str
+    connection: psycopg.Connection[Any]
+
+    def pids(self) -> list[int]:
+        """Return the processes that run."""
+        raise NotImplementedError
+
+    def sizes(self) -> str:
+        """Describe memory and disk."""
+        raise NotImplementedError
+
+    def append(self, table: str, rows: pa.Table) -> None:
+        """Add rows in one transaction."""
+        raise NotImplementedError
+
+    def run(self, statement: str, *values: object) -> Rows:
+        """Run a statement, and return its rows."""
+        cursor = self.connection.execute(statement.encode(), values or None)
+        return cursor.fetchall() if cursor.description else []
+
+    @contextmanager
+    def measured(self, label: str) -> Iterator[list[str]]:
+        """Print the costs of a block, and the remarks that it adds to the list."""
+        remarks: list[str] = []
+        before = read_machine()
+        used_s = {pid: before.tree_cpu_s([pid]) for pid in self.pids()}
+        for pid in used_s:
+            reset_peak(pid)
+        begun = time.monotonic()
+        yield remarks
+        seconds, after = time.monotonic() - begun, read_machine()
+        used = sum(after.tree_cpu_s([pid]) - used_s.get(pid, 0.0) for pid in self.pids())
+        if seconds > IDLE_S:
+            remarks.append(f"others used {other_load(before, after, seconds).cores:.1f} cores")
+        click.echo(f"{self.name:9}{label:40}{seconds:9.2f} s{used:9.2f} CPU s  {self.sizes()}  {'; '.join(remarks)}")
+
+
+class Nodes(Server):
+    """Nodes of dsdb whose stores, and addresses, stay in a directory."""
+
+    name = "dsdb"
+
+    def __init__(self, directory: Path, count: int) -> None:
+        self.directory = directory
+        self._addresses = directory / "addresses"
+        known = self._addresses.read_text().split() if self._addresses.exists() else []
+        self.nodes = [NodeProcess(directory / f"node{at + 1}", listen=address) for at, address in enumerate(known)]
+        self._count = count
+
+    def start(self) -> None:
+        """Start the nodes that have a store, add the missing ones, and connect."""
+        for node in self.nodes:
+            node.launch()
+        for node in self.nodes:
+            node.wait_serving()
+        self.grow(self._count)
+        self.connection = psycopg.connect(f"postgresql://root@{self.nodes[0].address}/defaultdb", autocommit=True)
+
+    def grow(self, count: int) -> None:
+        """Add nodes until there are so many."""
+        while len(self.nodes) < count:
+            self.nodes.append(NodeProcess(self.directory / f"node{len(self.nodes) + 1}", join=[node.address for node in self.nodes]))
+            self.nodes[-1].start()
+            self._addresses.write_text(" ".join(node.address for node in self.nodes))
+
+    def close(self) -> None:
+        """Stop the nodes cleanly."""
+        for node in self.nodes:
+            node.terminate()
+
+    def pids(self) -> list[int]:
+        return [node.pid for node in self.nodes if node.is_running]
+
+    def sizes(self) -> str:
+        disk = max(directory_bytes(node.store) for node in self.nodes if node.store)
+        return f"{max(map(peak_mib, self.pids()), default=0):6.0f} MiB memory{disk / 2**20:7.0f} MiB disk"
+
+    def append(self, table: str, rows: pa.Table) -> None:
+        with dsdb.connect(f"dsdb://{self.nodes[0].address}", autocommit=True) as connection, connection.cursor() as cursor:
+            expect("rows loaded", cursor.adbc_ingest(table, rows, mode="append"), rows.num_rows)
+
+
+class Postgres(Server):
+    """One PostgreSQL server."""
+
+    name = "postgres"
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory / "postgres"
+        self._side = PostgresSide(directory, kv_rows=0, wide_rows=0)
+        self.close = self._side.close
+
+    def start(self) -> None:
+        """Start the server, and connect."""
+        self._side.start()
+        self.connection = self._side.connect()
+
+    def pids(self) -> list[int]:
+        return self._side.servers()
+
+    def sizes(self) -> str:
+        return f"{directory_bytes(self._directory) / 2**20:24.0f} MiB disk"
+
+    def append(self, table: str, rows: pa.Table) -> None:
+        text = io.BytesIO()
+        csv.write_csv(rows, text, csv.WriteOptions(include_header=False))
+        with self.connection.cursor().copy(f"COPY {table} FROM STDIN (FORMAT csv)".encode()) as copy:
+            copy.write(text.getbuffer())
+
+
+class Life:
+    """The steps, on one server."""
+
+    def __init__(self, server: Server, orders: Orders, batch_rows: int) -> None:
+        self.server = server
+        self._orders = orders
+        self._batch_rows = batch_rows
+        self._small = Orders(min(SMALL_ROWS, orders.count))
+
+    def load(self) -> None:
+        """Load the table without its index, and a small one to compare with."""
+        self._load("orders", "load without the index", has_index=False)
+        self.server.run(f"DROP TABLE IF EXISTS small; CREATE TABLE small ({COLUMNS})")
+        self.server.append("small", next(self._small.batches(SMALL_ROWS)))
+        self.server.run("CREATE INDEX ON small (customer)")
+
+    def load_indexed(self) -> None:
+        """Load another table that has its index from the start, and drop it."""
+        self._load("indexed", "load with the index", has_index=True)
+        self._read_by_index("indexed", self._orders, ["at once"])
+        self.settle()
+        self._read_by_index("indexed", self._orders, ["settled"])
+        self.server.run("DROP TABLE indexed")
+
+    def _load(self, table: str, label: str, *, has_index: bool) -> None:
+        server, seconds = self.server, list[float]()
+        server.run(f"DROP TABLE IF EXISTS {table}; CREATE TABLE {table} ({COLUMNS})")
+        if has_index:
+            server.run(f"CREATE INDEX ON {table} (customer)")
+        with server.measured(label) as remarks:
+            for rows in self._orders.batches(self._batch_rows):
+                begun = time.monotonic()
+                server.append(table, rows)
+                seconds.append(time.monotonic() - begun)
+            tenth = max(1, len(seconds) // 10)
+            first, last = statistics.mean(seconds[:tenth]), statistics.mean(seconds[-tenth:])
+            remarks.append(f"a batch took {first:.1f} s in the first tenth, {last:.1f} s in the last, {max(seconds):.1f} s at most")
+        self._query("sums of all columns", TOTALS.format(table), self._orders.totals)
+
+    def index(self) -> None:
+        """Create the index on the loaded table."""
+        self.server.run("DROP INDEX IF EXISTS by_customer")
+        with self.server.measured("CREATE INDEX"):
+            self.server.run("CREATE INDEX by_customer ON orders (customer)")
+
+    def analyze(self) -> None:
+        """Gather statistics."""
+        with self.server.measured("ANALYZE"):
+            self.server.run("ANALYZE orders")
+
+    def settle(self) -> None:
+        """Wait for the end of background work."""
+        pids = self.server.pids()
+        with self.server.measured("until idle") as remarks:
+            until, share = time.monotonic() + SETTLE_S, 1.0
+            while share > IDLE_SHARE and time.monotonic() < until:
+                before = cpu_s(pids)
+                time.sleep(IDLE_S)
+                share = (cpu_s(pids) - before) / IDLE_S / len(pids)
+            remarks.append(f"then {share:.1%} of a core")
+
+    def restart(self) -> None:
+        """Stop the nodes cleanly, and start them."""
+        with self.server.measured("stop"):
+            self._nodes.close()
+        self._start("start, to the first row")
+
+    def crash(self) -> None:
+        """Kill the nodes right after a write, and start them."""
+        self.server.run("DROP TABLE IF EXISTS last_write; CREATE TABLE last_write (id INT PRIMARY KEY)")
+        self.server.run("INSERT INTO last_write VALUES (1)")
+        for node in self._nodes.nodes:
+            node.kill()
+        self._start("start after kill -9, to the first row")
+        expect("the last write", self.server.run("SELECT id FROM last_write"), [(1,)])
+
+    def _start(self, label: str) -> None:
+        self.server.connection.close()
+        key = self._orders.count // 2
+        with self.server.measured(label):
+            self._nodes.start()
+            expect(label, self.server.run("SELECT * FROM orders WHERE id = %s", key), self._orders.rows([key]))
+
+    @property
+    def _nodes(self) -> Nodes:
+        assert isinstance(self.server, Nodes), "PEER_STEPS has no step that needs nodes"
+        return self.server
+
+    def reads(self) -> None:
+        """Read random rows by key and by the index, and the same ones again."""
+        for table, orders in (("orders", self._orders), ("small", self._small)):
+            keys = random.Random(1).sample(range(1, orders.count + 1), READS)
+            wanted = {row[0]: [row] for row in orders.rows(keys)}
+            for turn in ("cold", "warm"):
+                self._each(f"{table} by key, {turn}", f"SELECT * FROM {table} WHERE id = %s", wanted)
+            self._read_by_index(table, orders, ["cold", "warm"])
+
+    def _read_by_index(self, table: str, orders: Orders, turns: Sequence[str]) -> None:
+        wanted = orders.of_customers(random.Random(turns[0]).sample(range(orders.customers), READS))
+        for turn in turns:
+            self._each(f"{table} by the index, {turn}", f"SELECT * FROM {table} WHERE customer = %s ORDER BY id", wanted)
+
+    def _each(self, label: str, statement: str, wanted: dict[int, Rows]) -> None:
+        seconds = []
+        with self.server.measured(f"{len(wanted)} × {label}") as remarks:
+            for value, rows in wanted.items():
+                begun = time.perf_counter()
+                found = self.server.run(statement, value)
+                seconds.append(time.perf_counter() - begun)
+                expect(f"{statement} with {value}", found, rows)
+            remarks.append(f"median {statistics.median(seconds) * 1e3:.2f} ms, worst {max(seconds) * 1e3:.0f} ms")
+
+    def writes(self) -> None:
+        """Delete random rows, insert them with another customer, and correct that: each statement changes the index."""
+        rows = self._orders.rows(random.Random(2).sample(range(1, self._orders.count + 1), WRITES))
+        self.server.run("DROP TABLE IF EXISTS saved")
+        self.server.run("CREATE TABLE saved (LIKE orders INCLUDING ALL)")
+        for row in rows:
+            self.server.run("INSERT INTO saved VALUES (%s, %s, %s, %s, %s, %s)", *row)
+        self._each("DELETE", "DELETE FROM orders WHERE id = %s RETURNING *", {row[0]: [row] for row in rows})
+        insert = "INSERT INTO orders SELECT id, customer + 1, placed, amount, status, note FROM saved WHERE id = %s RETURNING customer"
+        self._each("INSERT", insert, {row[0]: [(row[1] + 1,)] for row in rows})
+        self._each("UPDATE", "UPDATE orders SET customer = customer - 1 WHERE id = %s RETURNING *", {row[0]: [row] for row in rows})
+
+    def queries(self) -> None:
+        """Run each query twice."""
+        orders = self._orders
+        newest = orders.rows(range(orders.count, orders.count - TOP, -1))
+        lowest = [row for rows in orders.of_customers(range(TOP)).values() for row in rows][:TOP]
+        best = f"SELECT customer, sum(amount) FROM orders GROUP BY 1 ORDER BY 2 DESC, 1 LIMIT {TOP}"
+        for label, statement, wanted in (
+            ("ORDER BY key LIMIT", f"SELECT * FROM orders ORDER BY id DESC LIMIT {TOP}", newest),
+            ("ORDER BY index LIMIT", f"SELECT * FROM orders ORDER BY customer, id LIMIT {TOP}", lowest),
+            ("ORDER BY other column LIMIT", f"SELECT * FROM orders ORDER BY amount DESC, id LIMIT {TOP}", orders.largest),
+            ("count(*)", "SELECT count(*) FROM orders", [(orders.count,)]),
+            ("GROUP BY, 5 groups", "SELECT status, count(*), sum(amount) FROM orders GROUP BY 1 ORDER BY 1", orders.by_status),
+            (f"GROUP BY, {orders.customers:,} groups", best, orders.best_customers),
+        ):
+            self._query(label, statement, wanted)
+            self._query(f"{label}, again", statement, wanted)
+
+    def _query(self, label: str, statement: str, wanted: Rows) -> None:
+        with self.server.measured(label):
+            found = self.server.run(statement)
+        expect(label, found, wanted)
+
+    def backup(self) -> None:
+        """Back the database up."""
+        folder = self._nodes.directory / "backup"
+        shutil.rmtree(folder, ignore_errors=True)
+        with self.server.measured("BACKUP") as remarks:
+            self.server.run(f"BACKUP DATABASE defaultdb INTO '{folder}'")
+            remarks.append(f"{directory_bytes(folder) / 2**20:.0f} MiB of files")
+
+    def restore(self) -> None:
+        """Restore the backup into another database, and drop that."""
+        self.server.run("DROP DATABASE IF EXISTS restored")
+        with self.server.measured("RESTORE"):
+            self.server.run(f"RESTORE FROM '{self._nodes.directory / 'backup'}' INTO restored")
+        with psycopg.connect(f"postgresql://root@{self._nodes.nodes[0].address}/restored", autocommit=True) as restored:
+            expect("the restored table", restored.execute(TOTALS.format("orders").encode()).fetchall(), self._orders.totals)
+            for customer, rows in self._orders.of_customers(range(0, self._orders.customers, self._orders.customers // TOP)).items():
+                expect("its index", restored.execute("SELECT * FROM orders WHERE customer = %s ORDER BY id", [customer]).fetchall(), rows)
+        self.server.run("DROP DATABASE restored")
+
+    def replicate(self) -> None:
+        """Grow to three nodes, and wait until every range has three replicas."""
+        with self.server.measured("grow to three nodes") as remarks:
+            self._nodes.grow(3)
+            while any(str(replicas).count(",") < 2 for (replicas,) in self.server.run("SELECT replicas FROM system.ranges")):
+                time.sleep(1)
+            remarks.append(f"{self.server.run('SELECT count(*) FROM system.ranges')[0][0]} ranges")
+        self._query("sums of all columns", TOTALS.format("orders"), self._orders.totals)
+
+    def drop(self) -> None:
+        """Drop the table, and wait until the disk is free, with the shortest `version_age`."""
+        stores = [node.store for node in self._nodes.nodes if node.store]
+        before, until = sum(map(directory_bytes, stores)), time.monotonic() + SETTLE_S
+        with self.server.measured("DROP TABLE"):
+            self.server.run("DROP TABLE orders")
+        self.server.run("SET CLUSTER SETTING version_age = '10s'")
+        with self.server.measured("until a fifth of the disk is left"):
+            while sum(map(directory_bytes, stores)) > max(before // 5, len(stores) << 27) and time.monotonic() < until:
+                time.sleep(1)
+        self.server.run("RESET CLUSTER SETTING version_age")
+
+
+STEPS: dict[str, Callable[[Life], None]] = {
+    "load": Life.load,
+    "index": Life.index,
+    "analyze": Life.analyze,
+    "settle": Life.settle,
+    "restart": Life.restart,
+    "reads": Life.reads,
+    "writes": Life.writes,
+    "crash": Life.crash,
+    "queries": Life.queries,
+    "backup": Life.backup,
+    "restore": Life.restore,
+    "load-indexed": Life.load_indexed,
+    "replicate": Life.replicate,
+    "drop": Life.drop,
+}
+"""In the order of a whole run."""
+PEER_STEPS = ("load", "index", "analyze", "reads", "writes", "queries", "load-indexed")
+
+
+@click.command()
+@click.argument("steps", nargs=-1, type=click.Choice(list(STEPS)))
+@click.option("--rows", type=click.IntRange(min=10_000), default=ROWS, show_default=True, help="With a kept store: as in its load.")
+@click.option("--batch", "batch_rows", type=click.IntRange(min=1), default=BATCH_ROWS, show_default=True, help="Rows of a transaction.")
+@click.option("--nodes", type=click.IntRange(min=1), default=1, show_default=True)
+@click.option("--postgres", "has_peer", is_flag=True, help="Repeat loads, reads, writes and queries in PostgreSQL.")
+@click.option("--directory", type=click.Path(path_type=Path, file_okay=False), help="Keep the stores here.")
+def main(steps: Sequence[str], rows: int, batch_rows: int, nodes: int, has_peer: bool, directory: Path | None) -> None:
+    """Run some steps, by default all."""
+    end_servers_on_sigterm()
+    with ExitStack() as stack:
+        directory = (directory or Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="dsdb-large-")))).resolve()
+        directory.mkdir(parents=True, exist_ok=True)
+        if has_peer:
+            directory.chmod(0o755)  # PostgreSQL may run as another user
+        servers: list[Nodes | Postgres] = [Nodes(directory, nodes), *([Postgres(directory)] if has_peer else [])]
+        for server in servers:
+            stack.enter_context(closing(server)).start()
+        click.echo(f"{rows:,} rows, {os.cpu_count()} cores, load {os.getloadavg()[0]:.1f}")
+        orders = Orders(rows)
+        for step in steps or STEPS:
+            for server in servers if step in PEER_STEPS else servers[:1]:
+                STEPS[step](Life(server, orders, batch_rows))
+
+
+if __name__ == "__main__":
+    main()
