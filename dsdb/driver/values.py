@@ -9,6 +9,7 @@
     rows                            tuple               ranges        dsdb.Range, or a dsdb.Multirange of them
     INET, CIDR                      ipaddress's address or interface, and its network
     VECTOR, HALFVEC                 list of floats      TIMETZ        time with an offset
+    HSTORE                          dict                LTREE         str
 
 A value that Python's type cannot hold, such as infinity, a year after 9999 or the time 24:00, raises DataError.
 """

@@ -24,6 +24,7 @@ from sqlalchemy.engine.processors import to_decimal_processor_factory, to_float
 
 import dsdb
 from dsdb.driver.connection import Connection, connect
+from dsdb.sql.types.builtin.hstore import HSTORE, hstore_of
 from dsdb.sql.types.builtin.vectors import VectorType
 from dsdb.sql.types.sql_type import DEFINITIONS, SqlType, TypeName
 from dsdb.sqlalchemy.many_parameters import DsdbExecutionContext
@@ -72,9 +73,11 @@ class _Interval(INTERVAL):
 
 class _Context(DsdbExecutionContext):
     def get_result_processor(self, type_: Any, colname: str, coltype: Any) -> Any:
-        """Return the conversion of a column's values.  The types of pgvector's package expect a vector's text, not the driver's list."""
+        """Return the conversion of a column's values.  HSTORE and the types of pgvector's package expect text, not the driver's values."""
         process = super().get_result_processor(type_, colname, coltype)
         own = DEFINITIONS.get(coltype)
+        if process is not None and coltype == HSTORE.name:
+            return lambda pairs: process(None if pairs is None else hstore_of(pairs))
         if process is None or not isinstance(own, VectorType):
             return process
         write = own.writer(SqlType(own.name))

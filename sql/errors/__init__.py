@@ -298,6 +298,12 @@ class SqlSyntaxError(SqlError):
     sqlstate = "42601"
 
 
+class NameTooLongError(SqlError):
+    """A label of a path is too long."""
+
+    sqlstate = "42622"
+
+
 class UndefinedColumnError(SqlError):
     """The column does not exist."""
 

@@ -30,7 +30,7 @@ from dsdb.sql.functions.arrays import search as array_search
 from dsdb.sql.functions.arrays import texts as array_texts
 from dsdb.sql.functions.clocks import timetz
 from dsdb.sql.functions.domains import checks
-from dsdb.sql.functions.extensions import accents, citext, digests, uuids
+from dsdb.sql.functions.extensions import accents, citext, digests, hstore, ltree, uuids
 from dsdb.sql.functions.network import inet, macaddr
 from dsdb.sql.functions.postgres_only import POSTGRES_FUNCTIONS
 from dsdb.sql.functions.ranges import operations as range_operations
@@ -74,6 +74,8 @@ TABLES = (
     search,
     sets,
     routines,
+    hstore,
+    ltree,
 )
 """Importing these modules registers their overloads."""
 

@@ -37,6 +37,7 @@ TYPE_CODES: Mapping[str, TypeName] = {each.entry.name: name for name, each in so
 _PREFERRED = frozenset({name for name, each in DEFINITIONS.items() if each.entry.is_preferred and not each.is_integer})
 _CATEGORIES = {code: DEFINITIONS[name].entry.category for code, name in TYPE_CODES.items()}
 """Postgres's categories of types."""
+_EXTENSIONS = {code: DEFINITIONS[name].extension for code, name in TYPE_CODES.items()}
 _STRINGS = "S"
 _SIGNATURE = re.compile(r"(\S+?)\((.*)\) -> (\w+(?:\[\])?)")
 
@@ -118,6 +119,11 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True):
     def key(self) -> str:
         """Return the key that identifies the overload in bound trees, such as "strpos(text,text)"."""
         return f"{self.name}({','.join(self.arguments)}{'...' if self.variadic else ''})"
+
+    @property
+    def extension(self) -> str | None:
+        """The extension that has the type of an argument."""
+        return next(filter(None, [_EXTENSIONS.get(code.removesuffix("[]")) for code in self.arguments]), None)
 
     @property
     def may_add_null(self) -> bool:
@@ -216,11 +222,14 @@ def choose(name: str, types: tuple[SqlType, ...]) -> Overload | None:
     Raises: AmbiguousFunctionError.
     """
     candidates = [overload for overload in BY_NAME.get(name, ()) if overload.takes(len(types)) and _accepts(overload, types)]
+    if not any((type_.element or type_).definition.extension for type_ in types):
+        # Every database has the extensions, so they must not make a call ambiguous that PostgreSQL resolves without them.
+        candidates = [overload for overload in candidates if overload.extension is None] or candidates
     if len(candidates) <= 1:
         return candidates[0] if candidates else None
     known = {type_.name for type_ in types if type_.name is not TypeName.UNKNOWN}
-    if len(known) == 1 and len(types) == 2:
-        # If one of two operands is UNKNOWN, first assume that it has the type of the other.
+    if len(known) == 1 and len(types) == 2 and not (name[0].isalpha() and candidates[0].extension):
+        # If one of two operands is UNKNOWN, first assume that it has the type of the other.  But delete(pairs, 'k') takes a text.
         assumed = [types[1] if types[0].is_unknown else types[0]] * 2 if any(type_.is_unknown for type_ in types) else types
         same = [overload for overload in candidates if _exact(overload, assumed) == len(types)]
         if same:
@@ -300,6 +309,8 @@ def _matches(code: str, type_: SqlType) -> bool:
     """Return whether an overload takes the type itself, or the type that stands for it: TEXT for VARCHAR and NAME, BIGINT for oids."""
     if code in RANGE_CODES:
         return code == range_code(type_)
+    if code.endswith("[]"):
+        return type_.element is not None and _matches(code.removesuffix("[]"), type_.element)
     name = TYPE_CODES.get(code)
     if type_.name in (TypeName.OID, *OBJECT_NAMES):
         return name in (TypeName.BIGINT, TypeName.OID, *OBJECT_NAMES)

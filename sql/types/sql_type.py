@@ -22,6 +22,7 @@
     a row                    ROW              binary                     BLOB, see `composite_codec`
     VECTOR(n) HALFVEC(n)     BYTES            binary                     BLOB, see `builtin.vectors`
     TSVECTOR TSQUERY         TEXT             string                     VARCHAR, see `search`
+    HSTORE LTREE LQUERY …    TEXT             string                     VARCHAR
     an enum                  INT              dictionary                 BIGINT, see `enum_labels`
 
 Invariants:
@@ -332,6 +333,8 @@ class TypeDefinition:
     """Whether the engine orders and compares datums exactly as their keys do."""
     has_equality = True
     """Whether values can be compared, grouped and sorted."""
+    has_order_operators = True
+    """Whether `<` and its like take values that can be sorted."""
     key_hint: str | None = None
     """What to index instead, if keys cannot have the type."""
     takes_any_text = False

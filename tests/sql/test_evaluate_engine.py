@@ -99,6 +99,7 @@ VALUES: dict[str, st.SearchStrategy[Any]] = {
     },
     "tsvector": st.sampled_from(["", "'a'", "'a':1 'abc':2A,5", "'a b':3 'b':1C"]),
     "tsquery": st.sampled_from(["", "'a'", "'a' <-> 'ab':*", "'b':C | 'abc'", "!'a'"]),
+    "ltree": st.sampled_from(["", "a", "a.b", "a.bc", "a.b.é"]),
     "regconfig": st.sampled_from(["simple", "english"]),
     "char": st.sampled_from("Abx"),
     "char[]": st.lists(st.sampled_from("Ad"), max_size=2).map(tuple),
@@ -121,7 +122,7 @@ TYPES = {
         ("macaddr8", "MACADDR8"), ("inet", "INET"), ("cidr", "CIDR"),
         ("anyrange", "INT4RANGE"), ("anymultirange", "INT4MULTIRANGE"), ("subtype", "INT"),
         ("vector", "VECTOR"), ("halfvec", "HALFVEC"),
-        ("timetz", "TIMETZ"), ("citext", "CITEXT"),
+        ("timetz", "TIMETZ"), ("citext", "CITEXT"), ("ltree", "LTREE"),
     )
 }  # fmt: skip
 """One column type for each type code."""
@@ -202,6 +203,7 @@ CONSTANT = {
 }
 """Arguments that must be literals, or whose value determines the result type."""
 
+_OF_PATHS = ("@>(ltree,ltree)", "<@(ltree,ltree)", "nlevel(ltree)", "lca(ltree,ltree...)")
 EVALUABLE = sorted(
     key
     for key, overload in OVERLOADS.items()
@@ -213,8 +215,9 @@ EVALUABLE = sorted(
     and not overload.name.isupper()  # internal functions have upper-case names
     and not overload.name.startswith("enum_")  # they need a type of the user
     and not overload.name.startswith(("range_", "multirange_", "elem_", "network_"))  # other names of operators
-    # The engine calls the same Python function for most functions of JSON.
+    # The engine calls the same Python function for most functions of JSON, hstore and ltree.
     and (key == "->>(jsonb,text)" or not {"json", "jsonb"} & set(overload.arguments))
+    and (overload.extension not in ("hstore", "ltree") or overload.key in _OF_PATHS)
 )
 
 

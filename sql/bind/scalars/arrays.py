@@ -18,6 +18,7 @@ from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.array_format import check_dimensions
+from dsdb.sql.types.builtin.hstore import HSTORE
 from dsdb.sql.types.sql_type import INT, INTERNAL_CHAR, NAME, TEXT, VECTORS, array_of
 from dsdb.storage.datum import INT32_MAX
 from dsdb.storage.encoding.array_header import listed
@@ -74,7 +75,7 @@ def _bind_bracket(node: exp.Expr, binder: Binder) -> exp.Expr:
         # All subscripts of an array are its own, except for the keys of an item that is a document.
         element = type_of(operand).element
         keys = (at for at, each in enumerate(subscripts) if at and (element is None or (element.is_json and each.is_string)))
-        count = next(keys, len(subscripts))
+        count = len(subscripts) if type_of(operand) == HSTORE else next(keys, len(subscripts))
         operand, subscripts = _subscripted(operand, subscripts[:count], binder, position), subscripts[count:]
     return operand
 
@@ -83,6 +84,8 @@ def _subscripted(operand: exp.Expr, subscripts: Sequence[exp.Expr], binder: Bind
     type_, is_slice = type_of(operand), any(isinstance(subscript, exp.Slice) for subscript in subscripts)
     if type_.is_json:
         return make_call("JSON_SUBSCRIPT", [operand, binder.bind(subscripts[0])], position)
+    if type_ == HSTORE:
+        return make_call("->", [operand, coerce(binder.bind(hstore_key(subscripts)), TEXT, CastContext.ASSIGNMENT)], position)
     if type_ == NAME and not is_slice:
         # A name is an array of "char" whose first subscript is 0.
         at = make_call("+", [_subscript(subscripts[0], binder), constant(1, INT)], position)
@@ -100,6 +103,13 @@ def _subscripted(operand: exp.Expr, subscripts: Sequence[exp.Expr], binder: Bind
     if type_.name in VECTORS:
         places[0] = make_call("+", [places[0], constant(1, INT)], position)  # their first subscript is 0
     return make_call(f"SUBSCRIPT{plural}", [operand, *places], position)
+
+
+def hstore_key(subscripts: Sequence[exp.Expr]) -> exp.Expr:
+    """Return the parsed subscript of an HSTORE.  Raises FeatureNotSupportedError."""
+    if len(subscripts) > 1 or isinstance(subscripts[0], exp.Slice):
+        raise FeatureNotSupportedError("hstore allows only one subscript", position=position_of(subscripts[0]))
+    return subscripts[0]
 
 
 def slice_ends(subscript: exp.Expr) -> tuple[exp.Expr | None, exp.Expr | None]:

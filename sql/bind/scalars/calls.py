@@ -10,6 +10,7 @@ from contextlib import nullcontext
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, constant, constant_of, declared_type, is_constant, mark, nullable_of, type_of
+from dsdb.sql.bind.rewrites.hstore_calls import constructed_hstore, populated_row
 from dsdb.sql.bind.rewrites.hypothetical_rows import as_counts, is_hypothetical
 from dsdb.sql.bind.routines.arguments import dotted_name
 from dsdb.sql.bind.routines.calls import Resolved, resolve_function
@@ -250,6 +251,8 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
     **dict.fromkeys(_NOW, _bind_now),
     **dict.fromkeys(_CLOCKS, _bind_rounded_now),
     **dict.fromkeys(_SETTINGS, _bind_setting),
+    "hstore": lambda node, arguments, binder: constructed_hstore(list(map(binder.bind, arguments)), position_of(node)),
+    "populate_record": lambda node, arguments, binder: populated_row(list(map(binder.bind, arguments)), position_of(node)),
     **DERIVED_CALLS,
     **CONFIGURED_CALLS,
     **JSON_CALLS,

@@ -96,13 +96,20 @@ def is_text_parameter(node: exp.Expr) -> bool:
     return "parameter" in node.meta and OF_ROUTINE not in node.meta and type_of(node).definition.entry.category in "IR"
 
 
-def lists_as_vectors(operands: Sequence[exp.Expr]) -> list[exp.Expr]:
-    """Convert a client's lists of numbers to the type of a vector among the operands.  Drivers send NumPy's arrays as such lists."""
-    target = next((type_of(node).plain for node in operands if vector_type(type_of(node))), None)
+def adapted_parameters(operands: Sequence[exp.Expr]) -> list[exp.Expr]:
+    """Convert a client's lists of numbers to the type of a vector among the operands, and its documents to that of an HSTORE.
+
+    Drivers send NumPy's arrays as such lists, and ours sends a dict as JSONB.
+    """
+    target = next((type_of(node).plain for node in operands if vector_type(type_of(node)) or type_of(node).name is TypeName.HSTORE), None)
     if target is None:
         return list(operands)
-    are_lists = ["parameters" in node.meta and (type_of(node).element or TEXT).is_numeric for node in operands]
-    return [coerce(node, target, CastContext.ASSIGNMENT) if is_list else node for node, is_list in zip(operands, are_lists)]
+
+    def stands_for_target(type_: SqlType) -> bool:
+        return (type_.element or TEXT).is_numeric if vector_type(target) else type_.name is TypeName.JSONB
+
+    are_adapted = ["parameters" in node.meta and stands_for_target(type_of(node)) for node in operands]
+    return [coerce(node, target, CastContext.ASSIGNMENT) if is_adapted else node for node, is_adapted in zip(operands, are_adapted)]
 
 
 def coerce(node: exp.Expr, target: SqlType, context: CastContext = CastContext.IMPLICIT) -> exp.Expr:

@@ -110,6 +110,8 @@ def _piece_function(type_: SqlType) -> str:
     """Return the function that makes JSON of a value's text, or an empty text if it is JSON already."""
     if type_ != type_.shown or type_.name is TypeName.OID:
         return "JSON_STRING"
+    if type_.name is TypeName.HSTORE:
+        return "JSON_PAIRS"
     if type_.is_json or type_.is_integer or type_.name is TypeName.BOOL:
         return ""
     return "JSON_NUMBER" if type_.is_numeric else "JSON_TIME" if type_.name in _TIMES else "JSON_STRING"

@@ -29,13 +29,13 @@ from dsdb.sql.bind.rewrites.quantified_operators import bind_quantified
 from dsdb.sql.bind.scalars.arrays import as_array, as_query, items_of
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import (
+    adapted_parameters,
     cast,
     coerce,
     in_order_of,
     is_text_list,
     is_text_parameter,
     is_unknown,
-    lists_as_vectors,
     refuse_equality,
     refuse_order,
     unify,
@@ -113,7 +113,7 @@ def _of_comparable_types(left: exp.Expr, right: exp.Expr, position: int | None, 
     if is_unknown(left):
         right, left = _of_comparable_types(right, left, position, symbol)
         return left, right
-    left, right = lists_as_vectors((left, right))
+    left, right = adapted_parameters((left, right))
     one, other = type_of(left), type_of(right)
     if TypeName.CHAR not in (one.name, other.name):
         left, right = without_relabelling(left), without_relabelling(right)
@@ -263,10 +263,11 @@ def _bind_comparison(node: exp.Expr, binder: Binder) -> exp.Expr:
 def compare(class_: type[exp.Expr], left: exp.Expr, right: exp.Expr, position: int | None = None) -> exp.Expr:
     """Compare two bound operands."""
     left, right = comparable(left, right, position, _COMPARISONS[class_])
-    if not type_of(left).definition.has_equality:
-        symbol = _COMPARISONS[class_]
-        raise UndefinedFunctionError(f"operator does not exist: json {symbol} json", hint="cast the operands to jsonb", position=position)
-    if class_ in (exp.LT, exp.LTE, exp.GT, exp.GTE):
+    type_, is_order = type_of(left), class_ in (exp.LT, exp.LTE, exp.GT, exp.GTE)
+    if not type_.definition.has_equality or (is_order and not type_.definition.has_order_operators):
+        hint = "cast the operands to jsonb" if type_.is_json else None
+        raise UndefinedFunctionError(f"operator does not exist: {type_} {_COMPARISONS[class_]} {type_}", hint=hint, position=position)
+    if is_order:
         refuse_order(left)
     null_safe = class_ in (exp.NullSafeEQ, exp.NullSafeNEQ)
     nullable = not null_safe and (nullable_of(left) or nullable_of(right))
@@ -483,15 +484,15 @@ def _fold_time(node: exp.Expr) -> exp.Expr:
 
 
 def _coerce_concat(left: exp.Expr, right: exp.Expr) -> tuple[exp.Expr, exp.Expr]:
-    """Convert the operands of `||`: if one is a text, the other one becomes text, whatever its type."""
+    """Convert the operands of `||`: if one is a text, the other one becomes text, unless it is a BYTEA or an LTREE."""
     if type_of(left).is_array or type_of(right).is_array:
         if is_unknown(left) or is_unknown(right):
             # An untyped literal beside an array is an array too.
             left, right = comparable(left, right, symbol="||")
         return left, right
-    if type_of(left).is_text and not is_unknown(right) and type_of(right).name is not TypeName.BYTEA:
+    if type_of(left).is_text and not is_unknown(right) and type_of(right).name not in (TypeName.BYTEA, TypeName.LTREE):
         return coerce(left, TEXT, _ASSIGNMENT), coerce(right, TEXT, _ASSIGNMENT)
-    if type_of(right).is_text and not is_unknown(left) and type_of(left).name is not TypeName.BYTEA:
+    if type_of(right).is_text and not is_unknown(left) and type_of(left).name not in (TypeName.BYTEA, TypeName.LTREE):
         return coerce(left, TEXT, _ASSIGNMENT), coerce(right, TEXT, _ASSIGNMENT)
     if is_unknown(left) != is_unknown(right):
         known = right if is_unknown(left) else left
@@ -556,9 +557,12 @@ def _bind_pattern(node: exp.Expr, binder: Binder) -> exp.Expr:
 def _pattern(node: exp.Expr, binder: Binder, escape: exp.Expr | None) -> exp.Expr:
     pattern = node.args["expression"]
     position = position_of(node)
+    operand = binder.bind(node.this)
+    if type_of(operand).name is TypeName.LTREE and (quantified := bind_quantified(_PATTERNS[type(node)], node, binder)) is not None:
+        return quantified
     if isinstance(pattern, exp.Any | exp.All):
-        return _match_items(node, binder.bind(node.this), binder.bind(pattern.this.unnest()), position, every=isinstance(pattern, exp.All))
-    operands = [with_blanks(binder.bind(node.this)), binder.bind(pattern)]
+        return _match_items(node, operand, binder.bind(pattern.this.unnest()), position, every=isinstance(pattern, exp.All))
+    operands = [with_blanks(operand), binder.bind(pattern)]
     if escape is not None:
         operands.append(constant(escape.name, TEXT) if escape.is_string else coerce(binder.bind(escape), TEXT))
     if isinstance(node, exp.SimilarTo):

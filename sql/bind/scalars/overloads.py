@@ -12,13 +12,13 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import call, call_of, constant, constant_of, is_constant, nullable_of, session_number, type_of
 from dsdb.sql.bind.scalars.coerce import (
+    adapted_parameters,
     coerce,
     coerce_exactly,
     common_type,
     in_order_of,
     is_text_list,
     is_unknown,
-    lists_as_vectors,
     refuse_equality,
     refuse_order,
     unify,
@@ -171,8 +171,8 @@ def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None, *,
 
     Raises: UndefinedFunctionError, FeatureNotSupportedError, DatatypeMismatchError.
     """
-    if any(type_of(node).is_array for node in arguments) and choose(name, tuple(map(type_of, arguments))) is None:
-        arguments = lists_as_vectors(arguments)
+    if any(type_of(node).is_array or type_of(node).is_json for node in arguments) and choose(name, tuple(map(type_of, arguments))) is None:
+        arguments = adapted_parameters(arguments)
     overload = choose_overload(name, arguments, position)
     is_collated = has_collation(arguments)
     collation = common_collation(arguments) if is_collated else None

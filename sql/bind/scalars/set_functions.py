@@ -277,6 +277,16 @@ def _of_text(function: str, name: str, arguments: list[exp.Expr], position: int 
     return [("", _items(parts) if type_of(parts).is_array else _set_call("UNPACK_ARRAYS", [parts], array_of(TEXT)))]
 
 
+_HSTORE_PARTS = {"skeys": {"": "akeys"}, "svals": {"": "avals"}, "each": {"key": "akeys", "value": "avals"}}
+"""For each column, the function that returns its values as an array."""
+
+
+def _of_hstore(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+    if len(arguments) != 1 or not (is_unknown(arguments[0]) or type_of(arguments[0]).name is TypeName.HSTORE):
+        raise _no_such_function(name, arguments, position, "It takes an hstore.")
+    return [(column, _items(make_call(function, [arguments[0].copy()], position))) for column, function in _HSTORE_PARTS[name].items()]
+
+
 _JSON_PARTS: dict[str, tuple[str, tuple[tuple[str, SqlType | None], ...]]] = {
     "array_elements": ("ELEMENTS", (("value", None),)),
     "array_elements_text": ("ELEMENT_TEXTS", (("value", TEXT),)),
@@ -329,6 +339,7 @@ SET_FUNCTIONS: dict[str, Callable[[str, list[exp.Expr], int | None], Columns]] =
     "pg_partition_ancestors": _partition_ancestors,
     "pg_listening_channels": _listening_channels,
     **dict.fromkeys(_SEARCH_PARTS, _of_search),
+    **dict.fromkeys(_HSTORE_PARTS, _of_hstore),
     UNNEST: _unnest,
     "generate_subscripts": _subscripts,
     PAIRS: _pairs,

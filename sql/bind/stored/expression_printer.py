@@ -131,6 +131,16 @@ def is_keyword_value(node: exp.Expr) -> bool:
     return isinstance(node, exp.Column) and len(node.parts) == 1 and node.name in _KEYWORD_VALUES and not node.this.args.get("quoted")
 
 
+def symbol_of(node: exp.Expr) -> str:
+    """Return the symbol of a parsed operator other than LIKE; an empty text for other nodes."""
+    kind = type(node)
+    if kind in _PREFIXES:
+        return str(node.meta.get(PREFIX_SYMBOL, _PREFIXES[kind]))
+    if kind in _ARITHMETIC:
+        return _ARITHMETIC[kind][0]
+    return str(node.args["operator"]) if kind is exp.Operator else _CHAINED.get(kind) or _COMPARISONS.get(kind, "")
+
+
 def _with_schema(symbol: str, node: exp.Expr) -> str:
     """Return the symbol of an operator, with the schema of its extension if it needs that.  Keywords cannot have one."""
     qualifiers = () if symbol[0].isalpha() else node.meta.get(QUALIFIERS)
@@ -199,8 +209,8 @@ class ExpressionPrinter:
 
     def _operation(self, node: exp.Expr) -> Printed | None:
         kind = type(node)
-        if kind is exp.Mod and node.meta.get(QUALIFIERS):
-            return self._infix(node.this, _with_schema("%", node), node.expression)
+        if (kind in _ARITHMETIC or kind in _CHAINED) and node.meta.get(QUALIFIERS):
+            return self._infix(node.this, _with_schema(symbol_of(node), node), node.expression)
         if kind in _ARITHMETIC:
             symbol, level = _ARITHMETIC[kind]
             return Printed(f"{self.operand(node.this, level)} {symbol} {self.operand(node.expression, Level(level + 1))}", level)
@@ -238,7 +248,7 @@ class ExpressionPrinter:
                 return Printed(f"-{digits}", Level.CAST)
             name = "numeric" if not digits.isdigit() or int(digits) > 2**63 else "bigint" if int(digits) > 2**31 else "integer"
             return Printed(f"'-{digits}'::{name}", Level.CAST)
-        return Printed(f"{node.meta.get(PREFIX_SYMBOL, _PREFIXES[type(node)])} {self.operand(node.this, Level.ATOM)}", Level.OPERATOR)
+        return Printed(f"{_with_schema(symbol_of(node), node)} {self.operand(node.this, Level.ATOM)}", Level.OPERATOR)
 
     # ---- Conditions ----
 
@@ -252,7 +262,7 @@ class ExpressionPrinter:
                 inner = without_parentheses(node.this)
                 negative = None if inner.args.get("negate") else self._condition(inner, is_negated=True)
                 return negative or Printed(f"NOT {self.operand(inner, Level.OPERATOR)}", Level.NOT)
-            case exp.RegexpLike() | exp.RegexpILike() if is_negated:
+            case exp.RegexpLike() | exp.RegexpILike() if is_negated and node.meta.get(OF_EXTENSION) != "ltree":  # it has no `!~`
                 return self._infix(node.this, _with_schema(f"!{_COMPARISONS[type(node)]}", node), node.expression)
             case exp.Is() if not (is_negated and isinstance(node.expression, exp.Null)):
                 # NOT (row IS NULL) differs from row IS NOT NULL.

@@ -15,10 +15,10 @@ from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.scalars.binder import BindContext, ScopeColumn
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.scalars.type_names import type_node
-from dsdb.sql.bind.stored.expression_printer import OF_EXTENSION
+from dsdb.sql.bind.stored.expression_printer import OF_EXTENSION, symbol_of
 from dsdb.sql.catalog.code.extensions import CITEXT_FUNCTIONS
 from dsdb.sql.errors import SqlError, UndefinedColumnError
-from dsdb.sql.functions import BY_NAME
+from dsdb.sql.functions import BY_NAME, choose
 from dsdb.sql.types.sql_type import DOUBLE, NUMERIC, TEXT, UNKNOWN, SqlType, TypeName, array_of
 
 TAKES_JSON_PATH = "takes_json_path"
@@ -61,6 +61,8 @@ def put_implicit_casts(tree: exp.Expr, columns: Mapping[tuple[str, ...], SqlType
             # Several extensions have these operators, and so has PostgreSQL itself.
             sides = [type_of_operand(side) for side in (node.this, node.expression)]
             node.meta[OF_EXTENSION] = "pg_trgm" if any(side.is_text for side in sides) else sides[0].definition.extension
+        elif len(nodes) <= _NODES_MAX and (symbol_of(node) or isinstance(node, exp.In | exp.Between)):
+            node.meta[OF_EXTENSION] = _extension_of_operator(node, tuple(map(type_of_operand, node.iter_expressions())))
         is_match = isinstance(node, exp.Operator) and node.args["operator"] == "@@"
         if not is_match and (len(nodes) > _NODES_MAX or not (isinstance(node, _OF_TEXTS) or _takes_text(node) or _may_be_of_citext(node))):
             continue
@@ -92,6 +94,19 @@ def _may_be_of_trigrams(node: exp.Expr) -> bool:
     if isinstance(node, exp.Mod):
         return not node.expression.is_number
     return isinstance(node, exp.Operator) and node.args["operator"] == "<->"
+
+
+def _extension_of_operator(node: exp.Expr, types: tuple[SqlType, ...]) -> str | None:
+    """Return the extension that has an operator for some types, other than citext."""
+    if not any((type_.element or type_).definition.extension and not (type_.element or type_).is_text for type_ in types):
+        return None
+    if symbol_of(node) not in BY_NAME:
+        return next(filter(None, [type_.definition.extension for type_ in types]), None)  # a comparison
+    try:
+        overload = choose(symbol_of(node), types)
+    except SqlError:
+        return None
+    return None if overload is None else overload.extension
 
 
 def _may_be_of_citext(node: exp.Expr) -> bool:

@@ -19,7 +19,7 @@ from sqlglot import ErrorLevel, exp
 from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.routines.arguments import call_in
-from dsdb.sql.bind.stored.expression_printer import IS_DOMAIN_VALUE, IS_JSON_PATH, OF_EXTENSION, QUALIFIERS, Level, Style
+from dsdb.sql.bind.stored.expression_printer import IS_DOMAIN_VALUE, IS_JSON_PATH, OF_EXTENSION, QUALIFIERS, Level, Style, symbol_of
 from dsdb.sql.bind.stored.implicit_casts import TAKES_JSON_PATH, put_implicit_casts
 from dsdb.sql.bind.stored.object_names import (
     put_collation_names,
@@ -185,9 +185,9 @@ def _qualify_extensions(tree: exp.Expr, names: Names) -> None:
     """Give the types and operators of extensions their schemas, where PostgreSQL needs them."""
     for node in [node for node in tree.walk() if node._meta and OF_EXTENSION in node.meta]:
         node.meta[QUALIFIERS] = names.extension_qualifiers(node.meta[OF_EXTENSION])
-    for node in tree.find_all(exp.DataType, exp.Operator):
-        if isinstance(node, exp.Operator):
-            extension = node.meta.get(OF_EXTENSION) or EXTENSION_OF_OPERATOR.get(str(node.args["operator"]))
+    for node in tree.find_all(exp.DataType, exp.Operator, exp.BitwiseNot):
+        if not isinstance(node, exp.DataType):
+            extension = node.meta.get(OF_EXTENSION) or EXTENSION_OF_OPERATOR.get(symbol_of(node))
             node.meta[QUALIFIERS] = names.extension_qualifiers(extension)
         elif (type_ := type_of_name(node)) is not None:
             node.meta[QUALIFIERS] = names.extension_qualifiers(type_.definition.extension)

@@ -4,6 +4,7 @@
     SET a[1].f = 5               ─▶  WITH_ITEM(a, WITH_FIELD(a[1], 5, 'f'), 1)
     SET a[1:2][3:4] = b          ─▶  WITH_SLICE(a, b, 1, 2, 3, 4)
     SET doc['k'][0] = '1'        ─▶  WITH_MEMBER(doc, 'k', ARRAY['0'], '1')
+    SET pairs['k'] = 'v'         ─▶  WITH_KEY(pairs, 'k', 'v')
     INSERT (c.f, c.g) …          ─▶  the same, beginning with NULL
 
 The results are parsed trees.  Users cannot write these calls, because function names are folded to lower case.
@@ -15,7 +16,7 @@ from typing import TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.bind.scalars.arrays import slice_ends
+from dsdb.sql.bind.scalars.arrays import hstore_key, slice_ends
 from dsdb.sql.errors import DatatypeMismatchError, SqlSyntaxError, UndefinedColumnError
 from dsdb.sql.functions.arrays.subscripts import OMITTED
 from dsdb.sql.parse.parser import parse_type, position_of
@@ -49,6 +50,9 @@ def with_part(old: exp.Expr, name: str, type_: SqlType, steps: Sequence[Step], v
     subscripts = [step for step in steps if not isinstance(step, str)]
     if type_.name is TypeName.JSONB and len(subscripts) == len(steps):
         return _with_member(old, subscripts, value)
+    if type_.name is TypeName.HSTORE and len(subscripts) == len(steps):
+        texts = [exp.Cast(this=each, to=parse_type("text")) for each in (hstore_key(subscripts), value)]
+        return exp.Anonymous(this="WITH_KEY", expressions=[old, *texts])
     if type_.element is None:
         message = f"cannot subscript type {type_.plain} because it does not support subscripting"
         raise DatatypeMismatchError(message, position=position_of(first))

@@ -118,6 +118,27 @@ _ALL = (
             vector_ops halfvec_ops
             vector_l2_ops vector_ip_ops vector_cosine_ops vector_l1_ops halfvec_l2_ops halfvec_ip_ops halfvec_cosine_ops halfvec_l1_ops""",
     ),
+    Extension(
+        _OPTIONAL_FROM + 10,
+        "hstore",
+        "1.8",
+        "data type for storing sets of (key, value) pairs",
+        functions="""
+            hstore tconvert fetchval slice slice_array exist isexists exists_any exists_all defined isdefined delete hs_concat hs_contains
+            hs_contained akeys avals skeys svals each populate_record hstore_to_array hstore_to_matrix hstore_to_json hstore_to_jsonb
+            hstore_to_json_loose hstore_to_jsonb_loose""",
+        operators="%% %# #= #<# #<=# #># #>=#",
+        operator_classes="btree_hstore_ops hash_hstore_ops gin_hstore_ops gist_hstore_ops",
+    ),
+    Extension(
+        _OPTIONAL_FROM + 11,
+        "ltree",
+        "1.2",
+        "data type for hierarchical tree-like structures",
+        functions="subltree subpath nlevel index lca ltree2text text2ltree ltq_regex lt_q_regex",
+        operators="@ ?@> ?<@ ?~ ?@",
+        operator_classes="ltree_ops gist_ltree_ops gist__ltree_ops",
+    ),
 )
 EXTENSIONS = {each.name: each for each in _ALL}
 """By name."""

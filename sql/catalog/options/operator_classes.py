@@ -143,6 +143,13 @@ _CLASSES = """
     13234 gin uuid_ops 2950 t
     13235 gin varbit_ops 1562 t
     13236 gin varchar_ops 1043 t
+    13130 btree btree_hstore_ops 13130 t
+    13131 hash hash_hstore_ops 13130 t
+    13132 gin gin_hstore_ops 13130 t
+    13133 gist gist_hstore_ops 13130 t
+    13140 btree ltree_ops 13140 t
+    13141 gist gist_ltree_ops 13140 t
+    13142 gist gist__ltree_ops 13141 t
     13310 hnsw vector_l2_ops 13100 f
     13311 hnsw vector_ip_ops 13100 f
     13312 hnsw vector_cosine_ops 13100 f
@@ -164,9 +171,15 @@ OPERATOR_CLASSES = {
 }
 """By access method and name."""
 _TEXTS = frozenset({"text", "varchar"})
+_NAMED_AFTER_METHOD = {
+    (method, each.type_oid): name for (method, name), each in OPERATOR_CLASSES.items() if each.is_default and name.startswith(f"{method}_")
+}
+"""The default classes that are not just named after their types."""
 
 
-def _default_name(type_: SqlType) -> str:
+def _default_name(type_: SqlType, method: str) -> str:
+    if (own := _NAMED_AFTER_METHOD.get((method, entry_of(type_).oid))) is not None:
+        return own
     name = "array" if type_.element is not None else "enum" if type_.labels is not None else entry_of(type_).name
     name = "inet" if name == "cidr" else name if type_.subtype is None else "multirange" if type_.definition.is_multirange else "range"
     return f"{'text' if name in _TEXTS else 'oid' if name.startswith('reg') else name}_ops"
@@ -174,7 +187,7 @@ def _default_name(type_: SqlType) -> str:
 
 def ordering_class(type_: SqlType) -> OperatorClass | None:
     """Return the default class of a type for B-trees."""
-    return OPERATOR_CLASSES.get(("btree", _default_name(type_)))
+    return OPERATOR_CLASSES.get(("btree", _default_name(type_, "btree")))
 
 
 def checked_class(name: str, method: str, type_: SqlType) -> str:
@@ -182,7 +195,7 @@ def checked_class(name: str, method: str, type_: SqlType) -> str:
 
     Raises UndefinedObjectError, DatatypeMismatchError.
     """
-    found, default = OPERATOR_CLASSES.get((method, name)), OPERATOR_CLASSES.get((method, _default_name(type_)))
+    found, default = OPERATOR_CLASSES.get((method, name)), OPERATOR_CLASSES.get((method, _default_name(type_, method)))
     default = default if default is not None and default.is_default else None
     if not name and default is None and ACCESS_METHODS[method].finds_nearest:
         own = (each for each in OPERATOR_CLASSES.values() if (each.method, each.type_oid) == (method, entry_of(type_).oid))
@@ -216,7 +229,7 @@ def shown_method(table: TableDescriptor, index: IndexDescriptor) -> str:
     """Return the method of PostgreSQL's nearest index.  Its hash indexes have one ascending key, and no other features."""
     if not index.buckets or index is table.primary or index.unique or index.stored or index.other_nulls or len(index.columns) > 1:
         return index.method or "btree"
-    can_hash = ("hash", _default_name(key_types(table, index)[0])) in OPERATOR_CLASSES
+    can_hash = ("hash", _default_name(key_types(table, index)[0], "hash")) in OPERATOR_CLASSES
     return "hash" if can_hash and not index.columns[0].descending else "btree"
 
 
@@ -235,7 +248,8 @@ def check_classes(table: TableDescriptor) -> None:
 
 def class_names(table: TableDescriptor, index: IndexDescriptor) -> list[str]:
     """Return the name of the operator class for each column of an index's key, also of a default one."""
-    return [name or _default_name(type_) for name, type_ in zip(index.operator_classes or repeat(""), key_types(table, index))]
+    method, names = shown_method(table, index), index.operator_classes or repeat("")
+    return [name or _default_name(type_, method) for name, type_ in zip(names, key_types(table, index))]
 
 
 def class_oids(table: TableDescriptor, index: IndexDescriptor) -> tuple[int, ...]:

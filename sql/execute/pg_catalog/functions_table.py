@@ -16,6 +16,7 @@ from dsdb.sql.types.type_ids import ARRAY_READER, ARRAY_RECEIVER, ARRAY_SENDER, 
 _FIRST_OID = 8_000
 _WITH_UNDERSCORE = (
     "date", "time", "timetz", "timestamp", "timestamptz", "interval", "bit", "varbit", "numeric", "uuid", "json", "jsonb", "macaddr",
+    "hstore", "ltree", "lquery",
 )  # fmt: skip
 """Types whose functions are named like `date_in`, as are those of all pseudo-types and network addresses."""
 _POLYMORPHIC = {"any": 2_283, "subtype": 2_283, "anyrange": 3_831, "anymultirange": 4_537}

@@ -4,16 +4,18 @@ from collections.abc import Sequence
 from itertools import takewhile
 from typing import Any, NamedTuple
 
-from dsdb.sql.errors import DatatypeMismatchError, UndefinedColumnError
+from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedColumnError
 from dsdb.sql.execute.plpgsql.activation import Activation, Step, Typed
 from dsdb.sql.execute.plpgsql.queries import Expression
 from dsdb.sql.execute.plpgsql.scopes import Reference, Scope
 from dsdb.sql.execute.plpgsql.variables import check_assignable, converted, nulls_of, reader_of, reference_target
 from dsdb.sql.functions.arrays.subscripts import OMITTED, item_at, with_item, with_slice
+from dsdb.sql.functions.extensions.hstore import with_key
 from dsdb.sql.functions.json.editing import with_member
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.types.array_format import check_dimensions
-from dsdb.sql.types.sql_type import INT, JSONB, UNKNOWN, SqlType, array_of
+from dsdb.sql.types.builtin.hstore import HSTORE
+from dsdb.sql.types.sql_type import INT, JSONB, TEXT, UNKNOWN, SqlType, array_of
 from dsdb.storage.arrays import Array
 
 
@@ -59,6 +61,10 @@ async def _with_part(run: Activation, type_: SqlType, old: Any, path: Sequence[s
         changed = await _with_field(run, type_, old, step, rest, new)
     elif type_.base == JSONB:
         changed = await _with_member(run, old, path, new)
+    elif type_.base == HSTORE:
+        if rest or step.is_slice or step.lower is None:
+            raise FeatureNotSupportedError("hstore allows only one subscript")
+        changed = with_key(old, await step.lower.value_as(run, TEXT), await converted(run, new[1], new[0], TEXT))
     elif type_.element is not None:
         changed = await _with_items(run, type_.element, old or (), path, new)
     else:

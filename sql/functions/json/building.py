@@ -14,6 +14,7 @@ from dsdb.sql.functions.json import access
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import Fold, FoldMaker, FunctionKind, define, type_of_code
 from dsdb.sql.functions.sort_keys import engine_sort_key
+from dsdb.sql.types.builtin.hstore import as_json
 from dsdb.sql.types.json_text import normalised, quoted
 from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
 from dsdb.storage.arrays import Array, lengths_of, nested, shaped_like
@@ -39,6 +40,7 @@ def _time(text: str) -> str:
 
 
 PIECES: dict[str, Callable[[str], str]] = {"": str, "JSON_NUMBER": _number, "JSON_TIME": _time, "JSON_STRING": quoted}
+PIECES["JSON_PAIRS"] = as_json
 
 
 def json_array(array: Array, write: Callable[[Any], str]) -> str:
@@ -125,6 +127,7 @@ def _define_pieces() -> None:
     engine = f"(CASE WHEN {{0}} IN {_NO_NUMBERS} THEN '\"' || {{0}} || '\"' ELSE {{0}} END)"
     define("JSON_NUMBER(text) -> text", engine=engine, evaluate=_number)
     define("JSON_TIME(text) -> text", engine="{udf}", evaluate=_time)
+    define("JSON_PAIRS(text) -> text", engine="{udf}", evaluate=as_json)
     define("JSON_KEY(text, int4) -> text", engine="{udf}", evaluate=_key, strict=False, never_null=True)
     define("AS_JSON(text) -> json", engine="{0}", evaluate=lambda text: text)
     define("JSON_ITEMS(text[], text) -> text", engine="{udf}", evaluate=_items)

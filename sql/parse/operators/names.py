@@ -41,22 +41,27 @@ IMAGE_OPERATORS: dict[str, type[exp.Expr]] = {"*=": exp.EQ, "*<>": exp.NEQ, "*<"
 DISTANCE_OPERATORS = frozenset({"<->", "<#>", "<=>", "<+>", "<~>", "<%>"})
 _TRIGRAM_OPERATORS = ("<%", "%>", "<<%", "%>>", "<<->", "<->>", "<<<->", "<->>>")
 _RANGE_OPERATORS = ("&<", "&>", "-|-")
-_SPLIT = {"<<=", ">>=", *_TRIGRAM_OPERATORS, *DISTANCE_OPERATORS, "@@@"}
+_HSTORE_OPERATORS = ("#=", "#<#", "#<=#", "#>#", "#>=#")
+UNINDEXED_OPERATORS = ("^@>", "^<@", "^~")
+"""Those that the extension ltree has for testing its indexes."""
+_WITH_MARK = ("?", "?|", "?&", "@?", "@", "?@>", "?<@", "?~", "?@")
+"""Operators of which the tokenizer takes a part for a parameter."""
+_SPLIT = {"<<=", ">>=", *_TRIGRAM_OPERATORS, *DISTANCE_OPERATORS, *_HSTORE_OPERATORS, *UNINDEXED_OPERATORS, "@@@"}
 """Operators that the tokenizer may read as several tokens."""
 _SPLIT_BEGINNINGS = frozenset({name[:length] for name in _SPLIT for length in range(1, len(name))})
-_NAMES = frozenset({*_NODES, *IMAGE_OPERATORS, *_SPLIT, *_RANGE_OPERATORS, "?", "@@"})
+_NAMES = frozenset({*_NODES, *IMAGE_OPERATORS, *_SPLIT, *_RANGE_OPERATORS, *_WITH_MARK, "@@"})
 _TYPES = Dialect.get_or_raise("postgres").parser_class.TYPE_TOKENS - {TokenType.NULL, TokenType.INTERVAL}
 _NAMED = _TYPES | {TokenType.VAR, TokenType.IDENTIFIER, TokenType.STRING, TokenType.NUMBER}
 _ENDS_VALUE = _NAMED | {TokenType.R_PAREN, TokenType.R_BRACKET}
 _BEGINS_VALUE = _NAMED | {TokenType.L_PAREN, TokenType.PLACEHOLDER, TokenType.PARAMETER, TokenType.ARRAY, TokenType.CASE}
-_BEGINS_VALUE |= {TokenType.ANY, TokenType.ALL}
+_BEGINS_VALUE |= {TokenType.ANY, TokenType.ALL, TokenType.NULL}
 
 
 def mark_operators(tokens: list[Token]) -> list[Token]:
-    """Tell the operators `?`, `?|`, `?&` and `@?` from parameters, and write OPERATOR(name) as the operator itself."""
+    """Tell operators such as `?` and `@` from parameters, and write OPERATOR(name) as the operator itself."""
     tokens = _with_whole_operators(tokens)
     kinds = {token.token_type for token in tokens}
-    if kinds.isdisjoint((TokenType.OPERATOR, TokenType.PLACEHOLDER, TokenType.STAR)):
+    if kinds.isdisjoint((TokenType.OPERATOR, TokenType.PLACEHOLDER, TokenType.PARAMETER, TokenType.STAR)):
         return tokens
     kept: list[Token] = []
     index = 0
@@ -66,11 +71,8 @@ def mark_operators(tokens: list[Token]) -> list[Token]:
             kept.append(tokens[index])
             index += 1
         else:
-            operator, end = found
-            # The tokenizer reads `!~` and its like as two tokens.
-            kept += [tokens[end - 3]] if tokens[index].token_type is TokenType.OPERATOR and tokens[end - 3].text == "!" else []
-            index = end
-            kept.append(operator)
+            operator, index = found
+            kept += operator
     return kept
 
 
@@ -87,14 +89,17 @@ def _with_whole_operators(tokens: list[Token]) -> list[Token]:
     return tokens
 
 
-def _operator_at(tokens: list[Token], index: int, *, is_after_value: bool) -> tuple[Token, int] | None:
+def _operator_at(tokens: list[Token], index: int, *, is_after_value: bool) -> tuple[list[Token], int] | None:
     """Return the operator that begins at a token, and the index after it; None if none of these begins there."""
     first = tokens[index]
     if first.token_type is TokenType.OPERATOR and index + 1 < len(tokens) and tokens[index + 1].token_type is TokenType.L_PAREN:
         end = next((place for place in range(index, len(tokens)) if tokens[place].token_type is TokenType.R_PAREN), index)
-        return (_joined(tokens[end - 1 : end]), end + 1) if end > index + 2 else None
+        start = max([place for place in range(index, end) if keyword(tokens[place]) in ("(", ".")], default=end) + 1
+        # Operators such as `!~` stay two tokens, which `precedence` joins.
+        parts = tokens[start:end]
+        return ([_joined(parts)] if "".join(keywords(parts)) in _NAMES else parts, end + 1) if parts else None
     if first.token_type is TokenType.STAR and "".join(keywords(pair := tokens[index : index + 2])) in IMAGE_OPERATORS:
-        return (_joined(pair), index + 2) if first.end + 1 == pair[1].start else None
+        return ([_joined(pair)], index + 2) if first.end + 1 == pair[1].start else None
     if not is_after_value:
         return None
     # The tokenizer reads `?|`, `?&` and `@?` as two tokens each, because a parameter may stand before or after an operator.
@@ -103,11 +108,8 @@ def _operator_at(tokens: list[Token], index: int, *, is_after_value: bool) -> tu
         is_joined = all(left.end + 1 == right.start for left, right in pairwise(parts))
         is_known = "".join(keywords(parts)) in _WITH_MARK and is_joined
         if is_known and index + length < len(tokens) and tokens[index + length].token_type in _BEGINS_VALUE:
-            return _joined(parts), index + length
+            return [_joined(parts)], index + length
     return None
-
-
-_WITH_MARK = ("?", "?|", "?&", "@?")
 
 
 def _joined(parts: list[Token]) -> Token:

@@ -35,6 +35,9 @@ _OPERAND_LEVELS: dict[type[exp.Expr], int] = {exp.Neg: _SIGN, **dict.fromkeys((e
 _NEGATED_TOKENS = {TokenType.RLIKE: TokenType.AMP_LT, TokenType.IRLIKE: TokenType.AMP_GT}
 """Tokens that represent `!~` and `!~*`, which sqlglot lacks.  Those of `&<` and `&>` are free, because `names` replaces them."""
 _NEGATED: dict[type[exp.Expr], type[exp.Expr]] = {exp.ExtendsLeft: exp.RegexpLike, exp.ExtendsRight: exp.RegexpILike}
+_PREFIX_TOKENS = {"%#": (TokenType.DPIPE_SLASH, TokenType.PIPE_SLASH), "%%": (TokenType.PIPE_SLASH,), "!!": (TokenType.DPIPE_SLASH,)}
+"""The prefix operators that sqlglot lacks.  Each becomes `~` before these roots, which has its precedence and suits no type."""
+_ROOTS: dict[type[exp.Expr], TokenType] = {exp.Sqrt: TokenType.PIPE_SLASH, exp.Cbrt: TokenType.DPIPE_SLASH}
 _MISREAD_TOKENS = frozenset(
     {TokenType.RLIKE, TokenType.IRLIKE, TokenType.TILDE, TokenType.PIPE_SLASH, TokenType.DPIPE_SLASH, *_NEGATED_TOKENS.values()}
 )
@@ -42,16 +45,18 @@ _MISREAD = frozenset({exp.BitwiseNot, exp.Sqrt, exp.Cbrt, exp.RegexpLike, exp.Re
 
 
 def join_negated_matches(tokens: list[Token]) -> list[Token]:
-    """Join each `!~` and `!~*` into one token.  `!!` becomes `~ ||/`, which has its precedence and suits no type."""
+    """Join each `!~` and `!~*` into one token.  Replace the prefix operators that sqlglot lacks."""
     joined: list[Token] = []
     for token in tokens:
         if token.token_type in _NEGATED_TOKENS and joined and keyword(joined[-1]) == "!" and joined[-1].end + 1 == token.start:
             bang = joined.pop()
             token = Token(_NEGATED_TOKENS[token.token_type], f"!{token.text}", bang.line, bang.col, bang.start, token.end)
-        elif keyword(token) == "!" and joined and keyword(joined[-1]) == "!" and joined[-1].end + 1 == token.start:
-            bang = joined.pop()
-            joined.append(Token(TokenType.TILDE, "!!", bang.line, bang.col, bang.start, token.end))
-            token = Token(TokenType.DPIPE_SLASH, "!!", bang.line, bang.col, bang.start, token.end)
+        elif token.text in "!%#" and joined and joined[-1].end + 1 == token.start:
+            first, symbol = joined[-1], keyword(joined[-1]) + keyword(token)
+            if symbol in _PREFIX_TOKENS:
+                kinds = (TokenType.TILDE, *_PREFIX_TOKENS[symbol])
+                joined[-1:] = [Token(kind, symbol, first.line, first.col, first.start, token.end) for kind in kinds]
+                continue
         joined.append(token)
     return joined
 
@@ -67,11 +72,22 @@ def apply_precedence(tree: exp.Expr, tokens: Sequence[Token]) -> exp.Expr:
         place.replace(_Climber(list(_in_text_order(root))).climb(0))
     for node in [node for node in tree.walk() if type(node) in _NEGATED]:
         node.replace(exp.Not(this=_NEGATED[type(node)](this=node.this, expression=node.args["expression"])))
-    if any(token.text == "!!" for token in tokens):
-        for node in reversed([node for node in tree.find_all(exp.BitwiseNot) if isinstance(node.this, exp.Cbrt)]):
-            node.set("this", node.this.this)
-            node.meta[PREFIX_SYMBOL] = "!!"
+    if any(token.text in _PREFIX_TOKENS for token in tokens):
+        for node in reversed(list(tree.find_all(exp.BitwiseNot))):
+            _restore_prefix(node)
     return tree
+
+
+def _restore_prefix(node: exp.Expr) -> None:
+    """Turn `~` before roots into the operator that it stands for."""
+    operand, roots = node.this, list[TokenType]()
+    while type(operand) in _ROOTS:
+        roots.append(_ROOTS[type(operand)])
+        operand = operand.this
+    for symbol, kinds in _PREFIX_TOKENS.items():
+        if tuple(roots) == kinds:
+            node.set("this", operand)
+            node.meta[PREFIX_SYMBOL] = symbol
 
 
 def _root(node: exp.Expr) -> exp.Expr:

@@ -158,7 +158,7 @@ class StorageClauses:
 
 def _check_class_options(operator_class: str, options: Iterable[StorageParameter]) -> None:
     """Check the options of an operator class.  The only one is the size of GiST's signatures, which inverted indexes do not have."""
-    if operator_class not in ("gist_trgm_ops", "tsvector_ops"):
+    if operator_class not in ("gist_trgm_ops", "tsvector_ops", "gist_hstore_ops", "gist_ltree_ops", "gist__ltree_ops"):
         raise InvalidParameterError(f"operator class {operator_class} has no options")
     for name, value in options:
         if name != "siglen":

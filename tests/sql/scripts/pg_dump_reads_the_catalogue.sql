@@ -176,10 +176,10 @@ DROP EXTENSION plpgsql;
 ---
 0A000 extension "plpgsql" cannot be dropped: each database has it
 
-CREATE EXTENSION IF NOT EXISTS hstore;
+CREATE EXTENSION IF NOT EXISTS postgis;
 ---
-0A000 extension "hstore" is not available
-hint: dsdb has btree_gin, citext, pg_stat_statements, pg_trgm, pgcrypto, plpyarrow, plpython3u, unaccent, uuid-ossp, vector.
+0A000 extension "postgis" is not available
+hint: dsdb has btree_gin, citext, hstore, ltree, pg_stat_statements, pg_trgm, pgcrypto, plpyarrow, plpython3u, unaccent, uuid-ossp, vector.
 
 # PostgreSQL prints joins in parentheses, also those that begin with VALUES.
 

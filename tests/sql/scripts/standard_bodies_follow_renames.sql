@@ -142,7 +142,7 @@ DROP TABLE
 SELECT store(1, 1);
 ---
 42883 function store(integer, integer) does not exist
-hint: did you mean "strip"?
+hint: did you mean "hstore"?
 
 CREATE FUNCTION bad() RETURNS void BEGIN ATOMIC CREATE TABLE x (a int); END;
 ---

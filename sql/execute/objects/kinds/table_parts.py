@@ -131,15 +131,16 @@ def column_address(table: TableDescriptor, column_id: int) -> Address | None:
 
 
 class Column(TablePart[ColumnDescriptor]):
-    """A column.  Only those of tables that have a named type are listed, because others need nothing."""
+    """A column.  Only those of tables that have a type of a user or an extension are listed, because others need nothing."""
 
     FIELD = "columns"
     noun = "column"
 
     @classmethod
     def parts_of(cls, table: TableDescriptor) -> Iterable[ColumnDescriptor]:
-        """Return the columns of named types, the last one first, as PostgreSQL reports them."""
-        return [column for column in reversed(table.columns) if table.query is None and id_of_type(column.type)]
+        """Return the columns of such types, the last one first, as PostgreSQL reports them."""
+        columns = reversed(table.columns) if table.query is None else ()
+        return [each for each in columns if id_of_type(each.type) or (each.type.element or each.type).definition.extension]
 
     @property
     def address(self) -> Address | None:
