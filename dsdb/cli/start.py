@@ -26,6 +26,7 @@ import trio
 
 from dsdb.cli.deployment.node_log import FORMATS, LEVELS, close_log, log_path, open_log, tell
 from dsdb.cli.deployment.option_sources import ConfiguredCommand
+from dsdb.cli.free_memory import release_after_growth
 from dsdb.cli.garbage_collector import SettledHeap
 from dsdb.cli.key_options import key_options, key_source
 from dsdb.cli.machine.layout import checked_count, process_count
@@ -421,6 +422,7 @@ async def _serve(config: NodeConfig, watchdog: Watchdog, member: Member | None) 
         await nursery.start(node.run)
         watchdog.is_serving = True
         nursery.start_soon(SettledHeap(node.announce_pause).run)
+        nursery.start_soon(release_after_growth)
         gc.enable()
         if member is None:
             _announce(config, node.address, Serves(node.node_id, node.has_founded, node.http_address), is_logged=True)

@@ -1,0 +1,49 @@
+"""A node gives freed memory back to the system after it has grown."""
+
+import platform
+import subprocess
+import sys
+
+import pytest
+import trio
+import trio.testing
+
+from dsdb.cli.free_memory import GROWTH_BYTES, LOOK_S, release_after_growth
+
+HOLES = """
+from dsdb.cli.free_memory import release_free_memory, resident_bytes
+pieces = [b"x" * 60_000 + bytes([at % 256]) for at in range(1_000)]
+kept = pieces[9::10]
+del pieces
+before = resident_bytes()
+release_free_memory()
+print(before - resident_bytes())
+"""
+
+
+def test_memory_is_released_once_for_each_growth() -> None:
+    resident, released = [5 * GROWTH_BYTES], list[int]()
+
+    async def main() -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(release_after_growth, lambda: resident[0], lambda: released.append(resident[0] // GROWTH_BYTES))
+            for size in (5, 5, 6, 6, 2, 3):
+                resident[0] = size * GROWTH_BYTES
+                await trio.sleep(3 * LOOK_S)
+            nursery.cancel_scope.cancel()
+
+    with pytest.MonkeyPatch.context() as patch:
+        # The mock clock would jump while a thread runs.
+        patch.setattr(trio.to_thread, "run_sync", _at_once)
+        trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
+    assert released == [6, 3]
+
+
+async def _at_once(function) -> None:
+    function()
+
+
+@pytest.mark.long
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="needs malloc_trim")
+def test_free_pages_between_used_ones_leave_the_process() -> None:
+    assert int(subprocess.run([sys.executable, "-c", HOLES], capture_output=True, check=True).stdout) > 40 << 20
