@@ -33,6 +33,7 @@ from dsdb.kv.requests import (
     Write,
 )
 from dsdb.ranges.router import CALL_TIMEOUT_S
+from dsdb.storage import mvcc
 from dsdb.storage.keys import Span, key_after, point_span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.transactions.conflicts import READ_THROUGH_MIN
@@ -115,6 +116,21 @@ def test_rule_27_a_flushed_transaction_commits_in_two_rounds_and_is_resolved_by_
         assert all(desk.intent(key) is None for key in (A, B, X))
         await desk.remove(meta)
         assert not (await desk.store()).abandoned_txns.has_records()
+
+    on_two_ranges(body)
+
+
+def test_a_few_intents_are_resolved_without_reading_the_versions_between_them(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(desk: TxnDesk) -> None:
+        meta, other, ts = desk.meta(), desk.meta(C), desk.now()
+        await begin(desk, meta)
+        await lay(desk, meta, ts, {A: b"1", B: b"2"})
+        await desk.prewrite(other, ts, {C: b"3"})
+        await commit(desk, meta, ts)
+        monkeypatch.setattr(mvcc, "intents_of", lambda *_, **__: pytest.fail("the span was scanned"))
+        await resolve(desk, meta, ts, Span(B, BORDER))
+        assert [desk.intent(key) is None for key in (A, B, C)] == [False, True, False]
+        assert await desk.read(B) == b"2"
 
     on_two_ranges(body)
 

@@ -358,9 +358,13 @@ class IntentRequestServer:
             await self._answer(answer)
         await self._answer(await evaluate_latched(replica, (), lambda: block_intents.drop(replica, block), (block.span,)))
 
-    def _next_intents(self, span: Span, attempt: AttemptId) -> tuple[list[tuple[bytes, mvcc.Intent]], bytes | None]:
+    def _next_intents(self, replica: Replica, span: Span, attempt: AttemptId) -> tuple[list[tuple[bytes, mvcc.Intent]], bytes | None]:
         """Find an attempt's intents at the start of a span, in the current engine.  Also return the key to continue from, if any."""
-        return mvcc.intents_of(self._context.engine, span, attempt, rows_max=LOOKED_AT_ROWS)
+        engine = self._context.engine
+        # A write all over a large index would otherwise read all versions in its delta.
+        if (keys := replica.machine.intents.few_in(span)) is not None:
+            return [(key, intent) for key in keys if (intent := mvcc.get_intent(engine, key)) and intent.attempt_id == attempt], None
+        return mvcc.intents_of(engine, span, attempt, rows_max=LOOKED_AT_ROWS)
 
     async def _over_spans(
         self, replica: Replica, spans: tuple[Span, ...], attempt: AttemptId, act: Callable[[list[bytes]], Awaitable[list[Waiter[Reply]]]]
@@ -379,7 +383,7 @@ class IntentRequestServer:
             span = rest.pop()
             keys: list[bytes] = []
             while len(keys) < SLICE_KEYS:
-                found, resume = self._next_intents(span, attempt)
+                found, resume = self._next_intents(replica, span, attempt)
                 keys += [key for key, _ in found]
                 rows_done += LOOKED_AT_ROWS if resume is not None else max(len(found), 1)
                 if resume is not None:

@@ -21,6 +21,8 @@ POPS_AT_DROP = 2
 """Stale heap entries removed with each resolved intent.  It exceeds one, so that they do not pile up."""
 HEAP_SLACK = 64
 """Stale entries that the heap may have in addition to the number of open intents."""
+FEW = 256
+"""Looking through so many intents costs about as much as the beginning of a scan."""
 
 
 class OpenIntents:
@@ -73,6 +75,13 @@ class OpenIntents:
         while self._is_top_stale():
             heapq.heappop(self._by_ts)
         return self._by_ts[0] if self._by_ts else None
+
+    def few_in(self, span: Span) -> list[bytes] | None:
+        """Return the keys of all intents in a span, ascending; None unless the range is known to have few intents."""
+        if not self.is_complete or len(self._at) > FEW:
+            return None
+        start, end = span
+        return sorted([key for key in self._at if start <= key < end])
 
     def clear(self, span: Span) -> None:
         """Remove all intents in a span."""
