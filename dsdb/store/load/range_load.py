@@ -206,8 +206,11 @@ class LoadWatch:
         found = []
         for range_id in sorted(self._large):
             replica = self._ready(range_id, now)
-            if replica is not None:
-                size, limit = replica.machine.applied.size_bytes, self._limits.of(replica.descriptor.span).max_bytes
+            if replica is None:
+                continue
+            size, limit = replica.machine.applied.size_bytes, self._limits.of(replica.descriptor.span).max_bytes
+            # A range that was just split is still listed until it is measured again.
+            if size > limit:
                 found.append(SplitCandidate(range_id=range_id, kind=SplitKind.SIZE, reason=f"it has {size} bytes, more than {limit}"))
         for range_id in sorted(self._busy):
             replica = self._ready(range_id, now)

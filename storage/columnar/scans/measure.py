@@ -17,6 +17,8 @@ from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 
 WEIGHTS_MAX = 32
 """Most keys that a sample takes from one block."""
+SAMPLED_STEPS = 8
+"""A block that is smaller than so many steps gives only its first key, which the directory has."""
 
 
 def sizes(blocks: Blocks, span: Span) -> Iterator[int]:
@@ -31,7 +33,7 @@ def weights(blocks: Blocks, span: Span, step: int) -> Iterator[list[tuple[bytes,
         size = _bytes_in(blocks, entry, span)
         low, high = _rows_in(blocks, entry, span)
         count = min(max(size // step, 1), WEIGHTS_MAX, high - low)
-        if count <= 0:
+        if count <= 0 or (size < SAMPLED_STEPS * step and entry.first_key >= span.start):
             yield [(max(entry.first_key, span.start), size)]
             continue
         places = np.linspace(low, high, count, endpoint=False).astype(np.int64)
