@@ -60,6 +60,8 @@ _SEEKS_MAX = 8
 """Up to this number of keys, a seek for each is cheaper than one scan."""
 _SEEK_ROWS = 4
 """Entries of a scan that cost as much as one seek."""
+_PROBE_ROWS = 256
+"""Entries after which `stored_keys` decides whether to scan on."""
 _STANDING_CHUNK_ROWS = 128
 _STANDING_BYTES_MAX = 1 << 20
 """Bytes of values that a scan in `key_states` may read before it gives up and seeks each key."""
@@ -187,12 +189,12 @@ def key_states(reader: Reader, keys: Sequence[bytes]) -> list[KeyState]:
 def stored_keys(reader: Reader, keys: Sequence[bytes]) -> set[bytes]:
     """Return those keys (ascending) that have a version or an intent.  If there is little between them, this costs one scan."""
     wanted, found, rows = set(keys), set[bytes](), 0
-    for engine_keys, _ in reader.scan(DELTA, keys[0] + INTENT_SUFFIX, keys[-1] + SUFFIXES_END):
+    for engine_keys, _ in reader.scan(DELTA, keys[0] + INTENT_SUFFIX, keys[-1] + SUFFIXES_END, chunk_rows=_PROBE_ROWS):
         found |= wanted.intersection(map(user_key_of, engine_keys))
         rows += len(engine_keys)
-        if rows > _SEEK_ROWS * len(keys):
-            rest = keys[bisect_right(keys, user_key_of(engine_keys[-1])) :]
-            return found.union([key for key in rest if _first_from(reader, key, INTENT_SUFFIX) is not None])
+        passed = bisect_right(keys, user_key_of(engine_keys[-1]))
+        if rows > _SEEK_ROWS * passed and rows >= _PROBE_ROWS:
+            return found.union([key for key in keys[passed:] if _first_from(reader, key, INTENT_SUFFIX) is not None])
     return found
 
 

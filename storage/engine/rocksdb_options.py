@@ -80,6 +80,8 @@ def family_options(family: Family, cache: rocksdict.Cache, write_buffer_bytes: i
         # A value is a column of up to 16 k rows.  It is compressed already if that pays (`columnar.blocks.chunk`), and fills a block.
         options.set_compression_type(DBCompressionType.none())
         table.set_block_size(16 << 10)
+        # Otherwise the read of a chunk loads a neighbouring one from each level.
+        table.set_bloom_filter(10, False)
     elif family in (Family.META, Family.RAFT):
         # Entries are small and soon deleted, so compression does not pay in the upper levels, where nearly all of them are.
         options.set_compression_type(DBCompressionType.none())

@@ -118,7 +118,8 @@ def test_keys_round_trip_and_are_found(
         cut = len(key) * 2 // 3
         bounds += [key, key + b"\x00", key[:cut], key[:cut] + b"\xff", key[: cut - 1] + bytes([key[cut - 1] ^ 1]) + key[cut:]]
     run = KeyRun(encode_keys(keys))
-    assert run.keys() == keys
+    assert run.keys() == list(run.packed()) == keys
+    assert KeyRun(encode_keys(run.packed()[len(keys) // 2 :])).keys() == keys[len(keys) // 2 :]
     assert [run.key(row) for row in range(run.rows)] == keys
     assert run.keys(np.array([run.rows - 1])) == keys[-1:]
     assert list(run.words) == sorted(run.words)

@@ -180,3 +180,20 @@ def test_the_rows_of_block_intents_are_read_as_single_intents(seed: int) -> None
             span = Span(*sorted(key + chance.choice((b"", b"\x00")) for key in chance.sample(KEYS, 2)))
             found = rows.scan(span, view, reverse=reverse, chunk_rows=chance.choice((1, 5, 100)))
             assert flat(found) == flat(plain.scan(span, view, reverse=reverse))
+
+
+@pytest.mark.parametrize(("text_bytes", "is_rewritten"), [(0, True), (100, False)])
+def test_a_block_of_narrow_rows_is_rewritten_for_fewer_changes(text_bytes: int, is_rewritten: bool) -> None:
+    engine, chance = MemoryEngine(), random.Random(1)
+    for ts, numbers in enumerate((range(0, 8_192, 2), range(1, 8_192, 50)), start=1):
+        keys = [SPAN.start + b"%04d" % number for number in numbers]
+        stored, chunks = encode_rows(keys, LAYOUTS[3], [pa.array([chance.randbytes(text_bytes) for _ in keys], pa.binary())])
+        entry = replace(decode_entry(keys[-1], stored), last_key=keys[-1] + b"\xff\xff")
+        put_chunks(batch := engine.new_batch(), entry, chunks)
+        engine.write(batch)
+        intent = Intent(ATTEMPT, keys[0], Timestamp(ts), Timestamp(ts), 1, b"", Timestamp(ts))
+        rows = IntentRows(entry, keys[-1], KeyRun(chunks[0]), bytes([RowAction.PUT] * len(keys)), intent)
+        for step in filter(None, merge_steps(Blocks(engine), [rows], Timestamp(ts), SPAN.end, BlockLimits(2_048, 16_384))):
+            step(batch := engine.new_batch())
+            engine.write(batch)
+    assert (engine.first(Family.DELTA, *SPAN) is None) == is_rewritten

@@ -38,6 +38,7 @@ from dsdb.storage.columnar.blocks.directory_entry import (
 )
 from dsdb.storage.columnar.blocks.history import History, appended, decode_history, encode_history, joined, plain_bytes
 from dsdb.storage.columnar.blocks.key_run import encode_keys
+from dsdb.storage.columnar.blocks.packed_keys import PackedKeys
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_arrow import LayoutColumn, arrow_type
 from dsdb.storage.encoding.row_codec import RowLayout, decode_batches
@@ -58,7 +59,7 @@ Places = npt.NDArray[np.int64]
 class Content(NamedTuple):
     """The content of a block."""
 
-    keys: list[bytes]
+    keys: Sequence[bytes]
     versions: npt.NDArray[np.uint64]
     layouts: tuple[RowLayout, ...]
     layout_places: npt.NDArray[np.uint64]
@@ -85,7 +86,7 @@ def read_content(blocks: Blocks, entry: BlockEntry, *, with_history: bool = True
         return EMPTY._replace(history=history)
     chunks = blocks.chunks(entry, [zone.slot for zone in entry.zones])
     columns = {zone.column: chunks[zone.slot].array() for zone in entry.zones}
-    return Content(blocks.keys(entry).keys(), blocks.versions(entry), entry.layouts, blocks.layout_places(entry), columns, history)
+    return Content(blocks.keys(entry).packed(), blocks.versions(entry), entry.layouts, blocks.layout_places(entry), columns, history)
 
 
 def layout_id_of(value: bytes) -> int:
@@ -105,14 +106,14 @@ def with_rows(content: Content, kept: Places, fresh: Content, places: Places) ->
         return fresh
     order = np.argsort(np.concatenate([kept * 2 + 1, places * 2]), kind="stable")
     at = np.concatenate([kept, len(content.keys) + np.arange(len(fresh.keys))])[order]
-    present = np.unique(content.layout_places[kept]).astype(np.int64).tolist()
+    present = np.flatnonzero(np.bincount(content.layout_places[kept].astype(np.int64))).tolist()
     layouts = _in_order([*(content.layouts[place] for place in present), *fresh.layouts])
     chosen = pa.array(at)
     columns = {
         column: pa.concat_arrays([_column_of(content, column), _column_of(fresh, column)]).take(chosen) for column in _columns_of(layouts)
     }
     layout_places = np.concatenate([_places_in(layouts, content), _places_in(layouts, fresh)])[at]
-    keys = list(map([*content.keys, *fresh.keys].__getitem__, at.tolist()))
+    keys = PackedKeys(pa.concat_arrays([PackedKeys.of(content.keys).array, PackedKeys.of(fresh.keys).array]).take(chosen))
     return Content(keys, np.concatenate([content.versions, fresh.versions])[at], layouts, layout_places, columns, ([], []))
 
 

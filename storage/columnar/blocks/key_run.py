@@ -24,8 +24,10 @@ from typing import Any
 import msgspec
 import numpy as np
 import numpy.typing as npt
+import pyarrow.compute as pc
 
 from dsdb.storage.columnar.blocks.chunk import decode_numbers, encode_numbers
+from dsdb.storage.columnar.blocks.packed_keys import PackedKeys
 from dsdb.storage.errors import CorruptionError
 
 WORD_BYTES = 8
@@ -33,6 +35,7 @@ _FEW_KEYS = 32
 """Up to this number of keys are decoded one by one, which is then faster than as a matrix."""
 _DECODED_PART = 8
 """All keys are decoded at once if one in so many is needed, or is searched for where words do not decide."""
+_ROWS_JOINED = 64
 
 Words = npt.NDArray[np.uint64]
 Places = npt.NDArray[np.int64]
@@ -57,27 +60,34 @@ _decoder = msgspec.msgpack.Decoder(_StoredKeys)
 
 def encode_keys(keys: Sequence[bytes]) -> bytes:
     """Encode the keys of a block.  They must ascend, and there must be at least one."""
-    length = len(keys[0])
-    if len(set(map(len, keys))) == 1:
-        matrix = np.frombuffer(b"".join(keys), np.uint8).reshape(len(keys), length)
-        differing = np.flatnonzero((matrix != matrix[0]).any(axis=0))
-        rests = np.ascontiguousarray(matrix[:, differing])
-        words = encode_numbers(_words_of(rests))
-        is_exact = len(differing) <= WORD_BYTES
-        return _encoder.encode(_StoredKeys(keys[0], tuple(differing.tolist()), words, b"" if is_exact else rests.tobytes(), b""))
-    shared = _shared_beginning(keys[0], keys[-1])
-    tails = [key[len(shared) :] for key in keys]
-    ends = np.cumsum(np.fromiter(map(len, tails), np.int64, len(tails))).astype("<u4").tobytes()
-    words = encode_numbers(_words_of_tails(tails))
-    return _encoder.encode(_StoredKeys(shared, None, words, b"".join(tails), ends))
+    packed, first = PackedKeys.of(keys), keys[0]
+    offsets, data = packed.buffers()
+    if (np.diff(offsets) == len(first)).all():
+        matrix = data.reshape(len(keys), len(first))
+        differing = _differing_places(matrix)
+        words = encode_numbers(_words_of(matrix, differing))
+        rests = b"" if len(differing) <= WORD_BYTES else matrix[:, differing].tobytes()
+        return _encoder.encode(_StoredKeys(first, differing, words, rests, b""))
+    shared = _shared_beginning(first, keys[-1])
+    tails = PackedKeys(pc.binary_replace_slice(packed.array, 0, len(shared), b""))
+    (offsets, data), words = tails.buffers(), encode_numbers(next(tails.words()))
+    return _encoder.encode(_StoredKeys(shared, None, words, data.tobytes(), offsets[1:].astype("<u4").tobytes()))
 
 
-def _words_of(rests: npt.NDArray[np.uint8]) -> Words:
-    rows, width = rests.shape
-    padded = np.zeros((rows, WORD_BYTES), np.uint8)
-    kept = min(width, WORD_BYTES)
+def _differing_places(matrix: npt.NDArray[np.uint8]) -> tuple[int, ...]:
+    """Return the columns in which some rows differ."""
+    (rows, length), flat = matrix.shape, matrix.reshape(-1)
+    # NumPy is slow along short rows, so it gets many rows as one.
+    differs = np.zeros((rows // _ROWS_JOINED + 1, _ROWS_JOINED * length), np.bool_)
+    np.not_equal(flat[length:], flat[: len(flat) - length], out=differs.reshape(-1)[: len(flat) - length])
+    return tuple(np.flatnonzero(differs.any(axis=0).reshape(_ROWS_JOINED, length).any(axis=0)).tolist())
+
+
+def _words_of(matrix: npt.NDArray[np.uint8], differing: Sequence[int]) -> Words:
+    padded = np.zeros((len(matrix), WORD_BYTES), np.uint8)
     # Pad short ones on the left, which keeps the numbers small.  All have the same width, so the order stays.
-    padded[:, WORD_BYTES - kept :] = rests[:, :kept]
+    for at, place in enumerate(differing[:WORD_BYTES], max(WORD_BYTES - len(differing), 0)):
+        padded[:, at] = matrix[:, place]
     return padded.view(">u8").reshape(-1).astype(np.uint64)
 
 
@@ -162,17 +172,29 @@ class KeyRun:
             return [shared + rests[start:end] for start, end in pairwise(self._ends.tolist())]
         if rows is not None:
             rows = np.arange(rows.start, rows.stop, rows.step) if isinstance(rows, range) else np.asarray(rows, np.int64)
-        assert self._differing is not None
-        width, length = len(self._differing), len(self._shared)
-        words = self.words if rows is None else self.words[rows]
-        matrix = np.broadcast_to(self._template, (len(words), length)).copy()
-        if self.is_exact:
-            matrix[:, self._differing] = words.astype(">u8").view(np.uint8).reshape(len(words), WORD_BYTES)[:, WORD_BYTES - width :]
-        else:
-            stored = np.frombuffer(self._rests, np.uint8).reshape(self.rows, width)
-            matrix[:, self._differing] = stored if rows is None else stored[rows]
-        keys: list[bytes] = matrix.view(f"V{length}").reshape(-1).tolist() if length else [b""] * len(words)
+        matrix = self._matrix(rows)
+        keys: list[bytes] = matrix.view(f"V{len(self._shared)}").reshape(-1).tolist() if self._shared else [b""] * len(matrix)
         return keys
+
+    def packed(self) -> PackedKeys:
+        """Return all keys."""
+        if self._ends is None:
+            return PackedKeys.of_buffers(np.arange(self.rows + 1) * len(self._shared), self._matrix(None).reshape(-1))
+        return PackedKeys(pc.binary_replace_slice(PackedKeys.of_buffers(self._ends, self._rests).array, 0, 0, self._shared))
+
+    def _matrix(self, rows: Places | None) -> npt.NDArray[np.uint8]:
+        """Return some keys of one length, or all, as the rows of a matrix."""
+        width = len(self._differing_places)
+        if self.is_exact:
+            words = self.words if rows is None else self.words[rows]
+            rests = words.astype(">u8").view(np.uint8).reshape(len(words), WORD_BYTES)[:, WORD_BYTES - width :]
+        else:
+            rests = np.frombuffer(self._rests, np.uint8).reshape(self.rows, width)
+            rests = rests if rows is None else rests[rows]
+        matrix = np.frombuffer(bytearray(self._shared) * len(rests), np.uint8).reshape(len(rests), len(self._shared))
+        for at, place in enumerate(self._differing_places):
+            matrix[:, place] = rests[:, at]
+        return matrix
 
     def lower(self, bound: bytes) -> int:
         """Return the number of keys below a bound, which may be any byte string."""
@@ -252,4 +274,4 @@ class KeyRun:
             keys = [key if len(key) == length else self._shared for key in keys]
         matrix = np.frombuffer(b"".join(keys), np.uint8).reshape(len(keys), length)
         fitting &= (matrix[:, self._same] == self._template[self._same]).all(axis=1)
-        return _words_of(matrix[:, self._differing]), fitting
+        return _words_of(matrix, self._differing_places), fitting

@@ -274,9 +274,10 @@ def retained(content: Content, history: Mapping[bytes, bytes], threshold: Timest
     distinct = list(dict.fromkeys(key[:-SUFFIX_BYTES] for key in engine_keys))
     settled: set[bytes] = set()
     """Keys whose newest version at or below the threshold was found already."""
+    current = list(content.keys)
     for key in distinct:
-        row = bisect_left(content.keys, key)
-        if row < len(content.keys) and content.keys[row] == key and int(content.versions[row]) <= threshold:
+        row = bisect_left(current, key)
+        if row < len(current) and current[row] == key and int(content.versions[row]) <= threshold:
             settled.add(key)
     highest_old = version_suffix(threshold)
     kept = []

@@ -131,7 +131,7 @@ def verify(blocks: Blocks, span: Span) -> int:
 def _verify_block(blocks: Blocks, entry: BlockEntry) -> None:
     where = f"the block at key {entry.last_key.hex()}"
     content = read_content(blocks.checked(), entry)
-    keys, history_keys = content.keys, content.history[0]
+    keys, history_keys = list(content.keys), content.history[0]
     users = [key[:-SUFFIX_BYTES] for key in history_keys]
     if any(left >= right for left, right in pairwise(keys)) or any(a >= b for a, b in pairwise(history_keys)):
         raise CorruptionError(f"keys of {where} do not ascend")

@@ -35,6 +35,8 @@ from dsdb.storage.versions import SUFFIX_BYTES, TOMBSTONE, VALUE, version_suffix
 DENSE_PART = 16
 """A block is rewritten if one in so many of its rows changes.  A version in the delta costs as much as rewriting some rows, and is folded
 later."""
+CHANGE_BYTES, CHANGES_MIN = 512, 128
+"""A block of narrow rows, as indexes have, is rewritten sooner: for one change in so many of its bytes, if these are at least so many."""
 VERSIONS_AT_ONCE = 1_024
 """Versions that one step puts into the delta: some milliseconds."""
 
@@ -93,7 +95,7 @@ def merge_steps(blocks: Blocks, intents: Sequence[IntentRows], ts: Timestamp, en
         changes = of_block
         if entry is not None and entry.max_ts >= ts:
             changes = _not_merged(blocks, changes, ts)
-        least = limits.rows_min if entry is None else min(max(entry.rows, entry.history_rows) // DENSE_PART + 1, limits.rows_min)
+        least = limits.rows_min if entry is None else min(_worth_rewriting(entry), limits.rows_min)
         if len(changes.keys) >= least:
             in_delta = mvcc.stored_keys(blocks.reader, changes.keys)
             is_single = np.fromiter(map(in_delta.__contains__, changes.keys), np.bool_, len(changes.keys))
@@ -105,6 +107,11 @@ def merge_steps(blocks: Blocks, intents: Sequence[IntentRows], ts: Timestamp, en
             part = changes.part(begin, begin + VERSIONS_AT_ONCE)
             values = [value for intent, rows in part.by_intent(intents) for value in intent.values(blocks, rows)]
             yield partial(_put_versions, part.keys, values, ts)
+
+
+def _worth_rewriting(entry: BlockEntry) -> int:
+    """Return the number of changes from which rewriting a block is cheaper than writing and folding single versions."""
+    return min(max(entry.rows, entry.history_rows) // DENSE_PART + 1, max(entry.stored_bytes // CHANGE_BYTES, CHANGES_MIN))
 
 
 def _by_block(
