@@ -6,7 +6,6 @@ All functions may take milliseconds for thousands of rows, so call them in a wor
 until it returns, so it gets PIECE_ROWS at a time.
 """
 
-from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from functools import reduce
 from operator import ge
@@ -21,6 +20,7 @@ from dsdb.sql.execute.copy.sorted_runs import Runs, Span
 from dsdb.sql.limits import ROW_BYTES_MAX
 from dsdb.sql.table.table_rows import TableRows, out_of_range
 from dsdb.sql.table.violations import unique_violation
+from dsdb.storage.columnar.blocks.packed_keys import PackedKeys
 from dsdb.storage.columnar.blocks.provisional import RowAction
 from dsdb.storage.encoding.row_arrow import array_to_datums
 from dsdb.storage.encoding.row_batches import checked
@@ -40,7 +40,7 @@ def _pieces(rows: int) -> Iterator[slice]:
 
 
 def _array_of(keys: Sequence[bytes]) -> pa.Array:
-    return pa.concat_arrays([pa.array(keys[piece], pa.large_binary()) for piece in _pieces(max(len(keys), 1))])
+    return pa.concat_arrays([PackedKeys.of(keys[piece]).array for piece in _pieces(max(len(keys), 1))])
 
 
 def _list_of(keys: pa.Array) -> list[bytes]:
@@ -132,12 +132,12 @@ def in_order(
         keys += _keys_of(rows, [column[piece] for column in columns])
     if not _has_pair(ge, keys):
         return Ordered(keys, columns, of_rows, was_ordered=True)
-    return _sorted(rows, keys, columns, of_rows, drops_duplicates=drops_duplicates)
+    return _sorted(rows, _array_of(keys), columns, of_rows, drops_duplicates=drops_duplicates)
 
 
-def _sorted(rows: TableRows, keys: list[bytes], columns: list[pa.Array], actions: Actions, *, drops_duplicates: bool) -> Ordered:
-    order = key_order(keys).to_numpy()
-    arranged = _array_of(keys).take(order)
+def _sorted(rows: TableRows, keys: pa.Array, columns: list[pa.Array], actions: Actions, *, drops_duplicates: bool) -> Ordered:
+    order = key_order(PackedKeys(keys)).to_numpy()
+    arranged = keys.take(order)
     actions = actions[order]
     is_first = np.concatenate([[True], pc.not_equal(arranged[1:], arranged[:-1]).to_numpy(zero_copy_only=False)])
     if not is_first.all():
@@ -164,19 +164,19 @@ def key_order(keys: Sequence[bytes]) -> pa.Array:
 
     Most keys differ in a few bytes, which make one or two numbers.
     """
-    width = max(max(map(len, keys[piece])) for piece in _pieces(len(keys)))
-    if width > SORTED_WIDTH_MAX:
-        return pc.sort_indices(_array_of(keys)).cast(pa.int64())
+    packed = PackedKeys.of(keys)
+    if pc.max(pc.binary_length(packed.array)).as_py() > SORTED_WIDTH_MAX:
+        return pc.sort_indices(packed.array).cast(pa.int64())
     # No key is the beginning of another one, so zeros after the shorter ones keep the order.
-    columns = -(-width // 8)
-    padded = np.concatenate([np.array(keys[piece], dtype=f"S{8 * columns}") for piece in _pieces(len(keys))])
-    matrix = padded.view(np.uint64).reshape(len(keys), columns)
-    differing = np.flatnonzero(np.bitwise_or.reduce(matrix ^ matrix[0], axis=0).view(np.uint8))
-    words = max(1, -(-len(differing) // 8))
-    packed = np.zeros((len(keys), 8 * words), np.uint8)
-    packed[:, : len(differing)] = matrix.view(np.uint8)[:, differing]
-    numbers = packed.view(">u8").astype(np.uint64)
-    return pa.array(np.argsort(numbers[:, 0]) if words == 1 else np.lexsort(numbers.T[::-1]))
+    differing: list[npt.NDArray[np.uint8]] = []
+    for words in packed.words():
+        changed, by_byte = int(np.bitwise_or.reduce(words ^ words[0])), words.astype(">u8").view(np.uint8)
+        differing += [by_byte[at::8] for at, bits in enumerate(changed.to_bytes(8, "big")) if bits]
+    matrix = np.zeros((len(packed), 8 * max(1, -(-len(differing) // 8))), np.uint8)
+    for at, column in enumerate(differing):
+        matrix[:, at] = column
+    numbers = matrix.view(">u8").astype(np.uint64)
+    return pa.array(np.argsort(numbers[:, 0]) if len(differing) <= 8 else np.lexsort(numbers.T[::-1]))
 
 
 def add_run(runs: Runs, ordered: Ordered) -> None:
@@ -186,7 +186,10 @@ def add_run(runs: Runs, ordered: Ordered) -> None:
 
 def of_span(rows: TableRows, runs: Runs, span: Span, *, drops_duplicates: bool = False) -> Ordered:
     """Return the sorted rows of a span of runs that `add_run` has added.  Raises SqlErrors."""
-    *columns, actions, keys = [pa.concat_arrays(arrays) for arrays in zip(*[batch.columns for batch in runs.read(span)])]
-    ordered = _sorted(rows, _list_of(keys), columns, actions.to_numpy(), drops_duplicates=drops_duplicates)
-    end = len(ordered.keys) if span.end is None else bisect_left(ordered.keys, span.end)
-    return ordered.part(bisect_left(ordered.keys, span.begin), end)
+    whole = pa.concat_batches(runs.read(span))
+    # Each run adds rows next to the span.  Of a very large table, these are most rows.
+    is_inside = pc.greater_equal(whole.columns[-1], pa.scalar(span.begin, pa.large_binary()))
+    if span.end is not None:
+        is_inside = pc.and_(is_inside, pc.less(whole.columns[-1], pa.scalar(span.end, pa.large_binary())))
+    *columns, actions, keys = whole.filter(is_inside).columns
+    return _sorted(rows, keys, columns, actions.to_numpy(), drops_duplicates=drops_duplicates)

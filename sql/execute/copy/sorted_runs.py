@@ -13,12 +13,15 @@ All functions block, so call them in a worker thread.
 import tempfile
 from bisect import bisect_left
 from collections.abc import Sequence
+from operator import attrgetter
 from pathlib import Path
 from typing import NamedTuple
 
 import pyarrow as pa
 
 SLICE_ROWS = 1_024
+
+_first_key = attrgetter("first")
 
 
 class _Slice(NamedTuple):
@@ -84,9 +87,8 @@ class Runs:
         """Return all rows of a span, unsorted, and some rows next to it."""
         found = []
         for run in self._runs:
-            firsts = [piece.first for piece in run]
-            begin = max(0, bisect_left(firsts, span.begin) - 1)
-            end = len(run) if span.end is None else bisect_left(firsts, span.end)
+            begin = max(0, bisect_left(run, span.begin, key=_first_key) - 1)
+            end = len(run) if span.end is None else bisect_left(run, span.end, key=_first_key)
             for piece in run[begin:end]:
                 self._file.seek(piece.offset)
                 plain = self._codec.decompress(self._file.read(piece.length), piece.plain_length)
