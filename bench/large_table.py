@@ -188,13 +188,16 @@ class Life:
         if has_index:
             server.run(f"CREATE INDEX ON {table} (customer)")
         with server.measured(label) as remarks:
+            loaded, began_cpu_s = 0, cpu_s(server.pids())
             for rows in self._orders.batches(self._batch_rows):
                 begun = time.monotonic()
                 server.append(table, rows)
                 seconds.append(time.monotonic() - begun)
-            tenth = max(1, len(seconds) // 10)
-            first, last = statistics.mean(seconds[:tenth]), statistics.mean(seconds[-tenth:])
-            remarks.append(f"a batch took {first:.1f} s in the first tenth, {last:.1f} s in the last, {max(seconds):.1f} s at most")
+                loaded += rows.num_rows
+                if loaded % (self._orders.count // 10) < rows.num_rows:
+                    used_s = cpu_s(server.pids()) - began_cpu_s
+                    click.echo(f"{loaded:22,} rows{sum(seconds):31.2f} s{used_s:9.2f} CPU s  {server.sizes()}", err=True)
+            remarks.append(f"the slowest batch took {max(seconds):.1f} s")
         self._query("sums of all columns", TOTALS.format(table), self._orders.totals)
 
     def index(self) -> None:
