@@ -3,6 +3,8 @@
     a database     CREATE DATABASE "d (restoring)" ─▶ all descriptors ─▶ rows, in several transactions ─▶ renamed to d
     some tables    one transaction in a database that exists: descriptors ─▶ rows
 
+The indexes of a large table are loaded after its rows.
+
 Invariants:
 - A database appears under its name only when it is complete.  What a failed run left is dropped, by it or by the next one.
 - Nothing is overwritten: a table, or a database with anything in it, is an error if it exists.
@@ -52,6 +54,9 @@ from dsdb.sql.errors import (
     UndefinedTableError,
 )
 from dsdb.sql.execute.copy.ingest import open_ingest
+from dsdb.sql.execute.ddl.index_correction import correct_index
+from dsdb.sql.execute.ddl.index_fill import load_index
+from dsdb.sql.execute.ddl.work_parts import BlockParts, OnlineParts
 from dsdb.sql.execute.python.trust import check_restored
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.ownership import check_changes
@@ -188,6 +193,9 @@ class Restore:
                         await session.step(partial(load.write, files), self._new_ids[table_id])
                         await session.run("COMMIT")
                 self.rows += load.finish()
+                if load.defers_indexes:
+                    async with session.transaction():
+                        await session.step(partial(load.write_indexes, is_block=False))
             yield session
         except BaseException:
             with trio.CancelScope(shield=True), contextlib.suppress(SqlError):
@@ -221,6 +229,8 @@ class Restore:
                 for files in load.groups:
                     await session.step(partial(load.write, files), self._new_ids[table_id])
                 self.rows += load.finish()
+                if load.defers_indexes:
+                    await session.step(partial(load.write_indexes, is_block=True))
             await job.begin_commit()
             await session.run("COMMIT")
             self._execution.session.note_commit()
@@ -286,6 +296,8 @@ class _Load:
         self._row_id_at = next((at for at, each in identities if each is not None and each.sequence_id not in next_values), None)
         self._row_id_max = 0
         self.groups = _groups(rows.copy.saved.files)
+        self.defers_indexes = len(self.groups) > 1 and bool(old.indexes)
+        """Whether the indexes are loaded after all rows.  Otherwise each group would rewrite all that the earlier ones wrote to them."""
 
     async def write(self, files: Sequence[TableFile], execution: Execution) -> None:
         """Write the rows between the keys of some files.  Raises SqlErrors."""
@@ -293,12 +305,11 @@ class _Load:
             raise SerializationError(f'could not serialize access: "{self._old.name}" was changed while it was restored')
         await execution.check_and_release_catalog()
         self._begun = files
-        table = execution.catalog.table_by_id(self._table_id)
-        if table is None or [column.column_id for column in table.columns] != [column.column_id for column in self._old.columns]:
-            raise UndefinedTableError(f'table "{self._old.name}" was dropped or altered while it was restored')
+        table = self._table(execution.catalog)
         self._source = self._source or RowSource(self._rows, self._old, table)
         batches: Iterator[pa.RecordBatch] = self._source.batches(files)
-        async with open_ingest(index_writer(table, StatementBinder(execution.catalog, execution.session, (), 0)), execution) as ingest:
+        binder = StatementBinder(execution.catalog, execution.session, (), 0)
+        async with open_ingest(TableWriter(table, []) if self.defers_indexes else index_writer(table, binder), execution) as ingest:
             while (batch := await in_thread(next, batches, None)) is not None:
                 await ingest.write(batch)
                 self._job.note(batch.num_rows)
@@ -310,6 +321,35 @@ class _Load:
         identity = None if self._row_id_at is None else table.columns[self._row_id_at].identity
         if identity is not None and self._row_id_max and (sequence := execution.catalog.sequence_by_id(identity.sequence_id)):
             await execution.set_sequence(sequence, self._row_id_max, is_called=True)
+
+    async def write_indexes(self, execution: Execution, *, is_block: bool) -> None:
+        """Load the indexes as CREATE INDEX does: in the open transaction, or in many of their own.  Raises SqlErrors."""
+        await execution.check_and_release_catalog()
+        table, services = self._table(execution.catalog), execution.services
+        binder = StatementBinder(execution.catalog, execution.session, (), 0)
+        target = Target(table, binder.database.name)
+
+        def is_due(catalog: Catalog) -> bool:
+            if self._table(catalog).indexes != table.indexes:
+                raise self._altered()
+            return True
+
+        parts = BlockParts(execution) if is_block else OnlineParts(services, is_due, lambda _: None, services.now())
+        for index in table.indexes:
+            await load_index(target, index.index_id, binder, services, parts)
+            if not is_block:
+                # This also finds duplicates in a unique index.
+                await correct_index(target, index.index_id, binder, services, parts)
+
+    def _table(self, catalog: Catalog) -> TableDescriptor:
+        """Return the restored table.  Raises UndefinedTableError."""
+        table = catalog.table_by_id(self._table_id)
+        if table is None or [column.column_id for column in table.columns] != [column.column_id for column in self._old.columns]:
+            raise self._altered()
+        return table
+
+    def _altered(self) -> SqlError:
+        return UndefinedTableError(f'table "{self._old.name}" was dropped or altered while it was restored')
 
     def finish(self) -> int:
         """Return the number of rows.  Raises DataCorruptedError if the backup says another."""

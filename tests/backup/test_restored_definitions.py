@@ -12,7 +12,7 @@ import pytest
 from faulty_schemas import SCHEMA
 
 import dsdb
-from dsdb.backup import service
+from dsdb.backup import restoring, service, writing
 from dsdb.backup.definitions import Definitions
 from dsdb.backup.new_ids import OBJECT_FIELDS, ROLE_FIELDS
 from dsdb.cli.dump import dump, load
@@ -345,3 +345,23 @@ def test_single_tables_are_restored_only_with_domains_and_functions_that_fit(nod
         target.execute(restore)
         assert target.notices[-1] == "function audit() is kept, although the backup has another body"
         assert rows(target, "SELECT n FROM t WHERE outer_step(n) = 14") == [(7,)]
+
+
+@pytest.mark.parametrize("is_whole", [True, pytest.param(False, marks=pytest.mark.long)])
+def test_the_indexes_of_a_large_table_are_loaded_after_its_rows(
+    node: Connection, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_whole: bool
+) -> None:
+    monkeypatch.setattr(writing, "PIECE_BYTES", 1)
+    monkeypatch.setattr(restoring, "COPY_BYTES", 1)
+    monkeypatch.setattr(restoring, "index_writer", lambda *_: pytest.fail("entries were written with their rows"))
+    name = f"large_{is_whole}".lower()
+    with entered(node, name, is_new=True) as source, entered(node, f"{name}_again", is_new=True) as restored:
+        source.execute("""
+            CREATE TABLE t (id INT PRIMARY KEY, a INT UNIQUE, b TEXT, tags INT[], UNIQUE (b) DEFERRABLE);
+            CREATE INDEX ON t (lower(b)) WHERE a > 5; CREATE INDEX ON t USING gin (tags)""")
+        source.execute("INSERT INTO t SELECT n, n * 7 % 31, 'B' || n, ARRAY[n % 3, 7] FROM generate_series(1, 30) s (n)")
+        source.execute("ALTER TABLE t SPLIT AT VALUES (10), (20)")
+        source.execute(f"BACKUP INTO '{tmp_path}/b'")
+        node.execute(f"RESTORE {'' if is_whole else 'TABLE t'} FROM '{tmp_path}/b' INTO {name}_again")
+        assert rows(restored, "SHOW CONSISTENCY FROM INDEXES") == []
+        assert state(restored) == state(source)
