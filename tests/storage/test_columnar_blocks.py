@@ -4,6 +4,7 @@ import random
 from bisect import bisect_left
 from collections.abc import Callable
 from decimal import Decimal
+from itertools import product
 from typing import Any
 
 import hypothesis.strategies as st
@@ -131,6 +132,16 @@ def test_keys_round_trip_and_are_found(
     assert [(int(one[0]), bool(other[0])) for one, other in (run.find([key]) for key in asked)] == list(zip(places, found))
     assert [run.row_of(key) for key in asked] == [keys.index(key) if key in keys else None for key in asked]
     assert [run.lower(bound) for bound in bounds] == [bisect_left(keys, bound) for bound in bounds]
+
+
+def test_keys_that_lack_the_common_bytes_are_placed_together(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(KeyRun, "lower")
+    monkeypatch.delattr(KeyRun, "_find_decoded")
+    keys = [bytes([1, first, 1, second, 1]) for first in (0, 1, 255) for second in (0, 2, 255)]
+    asked = list(map(bytes, product((0, 1, 2, 255), repeat=5)))
+    places, found = KeyRun(encode_keys(keys)).find(asked)
+    assert places.tolist() == [bisect_left(keys, key) for key in asked]
+    assert found.tolist() == [key in keys for key in asked]
 
 
 def test_key_words_distinguish_all_rows_of_a_composite_key() -> None:

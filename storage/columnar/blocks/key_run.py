@@ -36,6 +36,8 @@ _FEW_KEYS = 32
 _DECODED_PART = 8
 """All keys are decoded at once if one in so many is needed, or is searched for where words do not decide."""
 _ROWS_JOINED = 64
+_LAST_BYTES = np.array([(1 << 8 * count) - 1 for count in range(WORD_BYTES + 1)], np.uint64)
+"""Masks that keep the last 0 to 8 bytes of a word."""
 
 Words = npt.NDArray[np.uint64]
 Places = npt.NDArray[np.int64]
@@ -236,6 +238,8 @@ class KeyRun:
         if not self.is_exact and len(keys) * _DECODED_PART > self.rows:
             return self._find_decoded(keys)
         places = np.zeros(len(keys), np.int64)
+        if self.is_exact and set(map(len, keys)) == {len(self._shared)}:
+            return self._find_exactly(np.frombuffer(b"".join(keys), np.uint8).reshape(len(keys), len(self._shared)))
         words, is_known = self._words_of_foreign(keys)
         if np.count_nonzero(~is_known) * _DECODED_PART > self.rows:
             return self._find_decoded(keys)
@@ -254,6 +258,21 @@ class KeyRun:
             # The key lacks the common bytes, so it equals no key of the block, but it may lie between two.
             places[index] = self.lower(keys[index])
         return places, found
+
+    def _find_exactly(self, matrix: npt.NDArray[np.uint8]) -> tuple[Places, npt.NDArray[np.bool_]]:
+        """Find keys that are as long as the block's, whose words have all differing bytes.  This is `_word_of_bound` for many keys."""
+        words, differs = _words_of(matrix, self._differing_places), matrix != self._template
+        differs[:, self._differing] = False
+        if not differs.any():
+            places = np.searchsorted(self.words, words)
+            return places, self.words[np.minimum(places, self.rows - 1)] == words
+        parted = differs.argmax(axis=1)
+        is_foreign = differs[np.arange(len(matrix)), parted]
+        is_above = is_foreign & (matrix[np.arange(len(matrix)), parted] > self._template[parted])
+        ignored = _LAST_BYTES[(len(self._differing_places) - np.searchsorted(self._differing_places, parted)) * is_foreign]
+        places = np.searchsorted(self.words, words & ~ignored)
+        places[is_above] = np.searchsorted(self.words, (words | ignored)[is_above], "right")
+        return places, ~is_foreign & (self.words[np.minimum(places, self.rows - 1)] == words)
 
     def _find_decoded(self, keys: Sequence[bytes]) -> tuple[Places, npt.NDArray[np.bool_]]:
         own = self.keys()
