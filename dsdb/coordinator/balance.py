@@ -15,11 +15,12 @@ Invariants:
   saves each statement a message.
 """
 
+import heapq
 from collections.abc import Iterator
 
 import msgspec
 
-from dsdb.coordinator.plan_context import PlanContext, overlap_of
+from dsdb.coordinator.plan_context import PlanContext, overlap, overlap_of
 from dsdb.coordinator.view import RangeView, StoreState, StoreView, is_joint, voters_of
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
 
@@ -28,7 +29,7 @@ BYTES_WEIGHT = 0.3
 LOAD_WEIGHT = 1.0
 """Weight of a store's requests relative to its number of leases."""
 TARGETS_MAX = 4
-"""How many of the emptiest stores are tried as targets for a full one."""
+"""How many of the emptiest stores are tried as targets for a full one, and how many of those nearest to it."""
 EXAMINED_MAX = 1000
 """How many ranges of a store are examined to find one to move."""
 SLICE = 256
@@ -69,17 +70,26 @@ def balance_replicas(context: PlanContext) -> Iterator[None]:
     for fill, store_id in reversed(ranked):
         if not targets or not context.has_room or fill - targets[0][0] < scale.one + scale.margin:
             return
-        for number, (low, target) in enumerate(targets[:TARGETS_MAX]):
-            if fill - low < scale.one + scale.margin:
-                break
+        source = context.view.stores[store_id]
+        for low, target in _targets_for(source, [pair for pair in targets if fill - pair[0] >= scale.one + scale.margin]):
             yield
-            range_view = _replica_for(context, context.view.stores[store_id], target, fill - low, scale)
+            range_view = _replica_for(context, source, target, fill - low, scale)
             if range_view is not None:
                 have, want = context.replicas[store_id], context.replicas[target.store_id]
                 reason = f"balance: store {store_id} has {have} replicas, store {target.store_id} {want}"
                 context.change(range_view, reason, add=(target,), remove=(store_id,))
-                del targets[number]
+                targets.remove((low, target))
                 break
+
+
+def _targets_for(source: StoreView, targets: list[tuple[float, StoreView]]) -> list[tuple[float, StoreView]]:
+    """Choose the stores to try for a replica of `source`.  targets: with their weights, the emptiest first.
+
+    The emptiest stores may all lie in zones that have a replica of every range.  A move within the source's own locality never brings
+    replicas closer together, so the nearest stores are tried too.
+    """
+    nearest = heapq.nsmallest(TARGETS_MAX, targets[TARGETS_MAX:], key=lambda pair: -overlap(source.locality, pair[1].locality))
+    return targets[:TARGETS_MAX] + [pair for pair in nearest if overlap(source.locality, pair[1].locality)]
 
 
 def _replica_for(context: PlanContext, source: StoreView, target: StoreView, difference: float, scale: Scale) -> RangeView | None:

@@ -149,3 +149,15 @@ def test_planning_takes_few_calls_per_range() -> None:
     world.set_store(7, state=StoreState.DEAD)
     assert len(world.round()) > 5
     assert calls_of(world.round) < 2 * ranges
+
+
+def test_each_zone_is_balanced_although_the_emptiest_stores_are_in_another() -> None:
+    world = World(1, stores=3, ranges=60, zones=3)
+    small, large = (1, 4), (3, 6, 9, 12, 15, 18)
+    for number in (*small[1:], *large[1:]):
+        world.add_store(number)
+    world.run()
+    for zone in (small, large):
+        counts = [replicas_on(world, number) for number in zone]
+        assert sum(counts) == 60
+        assert max(counts) - min(counts) <= 2, counts
