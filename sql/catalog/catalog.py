@@ -2,6 +2,7 @@
 
 Invariants:
 - A version is immutable, except for its lease.
+- A look-up by name or owner takes the same time however many tables there are.  Otherwise creating them all would take quadratic time.
 - Tables and sequences of a schema share one name space.  The id of schema `public` is that of its database.
 
 Not here: how it is stored (`catalog_rows`), how a new version is made (`catalog_editor`), and which one a statement may use (`leases`).
@@ -24,7 +25,7 @@ from dsdb.sql.catalog.descriptors import (
     TableDescriptor,
 )
 from dsdb.sql.catalog.kinds.member import Member
-from dsdb.sql.catalog.kinds.named_types import with_each_type
+from dsdb.sql.catalog.kinds.named_types import types_within, with_each_type
 from dsdb.sql.catalog.kinds.stored_kinds import MEMBER_KINDS
 from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
 from dsdb.sql.catalog.stored.row_types import row_type_of
@@ -78,6 +79,8 @@ class VersionChange(msgspec.Struct, frozen=True, array_like=True):
 
 _draft_versions = itertools.count(-1, -1)
 _NOTHING: Mapping[str, Any] = {}
+_Mention: TypeAlias = tuple[str, int, str]
+"""What finds a descriptor besides its id and name: a kind of mention, an id, and a name or "".  See `_mentions`."""
 
 
 class Catalog:
@@ -125,9 +128,12 @@ class Catalog:
         """Members with their present types, by id, as far as they were looked up."""
         # By kind and parent; roles and databases have none.  A name of members has a tuple of ids.
         self._by_name: dict[tuple[str, int], dict[str, Any]] = {("database", _NO_PARENT): {}}
+        self._mentioned: dict[_Mention, tuple[int, ...]] = {}
+        """Ids of the descriptors with each mention, ascending."""
         for kind, found in self._by_id.items():
-            for descriptor in found.values():
+            for number, descriptor in found.items():
                 _add_name(self._by_name.setdefault((kind, _parent_of(descriptor)), {}), descriptor)
+                _add_mentions(self._mentioned, _mentions(descriptor), number)
 
     def role(self, name: str) -> RoleDescriptor | None:
         """Find a role by name."""
@@ -208,6 +214,11 @@ class Catalog:
         """List the sequences of a database in the order of `tables`."""
         return self._in_schemas("sequence", database_id)
 
+    def owned_sequences(self, table_id: int) -> Sequence[SequenceDescriptor]:
+        """List the sequences that belong to the columns of a table, ordered by name."""
+        owned = [self._by_id["sequence"][number] for number in self._mentioned.get(("owner", table_id, ""), ())]
+        return tuple(sorted(owned, key=lambda sequence: sequence.name))
+
     def member(self, member_id: int) -> Member | None:
         """Find a member of any kind by id."""
         return self._member(member_id)
@@ -265,11 +276,20 @@ class Catalog:
 
     def index(self, schema_id: int, name: str) -> tuple[TableDescriptor, IndexDescriptor] | None:
         """Find an index by its exact name, with its table.  schema_id: as of `table`."""
-        for table in self._by_name.get(("table", schema_id), _NOTHING).values():
+        for number in self._mentioned.get(("index", schema_id, name), ()):
+            table = self._by_id["table"][number]
             for index in (table.primary, *table.indexes):
                 if index.name == name and not table.has_hidden_key(index):
                     return table, index
         return None
+
+    def tables_with_constraint(self, schema_id: int, name: str) -> Sequence[int]:
+        """Return the ids of the tables that have a CHECK or a foreign key of a name.  schema_id: as of `table`."""
+        return self._mentioned.get(("constraint", schema_id, name), ())
+
+    def tables_with_row_type(self, type_id: int) -> Sequence[int]:
+        """Return the ids of the tables and views whose columns contain rows of a composite type or a table."""
+        return self._mentioned.get(("row type", type_id, ""), ())
 
     def _in_schemas(self, kind: str, database_id: int) -> tuple[Any, ...]:
         found = self._listed(kind, database_id)
@@ -314,6 +334,7 @@ class Catalog:
         parents = {(key[0], _parent_of(each)) for found in (olds, news) for key, each in found.items() if each is not None}
         for kind, parent_id in sorted(parents):
             by_name[kind, parent_id] = dict(by_name.get((kind, parent_id), _NOTHING))
+        copied._mentioned = _with_mentions(self._mentioned, olds, news)
         # Remove first: a new descriptor may take the name of a removed one.
         for (kind, number), old in olds.items():
             if old is not None:
@@ -366,6 +387,40 @@ def _remove_name(named: dict[str, Any], old: AnyDescriptor) -> None:
     found = named.pop(old.name)
     if isinstance(old, Member) and len(found) > 1:
         named[old.name] = tuple([number for number in found if number != old.object_id])
+
+
+def _mentions(descriptor: AnyDescriptor | None) -> set[_Mention]:
+    """Return the names of a table's indexes and row constraints and the row types in its columns, or the table that owns a sequence."""
+    if isinstance(descriptor, SequenceDescriptor) and descriptor.owner_table_id is not None:
+        return {("owner", descriptor.owner_table_id, "")}
+    if not isinstance(descriptor, TableDescriptor):
+        return set()
+    schema_id = schema_of(descriptor)
+    indexes = {("index", schema_id, index.name) for index in (descriptor.primary, *descriptor.indexes)}
+    constraints = {("constraint", schema_id, each.name) for each in descriptor.row_constraints}
+    row_type_ids = {each.row_type_id for column in descriptor.columns for each in types_within(column.type)}
+    return indexes | constraints | {("row type", number, "") for number in row_type_ids if number}
+
+
+def _add_mentions(mentioned: dict[_Mention, tuple[int, ...]], mentions: Iterable[_Mention], number: int) -> None:
+    for mention in mentions:
+        mentioned[mention] = tuple(sorted([*mentioned.get(mention, ()), number]))
+
+
+def _with_mentions(
+    known: dict[_Mention, tuple[int, ...]], olds: Mapping[tuple[str, int], Any], news: Mapping[tuple[str, int], Any]
+) -> dict[_Mention, tuple[int, ...]]:
+    """Return the mentions after some descriptors are replaced.  They are copied only if they change."""
+    mentioned = known
+    for key, new in news.items():
+        before, after = _mentions(olds[key]), _mentions(new)
+        if before != after and mentioned is known:
+            mentioned = known.copy()
+        for mention in before - after:
+            if left := tuple([number for number in mentioned.pop(mention) if number != key[1]]):
+                mentioned[mention] = left
+        _add_mentions(mentioned, after - before, key[1])
+    return mentioned
 
 
 def _with_news(known: Mapping[int, Any], news: Mapping[tuple[str, int], Any], kind: str) -> dict[int, Any]:

@@ -177,7 +177,7 @@ class CatalogEditor:
 
     def _remove_own_sequences(self, table: TableDescriptor, columns: Sequence[ColumnDescriptor]) -> None:
         """Remove the sequences of some columns, if the table owns them."""
-        for sequence in self.catalog.sequences(table.database_id) if columns else ():
+        for sequence in self.catalog.owned_sequences(table.table_id):
             if owning_column(table, sequence) in columns:
                 self.remove_sequence(sequence)
 

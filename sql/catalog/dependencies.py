@@ -124,6 +124,10 @@ class RecordingCatalog(Catalog):
         """List the sequences of a database."""
         return self._recorded(super().sequences(database_id), "sequences", database_id)
 
+    def owned_sequences(self, table_id: int) -> Sequence[SequenceDescriptor]:
+        """List the sequences that belong to the columns of a table."""
+        return self._recorded(super().owned_sequences(table_id), "owned_sequences", table_id)
+
     def member(self, member_id: int) -> Member | None:
         """Find a member of any kind by id."""
         return self._recorded(super().member(member_id), "member", member_id)

@@ -278,9 +278,7 @@ class Names:
             raise UndefinedColumnError(f'column "{name}" of relation "{table.name}" does not exist')
         if column.identity is not None:
             return self.catalog.sequence_by_id(column.identity.sequence_id)
-        owned = (table.table_id, column.column_id)
-        sequences = self.catalog.sequences(table.database_id)
-        return next((found for found in sequences if (found.owner_table_id, found.owner_column_id) == owned), None)
+        return next((found for found in self.catalog.owned_sequences(table.table_id) if found.owner_column_id == column.column_id), None)
 
     def index(self, parts: Sequence[str]) -> tuple[TableDescriptor, IndexDescriptor] | None:
         """Find an index, with its table; None if there is none.  Raises FeatureNotSupportedError for another database."""

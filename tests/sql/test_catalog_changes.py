@@ -1,18 +1,22 @@
 """A node reads only the changed descriptors of a new catalogue version, and cached plans hold only the descriptors that they use."""
 
 import gc
+import itertools
 import random
+import sys
 from typing import Any
 
 import pytest
 import trio
+from msgspec.structs import replace
 
 from dsdb.sql.catalog import catalog_rows
-from dsdb.sql.catalog.catalog import Catalog, Fence
+from dsdb.sql.catalog.catalog import Catalog, Fence, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import CHANGES_KEY, load_catalog, take_id
 from dsdb.sql.catalog.descriptors import (
     FIRST_DATABASE_ID,
+    CheckDescriptor,
     ColumnDescriptor,
     DatabaseDescriptor,
     IndexColumn,
@@ -109,6 +113,35 @@ def test_reading_only_changes_gives_the_same_catalogue_as_reading_all(seed: int,
     trio.run(scenario)
 
 
+def test_indexes_constraints_and_owned_sequences_are_found_after_any_changes() -> None:
+    chance, catalog = random.Random(1), Catalog(1, [], [], [])
+    names, schemas = ("a", "b", "c"), (FIRST_DATABASE_ID, 50)
+    tables: dict[int, TableDescriptor | None] = {}
+    sequences: dict[int, SequenceDescriptor | None] = {}
+    for _ in range(200):
+        number, earlier = chance.randrange(100, 104), catalog
+        changed = replace(
+            table(number, f"t{number}"),
+            schema_id=chance.choice((0, 50)),
+            primary=replace(PRIMARY, name=chance.choice(names)),
+            checks=tuple(CheckDescriptor(name=name, expression="true") for name in chance.sample(names, chance.randrange(3))),
+        )
+        owner = chance.choice((None, 100, 101))
+        sequence = SequenceDescriptor(sequence_id=number + 10, database_id=FIRST_DATABASE_ID, name=f"s{number}", owner_table_id=owner)
+        tables[number], sequences[number] = chance.choice((None, changed, changed)), chance.choice((None, sequence, sequence))
+        before = [earlier.index(FIRST_DATABASE_ID, name) for name in names]
+        catalog = catalog.with_objects({("table", number): tables[number], ("sequence", number + 10): sequences[number]})
+        assert [earlier.index(FIRST_DATABASE_ID, name) for name in names] == before
+        present, counters = ([each for _, each in sorted(known.items()) if each] for known in (tables, sequences))
+        for each in (catalog, Catalog(2, [], present[::-1], counters)):
+            for schema_id, name in itertools.product(schemas, names):
+                there = [one for one in present if schema_of(one) == schema_id]
+                assert each.index(schema_id, name) == next(((one, one.primary) for one in there if one.primary.name == name), None)
+                checked = [one.table_id for one in there if any(check.name == name for check in one.checks)]
+                assert list(each.tables_with_constraint(schema_id, name)) == checked
+            assert list(each.owned_sequences(100)) == [one for one in counters if one.owner_table_id == 100]
+
+
 async def found(store: LocalStore) -> None:
     txn = store.begin()
     await catalog_rows.bootstrap(txn)
@@ -136,6 +169,32 @@ def test_reading_a_change_costs_the_same_with_a_thousand_tables(monkeypatch: pyt
         )
         await descriptors_read()
         assert await descriptors_read() == few
+        database.close()
+
+    trio.run(scenario)
+
+
+def test_creating_and_extending_a_table_takes_no_more_calls_beside_many_tables() -> None:
+    columns = "(id SERIAL PRIMARY KEY, n INT UNIQUE CHECK (n > 0))"
+
+    async def scenario() -> None:
+        database, session = LocalDatabase(), SessionState()
+        await database.found()
+
+        async def calls(name: str) -> int:
+            count = itertools.count()
+            sys.setprofile(lambda _, event, __: next(count) if event == "call" else None)
+            try:
+                await database.run(session, f"CREATE TABLE {name} {columns}")
+                await database.run(session, f"ALTER TABLE {name} ADD COLUMN more INT")
+            finally:
+                sys.setprofile(None)
+            return next(count)
+
+        await calls("first")
+        few = await calls("second")
+        await database.run(session, "BEGIN; " + "; ".join(f"CREATE TABLE t{number} {columns}" for number in range(40)) + "; COMMIT")
+        assert await calls("third") - few < 40
         database.close()
 
     trio.run(scenario)

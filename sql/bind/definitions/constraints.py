@@ -225,11 +225,12 @@ def repeats_key(table: TableDescriptor, new: Constraint) -> bool:
 
 def _row_constraint_name(table: TableDescriptor, columns: Sequence[str], suffix: str, catalog: Catalog) -> str:
     """Return the default name of a CHECK or a foreign key, which no constraint in the schema has."""
-    others = [
-        other for other in catalog.tables(table.database_id) if other.schema_id == table.schema_id and other.table_id != table.table_id
-    ]
-    taken = constraint_names(table).union(each.name for other in others for each in other.row_constraints)
-    return default_name(table.name, columns, suffix, taken.__contains__)
+    own = constraint_names(table)
+
+    def is_taken(name: str) -> bool:
+        return name in own or any(number != table.table_id for number in catalog.tables_with_constraint(schema_of(table), name))
+
+    return default_name(table.name, columns, suffix, is_taken)
 
 
 def primary_key_name(table: TableDescriptor, catalog: Catalog) -> str:

@@ -29,7 +29,7 @@ def declared_sequence(table: TableDescriptor, column: ColumnDescriptor, catalog:
 def separate_sequences(table: TableDescriptor, catalog: Catalog) -> list[tuple[SequenceDescriptor, str]]:
     """Return the sequences that a table's columns own without creating them, each with the statement that says so."""
     found = []
-    for sequence in catalog.sequences(table.database_id):
+    for sequence in catalog.owned_sequences(table.table_id):
         column = owning_column(table, sequence)
         if column is not None and not column.hidden and declared_sequence(table, column, catalog) != sequence:
             owner = f"{relation_name(table, catalog)}.{quoted_name(column.name)}"

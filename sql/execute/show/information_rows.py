@@ -7,6 +7,7 @@ Invariants:
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from functools import cached_property
 
 from dsdb.sql.bind.definitions.domains import check_text
 from dsdb.sql.bind.definitions.trigger_text import action_text
@@ -71,7 +72,11 @@ class ShownDatabase:
         self.access = execution.access
         self.display = Display(names_of(self.catalog, execution.session), Style.POSTGRES, execution.session.settings["timezone"])
         self.tables = [found for found in relations if isinstance(found, TableDescriptor) and self._may_see(found)]
-        self.sequences = [found for found in self.catalog.sequences(database.database_id) if self._may_see(found)]
+
+    @cached_property
+    def sequences(self) -> list[SequenceDescriptor]:
+        """The sequences that the user may see."""
+        return [found for found in self.catalog.sequences(self.database_id) if self._may_see(found)]
 
     def _may_see(self, found: TableDescriptor | SequenceDescriptor) -> bool:
         """Tell whether the user has any right on a relation or its columns.  Others are not shown, as in PostgreSQL."""

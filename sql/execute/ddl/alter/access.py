@@ -14,7 +14,7 @@ def set_owner(action: SetOwner, alteration: Alteration) -> None:
     editor, table = alteration.editor, alteration.table
     owner_id = new_owner_id(action.name, editor, alteration.binder.session)
     alteration.set_access(owner_id=owner_id, grants=with_new_owner(table.grants, table.owner_id, owner_id))
-    unchanged = {("sequence", each.sequence_id): (each, each) for each in editor.catalog.sequences(table.database_id)}
+    unchanged = {("sequence", each.sequence_id): (each, each) for each in editor.catalog.owned_sequences(table.table_id)}
     for key, (old, new) in {**unchanged, **editor.changes}.items():
         if isinstance(new, SequenceDescriptor) and new.owner_table_id == table.table_id:
             grants = with_new_owner(new.grants, new.owner_id, owner_id)

@@ -50,8 +50,5 @@ def _is_needed(column: ColumnDescriptor, alteration: Alteration) -> bool:
         or any(policy.uses(table.table_id, column_id) for policy in table.policies)
         or any(grant.column_id == column_id for grant in table.grants)
         or any(other.generated is not None and column.name in columns_in(other.generated) for other in table.columns)
-        or any(
-            sequence.owner_table_id == table.table_id and sequence.owner_column_id == column_id
-            for sequence in alteration.editor.catalog.sequences(table.database_id)
-        )
+        or any(sequence.owner_column_id == column_id for sequence in alteration.editor.catalog.owned_sequences(table.table_id))
     )

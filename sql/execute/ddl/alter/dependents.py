@@ -107,7 +107,7 @@ def _graph(alteration: Alteration) -> ObjectGraph:
 def drop_sequence_users(alteration: Alteration, column: ColumnDescriptor, *, cascade: bool) -> None:
     """Drop the defaults of other columns that use a sequence of this one.  Raises DependentObjectsError without `cascade`."""
     table, catalog = alteration.table, alteration.editor.catalog
-    own = {each.sequence_id: each.name for each in catalog.sequences(table.database_id) if owning_column(table, each) == column}
+    own = {each.sequence_id: each.name for each in catalog.owned_sequences(table.table_id) if owning_column(table, each) == column}
     for known in catalog.tables(table.database_id) if own else ():
         for user in alteration.other(known.table_id).columns:
             if user.identity is None or user.identity.sequence_id not in own or (known.table_id, user) == (table.table_id, column):

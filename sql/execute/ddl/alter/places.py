@@ -19,7 +19,7 @@ def set_schema(action: SetSchema, alteration: Alteration) -> None:
     schema_id = 0 if schema is None else schema.schema_id
     if schema_id == table.schema_id:
         return
-    own = [each for each in editor.catalog.sequences(table.database_id) if each.owner_table_id == table.table_id]
+    own = editor.catalog.owned_sequences(table.table_id)
     alteration.table = _replace(table, schema_id=schema_id)
     indexes = [index.name for index in (table.primary, *table.indexes) if not table.has_hidden_key(index)]
     for name in (table.name, *indexes, *(sequence.name for sequence in own)):

@@ -40,13 +40,15 @@ def is_row_type_used(old: TableDescriptor, new: TableDescriptor, catalog: Catalo
     before, after = row_type_of(old), row_type_of(new)
     if before == after:
         return False
-    tables = (new, *_tables(old.database_id, catalog))
-    if any(_has_type(table, old.table_id) for table in tables):
+    if _has_type(new, old.table_id) or catalog.tables_with_row_type(old.table_id):
         return True
-    texts = [stored.text for table in tables for stored in texts_of(table)]
+    lost = _lost_fields(before, after)
+    if not lost:
+        return False
+    texts = [stored.text for table in (new, *_tables(old.database_id, catalog)) for stored in texts_of(table)]
     for member in catalog.members(old.database_id):
         member.with_texts(lambda text: _noted(text, texts))
-    return any(_may_take(text, name) for name in _lost_fields(before, after) for text in texts)
+    return any(_may_take(text, name) for name in lost for text in texts)
 
 
 def _noted(text: str, texts: list[str]) -> str:

@@ -87,9 +87,8 @@ class Table(Relation[TableDescriptor]):
     def give(self, editor: CatalogEditor, owner_id: int) -> None:
         """Change its owner, and that of the sequences of its columns."""
         super().give(editor, owner_id)
-        for sequence in editor.catalog.sequences(self.held.database_id):
-            if sequence.owner_table_id == self.object_id:
-                Sequence(self.place, sequence).give(editor, owner_id)
+        for sequence in editor.catalog.owned_sequences(self.object_id):
+            Sequence(self.place, sequence).give(editor, owner_id)
 
     def remove(self, editor: CatalogEditor) -> None:
         """Remove it, also from the lists of its parents.  These also list a table whose ADD FOREIGN KEY has failed."""
