@@ -1,6 +1,6 @@
 """Runs a cluster of real processes under load, injects faults of machines and networks, and checks what clients saw.
 
-    clients (chaos_clients) ─ transactions ─▶ 3 or 5 nodes on a network that can be cut ◀─ kill, pause, cut, clock jump, disk full ─ here
+    clients (chaos_clients) ─ transactions ─▶ 3 to 9 nodes on a network that can be cut ◀─ kill, pause, cut, clock jump, disk full ─ here
         └─ history ─▶ checkers ─▶ verdict      (namespaces, or a proxy)             └─▶ timeline.svg: faults beside throughput
 
     python -m tests.faults.chaos --minutes 3 [--seed N] [--nodes 5] [--network namespaces|proxy] [--elastic] [--tls] [--picture FILE]
@@ -416,7 +416,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--minutes", type=float, default=3.0)
     parser.add_argument("--seed", type=int, default=None)
-    parser.add_argument("--nodes", type=int, choices=(3, 5), default=3)
+    parser.add_argument("--nodes", type=int, choices=(3, 5, 7, 9), default=3)
     parser.add_argument("--network", choices=("auto", "namespaces", "proxy"), default="auto")
     parser.add_argument("--elastic", action="store_true", help="nodes join, are drained and decommissioned, and die for good")
     parser.add_argument("--tls", action="store_true", help="with certificates; only in namespaces, as the proxy reads who connects")

@@ -139,6 +139,8 @@ class Mix:
     """Number of keys that a transaction buffers before it flushes.  None: the product's limit."""
     splits_soon: bool = False
     """Ranges split at a low load and a small size."""
+    hosts: int = 3
+    """Size of the cluster when the faults begin."""
 
     def __str__(self) -> str:
         keys = "" if self.staged_keys is None else f"; records of {self.staged_keys} keys"

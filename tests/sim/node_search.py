@@ -39,6 +39,8 @@ class Run(msgspec.Struct, frozen=True):
     """Add faults of Raft snapshots, membership and damaged replicas.  Only for the protocol: whole nodes always draw them."""
     ingests: bool = False
     """Add clients that load rows as blocks.  Only for the protocol."""
+    hosts: int = node_sim.HOSTS
+    """Size of the cluster.  Only for whole nodes."""
 
     module: ClassVar[str] = "tests.sim.node_sim"
     usual_seconds: ClassVar[float] = 20.0
@@ -55,7 +57,7 @@ class Run(msgspec.Struct, frozen=True):
 
     def simulate(self, events: Counter[str], keep: Path | None = None) -> str:
         """Run the seed.  Return a summary with its trace.  Raises if an invariant breaks."""
-        model = node_sim.simulate(self.seed, self.seconds, self.faults, keep, self.clients, events)
+        model = node_sim.simulate(self.seed, self.seconds, self.faults, keep, self.clients, events, hosts=self.hosts)
         return (
             f"trace {model.trace:08x}\n  slowest statement {model.slowest_s:.1f} s; back {model.slowest_back_s:.1f} s after the last fault"
         )
@@ -71,6 +73,8 @@ class Run(msgspec.Struct, frozen=True):
             text += " --elastic"
         if self.ingests:
             text += " --ingests"
+        if self.hosts != node_sim.HOSTS:
+            text += f" --hosts {self.hosts}"
         return text
 
     def error(self, events: Counter[str] | None = None) -> Exception | None:
@@ -162,8 +166,12 @@ def _options(kind: type[Run]) -> argparse.Namespace:
     parser.add_argument("--shrink", action="store_true", help="make a failing seed smaller")
     parser.add_argument("--elastic", action="store_true", help="of the protocol: replicas come, go, are sent whole, and go bad")
     parser.add_argument("--ingests", action="store_true", help="of the protocol: rows are laid as blocks besides")
+    parser.add_argument("--hosts", type=int, default=node_sim.HOSTS, help="of whole nodes: grow the cluster to this size")
     parser.add_argument("--verbose", action="store_true")
-    return parser.parse_args()
+    options = parser.parse_args()
+    if options.hosts < node_sim.HOSTS or (options.hosts > node_sim.HOSTS and kind is not Run):
+        parser.error(f"--hosts must be {node_sim.HOSTS}, or more for whole nodes")
+    return options
 
 
 def main(kind: type[Run] = Run) -> None:
@@ -177,7 +185,7 @@ def main(kind: type[Run] = Run) -> None:
         logging.disable(logging.CRITICAL)
     faults = tuple(options.faults.split(",")) if options.faults else None
     clients = tuple(options.clients.split(",")) if options.clients else None
-    run = kind(options.seed, options.seconds, faults, clients, options.elastic, options.ingests)
+    run = kind(options.seed, options.seconds, faults, clients, options.elastic, options.ingests, options.hosts)
     if options.search is not None:
         raise SystemExit(0 if search(options.search, run) else 1)
     began = time.perf_counter()

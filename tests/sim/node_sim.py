@@ -21,7 +21,7 @@ Invariants:
 import random
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -138,6 +138,8 @@ class Simulation:
                 await self.add_host()
             await self.set_up()
             kinds, keys = self.mix.clients, await self.list_keys()
+            while len(self.hosts) < self.mix.hosts:
+                await self.add_host()
             clients = Clients(self.hosts, self.model, self.chance, self.nursery, keys, kinds, self.seed)
             self.schema = clients.schema
             if RECOVERED in kinds:
@@ -152,7 +154,7 @@ class Simulation:
     @property
     def founders(self) -> list[Host]:
         """Return the hosts of the initial cluster.  Faults hit only these."""
-        return self.hosts[:HOSTS]
+        return self.hosts[: self.mix.hosts]
 
     async def add_host(self) -> None:
         number = len(self.hosts) + 1
@@ -328,14 +330,16 @@ def simulate(
     events: Counter[str] | None = None,
     closed_lag_s: float | None = None,
     kind: type[Simulation] = Simulation,
+    hosts: int = HOSTS,
 ) -> Model:
     """Run one seed.  Raises Violation if an invariant breaks, or another error of the run.
 
     faults, clients, closed_lag_s: replace the choice of the seed.
     keep: file for the history of a failed run.
+    hosts: those beyond HOSTS join just before the faults begin.
     events: receives the counts of events, also when the run fails.
     """
-    mix = draw(seed, faults, clients, closed_lag_s)
+    mix = replace(draw(seed, faults, clients, closed_lag_s), hosts=hosts)
     model = Model(events=Counter() if events is None else events)
     hooks = Hooks(model.events)
     if SCHEMA in mix.clients or COLUMNS in mix.clients:
