@@ -7,7 +7,7 @@ STAMP := $(VENV)/.installed
 # If set, every node process would compile all of dsdb at its start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo docs test test-long lint platforms oldest model sim sim-many mutants differential scripts lives regress applications bench everyday crash chaos failover ranges ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
+.PHONY: setup demo docs test test-long lint platforms oldest model sim sim-many mutants differential scripts lives regress applications bench everyday crash chaos failover ranges nodes limits ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
 
 setup: $(STAMP)
 
@@ -99,6 +99,16 @@ chaos: $(STAMP)
 # make ranges [RANGES=10000]: the cost of very many ranges
 ranges: $(STAMP)
 	$(BIN)/python -m bench.ranges $(if $(RANGES),--ranges $(RANGES))
+
+# make nodes [NODES=9]: a larger cluster beside three nodes
+nodes: $(STAMP)
+	$(BIN)/python -m bench.limits.nodes $(if $(NODES),--nodes $(NODES))
+
+# make limits: the costs of the oracle, the coordinator and the catalogue
+limits: $(STAMP)
+	$(BIN)/python -m bench.limits.oracle
+	$(BIN)/python -m bench.limits.coordinator
+	$(BIN)/python -m bench.limits.catalogue
 
 # make ingest [ROWS=6001215] [SOURCE=arrow] [SHUFFLED=1] [ROUNDS=3] [PEERS=duckdb,postgres|none] [MEMORY_LIMIT=400]: bulk load
 ingest: $(VENV)/.installed-bench

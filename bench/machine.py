@@ -9,6 +9,7 @@ The kernel counts in ticks of 10 ms, so figures over less than a second are coar
 import contextlib
 import multiprocessing
 import os
+import time
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
@@ -104,6 +105,11 @@ def _read_process(pid: int) -> ProcessTimes | None:
         cpu_s=(user + system) / _TICKS_PER_S,
         waited_cpu_s=(waited_user + waited_system) / _TICKS_PER_S,
     )
+
+
+def precise_cpu_s(pid: int) -> float:
+    """Return the CPU time of another process, with all its threads, in nanosecond precision."""
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 def other_load(before: MachineState, after: MachineState, elapsed_s: float) -> OtherLoad:

@@ -97,13 +97,13 @@ def markdown(figures: dict[str, Figure]) -> str:
     return "\n".join(lines)
 
 
-def with_table(text: str, table: str) -> str:
-    """Return the page's text with a table between the two markers.  Raises ValueError if a marker is missing."""
-    before, begin, rest = text.partition(BEGIN)
-    _, end, after = rest.partition(END)
+def with_table(text: str, table: str, markers: tuple[str, str] = (BEGIN, END)) -> str:
+    """Return the page's text with a table between two markers.  Raises ValueError if a marker is missing."""
+    before, begin, rest = text.partition(markers[0])
+    _, end, after = rest.partition(markers[1])
     if not begin or not end:
-        raise ValueError(f"the page lacks the markers {BEGIN} and {END}")
-    return f"{before}{BEGIN}\n\n{table}\n\n{END}{after}"
+        raise ValueError(f"the page lacks the markers {' and '.join(markers)}")
+    return f"{before}{begin}\n\n{table}\n\n{end}{after}"
 
 
 @click.command()

@@ -18,6 +18,7 @@ import msgspec
 
 import dsdb
 from bench.ledger import client, counted_node
+from bench.machine import precise_cpu_s
 from dsdb.cli.processes import NodeProcess
 from dsdb.driver.connection import Connection
 
@@ -123,12 +124,13 @@ class Contender:
         """Run one kind of statement for some time.  is_counted: count system calls, too, which costs some time."""
         assert self._client is not None
         watchers = {node.pid: _SystemCalls(node.pid) for node in self._nodes} if is_counted else {}
-        counts, cpu = {node.pid: self._read_counts(node) for node in self._nodes}, {node.pid: _cpu_s(node.pid) for node in self._nodes}
+        counts = {node.pid: self._read_counts(node) for node in self._nodes}
+        cpu = {node.pid: precise_cpu_s(node.pid) for node in self._nodes}
         report = self._order(work, seconds)
         each = 1 / report["statements"]
         found: dict[str, dict[str, float]] = {}
         cpu_us = {"client": report["cpu_s"] * 1e6 * each}
-        spent = {node.pid: _cpu_s(node.pid) - cpu[node.pid] for node in self._nodes}
+        spent = {node.pid: precise_cpu_s(node.pid) - cpu[node.pid] for node in self._nodes}
         for node in self._nodes:
             station = self.station_of(node)
             # Two followers count as one station: the sum of both.
@@ -181,8 +183,3 @@ class _SystemCalls:
         self._perf.send_signal(signal.SIGINT)
         found = self._perf.communicate()[1].partition(",")[0]
         return int(found) if found.isdecimal() else 0
-
-
-def _cpu_s(pid: int) -> float:
-    """Return the processor time of another process, with all its threads, in nanosecond precision."""
-    return time.clock_gettime(~pid << 3 | 2)
