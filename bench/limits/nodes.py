@@ -1,6 +1,6 @@
 """`make nodes`: what changes between three nodes and nine?
 
-    3 nodes: costs ─ grow ─▶ 9 nodes: costs, faults ─ decommission ─▶ 3 nodes: faults
+    3 nodes ─ grow ─▶ 9 nodes: costs, faults ─ decommission ─▶ 3 nodes: costs, faults
 
 The nodes stand in three zones.  Clients make transfers (`logged_bank`) during all steps but the costs.
 
@@ -111,10 +111,8 @@ class Run:
             moves, began = self._moves(), time.monotonic()
             self.cluster.add(nodes - len(self.cluster.nodes))
             replicas, leases = self._wait_even()
-            return {
-                "growing or shrinking to this size": self._describe_moves(began, moves),
-                "replicas and leases of a node": f"{min(replicas)} to {max(replicas)}, {min(leases)} to {max(leases)}",
-            }
+            click.echo(f"  {min(replicas)} to {max(replicas)} replicas and {min(leases)} to {max(leases)} leases a node")
+            return {"growing or shrinking to this size": self._describe_moves(began, moves)}
 
     def shrink(self) -> Column:
         """Decommission the oldest nodes, which have the system range, and leave one in each zone."""
@@ -219,15 +217,12 @@ def measure(run: Run, nodes: int, only: str | None) -> dict[str, Column]:
     few: Column = {}
     many: Column = {}
     run.found()
-    if only != "faults":
-        few |= _told(run.costs(), run)
-    many |= _told(run.grow(nodes), run)
-    if only != "faults":
-        many |= _told(run.costs(), run)
-    if only != "costs":
-        many |= _told(run.faults(), run)
-        few |= _told(run.shrink(), run)
-        few |= _told(run.faults(), run)
+    for column, resize in ((many, lambda: run.grow(nodes)), (few, run.shrink)):
+        column |= _told(resize(), run)
+        if only != "faults":
+            column |= _told(run.costs(), run)
+        if only != "costs":
+            column |= _told(run.faults(), run)
     return {f"{len(ZONES)} nodes": few, f"{nodes} nodes": many}
 
 
