@@ -34,8 +34,9 @@ NODES, RANGES, ACCOUNTS = 9, 36, 36_000
 STATEMENTS = 720
 """Reads in a measurement.  Dearer statements run less often."""
 SETTLE_S, IDLE_S = 3.0, 4.0
-UNEVEN_MAX, UNEVEN_PART = 2, 0.1
-"""Nodes are even if their numbers of replicas, and of leases, differ by at most so many, plus this part of the mean."""
+UNEVEN_MAX, UNEVEN_PART = 3, 0.1
+"""Nodes are even if their numbers of replicas, and of leases, differ by at most so many, plus this part of the mean.  A
+lease can only move to a replica, and that of the system range does not move."""
 DEAD_AFTER = "10s"
 """While nodes are decommissioned.  Otherwise those that were just restarted would get no replicas for a minute."""
 PATIENCE_S = 300.0
