@@ -1,5 +1,9 @@
 """Errors of the storage layer.  All of them derive from StorageError."""
 
+import errno
+
+_NO_ROOM = {errno.ENOSPC: "No space left on device", errno.EDQUOT: "Disk quota exceeded"}
+
 
 class StorageError(Exception):
     """Base class of storage errors."""
@@ -51,3 +55,11 @@ class ValueRangeError(StorageError):
 
 class TimeRangeError(ValueRangeError):
     """A date, a time or an interval is outside the range of its kind."""
+
+
+def full_disk_reason(error: BaseException) -> str | None:
+    """Return the system's words if an error says that a disk has no room, else None.  Libraries have them somewhere in longer texts."""
+    for number, words in _NO_ROOM.items():
+        if (isinstance(error, OSError) and error.errno == number) or words in str(error):
+            return words
+    return _NO_ROOM[errno.ENOSPC] if isinstance(error, DiskFullError) else None

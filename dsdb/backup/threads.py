@@ -18,7 +18,14 @@ import trio
 
 from dsdb.driver.errors import DatabaseError
 from dsdb.driver.files.locations import unreachable
-from dsdb.sql.errors import DataCorruptedError, FeatureNotSupportedError, InsufficientPrivilegeError, InvalidDataError, SqlError
+from dsdb.sql.errors import (
+    DataCorruptedError,
+    DiskFullError,
+    FeatureNotSupportedError,
+    InsufficientPrivilegeError,
+    InvalidDataError,
+    SqlError,
+)
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -74,6 +81,6 @@ async def in_thread(work: Callable[P, T], *arguments: P.args, **options: P.kwarg
 
 def to_sql_error(error: DatabaseError) -> SqlError:
     """Return the SQL error for a file that cannot be read or written."""
-    kinds = (UndefinedFileError, InsufficientPrivilegeError, FeatureNotSupportedError, InvalidDataError)
+    kinds = (UndefinedFileError, InsufficientPrivilegeError, FeatureNotSupportedError, InvalidDataError, DiskFullError)
     kind = next((kind for kind in kinds if kind.sqlstate == error.sqlstate), FileAccessError)
     return kind(error.message, detail=error.detail, hint=error.hint)

@@ -41,6 +41,7 @@ from dsdb.sql.plurals import counted
 from dsdb.sql.scanner import MASKED_NAME, MASKED_STRING, masked, written
 from dsdb.sql.types.sql_type import TEXT
 from dsdb.sql.types.styles.formats import Formats
+from dsdb.storage.errors import full_disk_reason
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -283,9 +284,17 @@ def _detected_options(connection: CopyConnection, sql: str, copy: CopyText, file
 @contextlib.contextmanager
 def _spooled(pipe: IO[bytes] | IO[str]) -> Iterator[tuple[Location, bool]]:
     """Copy STDIN to a temporary file, so that errors can name lines.  Yields the file, and whether STDIN was a text file."""
-    with tempfile.NamedTemporaryFile(prefix="dsdb-copy-") as file:
-        is_text = spool(pipe, file)
-        file.flush()
+    with contextlib.ExitStack() as stack:
+        try:
+            with contextlib.ExitStack() as unfinished:  # closing tries to write again
+                file = unfinished.enter_context(tempfile.NamedTemporaryFile(prefix="dsdb-copy-"))
+                is_text = spool(pipe, file)
+                file.flush()
+                stack.push(unfinished.pop_all())
+        except OSError as error:
+            if full_disk_reason(error) is None:
+                raise  # of the caller's file object
+            raise unreachable(f"a copy of STDIN in {tempfile.gettempdir()}", error) from None
         where = located(file.name)
         yield Location(where.system, where.path, "STDIN"), is_text
 

@@ -4,9 +4,11 @@ Invariants:
 - Only the session's own statements change it, one at a time.
 """
 
+import difflib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
+from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS
 from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA, parse_search_path
 from dsdb.sql.catalog.temporary import NO_OBJECTS
@@ -300,4 +302,9 @@ def is_plain_setting(name: str) -> bool:
 
 
 def _unknown(name: str) -> UndefinedObjectError:
-    return UndefinedObjectError(f'unrecognized configuration parameter "{name}"')
+    # Applications ask for names of their own, which have a dot, in statements that run often.
+    close = [] if "." in name else difflib.get_close_matches(name.lower(), [*SETTINGS, *CLUSTER_SETTINGS], 1, cutoff=0.8)
+    hint = None
+    if close:
+        hint = f'Did you mean "{close[0]}"?' if close[0] in SETTINGS else f"Did you mean CLUSTER SETTING {close[0]}?"
+    return UndefinedObjectError(f'unrecognized configuration parameter "{name}"', hint=hint)

@@ -7,7 +7,13 @@ DROP CHANGEFEED [IF EXISTS] name
 
 import msgspec
 
-from dsdb.sql.parse.word_reader import TableName, Words
+from dsdb.sql.parse.word_reader import TableName, Words, hinting_at
+
+_FORMS = {
+    "CREATE": "CREATE CHANGEFEED name FOR TABLE name INTO 'path or URL' [WITH (option 'value', ...)]",
+    "ALTER": "ALTER CHANGEFEED name { PAUSE | RESUME | SET (option 'value', ...) | INTO 'path or URL' }",
+    "DROP": "DROP CHANGEFEED [IF EXISTS] name",
+}
 
 
 class CreateFeedStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -40,17 +46,18 @@ FeedStatement = CreateFeedStatement | AlterFeedStatement | DropFeedStatement
 
 def parse_feed(words: Words, verb: str) -> FeedStatement | None:
     """Parse one of these statements.  Return None if the words are another statement.  Raises SqlSyntaxError."""
-    if verb not in ("CREATE", "ALTER", "DROP") or not words.take("CHANGEFEED"):
+    if verb not in _FORMS or not words.take("CHANGEFEED"):
         return None
     found: FeedStatement
-    if verb == "CREATE":
-        found = _create(words)
-    elif verb == "ALTER":
-        found = _alter(words)
-    else:
-        if_exists = words.take("IF", "EXISTS")
-        found = DropFeedStatement(name=words.word(), if_exists=if_exists)
-    words.end()
+    with hinting_at(_FORMS[verb]):
+        if verb == "CREATE":
+            found = _create(words)
+        elif verb == "ALTER":
+            found = _alter(words)
+        else:
+            if_exists = words.take("IF", "EXISTS")
+            found = DropFeedStatement(name=words.word(), if_exists=if_exists)
+        words.end()
     return found
 
 

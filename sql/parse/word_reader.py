@@ -1,7 +1,8 @@
 """A cursor over tokens, with which dsdb's own statements are parsed, and the syntax errors of all statements."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from typing import TypeAlias
 
 from sqlglot.tokenizer_core import Token, TokenType
@@ -31,6 +32,16 @@ def syntax_error(token: Token, detail: str | None = None) -> SqlSyntaxError:
     is_marked = token.token_type is not TokenType.STRING and len(token.text) > token.end + 1 - token.start
     text = token.text.removeprefix(NAME_MARK) if is_marked else token.text
     return SqlSyntaxError(f'syntax error at or near "{without_passwords(text)}"', detail=detail, position=token.start + 1)
+
+
+@contextmanager
+def hinting_at(syntax: str) -> Iterator[None]:
+    """Add the form of a statement to the syntax errors of a block.  For dsdb's own statements, whose words users may not know."""
+    try:
+        yield
+    except SqlSyntaxError as error:
+        error.hint = error.hint or f"Write {syntax}."
+        raise
 
 
 _BEGINS_NAME = re.compile(r"[^\W\d]")

@@ -34,6 +34,16 @@ class Folder:
             raise unreachable(where.name, error) from None
         return {each.base_name: each.size for each in sorted(found, key=lambda each: each.base_name)}
 
+    def is_missing(self) -> bool:
+        """Tell whether it does not exist.  In an object store, which has no directories, it is only empty."""
+        from pyarrow import fs
+
+        where = located(self._name)
+        try:
+            return not where.is_object and where.system.get_file_info(where.path).type is fs.FileType.NotFound
+        except OSError as error:
+            raise unreachable(where.name, error) from None
+
     def file(self, name: str) -> Location:
         """Return a file of the directory, which need not exist."""
         return located(inside(self._name, name))

@@ -21,6 +21,7 @@ import msgspec
 
 from dsdb.driver.errors import DatabaseError, NotSupportedError, OperationalError
 from dsdb.sql.hidden_passwords import without_passwords
+from dsdb.storage.errors import full_disk_reason
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -50,6 +51,7 @@ _KEYS_HINT = (
     "Google's from GOOGLE_APPLICATION_CREDENTIALS, or gs://anonymous@bucket/…"
 )
 _HADOOP_HINT = "Install Java and Hadoop's client, and set JAVA_HOME, HADOOP_HOME and CLASSPATH: pyarrow's documentation has them."
+_SPACE_HINT = "Free some space on that disk, or choose another place, and repeat the statement."
 _ENDPOINT_HINT = "Another server than the provider's is named in the URL: ?endpoint_override=host:port&scheme=http"
 
 
@@ -118,6 +120,8 @@ def unreachable(name: str, error: Exception) -> DatabaseError:
 def known_fault(name: str, error: Exception) -> DatabaseError | None:
     """Return an error that explains a common problem with a file's location; None for other problems."""
     text = str(error)
+    if (reason := full_disk_reason(error)) is not None:
+        return OperationalError(f"could not write {name}: {reason}", sqlstate="53100", hint=_SPACE_HINT)
     if "libjvm" in text or "libhdfs" in text:
         what = "HDFS is read and written by Hadoop's own library, which is not found here"
         return NotSupportedError(f"{name}: {what} ({_first_line(error)})", sqlstate="0A000", hint=_HADOOP_HINT)

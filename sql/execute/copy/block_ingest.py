@@ -25,7 +25,8 @@ import numpy.typing as npt
 import pyarrow as pa
 import trio
 
-from dsdb.sql.errors import DiskFullError, SqlError
+from dsdb.sql.errors import SqlError
+from dsdb.sql.errors.files import temporary_file_error
 from dsdb.sql.execute.copy.ordered_rows import Ordered, add_run, in_order, of_span
 from dsdb.sql.execute.copy.sorted_runs import Runs
 from dsdb.sql.execute.dml import bulk_limits
@@ -179,7 +180,7 @@ class BlockIngest:
         try:
             return await self._in_thread(work)
         except OSError as error:
-            raise DiskFullError(f"rows in no order could not wait in a file until all have come: {error}") from error
+            raise temporary_file_error("for sorting rows", error) from error
 
     def close(self) -> None:
         """Close the file of runs, if there is one."""

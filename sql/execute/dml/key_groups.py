@@ -18,7 +18,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import trio
 
-from dsdb.sql.errors import DiskFullError
+from dsdb.sql.errors.files import temporary_file_error
 from dsdb.sql.execute.copy.ordered_rows import PIECE_ROWS
 from dsdb.sql.execute.copy.sorted_runs import Runs, Span
 from dsdb.sql.execute.dml import bulk_limits
@@ -132,4 +132,4 @@ async def _file_work(work: Callable[..., T], *arguments: object) -> T:
     try:
         return await run_in_thread(work, *arguments)
     except OSError as error:
-        raise DiskFullError(f"rows could not wait in a file until all are sorted: {error}") from error
+        raise temporary_file_error("for sorting rows", error) from error

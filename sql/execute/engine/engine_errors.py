@@ -12,6 +12,7 @@ from collections.abc import Callable
 import duckdb
 
 from dsdb.sql import errors
+from dsdb.sql.errors.files import temporary_file_error
 from dsdb.sql.functions.aggregates.window_errors import FrameOffsetError, NtileError
 from dsdb.sql.memory_budget import MORE_MEMORY
 
@@ -172,7 +173,7 @@ def sql_error(error: duckdb.Error, sql: str) -> Exception:
             return errors.OutOfMemoryError("the query needs more memory and spill space than its node allows", hint=MORE_MEMORY)
         return errors.OutOfMemoryError("the query needs more memory than its node allows", hint=MORE_MEMORY)
     if isinstance(error, duckdb.IOException):
-        return errors.DiskFullError(f"the query could not spill to disk: {message}")
+        return temporary_file_error("for the rows of a query", error)
     for pattern, make in _RULES:
         found = pattern.search(str(error).partition(": ")[2] or str(error))
         if found is not None:

@@ -20,6 +20,7 @@ import pyarrow as pa
 import trio
 
 from dsdb.sql.errors import DiskFullError, OutOfMemoryError
+from dsdb.sql.errors.files import temporary_file_error
 from dsdb.sql.memory_budget import MORE_MEMORY, Holding, tied
 
 
@@ -123,4 +124,4 @@ class SpoolPart:
 
 
 def _disk_error(error: OSError) -> DiskFullError:
-    return DiskFullError(f"the rows that a query gathers could not wait in a file: {error}")
+    return temporary_file_error("for the rows of a query", error)

@@ -12,12 +12,13 @@ Invariants:
 from collections.abc import Sequence
 
 from dsdb.sql.catalog.code.routines import UNTRUSTED_LANGUAGES, RoutineDescriptor
-from dsdb.sql.errors import InsufficientPrivilegeError
+from dsdb.sql.errors import DiskFullError, InsufficientPrivilegeError
 from dsdb.sql.errors.python import InsufficientResourcesError
 from dsdb.sql.execute.python.pool import CREATE_AGAIN
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.functions.python.sources import digest_of
+from dsdb.storage.errors import full_disk_reason
 
 
 def check_author(language: str, execution: Execution) -> None:
@@ -32,14 +33,15 @@ def check_author(language: str, execution: Execution) -> None:
 
 
 async def trust(routine: RoutineDescriptor, execution: Execution) -> None:
-    """Let the node run a routine that a statement creates.  Raises InsufficientPrivilegeError, InsufficientResourcesError."""
+    """Let the node run a routine that a statement creates.  Raises SqlErrors."""
     check_author(routine.language, execution)
     trusted = execution.services.python.trusted
     if trusted is not None and routine.language in UNTRUSTED_LANGUAGES:
         try:
             await trusted.add(digest_of(routine))
         except OSError as error:
-            raise InsufficientResourcesError(f"the node cannot write its list of trusted functions: {error}") from None
+            kind = InsufficientResourcesError if full_disk_reason(error) is None else DiskFullError
+            raise kind(f"the node cannot write its list of trusted functions: {error.strerror or error}") from None
 
 
 def check_restored(routines: Sequence[RoutineDescriptor], execution: Execution) -> list[Notice]:

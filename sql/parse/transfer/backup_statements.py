@@ -16,7 +16,7 @@ import msgspec
 
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.parse.transaction_statements import parse_as_of
-from dsdb.sql.parse.word_reader import TableName, Words
+from dsdb.sql.parse.word_reader import TableName, Words, hinting_at
 
 
 class BackupStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -73,21 +73,29 @@ class RestoreStep(msgspec.Struct, frozen=True, kw_only=True):
 BackupRequest = BackupStatement | RestoreStatement | InspectBackupStatement | ListBackupsStatement
 BackupCommand = BackupRequest | RestoreStep
 BACKUP_VERBS = frozenset({"BACKUP", "CHECK", "RESTORE", "SHOW"})
+SUBJECT, KEY = "[CLUSTER | DATABASE name | TABLE name, ...]", "[WITH (key_file = 'path')]"
+"""Parts of the statements, for hints."""
 
 
 def parse_backup(words: Words, verb: str) -> BackupCommand | None:
     """Parse one of these statements.  Return None if the words are another statement.  Raises SqlSyntaxError."""
     if verb == "SHOW" and words.take("BACKUPS", "IN"):
-        return ListBackupsStatement(place=words.string(), key_file=key_file_at_end(words))
+        with hinting_at("SHOW BACKUPS IN 'directory or URL'"):
+            return ListBackupsStatement(place=words.string(), key_file=key_file_at_end(words))
     if verb in ("SHOW", "CHECK"):
         if verb == "SHOW" and not (words.peek() == "BACKUP" and words.after(1)):
             return None
         words.expect("BACKUP")
         words.take("FROM")
-        is_latest = _is_latest(words)
-        place = words.string()
-        return InspectBackupStatement(place=place, reads_files=verb == "CHECK", is_latest=is_latest, key_file=key_file_at_end(words))
-    return _backup(words) if verb == "BACKUP" else _restore(words)
+        with hinting_at(f"{verb} BACKUP [LATEST IN] 'directory or URL'"):
+            is_latest = _is_latest(words)
+            place = words.string()
+            return InspectBackupStatement(place=place, reads_files=verb == "CHECK", is_latest=is_latest, key_file=key_file_at_end(words))
+    if verb == "BACKUP":
+        with hinting_at(f"BACKUP {SUBJECT} INTO 'directory or URL' [INCREMENTAL | AS OF SYSTEM TIME time] {KEY}"):
+            return _backup(words)
+    with hinting_at(f"RESTORE {SUBJECT} FROM [LATEST IN] 'directory or URL' [AS OF SYSTEM TIME time] [INTO name] {KEY}"):
+        return _restore(words)
 
 
 def _backup(words: Words) -> BackupStatement:

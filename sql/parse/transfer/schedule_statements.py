@@ -10,8 +10,8 @@ import enum
 
 import msgspec
 
-from dsdb.sql.parse.transfer.backup_statements import BackupStatement, key_file_at_end, parse_subject
-from dsdb.sql.parse.word_reader import Words
+from dsdb.sql.parse.transfer.backup_statements import KEY, SUBJECT, BackupStatement, key_file_at_end, parse_subject
+from dsdb.sql.parse.word_reader import Words, hinting_at
 
 
 class CreateScheduleStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -58,7 +58,8 @@ def parse_schedule(words: Words, verb: str) -> ScheduleStatement | None:
         words.end()
         return ShowSchedulesStatement()
     if verb == "CREATE":
-        return _create(words)
+        with hinting_at(f"CREATE SCHEDULE name FOR BACKUP {SUBJECT} INTO 'place' RECURRING 'crontab' [FULL BACKUP 'crontab'] {KEY}"):
+            return _create(words)
     if_exists = words.take("IF", "EXISTS")
     name = words.word()
     if verb == "ALTER":
