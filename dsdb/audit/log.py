@@ -29,6 +29,12 @@ _TAIL_BYTES = 1 << 20
 """More than the longest line."""
 
 
+def files_in(directory: Path) -> list[Path]:
+    """Return the files of a node's log, the oldest first."""
+    names = [*(f"audit.{number}.log" for number in range(FILES - 1, 0, -1)), "audit.log"]
+    return [directory / name for name in names if (directory / name).exists()]
+
+
 class AuditLog:
     """One node's log.  directory: None for a node in memory, which only keeps the newest events."""
 

@@ -3,7 +3,7 @@
 check [URL]      compare replicas, and indexes with tables: SHOW CONSISTENCY FROM STRUCTURE, FROM RANGE n for each range, FROM INDEXES
 recover [URL]    bring back ranges that lost their quorum for good (`recover`)
 salvage --store  save what is readable of a stopped, damaged store (`salvage`)
-audit FILE …     check the chain of an audit log
+audit FILE …     check the chain of an audit log, or with --store those of all processes
 zip FILE         collect the state of the cluster for others to look at (`debug_zip`)
 """
 

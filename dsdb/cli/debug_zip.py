@@ -1,7 +1,7 @@
 """`dsdb debug zip FILE`: collects what somebody needs to look into a problem of a cluster.
 
     versions.txt, settings.csv, system/*.csv       from any node of the URL
-    logs/*                                         of the store directories that --store names
+    logs/*                                         of the store directories that --store names, with all their processes
 
 Invariants:
 - Without --with-data the file has no statements, parameters, keys or other values of rows.
@@ -17,8 +17,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from dsdb.cli.key_options import key_options, named_key
 from dsdb.cli.operator_session import EXIT_NO_ANSWER, EXIT_REFUSED, url_options
-from dsdb.storage.encryption.encrypted_store import FILES
+from dsdb.cli.store_files import process_directories
+from dsdb.storage.errors import StorageError
 
 if TYPE_CHECKING:
     from dsdb.driver.connection import Connection
@@ -33,7 +35,8 @@ LOGS = "dsdb.log*"
 @url_options
 @click.option("--store", "stores", multiple=True, type=click.Path(exists=True, file_okay=False, path_type=Path), help="Adds its logs.")
 @click.option("--with-data", is_flag=True, help="Also statements, keys and statistics, which contain values of rows.")
-def zip_command(file: Path, url: str, stores: tuple[Path, ...], with_data: bool) -> None:
+@key_options("", "File with the key of these stores, if they are encrypted and their nodes do not run.")
+def zip_command(file: Path, url: str, stores: tuple[Path, ...], with_data: bool, key_file: Path | None, key_command: str | None) -> None:
     """Write the state of a cluster to a zip FILE, for those who look into a problem.
 
     Logs lie in the directories of the stores: name those of this machine by --store.  Logs can quote statements.
@@ -41,6 +44,7 @@ def zip_command(file: Path, url: str, stores: tuple[Path, ...], with_data: bool)
     import dsdb
     from dsdb.driver.errors import Error
 
+    key = named_key(key_file, key_command)
     if file.exists():
         click.echo(f"{file} exists already", err=True)
         sys.exit(EXIT_REFUSED)
@@ -57,11 +61,15 @@ def zip_command(file: Path, url: str, stores: tuple[Path, ...], with_data: bool)
         except Error as error:
             failures.append(f"{url.rpartition('@')[2]}: {error}")
         for number, store in enumerate(stores, start=1):
-            logs = sorted((*store.glob(LOGS), *store.glob(f"{FILES}/{LOGS}")))
-            if not logs:
-                failures.append(f"{store} has no logs, or is encrypted and its node does not run")
-            for log in logs:
-                out.write(log, f"logs/{number}-{store.name}/{log.name}")
+            try:
+                with process_directories(store, key, may_run=True) as directories:
+                    logs = [log for directory in directories.values() for log in sorted(directory.glob(LOGS))]
+                    for log in logs:
+                        out.write(log, f"logs/{number}-{store.name}/{log.relative_to(directories[1]).as_posix()}")
+                if not logs:
+                    failures.append(f"{store} has no logs")
+            except (StorageError, OSError) as error:
+                failures.append(str(error))
         is_empty = not out.namelist()
         if failures:
             out.writestr("errors.txt", "\n".join(failures) + "\n")

@@ -35,6 +35,14 @@ def key_source(file: Path | None, command: str | None, prefix: str = "") -> KeyS
     return None if file is None and command is None else KeySource(file, command)
 
 
+def named_key(file: Path | None, command: str | None) -> KeySource | None:
+    """Do the same for a command with one key.  Raises click.UsageError."""
+    try:
+        return key_source(file, command)
+    except ValueError as error:
+        raise click.UsageError(str(error)) from error
+
+
 @click.command("rotate-key")
 @click.option("--store", required=True, type=click.Path(path_type=Path, file_okay=False, exists=True), help="Data directory.")
 @key_options("", "The present key of the store.")

@@ -3,20 +3,19 @@
 copy the readable data into a new engine ─▶ tell what is lost ─▶ ask ─▶ exchange the engines, and keep the damaged one
 """
 
-import contextlib
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
-from dsdb.cli.key_options import key_options, key_source
+from dsdb.cli.key_options import key_options, named_key
 from dsdb.cli.operator_session import print_table
+from dsdb.cli.store_files import process_directories
 
 if TYPE_CHECKING:
     from dsdb.sql.catalog.descriptors import TableDescriptor
-    from dsdb.storage.encryption.secret_key import KeySource
     from dsdb.storage.engine.port import Engine
     from dsdb.storage.keys import Span
     from dsdb.store.maintenance.salvage import SalvagedRange
@@ -24,6 +23,7 @@ if TYPE_CHECKING:
 
 @click.command("salvage")
 @click.option("--store", required=True, type=click.Path(path_type=Path, file_okay=False, exists=True), help="Data directory.")
+@click.option("--process", type=click.IntRange(min=1), metavar="N", help="Only this one of the store's processes; default: each in turn.")
 @click.option(
     "--accept",
     type=int,
@@ -33,7 +33,9 @@ if TYPE_CHECKING:
 )
 @click.option("--yes", is_flag=True, help="Do not ask: go on without the rows that cannot be read.")
 @key_options("", "File with the key of this store, if it is encrypted.")
-def salvage_command(store: Path, accept: Sequence[int], yes: bool, key_file: Path | None, key_command: str | None) -> None:
+def salvage_command(
+    store: Path, process: int | None, accept: Sequence[int], yes: bool, key_file: Path | None, key_command: str | None
+) -> None:
     """Save what is readable of a damaged store, whose node must be stopped.
 
     This copies the store, so it needs as much free space.  It lists the rows that are lost, and changes nothing before you agree.  The
@@ -53,32 +55,23 @@ def salvage_command(store: Path, accept: Sequence[int], yes: bool, key_file: Pat
             raise click.ClickException("nothing was changed")
         return True
 
-    try:
-        key = key_source(key_file, key_command)
-    except ValueError as error:
-        raise click.UsageError(str(error)) from error
     # The new files hold rows, so only the node's user may read them.
     os.umask(0o077)
+    is_changed = False
     try:
-        with _files_of(store, key) as directory:
-            kept = replace_engine(directory, fill)
+        with process_directories(store, named_key(key_file, key_command), may_run=False) as directories:
+            if process is not None and process not in directories:
+                raise click.ClickException(f"the store {store} has no process {process}")
+            for number in directories if process is None else [process]:
+                if len(directories) > 1:
+                    click.echo(f"Process {number}:")
+                if (kept := replace_engine(directories[number], fill)) is not None:
+                    is_changed = True
+                    click.echo(f"The store is salvaged, and its damaged files are in {kept}.")
     except (StorageError, OSError) as error:
         raise click.ClickException(f"the store {store} cannot be salvaged: {error}") from error
-    if kept is not None:
-        click.echo(f"The store is salvaged, and its damaged files are in {kept}.")
+    if is_changed:
         click.echo("Start the node, run `dsdb debug check`, and REINDEX the tables whose indexes differ.")
-
-
-@contextlib.contextmanager
-def _files_of(store: Path, key: "KeySource | None") -> Iterator[Path]:
-    """Yield the directory with a store's files, readable if it is encrypted."""
-    from dsdb.storage.encryption.encrypted_store import EncryptedStore
-
-    if key is None:
-        yield store
-        return
-    with contextlib.closing(EncryptedStore(store, key)) as encrypted:
-        yield encrypted.files
 
 
 def _show(ranges: "Sequence[SalvagedRange]", engine: "Engine") -> None:

@@ -17,8 +17,9 @@ import signal
 import sys
 import threading
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
-from typing import NoReturn
+from typing import Any, NoReturn
 
 import click
 import msgspec
@@ -43,9 +44,10 @@ from dsdb.node.http.access import checked_origin
 from dsdb.node.node import Node
 from dsdb.node.node_config import DEFAULT_HTTP_PORT, DEFAULT_PORT, QUERY_BYTES, NodeConfig, PythonConfig, StartError
 from dsdb.node.shutdown_notice import describe_shutdown
+from dsdb.node.store_directory import full_disk_at_start
 from dsdb.storage.encryption.encrypted_store import EncryptedStore, check_plain
 from dsdb.storage.encryption.secret_key import KeySource
-from dsdb.storage.errors import DiskError, DiskFullError, OpenFilesError, StorageError
+from dsdb.storage.errors import DiskError, OpenFilesError, StorageError, full_disk_reason
 
 SWITCH_INTERVAL_S = 0.0005
 """How long a thread of the engine or the disk may keep the event loop waiting.  Python's 5 ms would halve the durable writes."""
@@ -67,6 +69,26 @@ _last_duties = contextlib.ExitStack()
 """What the process does when it ends, after it has closed its log."""
 _failing = threading.Lock()
 """Held by the thread that ends the process after an error, so that the error is told once."""
+
+
+class _Mebibytes(click.IntRange):
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        """Check the range, and name the unit if the value is no number."""
+        try:
+            int(value)
+        except ValueError:
+            self.fail(f"{value!r} is not a whole number of MiB, without a unit.", param, ctx)
+        return super().convert(value, param, ctx)
+
+
+class _Seconds(click.FloatRange):
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        """Check the range, and name the unit if the value is no number."""
+        try:
+            float(value)
+        except ValueError:
+            self.fail(f"{value!r} is not a number of seconds, without a unit.", param, ctx)
+        return super().convert(value, param, ctx)
 
 
 def _addresses(text: str | None) -> tuple[Address, ...]:
@@ -143,7 +165,7 @@ def _check_together(config: NodeConfig, key: KeySource | None, *, insecure: bool
 @key_options("", "File with the key of this store, from its first start on: encrypts all that the node writes there.")
 @click.option(
     "--dead-after",
-    type=click.FloatRange(min=1.0),
+    type=_Seconds(min=1.0),
     default=DEAD_AFTER_S,
     show_default=True,
     metavar="SECONDS",
@@ -151,14 +173,14 @@ def _check_together(config: NodeConfig, key: KeySource | None, *, insecure: bool
 )
 @click.option(
     "--cache",
-    type=click.IntRange(min=1),
+    type=_Mebibytes(min=1),
     default=None,
     metavar="MIB",
     help="Memory for the column cache; default: a sixteenth of the machine's.",
 )
 @click.option(
     "--query-memory",
-    type=click.IntRange(min=64),
+    type=_Mebibytes(min=64),
     default=QUERY_BYTES >> 20,
     show_default=True,
     metavar="MIB",
@@ -166,7 +188,7 @@ def _check_together(config: NodeConfig, key: KeySource | None, *, insecure: bool
 )
 @click.option(
     "--stall-limit",
-    type=click.FloatRange(min=0.0),
+    type=_Seconds(min=0.0),
     default=STALL_LIMIT_S,
     show_default=True,
     metavar="SECONDS",
@@ -190,7 +212,7 @@ def _check_together(config: NodeConfig, key: KeySource | None, *, insecure: bool
 )
 @click.option(
     "--python-timeout",
-    type=click.FloatRange(min=0.1, max=86_400),
+    type=_Seconds(min=0.1, max=86_400),
     default=PythonConfig().timeout_s,
     show_default=True,
     metavar="SECONDS",
@@ -198,7 +220,7 @@ def _check_together(config: NodeConfig, key: KeySource | None, *, insecure: bool
 )
 @click.option(
     "--python-memory",
-    type=click.IntRange(min=256, max=1 << 30),
+    type=_Mebibytes(min=256, max=1 << 30),
     default=PythonConfig().memory_bytes >> 20,
     show_default=True,
     metavar="MIB",
@@ -280,7 +302,7 @@ def _run_machine(settings: ProcessSettings, wanted: str | None) -> NoReturn:
     else:
         log.addHandler(logging.NullHandler())
     try:
-        supervisor = Supervisor(settings, count, lambda address, first: _announce(config, address, first, is_logged=False))
+        supervisor = Supervisor(settings, count, partial(_announce, config, is_logged=False))
         _leave(trio.run(supervisor.run, [signal.Signals[name] for name in _ending_signals(config)]))
     except BaseException as error:  # the root of the process
         _fail(error)
@@ -315,7 +337,7 @@ def _with_readable_store(config: NodeConfig, key: KeySource | None) -> NodeConfi
             return config
         store = EncryptedStore(config.store, key)
     except (StorageError, OSError) as error:
-        click.echo(f"dsdb: {error}.", err=True)
+        click.echo(f"dsdb: {full_disk_at_start(config.store, error) or f'{error}.'}", err=True)
         sys.exit(1)
     _last_duties.callback(_hide, store)
     return msgspec.structs.replace(config, store=store.files)
@@ -377,8 +399,8 @@ def _disk_trouble(error: BaseException) -> str | None:
         return next(filter(None, map(_disk_trouble, error.exceptions)), None)
     if isinstance(error, OpenFilesError):
         return f"the node stops, because {error}"
-    if isinstance(error, DiskFullError):
-        return f"the node stops, because its disk is full: {error}. Make room, then start the node again."
+    if isinstance(error, StorageError | OSError) and (reason := full_disk_reason(error)) is not None:
+        return f"the node stops, because its disk is full ({reason}). Free some space or enlarge the disk, then start the node again."
     if isinstance(error, DiskError):
         return (
             f"the node stops, because its disk failed: {error}. Check the disk and its file system (dmesg, df), then start the node again. "
@@ -405,7 +427,7 @@ def _leave_after(seconds: float) -> None:
 
 async def _serve(config: NodeConfig, watchdog: Watchdog, member: Member | None) -> None:
     poller = install_poller()
-    node = Node(config, listener=member)
+    node = Node(config, listener=member, http_listener=None if member is None else member.http)
     if member is not None:
         node.after_drain = member.wait_others_drained
         if poller is not None:
@@ -425,21 +447,21 @@ async def _serve(config: NodeConfig, watchdog: Watchdog, member: Member | None) 
         nursery.start_soon(release_after_growth)
         gc.enable()
         if member is None:
-            _announce(config, node.address, Serves(node.node_id, node.has_founded, node.http_address), is_logged=True)
+            _announce(config, node.address, node.http_address, Serves(node.node_id, node.has_founded), is_logged=True)
         else:
             nursery.start_soon(member.report_state, node)
         await node.ended.wait()
         nursery.cancel_scope.cancel()
 
 
-def _announce(config: NodeConfig, address: Address, node: Serves, *, is_logged: bool) -> None:
+def _announce(config: NodeConfig, address: Address, http: Address | None, node: Serves, *, is_logged: bool) -> None:
     where = "in memory" if config.store is None else f"in {config.store}"
     tell(f"node {node.node_id} serves at {address}, data {where}", is_logged=is_logged)
     if node.has_founded:
         tell("this is the first node of a new cluster; --join would add it to another one")
-    if node.http is not None:
+    if http is not None:
         scheme = "http" if config.certs_dir is None else "https"
-        tell(f"console, metrics and health at {scheme}://{node.http}/", is_logged=False)
+        tell(f"console, metrics and health at {scheme}://{http}/", is_logged=False)
 
 
 def _ending_signals(config: NodeConfig) -> Sequence[str]:

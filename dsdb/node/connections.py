@@ -8,7 +8,8 @@ Invariants:
 - A node with certificates requires TLS.  A session runs as the user whom the certificate names, or who gives a password.  Only nodes may
   call node RPC.
 - PostgreSQL's clients ask for TLS in plain text first.  The node answers, and then expects a TLS handshake as from others.
-- A refused client gets the reason in its own protocol, and the node logs it.
+- A refused client gets the reason in its own protocol.  The node logs it once in REFUSAL_LOG_S for each host and reason, because a refused
+  node keeps trying.
 - At most OPENINGS_MAX connections may still owe their first bytes.  One more closes the oldest, so silent clients never block others.
 """
 
@@ -27,12 +28,16 @@ from dsdb.protocol.postgres.messages import (
     POSTGRES_GSS,
     POSTGRES_TLS,
     REFUSES_ENCRYPTION,
+    error_response,
     is_cancel_request,
     is_postgres,
 )
 from dsdb.rpc import RpcServer
 from dsdb.rpc.frames import RPC_MAGIC
+from dsdb.session.limits import SessionLimits
+from dsdb.session.link import send_last
 from dsdb.session.log_ins import Client
+from dsdb.session.native.answer import final_error
 from dsdb.sql.errors import InvalidAuthorizationError, SqlError
 from dsdb.tls.credentials import NodeCredentials
 from dsdb.tls.identity import Identity
@@ -44,6 +49,8 @@ OPENING_S = 10.0
 """Time limit for the first bytes of a connection, including the TLS handshake."""
 OPENINGS_MAX = 256
 """Connections that still owe their first bytes.  A handshake takes some milliseconds, so only stalled clients reach this number."""
+REFUSAL_LOG_S, REFUSAL_LINES_MAX = 60.0, 100
+"""Within so many seconds, the log gets no refusal twice, and at most so many different ones.  The metric counts all."""
 _MAGIC_BYTES = len(RPC_MAGIC)
 _TLS_HANDSHAKE = 0x16
 _PLAIN_TO_TLS = "this node speaks TLS only"
@@ -77,6 +84,8 @@ class ConnectionDispatcher:
         self._openings: dict[trio.CancelScope, None] = {}
         self.refused = 0
         """Connections refused because of a wrong or missing certificate."""
+        self._logged_at: dict[tuple[str, str], float] = {}
+        """When the recent refusals were logged, by host and reason."""
 
     async def accept(self, listener: NodeListener, nursery: trio.Nursery) -> None:
         """Accept connections until cancelled."""
@@ -118,11 +127,8 @@ class ConnectionDispatcher:
             oldest.cancel()
         self._openings[scope] = None
         try:
-            data = await read_magic(stream)
-            while self._credentials is not None and data in (POSTGRES_TLS, POSTGRES_GSS):
-                # Nothing after these 8 bytes has been read, so TLS protects all that follows.
-                await stream.send_all(ACCEPTS_TLS if data == POSTGRES_TLS else REFUSES_ENCRYPTION)
-                data = await read_magic(stream)
+            # Without certificates, the session answers a request for encryption.
+            data = await (read_magic(stream) if self._credentials is None else read_opening(stream, has_tls=True))
             if self._credentials is not None and data[:1] == bytes([_TLS_HANDSHAKE]):
                 assert isinstance(stream, TcpStream), stream
                 context = self._credentials.server()
@@ -195,7 +201,30 @@ class ConnectionDispatcher:
 
     def _log_refusal(self, stream: NodeStream, reason: str) -> None:
         self.refused += 1
-        log.warning("a connection from %s is refused: %s", _peer_of(stream), reason)
+        peer, now = _peer_of(stream), trio.current_time()
+        self._logged_at = {refusal: at for refusal, at in self._logged_at.items() if now - at < REFUSAL_LOG_S}
+        refusal = peer.rpartition(":")[0], reason
+        if refusal not in self._logged_at and len(self._logged_at) < REFUSAL_LINES_MAX:
+            self._logged_at[refusal] = now
+            log.warning("a connection from %s is refused: %s", peer, reason)
+
+
+async def refuse_client(stream: NodeStream, error: SqlError, first_bytes: bytes) -> None:
+    """Send a client that gets no session an error in its protocol."""
+    await send_last(stream, error_response(error, is_fatal=True) if is_postgres(first_bytes) else final_error(error), SessionLimits())
+
+
+async def read_opening(stream: NodeStream, first_bytes: bytes = b"", *, has_tls: bool) -> bytes:
+    """Answer the requests for encryption with which PostgreSQL's clients begin, and return the magic that follows.
+
+    These clients show no error that answers such a request.  first_bytes: a magic that the caller has read.
+    """
+    data = first_bytes or await read_magic(stream)
+    while data in (POSTGRES_TLS, POSTGRES_GSS):
+        # Nothing after these 8 bytes has been read, so TLS protects all that follows.
+        await stream.send_all(ACCEPTS_TLS if has_tls and data == POSTGRES_TLS else REFUSES_ENCRYPTION)
+        data = await read_magic(stream)
+    return data
 
 
 async def read_magic(stream: NodeStream) -> bytes:

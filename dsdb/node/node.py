@@ -24,7 +24,7 @@ from dsdb.kv.ids import NodeId, RangeId, StoreId
 from dsdb.kv.requests import TransferLeaseRequest
 from dsdb.node.cluster.founding import WAITS, WaitingNode
 from dsdb.node.cluster.joining import MEET, JoinReply
-from dsdb.node.cluster.machine_metrics import MachineMetrics
+from dsdb.node.cluster.machine_reports import MachineReports
 from dsdb.node.foreground import Foreground
 from dsdb.node.node_config import DRAIN_S, NodeConfig, StartError
 from dsdb.node.opening import OpenStore, open_store
@@ -39,7 +39,7 @@ from dsdb.tls.credentials import NodeCredentials
 from dsdb.tls.errors import CertificateError
 
 if TYPE_CHECKING:
-    from dsdb.node.http.server import HttpServer
+    from dsdb.node.http.server import HttpListener, HttpServer
 
 log = logging.getLogger("dsdb.node")
 
@@ -69,9 +69,11 @@ class Node:
         chance: random.Random | None = None,
         engine: Engine | None = None,
         listener: NodeListener | None = None,
+        http_listener: "HttpListener | None" = None,
     ) -> None:
-        """listener: brings the connections if the node is one of several processes of a machine."""
+        """listener, http_listener: bring the connections if the node is one of several processes of a machine."""
         self._listener = listener
+        self._http_listener = http_listener
         self._config = config
         self._engine = engine
         self._clock = clock or SystemClock()
@@ -85,6 +87,7 @@ class Node:
         self._stop_asked = trio.Event()
         self._misplaced = ""
         self._is_waiting = False
+        self._has_started = False
         self.on_waiting: Callable[[], None] = lambda: None
         """Called when the node begins to wait for `dsdb init`."""
         self.has_founded = False
@@ -212,6 +215,7 @@ class Node:
                 parts.tasks.start_soon(nursery, "connections accepted", partial(parts.dispatcher.accept, listener, nursery))
                 # Scripts take "serves at" for the address of clients.
                 log.info("node %d %s at %s", self.node_id, "serves" if self._listener is None else "has its own port", self.address)
+                self._has_started = True
                 task_status.started()
                 try:
                     await self._stop_asked.wait()
@@ -253,21 +257,24 @@ class Node:
         from dsdb.node.http.server import HttpServer
         from dsdb.node.http.statements import NodeStatements
 
+        machine = None
+        if self._config.processes > 1:
+            machine = MachineReports(self._config.processes, lambda: self.parts, trio.lowlevel.current_trio_token())
+
         def readiness() -> tuple[bool, dict[str, Any]]:
-            is_ready, body = health(self.parts)
+            is_ready, body = health(self.parts) if machine is None else machine.health()
             return is_ready, {**body, "reason": WAITS} if self._is_waiting else body
 
-        measured = NodeMetrics(lambda: metrics(self.parts), lambda: families(self.parts))
         application = HttpApplication(
             readiness,
-            measured if self._listener is None else MachineMetrics(lambda: self.parts, trio.lowlevel.current_trio_token()),
-            liveness=Liveness(trio.lowlevel.current_trio_token(), self._clock, lambda: self.parts is not None).problem,
+            machine or NodeMetrics(lambda: metrics(self.parts), lambda: families(self.parts)),
+            liveness=Liveness(trio.lowlevel.current_trio_token(), self._clock, lambda: self._has_started).problem,
             runner=NodeStatements(lambda: self.parts, trio.lowlevel.current_trio_token()),
             host_names={self._config.http.host, (self._config.advertise or self._config.listen).host, socket.gethostname()},
             origins=self._config.http_origins,
         )
         try:
-            http = HttpServer(self._config.http, application, self._credentials)
+            http = HttpServer(self._http_listener or self._config.http, application, self._credentials)
         except OSError as error:
             raise StartError(f"cannot listen at {self._config.http}: {error.strerror or error}.") from error
         self.http_address = http.address

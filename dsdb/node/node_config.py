@@ -55,6 +55,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """A new store waits without a time limit: until it can join, or until `dsdb init` has it found the cluster."""
     listed_as: Address | None = None
     """The address by which the lists of --join name this node, such as a machine's shared port; None: the advertised one."""
+    processes: int = 1
+    """Number of nodes that run as one machine with this one."""
     locality: tuple[tuple[str, str], ...] = ()
     """Where the node is, as (key, value) pairs from the widest tier to the narrowest."""
     dead_after_s: float = DEAD_AFTER_S

@@ -8,24 +8,31 @@ With --wait-for-init, `cluster.founding` decides between the last two.
 """
 
 import logging
+import os
 import shutil
+import subprocess
+import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+import trio
+
 from dsdb.coordinator.view import PROCESS
 from dsdb.env import Clock, Network
+from dsdb.env.open_files import store_files_max
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import NodeId, StoreId
 from dsdb.node.cluster.founding import peers_of_stranger
 from dsdb.node.cluster.joining import JoinReply, ask_to_join
 from dsdb.node.cluster.node_directory import NodeEntry
 from dsdb.node.node_config import NodeConfig, StartError
-from dsdb.node.store_directory import count_processes, make_engine, open_engine
+from dsdb.node.store_directory import ENGINE, count_processes, full_disk_at_start, make_engine, open_engine
 from dsdb.sql.catalog.catalog_format import FIRST_FORMAT
 from dsdb.storage.engine import Engine
+from dsdb.storage.engine.log_replay import replay_command
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.errors import EncryptionError, StorageError, StoreLockedError
 from dsdb.store.identity import StoreIdentity, read_identity
@@ -63,6 +70,9 @@ async def open_store(
     engine = given
     if config.store is not None and PROCESS not in dict(config.locality) and (count := count_processes(config.store)) > 1:
         raise StartError(f"the store {config.store} has {count} processes, and each holds a part of the data: run it with `dsdb start`.")
+    # The supervisor of several processes answers the probes itself.
+    if engine is None and config.store is not None and config.http is not None and config.processes == 1:
+        await _replay_long_log(config.store)
     with _as_start_errors(config):
         if engine is None:
             engine = MemoryEngine() if config.store is None else open_engine(config.store)
@@ -98,6 +108,21 @@ async def open_store(
     return OpenStore(engine, identity, reply.nodes, reply.system_range, is_founder=False, since=clock.now())
 
 
+async def _replay_long_log(store: Path) -> None:
+    """Have a child process do the slow part of opening a store after a crash, so that the HTTP port answers meanwhile."""
+    if (command := replay_command(store / ENGINE, store_files_max())) is None:
+        return
+    log.info("replaying the write-ahead log of the store")
+    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
+    try:
+        done = await trio.run_process(command, stdin=subprocess.DEVNULL, capture_stderr=True, check=False, env=environment, process_group=0)
+    except OSError as error:
+        log.warning("the node replays it itself, and answers no probe meanwhile: %s", error)
+        return
+    for line in done.stderr.decode(errors="replace").splitlines():
+        log.warning("%s", line)
+
+
 def _founded(config: NodeConfig, engine: Engine | None, identity: StoreIdentity, *, is_first: bool) -> Engine:
     """Write the identity into the engine, which is created if there is none.  Raises StorageError, OSError."""
     if engine is None:
@@ -124,17 +149,20 @@ def _as_start_errors(config: NodeConfig) -> Iterator[None]:
     except EncryptionError as error:
         raise StartError(f"{error}.") from error
     except (StorageError, OSError) as error:
-        raise StartError(f"the store {config.store} cannot be opened: {error}.") from error
+        raise StartError(full_disk_at_start(config.store, error) or f"the store {config.store} cannot be opened: {error}.") from error
 
 
 def new_spill_directory(store: Path | None) -> str | None:
     """Return an empty directory for spilled queries below the store; None for a store in memory.
 
-    Emptying it removes the files of a killed node.
+    Emptying it removes the files of a killed node.  Raises StartError.
     """
     if store is None:
         return None
     directory = store / "spill"
     shutil.rmtree(directory, ignore_errors=True)
-    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    try:
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    except OSError as error:
+        raise StartError(full_disk_at_start(store, error) or f"{directory} cannot be created: {error.strerror}.") from error
     return str(directory)

@@ -474,7 +474,7 @@ class NodeParts:
         self.tasks.start_soon(nursery, "history of the load", self.history.run)
         self.tasks.start_soon(nursery, "parts of joins", self.exchange_buffers.drop_old)
         self.tasks.start_soon(nursery, "catalogue lease", partial(keep_catalog_lease, self.leases, self.found, self.membership))
-        if self._config.http is not None:
+        if self._config.http is not None or self._config.processes > 1:
             await self.tasks.start(nursery, "readiness", self.readiness.run)
 
     async def _meet_before_start(self) -> None:

@@ -20,7 +20,7 @@ from dsdb.node.cluster.joining import (
     MEET,
     serve_catalog_renew,
 )
-from dsdb.node.cluster.machine_metrics import METRICS, serve_metrics
+from dsdb.node.cluster.machine_reports import HEALTH, METRICS, serve_health, serve_metrics
 from dsdb.node.cluster.range_checks import CHECK_RANGE, COPIES
 from dsdb.node.cluster.range_descriptions import LED_RANGES
 from dsdb.node.cluster.recovery import RECOVER, RECOVERY_STATE
@@ -67,6 +67,7 @@ def serve_methods(parts: NodeParts) -> None:
     registry.serve_calls(CHECK_RANGE, parts.range_checks.serve_check)
     registry.serve_calls(LED_RANGES, parts.descriptions.serve)
     registry.serve_calls(METRICS, partial(serve_metrics, parts))
+    registry.serve_calls(HEALTH, partial(serve_health, parts))
     registry.serve_calls(REPORT, parts.report)
     registry.serve_calls(UNDERWAY, parts.steering.serve_underway)
     registry.serve_calls(SCATTER, parts.steering.serve_scatter)

@@ -23,7 +23,7 @@ from dsdb.env.open_files import store_files_max
 from dsdb.storage.encryption.encrypted_store import check_plain
 from dsdb.storage.engine import Engine
 from dsdb.storage.engine.rocksdb import RocksEngine
-from dsdb.storage.errors import StorageError, StoreFormatError, StoreLockedError
+from dsdb.storage.errors import StorageError, StoreFormatError, StoreLockedError, full_disk_reason
 
 if sys.platform != "win32":
     import fcntl
@@ -44,6 +44,21 @@ def count_processes(directory: Path) -> int:
     """Return the highest number of a process that has a store in a directory; 1 if it never ran with several."""
     stores = (directory / PROCESSES).glob("*")
     return max((int(store.name) for store in stores if store.name.isdecimal() and has_engine(store)), default=1)
+
+
+def store_of(store: Path, number: int) -> Path:
+    """Return the store of a process."""
+    return store if number == 1 else store / PROCESSES / str(number)
+
+
+def full_disk_at_start(store: Path | None, error: BaseException) -> str | None:
+    """Return what to tell the operator if an error of a start means that the disk is full; else None."""
+    if (reason := full_disk_reason(error)) is None:
+        return None
+    return (
+        f"the node cannot start, because the disk of its store {store} is full ({reason}). "
+        "Free some space or enlarge the disk, then start it again. Delete nothing in the store except old logs (dsdb.log.1 and so on)."
+    )
 
 
 def open_engine(directory: Path) -> RocksEngine | None:

@@ -99,6 +99,8 @@ class Peers:
         """Identifies this node when it connects; set once its identity is known."""
         self.on_refusal: Callable[[str], None] = lambda _: None
         """Called with the reason when another node refuses this one."""
+        self.logs_refusals = True
+        """False if the caller reports them itself."""
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Keep the connections, and end calls whose deadline has passed."""
@@ -318,7 +320,7 @@ class _Peer:
 
     def log_refusal(self, message: str) -> None:
         """Log that the two nodes refuse each other, or that another node has the address, once for each reason."""
-        if message == self.refusal:
+        if message == self.refusal or not self._peers.logs_refusals:
             return
         self.refusal = message
         if (other := node_instead(message)) is not None:

@@ -109,7 +109,8 @@ class RpcServer:
             self._last_refusal = refusal
             log.warning("a connection between nodes is refused: %s", refusal)
 
-    async def refuse(self, stream: NodeStream, message: str) -> None:
+    @staticmethod
+    async def refuse(stream: NodeStream, message: str) -> None:
         """Send the reason why a connection is refused.  The caller has read its magic, and closes it.  Raises BrokenResourceError."""
         await stream.send_all(encode_frame(FrameKind.ERROR, UNTYPED_ERROR, 0, _ENCODE(ErrorReply(message))))
 

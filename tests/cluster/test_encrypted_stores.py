@@ -3,13 +3,15 @@
 import os
 import shutil
 import subprocess
+import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 import dsdb
-from dsdb.cli.processes import NodeProcess
+from dsdb.cli.processes import LAUNCHER, NodeProcess
+from tests.cluster.cut_cluster import wait_until
 
 DISK_BYTES = 256 << 20
 PLAIN, ENCRYPTED = "a word that everybody may read", "the combination of the safe"
@@ -88,3 +90,43 @@ def test_one_key_encrypts_the_stores_of_all_processes(disk: Path) -> None:
             assert connection.execute("SELECT name FROM safes").fetchall() == [(ENCRYPTED,)]
     finally:
         machine.terminate()
+
+
+@pytest.mark.long
+def test_debug_commands_read_the_stores_of_all_processes(disk: Path) -> None:
+    key = disk.parent / "key"
+    key.write_text(os.urandom(32).hex())
+    key.chmod(0o600)
+    machine, with_key = NodeProcess(disk / "m", options=("--key-file", str(key), "--processes", "2")), ("--key-file", str(key))
+
+    def debug(*words: str) -> str:
+        done = subprocess.run([*LAUNCHER, "debug", *words, "--store", str(disk / "m")], capture_output=True, text=True, check=False)
+        return done.stdout + done.stderr
+
+    def has_audit_logs() -> bool:
+        with dsdb.connect(f"dsdb://{machine.address}", autocommit=True) as one, one.clone() as other:
+            one.execute("SET CLUSTER SETTING audit_bytes = '1MiB'")
+            other.execute("SELECT 1")
+        return len(list(disk.rglob("audit.log"))) == 2
+
+    def zipped(name: str, *words: str) -> list[str]:
+        debug("zip", str(disk.parent / name), "--url", f"dsdb://{machine.address}", *words)
+        with zipfile.ZipFile(disk.parent / name) as file:
+            return [name for name in file.namelist() if name.startswith("logs/")]
+
+    logs = ["logs/1-m/dsdb.log", "logs/1-m/processes/2/dsdb.log"]
+    try:
+        machine.start()
+        wait_until(has_audit_logs, timeout_s=120)
+        assert zipped("running.zip") == logs
+        assert debug("audit", *with_key).count("follow from each other") == 2
+        assert "in use by another process" in debug("salvage", *with_key)
+    finally:
+        machine.terminate()
+    assert zipped("stopped.zip", *with_key) == logs
+    assert "name its key by --key-file" in debug("audit")
+    assert debug("audit", *with_key).count("follow from each other") == 2
+    assert debug("salvage", *with_key).count("nothing to salvage") == 2
+    assert debug("salvage", "--process", "2", *with_key).startswith("Process 2:\nAll data")
+    assert "has no process 3" in debug("salvage", "--process", "3", *with_key)
+    assert not (disk / "m/encrypted/processes").exists(), "the kernel still has the key"

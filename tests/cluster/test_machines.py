@@ -1,10 +1,13 @@
 """`dsdb start --processes`: several nodes serve at one port, and start, stop and crash as one machine."""
 
+import json
 import os
 import re
 import signal
 import socket
+import ssl
 import subprocess
+import urllib.error
 import urllib.request
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -206,3 +209,52 @@ def test_three_machines_with_one_command_never_share_a_range_and_survive_the_los
     wait_until(lambda: all(len(nodes) == 3 for nodes in replicas(three[1])))
     three[0].kill()
     wait_until(lambda: rows(three[2], "SELECT n FROM t") == [(7,)], timeout_s=120)
+
+
+@pytest.mark.parametrize("has_tls", [False, True])
+def test_probes_are_answered_for_all_processes_and_through_a_restart(machines: Machines, tmp_path: Path, has_tls: bool) -> None:
+    certs, address = tmp_path / "certs", f"127.0.0.1:{free_ports(1)}"
+    Authority.create(tmp_path / "ca", Validity(1)).create_node(certs, ["127.0.0.1"], Validity(1))
+    context = ssl.create_default_context(cafile=certs / "ca.crt")
+    machine = machines("m", "--processes", "2", "--http", address, *(("--certs-dir", str(certs)) if has_tls else ()), http=True).start()
+
+    def probe(path: str) -> tuple[int, dict[str, Any]]:
+        try:
+            page = urllib.request.urlopen(f"{'https' if has_tls else 'http'}://{address}/health/{path}", context=context, timeout=120)
+        except urllib.error.HTTPError as error:
+            page = error
+        with page:
+            return page.status, json.load(page)
+
+    wait_until(lambda: probe("ready")[0] == 200, timeout_s=120)
+    assert [(each["process"], each["node"]) for each in probe("ready")[1]["processes"]] == [(1, 1), (2, 2)]
+    first, second = members_of(machine)
+    os.kill(second, signal.SIGSTOP)
+    wait_until(lambda: probe("ready")[1]["reason"] == "process 2: it is starting, or does not answer", timeout_s=120)
+    assert (probe("ready")[0], probe("live")[0]) == (503, 200)
+
+    # Process 1 is slow to stop, and then to open its store: it waits for a writer of this pipe.
+    current = machine.store / "db/CURRENT"
+    content = current.read_bytes()
+    os.kill(first, signal.SIGSTOP)
+    current.unlink()
+    os.mkfifo(current)
+    os.kill(second, signal.SIGKILL)
+    wait_until(lambda: "dsdb: waiting for process 1 to stop" in "".join(machine.lines), timeout_s=120)
+    restarts = "the machine restarts, because process 2 was killed by signal 9; waiting for process 1 to "
+    assert (probe("ready")[0], probe("ready")[1]["reason"].startswith(restarts)) == (503, True)
+    with suppress(ProcessLookupError):
+        os.kill(first, signal.SIGKILL)
+
+    def is_opening() -> bool:
+        assert probe("live")[0] == 200
+        return "dsdb: waiting for process 1 to open its store" in "".join(machine.lines)
+
+    wait_until(is_opening, timeout_s=120)
+    assert probe("ready") == (503, {"status": "unavailable", "reason": f"{restarts}open its store", "version": dsdb.__version__})
+    with current.open("wb") as pipe:
+        current.with_suffix(".new").write_bytes(content)
+        current.with_suffix(".new").rename(current)
+        pipe.write(content)
+    wait_until(lambda: probe("live")[0] != 200 or probe("ready")[0] == 200, timeout_s=120)
+    assert probe("live")[0] == 200

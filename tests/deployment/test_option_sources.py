@@ -51,7 +51,7 @@ def test_the_command_line_overrides_variables_which_override_the_file(monkeypatc
         ("[node]\ncache = 1", {}, "unknown key 'node'; the keys are the options of --help, without a [section]"),
         ('config = "other.toml"', {}, "unknown key 'config'"),
         ("store = /var/lib", {}, "dsdb.toml is not valid TOML: Invalid value (at line 1, column 9)"),
-        ("cache = 1.5", {}, "Invalid value for cache in dsdb.toml: '1.5' is not a valid integer"),
+        ("cache = 1.5", {}, "Invalid value for cache in dsdb.toml: '1.5' is not a whole number of MiB"),
         ("cache = true", {}, "Invalid value for cache in dsdb.toml: expected a number, not True"),
         ('insecure = "no"', {}, "Invalid value for insecure in dsdb.toml: expected true or false"),
         ('store = ""', {}, "Invalid value for store in dsdb.toml: expected a path in quotes"),

@@ -22,6 +22,7 @@ from typing import TextIO
 
 import click
 
+from dsdb.node.store_directory import full_disk_at_start
 from dsdb.rpc.peer import REFUSALS
 
 if sys.platform != "win32":
@@ -60,7 +61,8 @@ def open_log(store: Path | None, *, level: str = "info", format: str = "text", t
             click.echo(f"dsdb: the store {store} is in use by another process.", err=True)
             sys.exit(1)
         except OSError as error:
-            click.echo(f"dsdb: the store {store} cannot be written: {error.strerror}.", err=True)
+            reason = full_disk_at_start(store, error) or f"the store {store} cannot be written: {error.strerror}."
+            click.echo(f"dsdb: {reason}", err=True)
             sys.exit(1)
     text = logging.Formatter("%(asctime)s.%(msecs)03d %(levelname)s %(name)s: %(message)s", "%Y-%m-%d %H:%M:%S")
     root = logging.getLogger()

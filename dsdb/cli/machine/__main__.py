@@ -1,4 +1,4 @@
-"""The process of one member of a machine.  Only the supervisor starts it: `python -m dsdb.cli.machine CHANNEL`."""
+"""The process of one member of a machine.  Only the supervisor starts it: `python -m dsdb.cli.machine CHANNEL HTTP_CHANNEL`."""
 
 import gc
 import socket
@@ -16,4 +16,5 @@ if __name__ == "__main__":
     # No line: the machine stops before this member has begun.
     if line := sys.stdin.buffer.readline():
         settings = decode_settings(line)
-        run_node(settings, Member(socket.socket(fileno=int(sys.argv[1])), settings.node.listen))
+        channel, http_channel = (socket.socket(fileno=int(number)) for number in sys.argv[1:])
+        run_node(settings, Member(channel, http_channel, settings.node))

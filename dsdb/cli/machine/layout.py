@@ -21,7 +21,7 @@ from dsdb.coordinator.placement import Locality
 from dsdb.coordinator.view import MACHINE, PROCESS
 from dsdb.env import Address, memory_bytes
 from dsdb.node.node_config import NodeConfig, StartError
-from dsdb.node.store_directory import PROCESSES, count_processes, has_engine, sync_directory
+from dsdb.node.store_directory import PROCESSES, count_processes, has_engine, store_of, sync_directory
 
 PROCESSES_MAX = 256
 """Each node keeps connections to all others."""
@@ -82,11 +82,6 @@ def _check(config: NodeConfig, count: int, present: int) -> None:
         raise StartError(f"the store {config.store} lacks the data of process 1: put it back, or say --join to replace that node.")
 
 
-def store_of(store: Path, number: int) -> Path:
-    """Return the store of a process."""
-    return store if number == 1 else store / PROCESSES / str(number)
-
-
 def own_ports(config: NodeConfig, count: int) -> list[int]:
     """Return the ports at which other nodes reach each process: those after the shared one, except the HTTP port.  0: any free one."""
     if config.listen.port == 0:
@@ -139,6 +134,7 @@ def member_configs(config: NodeConfig, name: str, shared: Address, addresses: Se
             join=config.join if number == 1 else (first,),
             waits_for_init=config.waits_for_init and number == 1,
             http=config.http if number == 1 else None,
+            processes=count,
             locality=(*locality, (PROCESS, str(number))),
             cache_bytes=config.cache_bytes // count,
             rows_cache_bytes=config.rows_cache_bytes // count,

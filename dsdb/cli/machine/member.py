@@ -25,7 +25,7 @@ from dsdb.env import Address, open_files
 from dsdb.env.beats import sleep_to_beat
 from dsdb.env.network import TcpStream
 from dsdb.node.node import Node
-from dsdb.node.node_config import DRAIN_S
+from dsdb.node.node_config import DRAIN_S, NodeConfig
 
 STATE_CHECK_S = 0.5
 """Time between two looks whether the node takes new sessions."""
@@ -61,13 +61,52 @@ class _SharedStream(TcpStream):
         super().close()
 
 
+class HttpPort:
+    """The connections of the machine's HTTP port.  They have a channel of their own, so that they arrive while the node's loop hangs."""
+
+    def __init__(self, channel: socket.socket, address: Address) -> None:
+        self._channel = channel
+        self.address = address
+
+    async def accept(self) -> TcpStream:
+        """Wait for the next connection.  Raises OSError if too many files are open."""
+        _, files = await _receive_order(self._channel)
+        return TcpStream(_connection_in(files))
+
+    async def aclose(self) -> None:
+        """Close the channel.  The supervisor then answers itself."""
+        self._channel.close()
+        await trio.lowlevel.checkpoint()
+
+
+async def _receive_order(channel: socket.socket) -> tuple[bytes, list[int]]:
+    await trio.lowlevel.wait_readable(channel)
+    order, files = b"", list[int]()
+    with suppress(ConnectionError):
+        order, files, _, _ = socket.recv_fds(channel, 1, 1)
+    if not order:
+        await trio.sleep_forever()  # the supervisor is gone, so the process is about to end
+    return order, files
+
+
+def _connection_in(files: list[int]) -> socket.socket:
+    """Return the connection of an order.  Raises OSError, and closes it, if too many files are open."""
+    if not files:
+        raise OSError(errno.EMFILE, "too many open files")
+    sock = socket.socket(fileno=files[0])
+    sock.set_inheritable(False)
+    open_files.check_connection(sock)
+    return sock
+
+
 class Member:
     """The link to the supervisor.  It is the node's NodeListener."""
 
-    def __init__(self, channel: socket.socket, address: Address) -> None:
-        """channel: blocks when it writes, which is brief, because the supervisor only relays.  address: of the node's own port."""
+    def __init__(self, channel: socket.socket, http_channel: socket.socket, config: NodeConfig) -> None:
+        """channel: blocks when it writes, which is brief, because the supervisor only relays."""
         self._channel = channel
-        self._address = address
+        self._address = config.listen
+        self.http = None if config.http is None else HttpPort(http_channel, config.http)
         self._has_accepted = False
         self._all_drained = trio.Event()
 
@@ -82,12 +121,7 @@ class Member:
             self._has_accepted = True
             self._report(Accepts())
         while True:
-            await trio.lowlevel.wait_readable(self._channel)
-            order, files = b"", list[int]()
-            with suppress(ConnectionError):
-                order, files, _, _ = socket.recv_fds(self._channel, 1, 1)
-            if not order:
-                await trio.sleep_forever()  # the supervisor is gone, so the process is about to end
+            order, files = await _receive_order(self._channel)
             if order != ALL_DRAINED:
                 return self._stream(files, is_shared=order == SHARED_CONNECTION)
             self._all_drained.set()
@@ -95,11 +129,7 @@ class Member:
     def _stream(self, files: list[int], *, is_shared: bool) -> TcpStream:
         sock = None
         try:
-            if not files:
-                raise OSError(errno.EMFILE, "too many open files")
-            sock = socket.socket(fileno=files[0])
-            sock.set_inheritable(False)
-            open_files.check_connection(sock)
+            sock = _connection_in(files)
             return _SharedStream(sock, lambda: self._report(Closed())) if is_shared else TcpStream(sock)
         except OSError:
             if sock is not None:
@@ -115,7 +145,7 @@ class Member:
     async def report_state(self, node: Node) -> NoReturn:
         """Report that a node serves, and from then on whether it takes new sessions."""
         assert node.parts is not None
-        self._report(Serves(node.node_id, node.has_founded, node.http_address))
+        self._report(Serves(node.node_id, node.has_founded))
         was_refusing = False
         while True:
             await sleep_to_beat(STATE_CHECK_S)

@@ -38,13 +38,16 @@ class MemberProcess:
         self._on_change = on_change
         self._sending = trio.Lock()
         self._channel, theirs = socket.socketpair()
+        self._http_channel, theirs_http = socket.socketpair()
         self._channel.setblocking(False)
-        with theirs:
+        self._http_channel.setblocking(False)
+        with theirs, theirs_http:
+            files = [theirs.fileno(), theirs_http.fileno()]
             # In a process group of its own, so that signals from the terminal reach only the supervisor.
             self._process = subprocess.Popen(
-                [sys.executable, "-P", "-m", "dsdb.cli.machine", str(theirs.fileno())],
+                [sys.executable, "-P", "-m", "dsdb.cli.machine", *map(str, files)],
                 stdin=subprocess.PIPE,
-                pass_fds=[theirs.fileno()],
+                pass_fds=files,
                 process_group=0,
                 env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)},
             )
@@ -52,6 +55,7 @@ class MemberProcess:
     def begin(self, settings: ProcessSettings) -> None:
         """Have it start its node."""
         self.has_begun = True
+        self._on_change()
         assert self._process.stdin is not None
         with suppress(BrokenPipeError, ValueError):  # it has ended or is told to, which `watch` finds out
             self._process.stdin.write(encode_settings(settings))
@@ -109,6 +113,16 @@ class MemberProcess:
                     self.connections -= order == SHARED_CONNECTION
                 return
 
+    def hand_http(self, connection: socket.socket) -> bool:
+        """Send a connection of the HTTP port, which the caller then closes.  Return False if the process no longer serves HTTP."""
+        try:
+            socket.send_fds(self._http_channel, [b"h"], [connection.fileno()])
+        except BlockingIOError:
+            pass  # the whole process stands still, and probes must notice that
+        except OSError:
+            return False
+        return True
+
     def send_signal(self, number: signal.Signals) -> None:
         """Send it a signal, unless it has ended."""
         self._process.send_signal(number)
@@ -125,3 +139,4 @@ class MemberProcess:
         self._process.wait()
         self.end_at_once()
         self._channel.close()
+        self._http_channel.close()

@@ -3,6 +3,7 @@
     supervisor ── standard input: one line with the settings; its end means "end at once" ──▶ member
                ── channel: one byte for each order, with the socket of a connection ───────▶
                ◀─ channel: one line of JSON for each report ────────────────────────────────
+               ── HTTP channel: one byte with each connection of the HTTP port ────────────▶ process 1, its HTTP thread
 
 The supervisor outlives an upgrade of the package if it restarts its members after a crash, so messages only gain optional fields.
 """
@@ -13,7 +14,6 @@ from typing import TypeAlias
 
 import msgspec
 
-from dsdb.env import Address
 from dsdb.node.node_config import NodeConfig
 
 SHARED_CONNECTION = b"s"
@@ -53,7 +53,6 @@ class Serves(msgspec.Struct, frozen=True, tag=True):
 
     node_id: int
     has_founded: bool
-    http: Address | None
 
 
 class Refuses(msgspec.Struct, frozen=True, tag=True):

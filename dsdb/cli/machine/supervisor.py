@@ -5,15 +5,17 @@
                   └────────────────────── stop all ◀─ a process crashes ──┘
 
 Invariants:
-- It never reads a connection.  A member gets the socket itself, so TLS ends there and no byte is copied.
+- It never reads a connection of a client or a node.  A member gets the socket itself, so TLS ends there and no byte is copied.
+- The HTTP port answers from the start to the end: process 1 while it takes connections, otherwise the supervisor (`probes`).
 - A connection of the shared port goes to the member with the fewest.  During a restart, new connections wait in the port's queue.
 - No member closes its store before all have ended their sessions.
 - Members are not restarted if they failed to start, keep their data in memory, or crash again and again.  The machine then ends.
 """
 
 import signal
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
+from functools import partial
 from typing import NoReturn
 
 import msgspec
@@ -23,9 +25,11 @@ from dsdb.cli.deployment.node_log import tell
 from dsdb.cli.machine import layout
 from dsdb.cli.machine.member_process import MemberProcess
 from dsdb.cli.machine.messages import ALL_DRAINED, OWN_CONNECTION, SHARED_CONNECTION, ProcessSettings, Serves
+from dsdb.cli.machine.probes import probe_answers
 from dsdb.env import Address, TcpNetwork
 from dsdb.env.network import TcpListener, TcpStream
 from dsdb.node.node_config import StartError
+from dsdb.node.store_directory import full_disk_at_start, has_engine, store_of
 
 CRASHES_MAX, CRASHES_S = 3, 300.0
 """The machine restarts after at most so many crashes within so many seconds."""
@@ -35,6 +39,8 @@ QUICK_STOP_S = 2.0
 """The same after a second signal."""
 OTHERS_START_S = 3.0
 """How long connections wait for the other members once the first serves, so that a pool that reconnects does not end up on that one."""
+NOTICE_AFTER_S, NOTICE_AGAIN_S = 5.0, 60.0
+"""After how long the supervisor says what it waits for, and after how long it repeats that."""
 ACCEPT_PAUSE_S = 0.1
 """Pause after failing to accept a connection."""
 EXIT_REFUSED, EXIT_CRASHED = 1, 70
@@ -44,13 +50,15 @@ EXIT_REFUSED, EXIT_CRASHED = 1, 70
 class Supervisor:
     """Runs the processes of a machine."""
 
-    def __init__(self, settings: ProcessSettings, count: int, announce: Callable[[Address, Serves], None]) -> None:
-        """announce: says where the machine serves, given its first node."""
+    def __init__(self, settings: ProcessSettings, count: int, announce: Callable[[Address, Address | None, Serves], None]) -> None:
+        """announce: says where the machine serves, given its shared port, its HTTP port and its first node."""
         self._settings = settings
         self._config = config = settings.node
         self._count = count
         self._announce = announce
         self._name = layout.machine_name(config)
+        self._http: Address | None = None
+        """The HTTP port in use."""
         self._members: list[MemberProcess] = []
         self._changed = trio.Event()
         """Set, and replaced, whenever a member reports or ends, and at a signal."""
@@ -58,29 +66,29 @@ class Supervisor:
         """Signals to stop so far."""
         self._is_holding = False
         """Whether connections of the shared port wait for more members."""
+        self._is_stopping = False
+        """Whether the members were told to stop, for a restart or for good."""
+        self._crash: str | None = None
+        """How the member ended that has caused the present stop or restart."""
 
     async def run(self, ending_signals: list[signal.Signals]) -> int:
         """Run until a signal or a failure, and return the exit code.  No member is left then.  Raises StartError."""
         async with AsyncExitStack() as stack:
-            ports = (self._config.listen.port, *layout.own_ports(self._config, self._count))
-            shared, *own = [await self._listen(stack, port) for port in ports]
+            ports = layout.own_ports(self._config, self._count)
+            why = f" {self._count} processes need the {self._count} ports after that of --listen."
+            shared = await _listen(stack, self._config.listen)
+            own = [await _listen(stack, Address(self._config.listen.host, port), why) for port in ports]
             async with trio.open_nursery() as nursery:
                 await nursery.start(self._obey_signals, ending_signals)
+                if self._config.http is not None:
+                    http = await _listen(stack, self._config.http)
+                    self._config = msgspec.structs.replace(self._config, http=Address(self._config.http.host, http.address.port))
+                    self._http = http.address
+                    nursery.start_soon(self._hand_http, http, probe_answers(self._config.certs_dir, self._why_unready), nursery)
+                nursery.start_soon(self._tell_waits)
                 code = await self._run_and_restart(shared, own)
                 nursery.cancel_scope.cancel()
         return code
-
-    async def _listen(self, stack: AsyncExitStack, port: int) -> TcpListener:
-        address = Address(self._config.listen.host, port)
-        try:
-            listener = await TcpNetwork().listen(address)
-        except OSError as error:
-            why = (
-                "" if port == self._config.listen.port else f" {self._count} processes need the {self._count} ports after that of --listen."
-            )
-            raise StartError(f"cannot listen at {address}: {error.strerror or error}.{why}") from error
-        stack.push_async_callback(listener.aclose)
-        return listener
 
     async def _obey_signals(self, ending: list[signal.Signals], *, task_status: trio.TaskStatus[None]) -> None:
         with trio.open_signal_receiver(*ending, signal.SIGHUP, signal.SIGUSR2) as signals:
@@ -102,7 +110,7 @@ class Supervisor:
                 return 0
             assert failed.exit_code is not None
             code = failed.exit_code if failed.exit_code > 0 else EXIT_CRASHED
-            how = f"ended with code {code}" if failed.exit_code > 0 else f"was killed by signal {-failed.exit_code}"
+            self._crash = _end_of(failed)
             crashes = [at for at in (*crashes, trio.current_time()) if trio.current_time() - at < CRASHES_S]
             has_served = all(member.serves is not None for member in self._members)
             if code == EXIT_REFUSED or not has_served or self._stops_asked:
@@ -112,14 +120,14 @@ class Supervisor:
             elif len(crashes) > CRASHES_MAX:
                 outcome = f"the machine stops after {len(crashes)} crashes within {CRASHES_S / 60:.0f} minutes"
             else:
-                tell(f"process {failed.number} {how}: all {self._count} processes start again", err=True, is_logged=False)
+                tell(f"{self._crash}: all {self._count} processes start again", err=True, is_logged=False)
                 continue
-            tell(f"process {failed.number} {how}: {outcome}", err=True, is_logged=False)
+            tell(f"{self._crash}: {outcome}", err=True, is_logged=False)
             return code
 
     async def _run_members(self, shared: TcpListener, own: list[TcpListener]) -> MemberProcess | None:
         """Start all members, serve, and stop them.  Return the member that failed first."""
-        self._members = []
+        self._members, self._is_stopping = [], False
         try:
             async with trio.open_nursery() as nursery:
                 for number, listener in enumerate(own, 1):
@@ -133,10 +141,12 @@ class Supervisor:
                     await self._wait(lambda: self._stops_asked > 0 or any(map(_is_leaving, self._members)))
                     serving.cancel_scope.cancel()
                 failed = next((member for member in self._members if member.exit_code), None)
+                self._is_stopping, self._crash = True, None if failed is None else _end_of(failed)
                 await self._stop(nursery)
                 nursery.cancel_scope.cancel()
         except* OSError as errors:
-            raise StartError(f"the processes cannot be started: {errors.exceptions[0]}.") from errors
+            error = errors.exceptions[0]
+            raise StartError(full_disk_at_start(self._config.store, error) or f"the processes cannot be started: {error}.") from errors
         finally:
             for member in self._members:
                 member.close()
@@ -164,12 +174,14 @@ class Supervisor:
         nodes = ", ".join(f"{member.serves.node_id} (port {at.port})" for member, at in zip(self._members, addresses) if member.serves)
         tell(f"{self._count} processes run as one machine, with the nodes {nodes}", is_logged=False)
         assert first.serves is not None
-        self._announce(shared, first.serves)
+        self._crash = None
+        self._announce(shared, self._http, first.serves)
 
     async def _stop(self, nursery: trio.Nursery) -> None:
         def has_ended() -> bool:
             return all(member.exit_code is not None for member in self._members)
 
+        self._note_change()
         for member in self._members:
             member.send_signal(signal.SIGTERM)
         with trio.move_on_after(STOP_S):
@@ -201,6 +213,47 @@ class Supervisor:
                 if member.has_begun:
                     await member.order(OWN_CONNECTION, stream.sock)
 
+    async def _hand_http(self, listener: TcpListener, answer: Callable[[TcpStream], Awaitable[None]], nursery: trio.Nursery) -> NoReturn:
+        while True:
+            stream = await _accept(listener)
+            if self._members and self._members[0].accepts and not self._is_stopping and self._members[0].hand_http(stream.sock):
+                await stream.aclose()
+            else:
+                nursery.start_soon(answer, stream)
+
+    def _awaited(self) -> str | None:
+        """Say what the machine waits for; None if it serves, or if process 1 waits for `dsdb init`, which that says itself."""
+        if self._is_stopping:
+            steps = [f"process {member.number} to stop" for member in self._members if member.exit_code is None]
+        else:
+            steps = [f"process {each.number} to {self._step_of(each)}" for each in self._members if each.has_begun and not each.accepts]
+        return f"waiting for {', '.join(steps)}" if steps else None
+
+    def _step_of(self, member: MemberProcess) -> str:
+        if self._config.store is not None and has_engine(store_of(self._config.store, member.number)):
+            return "open its store"
+        return "join the cluster" if member.number > 1 or self._config.join else "found the cluster"
+
+    def _why_unready(self) -> str:
+        state = "the machine is stopping" if self._is_stopping else "the machine is starting"
+        if self._crash is not None and not self._stops_asked:
+            state = f"the machine restarts, because {self._crash}"
+        return state if (awaited := self._awaited()) is None else f"{state}; {awaited}"
+
+    async def _tell_waits(self) -> NoReturn:
+        while True:
+            await self._wait(lambda: self._awaited() is not None)
+            awaited, since, pause_s = self._awaited(), trio.current_time(), NOTICE_AFTER_S
+            while True:
+                with trio.move_on_after(pause_s):
+                    await self._wait(partial(self._has_moved_on, awaited))
+                    break
+                tell(f"{awaited} ({trio.current_time() - since:.0f} s so far)", is_logged=False)
+                pause_s = NOTICE_AGAIN_S
+
+    def _has_moved_on(self, awaited: str | None) -> bool:
+        return self._awaited() != awaited
+
     async def _wait(self, condition: Callable[[], bool]) -> None:
         while not condition():
             await self._changed.wait()
@@ -208,6 +261,21 @@ class Supervisor:
     def _note_change(self) -> None:
         self._changed.set()
         self._changed = trio.Event()
+
+
+async def _listen(stack: AsyncExitStack, address: Address, why: str = "") -> TcpListener:
+    try:
+        listener = await TcpNetwork().listen(address)
+    except OSError as error:
+        raise StartError(f"cannot listen at {address}: {error.strerror or error}.{why}") from error
+    stack.push_async_callback(listener.aclose)
+    return listener
+
+
+def _end_of(member: MemberProcess) -> str:
+    assert member.exit_code is not None
+    how = f"ended with code {member.exit_code}" if member.exit_code > 0 else f"was killed by signal {-member.exit_code}"
+    return f"process {member.number} {how}"
 
 
 def _is_leaving(member: MemberProcess) -> bool:

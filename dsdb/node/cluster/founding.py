@@ -24,16 +24,12 @@ from dsdb.env import Address, Clock, Network, NodeListener, NodeStream
 from dsdb.kv.errors import KvError, Unavailable
 from dsdb.kv.ids import NodeId
 from dsdb.node.cluster.joining import JOIN, JoinReply, JoinRequest, ask_to_join
-from dsdb.node.connections import OPENING_S, ConnectionDispatcher, read_magic
+from dsdb.node.connections import OPENING_S, ConnectionDispatcher, read_opening, refuse_client
 from dsdb.node.node_config import StartError
-from dsdb.protocol.postgres.messages import POSTGRES_GSS, POSTGRES_TLS, REFUSES_ENCRYPTION, error_response, is_postgres
 from dsdb.rpc import Method, MethodKind, NotTrusted, Peers, Refused, Registry, RpcError, RpcServer
 from dsdb.rpc.errors import UnknownMethod
 from dsdb.rpc.server import Hello
-from dsdb.session.limits import SessionLimits
-from dsdb.session.link import send_last
 from dsdb.session.log_ins import Client
-from dsdb.session.native.answer import final_error
 from dsdb.sql.errors import CannotConnectNowError, SqlError
 from dsdb.tls.credentials import NodeCredentials
 
@@ -84,8 +80,10 @@ async def serve_init_as_member(_: InitRequest) -> InitReply:
 
 
 def peers_of_stranger(network: Network, clock: Clock, address: Address) -> Peers:
-    """Return connections to whichever node listens at an address, for a caller that belongs to no cluster."""
-    return Peers(network, clock, address_of=lambda _: address)
+    """Return connections to whichever node listens at an address, for a caller that belongs to no cluster and reports refusals itself."""
+    peers = Peers(network, clock, address_of=lambda _: address)
+    peers.logs_refusals = False
+    return peers
 
 
 async def call_init(peers_of: Callable[[Address], Peers], address: Address, request: InitRequest) -> InitReply:
@@ -207,15 +205,9 @@ class _NoSessions:
 
     async def serve(self, stream: NodeStream, first_bytes: bytes, *, client: Client) -> None:
         """Refuse a client with 57P03."""
-        # PostgreSQL's clients show no error that answers their request for encryption.
-        while first_bytes in (POSTGRES_TLS, POSTGRES_GSS):
-            await stream.send_all(REFUSES_ENCRYPTION)
-            with trio.move_on_after(OPENING_S) as scope:
-                first_bytes = await read_magic(stream)
-            if scope.cancelled_caught:
-                return
-        await self.refuse(stream, CannotConnectNowError(WAITS), first_bytes)
+        with trio.move_on_after(OPENING_S):
+            await refuse_client(stream, CannotConnectNowError(WAITS), await read_opening(stream, first_bytes, has_tls=False))
 
     async def refuse(self, stream: NodeStream, error: SqlError, data: bytes) -> None:
         """Send an error in the client's protocol."""
-        await send_last(stream, error_response(error, is_fatal=True) if is_postgres(data) else final_error(error), SessionLimits())
+        await refuse_client(stream, error, data)

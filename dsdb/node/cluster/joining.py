@@ -26,6 +26,7 @@ from dsdb.node.cluster.node_directory import Directory, NodeEntry
 from dsdb.node.node_config import StartError
 from dsdb.ranges import RangeCache, Router
 from dsdb.rpc import CallFailed, Declined, Method, MethodKind, NotSent, NotTrusted, Peers, Refused, ReplyLost, RpcError
+from dsdb.rpc.peer import REFUSALS
 from dsdb.rpc.server import GIVEN_UP
 from dsdb.sql.catalog.catalog_rows import read_format
 from dsdb.sql.catalog.leases import CatalogLeases
@@ -294,6 +295,7 @@ async def ask_to_join(
     """Ask the nodes at some addresses in turn to admit this node.  Raises StartError with a sentence."""
     reasons: dict[Address, str] = {}
     refused: set[Address] = set()
+    logged: set[tuple[Address, str]] = set()
     with trio.move_on_after(timeout_s):
         while True:
             for address in addresses:
@@ -310,6 +312,9 @@ async def ask_to_join(
                         reason = error.detail if isinstance(error, Refused) else str(error)
                         reasons[address] = reason.removeprefix("node 0 cannot be reached: ")
                         refused.add(address)
+                        if (address, reasons[address]) not in logged:
+                            logged.add((address, reasons[address]))
+                            REFUSALS.error('%s of --join runs, but it and this node refuse each other: "%s"', address, reasons[address])
                     except RpcError as error:
                         reasons[address] = str(error).removeprefix("node 0 cannot be reached: ")
                     finally:

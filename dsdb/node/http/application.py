@@ -72,8 +72,8 @@ class LogInRequest(msgspec.Struct, frozen=True):
 class HttpApplication:
     """Answers all requests.
 
-    host_names: names of the node, by which browsers may reach it; origins: of proxies in front of it; runner: None for a port without a
-    console.
+    host_names: names of the node, by which browsers may reach it; origins: of proxies in front of it; runner: None while no node
+    runs behind the port.
     """
 
     def __init__(
@@ -104,10 +104,12 @@ class HttpApplication:
         answer = partial(_answer, scope, headers, send)
         path, method = scope["path"], scope["method"]
         host = str((scope.get("client") or ("",))[0])
-        if method == "POST" and path in ("/console/sql", "/console/log-in") and self._runner is not None:
+        if method == "POST" and path in ("/console/sql", "/console/log-in"):
             refusal = check_request(headers, is_encrypted=identity is not None, names=self._host_names, origins=self._origins)
             client = client_of(identity, headers, host)
-            if refusal is not None:
+            if self._runner is None:
+                await answer(HTTPStatus.SERVICE_UNAVAILABLE, JSON, _encoded_error(self._health()[1]["reason"]))
+            elif refusal is not None:
                 await answer(refusal.status, JSON, _encoded_error(refusal.message, refusal.hint))
             elif path == "/console/log-in":
                 await self._log_in(host, receive, answer)

@@ -17,7 +17,7 @@ PROBE_WAIT_S = 0.5
 
 
 class Liveness:
-    """Asks the event loop on demand.  is_open: whether the store is open; opening it blocks the loop for as long as it takes."""
+    """Asks the event loop on demand.  is_open: whether the node has started; opening its store and loading its replicas block the loop."""
 
     def __init__(self, token: trio.lowlevel.TrioToken, clock: Clock, is_open: Callable[[], bool]) -> None:
         self._token = token

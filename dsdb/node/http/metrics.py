@@ -18,10 +18,15 @@ if TYPE_CHECKING:
     from dsdb.node.parts import NodeParts
 
 
+def unavailable(reason: str) -> tuple[bool, dict[str, Any]]:
+    """Return the answer of /health where no store is open."""
+    return False, {"status": "unavailable", "reason": reason, "version": __version__}
+
+
 def health(parts: "NodeParts | None") -> tuple[bool, dict[str, Any]]:
     """Return whether the node can serve statements, and the body of /health.  parts: None until the store is open."""
     if parts is None:
-        return False, {"status": "unavailable", "reason": "the node is starting", "version": __version__}
+        return unavailable("the node is starting")
     p99 = parts.lag.quantile(0.99)
     problem = parts.readiness.problem()
     hint = NODES_DOWN_HINT if problem is not None and "down: node" in problem else None

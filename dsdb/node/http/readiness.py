@@ -77,6 +77,11 @@ class Readiness:
         """Set why the node accepts no new sessions; None if it accepts them."""
         self._refusal = reason
 
+    @property
+    def is_refusing(self) -> bool:
+        """Whether the node accepts no new sessions although it keeps running."""
+        return self._refusal is not None and not self._is_stopping
+
     def problem(self) -> str | None:
         """Return why the node cannot serve, or None if it can.  Called from the HTTP thread; blocks about UNREACHABLE_S at most."""
         token, asked_at = self._token, self._clock.now()

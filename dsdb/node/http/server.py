@@ -1,6 +1,7 @@
 """The HTTP server: Hypercorn in a thread with an event loop of its own, so that it answers while the node's loop hangs.
 
-    accept ─▶ TLS, if the node has certificates ─▶ Hypercorn's HTTP ─▶ `application`
+    accept ─▶ TLS, if the node has certificates ─┬─▶ Hypercorn's HTTP ─▶ `application`
+                                                 └─▶ a driver or a node learns in its own protocol that this is the wrong port
 
 A node with certificates serves HTTPS.  It asks clients for a certificate, which only the console needs: scrapers and probes have none.
 """
@@ -9,21 +10,21 @@ import logging
 import socket
 import threading
 from functools import partial
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, Protocol, cast
 
 import trio
 
 from dsdb.env import Address, NodeStream
 from dsdb.env.network import TcpListener, TcpStream
 from dsdb.env.tls import accept_tls, linger
+from dsdb.node.connections import read_opening, refuse_client
 from dsdb.node.http.application import HttpApplication
 from dsdb.protocol import SQL_MAGIC_PREFIX
-from dsdb.session.native.answer import final_error
+from dsdb.protocol.postgres.messages import is_postgres
+from dsdb.rpc import RpcServer
+from dsdb.rpc.frames import RPC_MAGIC
 from dsdb.sql.errors import ProtocolViolationError
 from dsdb.tls.credentials import NodeCredentials
-
-if TYPE_CHECKING:
-    from hypercorn.config import Config
 
 log = logging.getLogger("dsdb.http")
 
@@ -33,32 +34,38 @@ REQUEST_S = 10.0
 """Time limit for a client's handshake, and for the next request on its connection."""
 BACKLOG = 128
 _TLS_HANDSHAKE = b"\x16"
-_PLAIN = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\nThis port speaks HTTPS.\n"
+_BAD_REQUEST = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n"
+_PLAIN = _BAD_REQUEST + b"This port speaks HTTPS.\n"
+_NO_TLS = _BAD_REQUEST + b"This port speaks HTTP without TLS.\n"
 
-_NO_SESSIONS = ProtocolViolationError(
-    "this is the node's port for the console and metrics (--http)", hint="Connect to the port of --listen, usually 7432."
-)
+_WRONG_PORT = "this is the node's port for the console and metrics (--http)"
+_NO_SESSIONS = ProtocolViolationError(_WRONG_PORT, hint="Connect to the port of --listen, usually 7432.")
+_NO_CALLS = f"{_WRONG_PORT}: name the port of --listen, usually 7432"
+
+
+class HttpListener(Protocol):
+    """Brings the connections of the HTTP port.  Only the server's thread accepts and closes."""
+
+    @property
+    def address(self) -> Address:
+        """Return the address, with the port in use."""
+
+    async def accept(self) -> TcpStream:
+        """Wait for the next connection.  Raises OSError."""
+
+    async def aclose(self) -> None:
+        """Take no more connections."""
 
 
 class HttpServer:
     """Serves an application until closed."""
 
-    def __init__(self, address: Address, application: HttpApplication, credentials: NodeCredentials | None = None) -> None:
-        """Listen and start the thread.  Raises OSError."""
+    def __init__(self, port: Address | HttpListener, application: HttpApplication, credentials: NodeCredentials | None = None) -> None:
+        """Start the thread.  port: where to listen, or the connections of a port that another process holds.  Raises OSError."""
         self._application = application
         self._credentials = credentials
-        family, kind, _, _, place = socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)[0]
-        self._socket = socket.socket(family, kind)
-        try:
-            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            self._socket.bind(place)
-            self._socket.listen(BACKLOG)
-            self._socket.setblocking(False)
-        except OSError:
-            self._socket.close()
-            raise
-        host, port = self._socket.getsockname()[:2]
-        self.address = Address(str(host), int(port))
+        self._listener = _listen(port) if isinstance(port, Address) else port
+        self.address = self._listener.address
         """The address that the server listens on."""
         self._scope = trio.CancelScope()
         self._token: trio.lowlevel.TrioToken | None = None
@@ -83,30 +90,58 @@ class HttpServer:
             log.exception("the HTTP port has failed")
         finally:
             self._started.set()
-            self._socket.close()
 
     async def _serve(self) -> None:
+        try:
+            with self._scope:
+                connections = HttpConnections(self._application, self._credentials)
+                self._token = trio.lowlevel.current_trio_token()
+                self._started.set()
+                async with trio.open_nursery() as nursery:
+                    while True:
+                        try:
+                            stream = await self._listener.accept()
+                        except OSError:
+                            await trio.sleep(PAUSE_S)  # out of file descriptors; open connections go on
+                            continue
+                        nursery.start_soon(connections.serve, stream)
+        finally:
+            await self._listener.aclose()
+
+
+def _listen(address: Address) -> TcpListener:
+    family, kind, _, _, place = socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)[0]
+    sock = socket.socket(family, kind)
+    try:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        sock.bind(place)
+        sock.listen(BACKLOG)
+        sock.setblocking(False)
+    except OSError:
+        sock.close()
+        raise
+    return TcpListener(sock)
+
+
+class HttpConnections:
+    """Serves an application on accepted connections."""
+
+    def __init__(self, application: HttpApplication, credentials: NodeCredentials | None, *, keeps_alive: bool = True) -> None:
+        """keeps_alive: whether a connection may have more than one request."""
         # Only now, beside the start of the node, because this import takes long.
         from hypercorn.config import Config
 
-        config = Config()
-        config.errorlog = log
-        config.keep_alive_timeout = REQUEST_S
-        config.include_server_header = False
-        with self._scope:
-            self._token = trio.lowlevel.current_trio_token()
-            self._started.set()
-            listener = TcpListener(self._socket)
-            async with trio.open_nursery() as nursery:
-                while True:
-                    try:
-                        stream = await listener.accept()
-                    except OSError:
-                        await trio.sleep(PAUSE_S)  # out of file descriptors; open connections go on
-                        continue
-                    nursery.start_soon(self._serve_connection, stream, config)
+        self._application = application
+        self._credentials = credentials
+        self._config = Config()
+        self._config.errorlog = log
+        self._config.keep_alive_timeout = REQUEST_S
+        self._config.include_server_header = False
+        if not keeps_alive:
+            self._config.keep_alive_max_requests = 1
 
-    async def _serve_connection(self, stream: TcpStream, config: "Config") -> None:
+    async def serve(self, stream: TcpStream) -> None:
+        """Serve a connection until it ends, and close it."""
         from hypercorn.trio.tcp_server import TCPServer
         from hypercorn.trio.worker_context import WorkerContext
         from hypercorn.typing import ConnectionState
@@ -115,9 +150,8 @@ class HttpServer:
         try:
             opened = await self._open(stream)
             if opened is not None:
-                identity = None if self._credentials is None else opened.identity
-                application = wrap_app(partial(self._application, identity), 0, "asgi")
-                await TCPServer(application, config, WorkerContext(None), ConnectionState({}), cast(Any, _HttpStream(opened, stream.sock)))
+                application = wrap_app(partial(self._application, opened.identity), 0, "asgi")
+                await TCPServer(application, self._config, WorkerContext(None), ConnectionState({}), cast(Any, opened))
         except (trio.BrokenResourceError, trio.ClosedResourceError, OSError):
             pass  # the client does not trust this node, or has left
         except Exception:  # the root of a task
@@ -126,36 +160,41 @@ class HttpServer:
             with trio.CancelScope(shield=True):
                 await stream.aclose()
 
-    async def _open(self, stream: TcpStream) -> NodeStream | None:
+    async def _open(self, raw: TcpStream) -> "_HttpStream | None":
         """Return the stream to serve, encrypted if the node has certificates; None if the client is refused, or too slow."""
-        if self._credentials is None:
-            return stream
+        stream: NodeStream = raw
         with trio.move_on_after(REQUEST_S):
-            data = await stream.receive_some(1)
-            if data == _TLS_HANDSHAKE:
-                return await accept_tls(stream, self._credentials.http(), data)
-            if data:
+            data = await read_opening(raw, has_tls=self._credentials is not None)
+            if self._credentials is not None and data.startswith(_TLS_HANDSHAKE):
+                stream = await accept_tls(raw, self._credentials.http(), data)
+                data = await read_opening(stream, has_tls=False)
+            if data.startswith(SQL_MAGIC_PREFIX) or is_postgres(data):
+                await refuse_client(stream, _NO_SESSIONS, data)
+                return None
+            if data == RPC_MAGIC:
+                await RpcServer.refuse(stream, _NO_CALLS)
+            elif self._credentials is None and data.startswith(_TLS_HANDSHAKE):
+                await stream.send_all(_NO_TLS)
+            elif self._credentials is None or stream is not raw:
+                return _HttpStream(stream, raw.sock, data)
+            elif data:
                 await stream.send_all(_PLAIN)
-                await linger(stream)
+            await linger(stream)
         return None
 
 
 class _HttpStream:
-    """A stream as Hypercorn needs it: with the socket, whose addresses it reads.  Drivers of the database get an error."""
+    """A stream as Hypercorn needs it: with the socket, whose addresses it reads, and from its first bytes on."""
 
-    def __init__(self, stream: NodeStream, sock: socket.socket) -> None:
+    def __init__(self, stream: NodeStream, sock: socket.socket, first_bytes: bytes) -> None:
         self.socket = sock
+        self.identity = stream.identity
         self.send_all = stream.send_all
         self.aclose = stream.aclose
         self._stream = stream
-        self._is_new = True
+        self._unread = first_bytes
 
     async def receive_some(self, bytes_max: int | None = None) -> bytes:
-        """Receive at least one byte; nothing at the end, and from a driver."""
-        data = bytes(await self._stream.receive_some(bytes_max))
-        if self._is_new and data.startswith(SQL_MAGIC_PREFIX):
-            await self._stream.send_all(final_error(_NO_SESSIONS))
-            await linger(self._stream)
-            return b""
-        self._is_new = False
-        return data
+        """Receive at least one byte; nothing at the end."""
+        data, self._unread = self._unread, b""
+        return data or bytes(await self._stream.receive_some(bytes_max))
