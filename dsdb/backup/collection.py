@@ -52,7 +52,7 @@ def latest_in(folder: BackupFolder, moment: Timestamp | None) -> tuple[Chain, li
 
 
 def list_backups(folder: BackupFolder) -> Result:
-    """Return a row for each full backup, in the order of their names.  Raises DatabaseError."""
+    """Return a row for each full backup, in the order of their names.  Raises DatabaseError, UndefinedFileError."""
     names = _candidates(folder)
     places = [folder] if names is None else [folder.inner(name) for name in names]
     rows = [_row(place) for place in places if place.has(MANIFEST) or place.has(UNFINISHED)]
@@ -61,6 +61,7 @@ def list_backups(folder: BackupFolder) -> Result:
 
 def _candidates(folder: BackupFolder) -> list[str] | None:
     """Return the names of the subdirectories, in order; None if the directory is itself a backup, or the remains of one."""
+    folder.check_exists()
     sizes = folder.sizes()
     if MANIFEST in sizes or UNFINISHED in sizes or any(map(OF_DATABASE.fullmatch, sizes)):
         return None

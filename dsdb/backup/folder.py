@@ -16,6 +16,7 @@ import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from dsdb.backup.threads import UndefinedFileError
 from dsdb.driver.files.folders import Folder
 from dsdb.driver.files.locations import inside
 from dsdb.sql.errors import DataCorruptedError, FeatureNotSupportedError, InvalidParameterError
@@ -42,6 +43,12 @@ class BackupFolder(Folder):
     def inner(self, name: str) -> "BackupFolder":
         """Return a directory in this one, with the same key."""
         return BackupFolder(inside(self._name, name), self.key)
+
+    def check_exists(self) -> None:
+        """Raise UndefinedFileError if there is no such directory.  Raises DatabaseError."""
+        if self.is_missing():
+            hint = "Check the path. It is one on the machine of the node that runs the statement, not on the client's."
+            raise UndefinedFileError(f"directory {self.name} does not exist", hint=hint)
 
     def tidy(self, name: str) -> None:
         """Remove a file that is no longer needed, but not from an object store: its keys need not allow that."""

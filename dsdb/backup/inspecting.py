@@ -72,10 +72,13 @@ async def inspect(chain: Chain, execution: Execution, *, is_check: bool) -> Resu
 
 
 async def _of_cluster(chain: Sequence[Link]) -> tuple[list[Row], list[list[Link]]]:
-    """Return rows for the roles, the settings and the unreadable databases in backups of the cluster, and the backups of the others."""
+    """Return rows for the roles, settings, duties and unreadable databases in backups of the cluster, and the backups of the others."""
     rows: list[Row] = []
     for _, saved in chain:
         counts = {"roles": len(cluster_of(saved).roles), "settings": len(cluster_of(saved).settings)}
+        duties = cluster_of(saved).duties
+        others = {"schedules": len(duties.schedules), "changefeeds": len(duties.feeds), "range_settings": len(duties.rules)}
+        counts |= {name: count for name, count in others.items() if count}
         rows += [(None, "system", name, count, 0, 0, saved.time, None) for name, count in counts.items()]
     databases: list[list[Link]] = []
     for database in all_databases(chain):

@@ -25,12 +25,15 @@ import msgspec
 from dsdb.backup.definitions import Definitions, Undo
 from dsdb.backup.folder import BackupFolder
 from dsdb.backup.threads import UndefinedFileError
+from dsdb.sql.catalog.change_feeds import ChangeFeed
+from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.errors import DataCorruptedError, FeatureNotSupportedError
 from dsdb.sql.execute.show.create_database import CreateStatement
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage import formats
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, to_milliseconds
+from dsdb.store.load.range_settings import StoredSettings
 
 MANIFEST = "backup.json"
 UNFINISHED = "unfinished.json"
@@ -39,6 +42,8 @@ SCHEDULED = re.compile(r"\d{4}-\d\d-\d\d-\d{6}")
 """Names of directories in which schedules make backups."""
 OF_DATABASE = re.compile(r"database-\d+-\d+")
 """Names of the directories of databases in a backup of the cluster."""
+SEARCHED_MAX = 20
+"""Subdirectories in which an error looks for a backup to name."""
 KEY, WRITTEN_AT, IS_DELETED = CHANGE_NAMES = ("_key", "_timestamp", "_deleted")
 """Columns of a version in a file, before those of its row."""
 OWN_NAME = "{database}"
@@ -117,6 +122,17 @@ class SavedDatabase(msgspec.Struct, frozen=True, kw_only=True):
         return f"database-{self.database_id}-{self.begin}"
 
 
+class SavedDuties(msgspec.Struct, frozen=True, kw_only=True):
+    """What a cluster does beside holding data, without the progress (`cluster.duties`)."""
+
+    schedules: tuple[BackupSchedule, ...] = ()
+    feeds: tuple[ChangeFeed, ...] = ()
+    rules: dict[int, StoredSettings] = {}
+    """For ranges and placement, by the id of their table."""
+    hidden_places: tuple[str, ...] = ()
+    """The places of schedules and feeds in which stars stand for secrets."""
+
+
 class SavedCluster(msgspec.Struct, frozen=True, kw_only=True):
     """What a backup of the cluster has beside the backups of its databases."""
 
@@ -131,6 +147,8 @@ class SavedCluster(msgspec.Struct, frozen=True, kw_only=True):
     """Since the backup before, the oldest first, each with the role's id; None when it was dropped."""
     settings_versions: tuple[tuple[Timestamp, dict[str, float]], ...] = ()
     """Since the backup before, the oldest first."""
+    duties: SavedDuties = SavedDuties()
+    """At the timestamp.  Their versions since the backup before are not kept."""
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
@@ -206,15 +224,8 @@ def read_manifest(folder: BackupFolder, name: str = MANIFEST) -> Manifest:
     Raises DatabaseError, UndefinedFileError, DataCorruptedError, FeatureNotSupportedError, InvalidParameterError for a wrong key.
     """
     if not folder.has(name):
-        is_begun = folder.has(UNFINISHED)
-        dated = max(filter(SCHEDULED.fullmatch, folder.sizes()), default=None)
-        hint = "Check the path. If the backups lie in directories below it, SHOW BACKUPS IN lists them, and LATEST IN finds the last one."
-        if dated is not None:
-            hint = f"A schedule made backups there, the last one in {folder.inner(dated).name}. LATEST IN finds it."
-        raise UndefinedFileError(
-            f"{folder.name} holds no {'complete ' if is_begun else ''}backup: there is no {name}",
-            hint="Repeat the BACKUP statement to complete it." if is_begun else hint,
-        )
+        folder.check_exists()
+        raise _no_backup(folder, name)
     data = folder.read_secret(name)
     try:
         head = msgspec.json.decode(data, type=_Versions)
@@ -230,6 +241,23 @@ def read_manifest(folder: BackupFolder, name: str = MANIFEST) -> Manifest:
     if name == MANIFEST and manifest.checksum not in ("", summed):
         raise DataCorruptedError(f"{name} in {folder.name} was changed or is damaged: its checksum differs")
     return manifest
+
+
+def _no_backup(folder: BackupFolder, name: str) -> UndefinedFileError:
+    """Explain why a directory lacks a manifest.  Raises DatabaseError."""
+    if folder.has(UNFINISHED):
+        hint = "Repeat the BACKUP statement to complete it."
+        return UndefinedFileError(f"{folder.name} holds no complete backup: there is no {name}", hint=hint)
+    sizes = folder.sizes()
+    inner = [each for each, size in sizes.items() if size is None and not each.isdecimal() and not OF_DATABASE.fullmatch(each)]
+    for each in reversed(inner[-SEARCHED_MAX:]):
+        if folder.inner(each).has(MANIFEST):
+            return UndefinedFileError(
+                f"{folder.name} holds no backup itself, but a directory in it does: {folder.inner(each).name}",
+                hint="Write LATEST IN before the path to take the newest backup below it. SHOW BACKUPS IN lists them.",
+            )
+    why = f"there is no {name}" if sizes else "it is empty"
+    return UndefinedFileError(f"{folder.name} holds no backup: {why}", hint="Check the path.")
 
 
 class _Format(msgspec.Struct):

@@ -17,6 +17,7 @@ Not here: new ids, roles and names (`placing`), and backups of version 1 (`old_b
 import contextlib
 from collections.abc import AsyncIterator, Collection, Iterator, Mapping, Sequence
 from functools import partial
+from typing import NamedTuple
 
 import msgspec
 import pyarrow as pa
@@ -92,6 +93,14 @@ class Contents(msgspec.Struct, kw_only=True):
         return sum(rows.copy.saved.rows if rows.row_count is None else rows.row_count for rows in self.rows.values())
 
 
+class RestoredTable(NamedTuple):
+    """The new ids of a table, and its name in SQL."""
+
+    database_id: int
+    table_id: int
+    name: str
+
+
 class Restore:
     """One run of RESTORE."""
 
@@ -105,6 +114,8 @@ class Restore:
         self.notices: list[Notice] = []
         self.database = ""
         """The database that has the restored tables."""
+        self.restored_tables: dict[int, RestoredTable] = {}
+        """The tables and materialized views, by their ids in the backup, once they are defined."""
         self.tables = self.rows = self.bytes = 0
         """What was restored, and the size of its files."""
 
@@ -260,6 +271,12 @@ class Restore:
                 assert execution.own_sequences is not None, "within a transaction"
                 execution.own_sequences.begin(sequence, counting_of(sequence).before(value))
         self._new_ids = placing.ids
+        saved, wanted = definitions.catalog(), set(contents.tables)
+        self.restored_tables = {
+            table.table_id: RestoredTable(target.database_id, placing.ids[table.table_id], relation_name(table, saved))
+            for table in definitions.tables
+            if table.table_id in wanted
+        }
         self.notices += [notice for notice in placing.notices if notice not in self.notices]
 
     def _load_of(self, table_id: int, contents: Contents, job: ImportJob) -> "_Load":

@@ -10,7 +10,8 @@ from pathlib import Path
 
 from dsdb.backup.chain import Chain, read_chain, timestamp_for
 from dsdb.backup.cloning import Clone
-from dsdb.backup.cluster.contents import read_named
+from dsdb.backup.cluster.contents import cluster_at, read_named
+from dsdb.backup.cluster.duties import omitted_duties
 from dsdb.backup.cluster.restoring import ClusterRestore
 from dsdb.backup.cluster.writing import ClusterBackup
 from dsdb.backup.collection import latest_in, list_backups
@@ -137,6 +138,8 @@ async def _restore(statement: RestoreStatement, chain: Chain, moment: Timestamp,
         restore = Restore(statement, execution)
         await restore.run(links, moment)
         restores, notices = [restore], restore.notices
+        if first.cluster is not None:
+            notices += omitted_duties(cluster_at(chain.links, moment).duties, restore)
     start = execution.services.runner.node_id, folder.name
     rows: list[Row] = [(*start, each.database, time_text(moment), each.tables, each.rows, each.bytes) for each in restores]
     return Result("RESTORE", columns=_DONE, rows=rows, row_count=sum(each.rows for each in restores), notices=tuple(notices))

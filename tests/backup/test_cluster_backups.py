@@ -175,7 +175,7 @@ def test_single_databases_and_tables_are_taken_from_it(source: Connection, tmp_p
         (f"BACKUP CLUSTER INTO '{tmp_path}/one' INCREMENTAL", "not of the cluster"),
         (f"RESTORE CLUSTER FROM '{tmp_path}/one'", "not of the cluster"),
         (f"RESTORE FROM LATEST {place}", "syntax error"),
-        (f"RESTORE FROM LATEST IN '{tmp_path}/none'", "holds no complete backup"),
+        (f"RESTORE FROM LATEST IN '{tmp_path}/none'", "none does not exist"),
     ):
         with pytest.raises(dsdb.DatabaseError, match=message):
             source.execute(text)

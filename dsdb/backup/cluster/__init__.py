@@ -4,7 +4,8 @@
     DIR/database-7-…/           the backups of a database, full and incremental
     DIR/0001/backup.json        the same for the first incremental backup, with all versions of roles and settings
 
-`contents` reads them, `writing` runs BACKUP CLUSTER, and `restoring` runs RESTORE CLUSTER.
+`contents` reads them, `writing` runs BACKUP CLUSTER, and `restoring` runs RESTORE CLUSTER.  `duties` adds schedules, changefeeds and
+placement to both.
 
-Not here: schedules and changefeeds, which would write to the places of the old cluster; splits and placement, which depend on its nodes.
+Not here: the bounds of ranges.  The restored tables are split anew.
 """

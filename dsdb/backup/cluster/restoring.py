@@ -1,6 +1,6 @@
 """RESTORE CLUSTER: makes all databases, roles and settings of a backup in an empty cluster, or changes nothing.
 
-    ids for the roles ─▶ each database as "d (restoring)", with those ids ─▶ one commit: names of databases, roles, settings
+    ids for the roles ─▶ each database as "d (restoring)", with those ids ─▶ one commit: names of databases, roles, settings, paused jobs
 
 Invariants:
 - Until the last commit the cluster has none of the backup's roles and settings, and still counts as empty.  So the same user can repeat the
@@ -15,7 +15,8 @@ from functools import partial
 import msgspec
 
 from dsdb.backup.chain import Link
-from dsdb.backup.cluster.contents import cluster_at, read_database
+from dsdb.backup.cluster.contents import cluster_at, outdated_duties, read_database
+from dsdb.backup.cluster.duties import DutiesRestore
 from dsdb.backup.jobs import running
 from dsdb.backup.own_session import OwnSession
 from dsdb.backup.placing import warning
@@ -56,6 +57,8 @@ class ClusterRestore:
             raise InvalidParameterError(f"{chain[0].folder.name} is a backup of the cluster, which INTO cannot rename", hint=hint)
         self._check_target(self._execution.catalog)
         cluster = cluster_at(chain, moment)
+        duties = DutiesRestore(cluster.duties, self._services)
+        await duties.check_versions()
         await self._number_roles(cluster.roles)
         for database in cluster.databases:
             restore = Restore(self._statement, self._execution, self._roles)
@@ -65,14 +68,21 @@ class ClusterRestore:
         async with running(job), AsyncExitStack() as unpublished:
             for restore, contents in self._databases:
                 await unpublished.enter_async_context(restore.unpublished(contents, job))
+                await duties.configure_tables(restore)
+            restores = [restore for restore, _ in self._databases]
+            jobs = await duties.job_rows(restores, {old_id: role.role_id for old_id, role in self._roles.items()})
             await job.begin_commit()
             committed = self._execution.session.note_commit
-            self.notices += await self._services.catalogs.change(partial(self._publish, cluster.settings), committed=committed)
+            self.notices += await self._services.catalogs.change(partial(self._publish, cluster.settings, jobs), committed=committed)
+        await duties.configure_cluster()
+        self.notices += duties.notices
+        if (outdated := outdated_duties(chain, moment)) is not None:
+            self.notices.append(warning(outdated))
         for restore, contents in self._databases:
             # A view reads with the rights of its owner, who exists only now.
             await restore.refresh(OwnSession(self._execution, restore.database), contents)
             self.notices += restore.notices
-        return [restore for restore, _ in self._databases]
+        return restores
 
     def _check_target(self, catalog: Catalog) -> None:
         """Check that the user is a superuser, and the cluster empty.  Raises InsufficientPrivilegeError, ObjectNotInStateError."""
@@ -92,8 +102,8 @@ class ClusterRestore:
         ids, self._new_role_ids = existing | new, set(new.values())
         self._roles = {role.role_id: _replace(role, role_id=ids[role.name]) for role in roles}
 
-    async def _publish(self, settings: dict[str, float], editor: CatalogEditor) -> list[Notice]:
-        """Name the databases, and write roles and settings.  Return warnings.  Raises SqlErrors."""
+    async def _publish(self, settings: dict[str, float], jobs: Mapping[bytes, bytes | None], editor: CatalogEditor) -> list[Notice]:
+        """Name the databases, and write roles, settings and the rows of jobs.  Return warnings.  Raises SqlErrors."""
         self._check_target(editor.catalog)
         database_ids: dict[int, int] = {}
         for restore, contents in self._databases:
@@ -106,6 +116,7 @@ class ClusterRestore:
         for role in self._roles.values():
             self._put_role(role, database_ids, editor)
         editor.rows[SETTINGS_KEY] = msgspec.msgpack.encode(settings)
+        editor.rows.update(jobs)
         notices = [warning(f"these roles existed, and are now as in the backup: {', '.join(sorted(replaced))}")] if replaced else []
         draft, user = editor.catalog.changed(editor.changes), self._execution.session.user
         if draft.role(user) is None and not has_only_root(draft):

@@ -18,6 +18,7 @@ import msgspec
 
 from dsdb.backup.chain import Link, folder_name, read_chain
 from dsdb.backup.cluster.contents import cluster_of, read_database
+from dsdb.backup.cluster.duties import read_duties
 from dsdb.backup.folder import BackupFolder
 from dsdb.backup.history import catalog_commits
 from dsdb.backup.incremental import IncrementalBackup
@@ -88,6 +89,11 @@ class ClusterBackup(Backup):
         databases = [_replace(each, end=timestamp) for each in _continued(known, catalog, timestamp)]
         names = [each.name for each in catalog.databases() if each.name.endswith(MARK)]
         self.omissions = [f'database "{name}" was left out, because its RESTORE is not complete' for name in names]
+        duties = await read_duties(txn, keeps_secrets=self._root.key is not None)
+        if duties.hidden_places:
+            places = ", ".join(duties.hidden_places)
+            self.omissions.append(f"the backup is not encrypted, so it lacks the secrets of schedules and changefeeds into {places}")
+        roles = tuple(catalog.roles())
         return Manifest(
             database="",
             timestamp=timestamp,
@@ -95,7 +101,7 @@ class ClusterBackup(Backup):
             is_whole=True,
             cluster_id=self._cluster_id,
             tables=(),
-            cluster=SavedCluster(databases=tuple(databases), roles=tuple(catalog.roles()), settings=decode_settings(settings)),
+            cluster=SavedCluster(databases=tuple(databases), roles=roles, settings=decode_settings(settings), duties=duties),
         )
 
     async def _with_history(self, planned: Manifest, catalog: Catalog, known: Sequence[SavedDatabase]) -> Manifest:

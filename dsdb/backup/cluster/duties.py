@@ -1,0 +1,178 @@
+"""Saves and restores what a cluster does beside holding data: schedules of backups, changefeeds, and rules for ranges and placement.
+
+Invariants:
+- Schedules and changefeeds come back paused and without their progress, because the old cluster may still write to their places.
+- Only an encrypted backup has the secrets in their URLs.
+- A restore warns of everything that it leaves out.
+"""
+
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from dsdb.backup.manifest import SavedDuties
+from dsdb.backup.placing import warning
+from dsdb.backup.restoring import Restore
+from dsdb.sql.catalog.change_feeds import ChangeFeed, FeedState, change_feeds
+from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule, backup_schedules
+from dsdb.sql.catalog.placement_constraints import Constraints, constraints_text
+from dsdb.sql.cluster_ports import RefusedError
+from dsdb.sql.errors import SqlError
+from dsdb.sql.execute.result import Notice
+from dsdb.sql.execute.services import Services
+from dsdb.sql.hidden_passwords import without_passwords
+from dsdb.sql.names import quoted_name, quoted_text
+from dsdb.sql.ports import PortError, Transaction
+from dsdb.storage.keys import decode_id, prefix_span, system_key
+from dsdb.storage.timestamp import MIN_TIMESTAMP, to_milliseconds
+from dsdb.store.load.range_settings import CLUSTER_TABLE, StoredSettings
+
+RULES_MAX = 1_000_000
+"""Most tables with rules that are read."""
+_RULES = system_key("ranges")
+_LOCAL_RULES = ("constraints", "lease_preference")
+"""The rules that name localities, which another cluster may lack."""
+_NO_SECRETS = "only an encrypted backup has the secrets of its URL"
+_replace = msgspec.structs.replace
+
+
+async def read_duties(txn: Transaction, *, keeps_secrets: bool) -> SavedDuties:
+    """Return the duties at the timestamp of a transaction, without their progress.  Raises PortError."""
+    schedules, feeds = await backup_schedules(txn), await change_feeds(txn)
+    places = [each.place for each in schedules] + [each.place for each in feeds]
+    saved = {place: place if keeps_secrets else without_passwords(place) for place in places}
+    rules = await txn.scan(prefix_span(_RULES), limit=RULES_MAX)
+    return SavedDuties(
+        schedules=tuple([_unused_schedule(each, saved[each.place]) for each in schedules]),
+        feeds=tuple([_unused_feed(each, saved[each.place]) for each in feeds]),
+        rules={decode_id(key, len(_RULES))[0]: msgspec.msgpack.decode(value, type=StoredSettings) for key, value in rules},
+        hidden_places=tuple(sorted({shown for place, shown in saved.items() if shown != place})),
+    )
+
+
+def _unused_schedule(old: BackupSchedule, place: str) -> BackupSchedule:
+    """RESUME chooses its next time.  Without a folder, it begins with a full backup: only the old cluster can add to the last one."""
+    return BackupSchedule(
+        old.name, old.owner_id, old.subject, old.database, place, old.recurring, old.full, due_ms=0, is_paused=True, key_file=old.key_file
+    )
+
+
+def _unused_feed(old: ChangeFeed, place: str) -> ChangeFeed:
+    unknown = MIN_TIMESTAMP
+    return _replace(old, place=place, state=FeedState.PAUSED, node_id=0, beat=unknown, resolved=unknown, start=unknown, rows=0, why="")
+
+
+class DutiesRestore:
+    """The part of one RESTORE CLUSTER that concerns the duties."""
+
+    def __init__(self, saved: SavedDuties, services: Services) -> None:
+        self._saved = saved
+        self._services = services
+        self.notices: list[Notice] = []
+
+    async def check_versions(self) -> None:
+        """Raise FeatureNotSupportedError if some nodes would misread the rows of jobs."""
+        if self._saved.schedules or self._saved.feeds:
+            await self._services.catalogs.check_versions("restored schedules and changefeeds are", format=3)
+
+    async def configure_tables(self, restore: Restore) -> None:
+        """Give the tables of a restored database their rules.  They end with the tables if the restore fails.  Raises PortError."""
+        for old_id, table in restore.restored_tables.items():
+            if (rules := self._saved.rules.get(old_id)) is not None:
+                await self._configure(rules, table.database_id, table.table_id, table.name, f' in database "{restore.database}"')
+
+    async def configure_cluster(self) -> None:
+        """Set the rules for all tables.  Call it after the commit, because nothing would undo it."""
+        if (rules := self._saved.rules.get(CLUSTER_TABLE)) is not None:
+            try:
+                await self._configure(rules, 0, CLUSTER_TABLE, None, "")
+            except (PortError, SqlError) as error:
+                self._warn(f"the cluster's rules for ranges and placement may be missing ({error}): they are {_rules_text(_set_in(rules))}")
+
+    async def _configure(self, rules: StoredSettings, database_id: int, table_id: int, table: str | None, where: str) -> None:
+        configure, changes = self._services.cluster.configure_ranges, _set_in(rules)
+        try:
+            warnings = await configure(database_id, table_id, changes)
+        except RefusedError as error:
+            left_out = {name: changes.pop(name) for name in _LOCAL_RULES if name in changes}
+            statement = f"ALTER {'CLUSTER' if table is None else f'TABLE {table}'} CONFIGURE PLACEMENT ({_rules_text(left_out)})"
+            self._warn(f"a placement was left out, because {error}; to restore it{where}: {statement}")
+            warnings = await configure(database_id, table_id, changes)
+        for text in warnings:
+            self._warn(f"the placement of {table or 'the cluster'}{where}: {text}")
+
+    async def job_rows(self, restores: Sequence[Restore], role_ids: Mapping[int, int]) -> dict[bytes, bytes | None]:
+        """Return the rows of the schedules and changefeeds, by their keys.  role_ids: new ones by old ones.  Raises PortError."""
+        txn = self._services.begin()
+        schedules = self._schedules(await backup_schedules(txn), role_ids)
+        feeds = self._feeds(restores, (to_milliseconds(await txn.read_timestamp()) + 1) * 1000)
+        if schedules:
+            names = ", ".join([quoted_name(each.name) for each in schedules])
+            self._warn(f"these schedules are paused: {names}; RESUME SCHEDULE starts one with a full backup")
+        if feeds:
+            names = ", ".join([quoted_name(each.name) for each in feeds])
+            self._warn(
+                f"these changefeeds are paused: {names}; each begins again with all rows of its table, "
+                "so give it an empty place with ALTER CHANGEFEED ... INTO before ALTER CHANGEFEED ... RESUME"
+            )
+        jobs: list[BackupSchedule | ChangeFeed] = [*schedules, *feeds]
+        return {job.key: msgspec.msgpack.encode(job) for job in jobs}
+
+    def _schedules(self, existing: Sequence[BackupSchedule], role_ids: Mapping[int, int]) -> list[BackupSchedule]:
+        found = []
+        for each in self._saved.schedules:
+            rivals = [other.name for other in existing if other.name == each.name or other.place.rstrip("/") == each.place.rstrip("/")]
+            if rivals:
+                why = f'schedule "{rivals[0]}" has its name or its directory'
+            elif each.owner_id not in role_ids:
+                why = "its owner was dropped"
+            elif each.place in self._saved.hidden_places:
+                why = _NO_SECRETS
+            else:
+                found.append(_replace(each, owner_id=role_ids[each.owner_id]))
+                continue
+            self._warn(f'schedule "{each.name}" was left out, because {why}; it was: {_schedule_text(each)}')
+        return found
+
+    def _feeds(self, restores: Sequence[Restore], now_us: int) -> list[ChangeFeed]:
+        """now_us: a time at which the tables have their rows.  A feed begins with those, or with later ones if they are no longer kept."""
+        tables = {old_id: (table, each.database) for each in restores for old_id, table in each.restored_tables.items()}
+        found = []
+        for feed in self._saved.feeds:
+            if feed.table_id not in tables:
+                self._warn(f'changefeed "{feed.name}" was left out, because its table was dropped')
+                continue
+            table, database = tables[feed.table_id]
+            if feed.place in self._saved.hidden_places:
+                was = f'it followed {table.name} in database "{database}" into {quoted_text(feed.place)}'
+                self._warn(f'changefeed "{feed.name}" was left out, because {_NO_SECRETS}; {was}')
+            else:
+                found.append(_replace(feed, database_id=table.database_id, table_id=table.table_id, began_us=now_us))
+        return found
+
+    def _warn(self, text: str) -> None:
+        self.notices.append(warning(text))
+
+
+def omitted_duties(saved: SavedDuties, restore: Restore) -> list[Notice]:
+    """Return a warning if tables that were taken from a backup of the cluster had changefeeds or rules."""
+    tables = restore.restored_tables
+    parts = [f'changefeed "{feed.name}"' for feed in saved.feeds if feed.table_id in tables]
+    ruled = {table.name: _set_in(saved.rules[old_id]) for old_id, table in tables.items() if old_id in saved.rules}
+    parts += [f"the rules of {name} ({_rules_text(rules)})" for name, rules in ruled.items()]
+    return [warning(f"only RESTORE CLUSTER brings back {', '.join(parts)}")] if parts else []
+
+
+def _set_in(rules: StoredSettings) -> dict[str, int | Constraints | None]:
+    return {name: value for name, value in msgspec.structs.asdict(rules).items() if value is not None and name != "database_id"}
+
+
+def _rules_text(rules: Mapping[str, int | Constraints | None]) -> str:
+    values = {name: quoted_text(constraints_text(value)) if isinstance(value, tuple) else value for name, value in rules.items()}
+    return ", ".join([f"{name} = {value}" for name, value in values.items()])
+
+
+def _schedule_text(schedule: BackupSchedule) -> str:
+    full = f" FULL BACKUP {quoted_text(schedule.full)}" if schedule.full else ""
+    backup = f"BACKUP {schedule.subject} INTO {quoted_text(without_passwords(schedule.place))}"
+    return f"CREATE SCHEDULE {quoted_name(schedule.name)} FOR {backup} RECURRING {quoted_text(schedule.recurring)}{full}{schedule.options}"
