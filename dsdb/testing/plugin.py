@@ -6,9 +6,10 @@ Invariants:
 """
 
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from importlib.machinery import ModuleSpec, PathFinder
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, TypeVar
 
 import pytest
 
@@ -16,6 +17,8 @@ if TYPE_CHECKING:
     from dsdb.testing.cluster import Cluster
     from dsdb.testing.database import Database
     from dsdb.testing.server import Server
+
+T = TypeVar("T")
 
 
 class _PlainImports:
@@ -39,15 +42,35 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addini("dsdb_options", "options of `dsdb start` for dsdb's fixtures", type="args")
 
 
-def _configured(config: pytest.Config) -> dict[str, Any]:
-    """Return the arguments that the configuration file gives to a server or a cluster."""
+def _started(start: Callable[..., T], config: pytest.Config) -> T:
+    """Start a server or a cluster as the configuration file says.  A mistake there fails with a sentence instead of a traceback."""
+    import shlex
+
+    from dsdb.driver.errors import DataError, Error, NotSupportedError, ProgrammingError
+
     settings = {}
     for line in config.getini("dsdb_settings"):
         name, _, value = (part.strip() for part in line.partition("="))
         if not name or not value:
-            raise pytest.UsageError(f"dsdb_settings has {line!r}, expected NAME=VALUE")
+            pytest.fail(f"dsdb_settings has {line!r}, expected NAME=VALUE", pytrace=False)
         settings[name] = value.strip("'")
-    return {"settings": settings, "options": config.getini("dsdb_options")}
+    try:
+        options = config.getini("dsdb_options")
+    except ValueError as error:
+        problem = f"dsdb_options cannot be split into words: {error}"
+    else:
+        try:
+            return start(settings=settings, options=options)
+        except RuntimeError as error:
+            if not options:
+                raise
+            # Click prints the usage before its error.
+            problem = f"dsdb does not start with dsdb_options = {shlex.join(options)}: {str(error).rpartition('Error: ')[2].strip()}"
+        except Error as error:
+            if not settings or not (isinstance(error, DataError | NotSupportedError | ProgrammingError) or error.sqlstate == "55P02"):
+                raise
+            problem = f"dsdb_settings: {error}"
+    pytest.fail(problem, pytrace=False)
 
 
 @pytest.fixture(scope="session")
@@ -55,19 +78,23 @@ def dsdb_server(pytestconfig: pytest.Config) -> Iterator["Server"]:
     """A dsdb node in memory, shared by the tests of this process."""
     from dsdb.testing.server import Server
 
-    with Server(**_configured(pytestconfig)) as server:
+    with _started(Server, pytestconfig) as server:
         yield server
 
 
 @pytest.fixture(scope="session")
-def dsdb_template() -> "Database | None":
-    """The database that `dsdb_database` copies, by default none.  Override it to give every test your schema."""
-    return None
+def dsdb_template(dsdb_server: "Server") -> "Database":
+    """The database that `dsdb_database` copies, by default an empty one.  Override it to give every test your schema."""
+    return dsdb_server.empty_template
 
 
 @pytest.fixture
-def dsdb_database(dsdb_server: "Server", dsdb_template: "Database | None") -> Iterator["Database"]:
+def dsdb_database(dsdb_server: "Server", dsdb_template: object) -> Iterator["Database"]:
     """A new database for this test, empty or a copy of `dsdb_template`.  Its `url` begins with postgresql://."""
+    from dsdb.testing.database import Database
+
+    if not isinstance(dsdb_template, Database) or dsdb_template.port != dsdb_server.port:
+        pytest.fail(f"dsdb_template must return the result of dsdb_server.create_database(), not {dsdb_template!r:.200}", pytrace=False)
     database = dsdb_server.create_database(template=dsdb_template)
     yield database
     dsdb_server.drop_database(database)
@@ -78,5 +105,5 @@ def dsdb_cluster(pytestconfig: pytest.Config, tmp_path_factory: pytest.TempPathF
     """A new cluster of three dsdb nodes for this test, which may kill, restart, freeze and isolate them."""
     from dsdb.testing.cluster import Cluster
 
-    with Cluster(tmp_path_factory.mktemp("dsdb"), **_configured(pytestconfig)) as cluster:
+    with _started(partial(Cluster, tmp_path_factory.mktemp("dsdb")), pytestconfig) as cluster:
         yield cluster

@@ -6,6 +6,9 @@ from collections.abc import Mapping, Sequence
 from dsdb.testing.database import Database
 from dsdb.testing.node import Node
 
+EMPTY = "template0"
+"""The name of the template without objects, as in PostgreSQL."""
+
 
 class Server:
     """A running node whose data ends with it."""
@@ -22,6 +25,8 @@ class Server:
             raise
         default = self._node.database
         self.host, self.port, self.user, self.url = default.host, default.port, default.user, default.url
+        self.empty_template = Database(port=self.port, name=EMPTY)
+        """A template that gives empty databases.  It takes no connections."""
 
     def create_database(self, *, template: Database | None = None) -> Database:
         """Create a database with a new name: an empty one, or a copy of another one of this server."""
@@ -30,7 +35,8 @@ class Server:
         if template is not None and template.port != self.port:
             raise ValueError(f"the template {template.url} is not on this server, {self.url}")
         database = Database(port=self.port, name=f"dsdb_test_{next(self._numbers)}")
-        self._execute(f"CREATE DATABASE {database.name}" + ("" if template is None else f" TEMPLATE {_quoted(template.name)}"))
+        source = "" if template is None or template.name == EMPTY else f" TEMPLATE {_quoted(template.name)}"
+        self._execute(f"CREATE DATABASE {database.name}{source}")
         return database
 
     def drop_database(self, database: Database) -> None:

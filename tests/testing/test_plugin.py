@@ -112,12 +112,27 @@ def test_the_example_with_django(tmp_path: Path) -> None:
     ("option", "message"),
     [
         ("dsdb_settings=isolation_mode", "dsdb_settings has 'isolation_mode', expected NAME=VALUE"),
-        ("dsdb_options=--no-such-option", "No such option"),
+        ("dsdb_settings=isolation_mode = postgresql", 'dsdb_settings: invalid value for cluster setting "isolation_mode"'),
+        ("dsdb_options=--no-such-option", "dsdb_options = --no-such-option: No such option"),
+        ("dsdb_options=--locality 'a", "dsdb_options cannot be split into words"),
+        ("dsdb_options=--query-memory 256MB", "'256MB' is not a whole number of MiB"),
     ],
 )
 def test_a_wrong_configuration_is_explained(tmp_path: Path, option: str, message: str) -> None:
-    done = run_pytest(tmp_path, examples("test_orders.py"), "-o", option, "--tb=line")
-    assert (done.returncode, message in done.stdout) == (1, True), done.stdout
+    done = run_pytest(tmp_path, examples("test_orders.py"), "-o", option)
+    check_explained(done, message)
+
+
+def check_explained(done: "subprocess.CompletedProcess[str]", message: str) -> None:
+    assert (done.returncode, message in done.stdout, "plugin.py" in done.stdout) == (1, True, False), done.stdout
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("result", "shown"), [("None", "None"), ("template.url", "'postgresql://")])
+def test_a_template_that_is_no_database_is_explained(tmp_path: Path, result: str, shown: str) -> None:
+    files = examples("shop/conftest.py", "shop/test_items.py")
+    files["shop/conftest.py"] = files["shop/conftest.py"].replace("return template", f"return {result}")
+    check_explained(run_pytest(tmp_path, files), f"dsdb_template must return the result of dsdb_server.create_database(), not {shown}")
 
 
 @pytest.mark.long
