@@ -4,7 +4,7 @@ Fenced blocks name their language: `sh`, `sql`, `python`, or `text` for syntax a
 WHOLE_PAGES run from top to bottom.  Each block of another page runs alone, with a node that has some tables and files.
 
 - A Python block that begins with a comment such as `# shop/models.py` is saved as that file.
-- `print(…)  # text` must print that text.  In whole pages, so must a block before a `text` block with nothing between them.
+- `print(…)  # text` must print that text.  In whole pages, a `text` block right after another block has all lines that this prints.
 - `<!-- test: kill 7432 -->` kills that node, once the cluster can do without it.
 
 Not here: commands in LEFT_OUT, `text`, and indented blocks without SQL, which are drawings or start simulators and benchmarks.
@@ -128,9 +128,8 @@ class Terminal:
             if language != "text":
                 self.run(language, text)
             elif line == end + 2:
-                printed = iter(" ".join(one.split()) for one in self.output.getvalue().splitlines())
-                for shown in text.splitlines():
-                    assert any(" ".join(shown.split()) in one for one in printed), f"{page.name}:{line}: {self.output.getvalue()}"
+                printed, shown = ([one.rstrip() for one in each.rstrip().splitlines()] for each in (self.output.getvalue(), text))
+                assert printed == shown, f"{page.name}:{line}: {self.output.getvalue()}"
             end = line + text.count("\n") + 1
 
     @property
