@@ -56,7 +56,7 @@ def _started(start: Callable[..., T], config: pytest.Config) -> T:
         settings[name] = value.strip("'")
     try:
         options = config.getini("dsdb_options")
-    except ValueError as error:
+    except (ValueError, pytest.UsageError) as error:  # which one depends on pytest's version
         problem = f"dsdb_options cannot be split into words: {error}"
     else:
         try:

@@ -5,6 +5,7 @@ WHOLE_PAGES run from top to bottom.  Each block of another page runs alone, with
 
 - A Python block that begins with a comment such as `# shop/models.py` is saved as that file.
 - `print(…)  # text` must print that text.  In whole pages, a `text` block right after another block has all lines that this prints.
+  `…` stands for any text there, or alone for any lines.
 - `<!-- test: kill 7432 -->` kills that node, once the cluster can do without it.
 
 Not here: commands in LEFT_OUT, `text`, and indented blocks without SQL, which are drawings or start simulators and benchmarks.
@@ -128,8 +129,9 @@ class Terminal:
             if language != "text":
                 self.run(language, text)
             elif line == end + 2:
-                printed, shown = ([one.rstrip() for one in each.rstrip().splitlines()] for each in (self.output.getvalue(), text))
-                assert printed == shown, f"{page.name}:{line}: {self.output.getvalue()}"
+                printed = "".join(f"{one.rstrip()}\n" for one in self.output.getvalue().rstrip().splitlines())
+                shown = ["(?:.*\n)*" if one == "…" else re.escape(one).replace("…", ".*") + "\n" for one in text.splitlines()]
+                assert re.fullmatch("".join(shown), printed), f"{page.name}:{line}: {printed}"
             end = line + text.count("\n") + 1
 
     @property
