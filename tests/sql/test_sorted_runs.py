@@ -49,3 +49,11 @@ def test_a_single_run_is_one_span(tmp_path: Path) -> None:
     assert runs.spans(1 << 20) == [Span(b"", None)]
     assert [batch.to_pydict() for batch in runs.read(Span(b"", None))] == [{"c0": [1, 2]}]
     runs.close()
+
+
+def test_no_span_is_empty_if_runs_begin_with_the_same_key(tmp_path: Path) -> None:
+    runs = Runs(tmp_path)
+    for _ in range(2):
+        runs.add([b"a", b"b"], [pa.array([1, 2])])
+    assert [len(runs.read(span)) for span in runs.spans(1)] == [2]
+    runs.close()

@@ -77,7 +77,8 @@ class Runs:
         begins = [b""]
         gathered = 0
         for first, size in slices:
-            if gathered >= bytes_wanted and first > begins[-1]:
+            # Several runs may begin with the least key, and a span before it would have no rows.
+            if gathered >= bytes_wanted and first > max(begins[-1], slices[0][0]):
                 begins.append(first)
                 gathered = 0
             gathered += size
