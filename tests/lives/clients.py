@@ -20,7 +20,8 @@ from dsdb.sql.types.text_format import format_text
 DRIVERS = ("psycopg", "native", "binary")
 NO_ANSWER = "no answer"
 """Stands for the SQLSTATE of an error that has none, such as a lost connection."""
-FIRST_USER_OID = 16384
+FIRST_USER_OID = 13_000
+"""From here on, types have other oids in PostgreSQL: those of extensions, and those of users."""
 
 Row = tuple[Any, ...]
 
