@@ -67,6 +67,9 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     """How long readers wait for a large transaction that was pushed above its commit timestamp and is refreshing its reads."""
     staging_wait_s: float = 0.1
     """How long a request waits for a STAGING record before it recovers it.  A live coordinator needs one more round to finish it."""
+    commit_round_trips: float = 6.0
+    """Over slow links `staging_wait_s`, and `push_wait_short_s` for readers, grow to so many round trips, up to `push_wait_s`.  A bumped
+    commit needs as many for a timestamp, a refresh, and staging again."""
     tombstones_max: int = 20_000
     """Pushes and tombstones that a leaseholder remembers per range.  Above this it refuses the older half of the transactions that are
     committing."""

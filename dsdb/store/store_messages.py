@@ -49,6 +49,8 @@ class SupportGrant(msgspec.Struct, frozen=True, array_like=True, gc=False):
     duration_s: float
     period: int
     """Random number, drawn anew after the previous promise had ended.  Acknowledgements from earlier periods may have been voted away."""
+    held_s: float | None = None
+    """How long the grant has waited for a frame.  None from released nodes."""
 
 
 class ReplicaNotice(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -74,9 +74,10 @@ class BufferedCommit(FirstTries):
     async def _run(self) -> Timestamp:
         if self._many is not None:
             return await self._many.run()
-        ts = await self._one.run()
+        if (ts := await self._one.run()) is not None:
+            return ts
         # The same attempt id is safe, because no copy of the first request can take effect any more.
-        return await ParallelCommit(self._sender, self._counters, self._cleaner, self._one.plan).run() if ts is None else ts
+        return await ParallelCommit(self._sender, self._counters, self._cleaner, self._one.plan, self._one.bumped_ts).run()
 
     def _committed(self, ts: Timestamp) -> Timestamp:
         self._sender.oracle.observe(ts)

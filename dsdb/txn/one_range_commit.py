@@ -2,6 +2,7 @@
 
     CommitRequest ─┬─ CommitReply: committed at ts
                    ├─ BumpReply: take a fresh c, refresh the spans read in other ranges up to c, send again (rule 6)
+                   │             bumped again ──▶ commit as over many ranges, with intents that make readers wait
                    ├─ Conflict ──▶ TransactionRetryError: run the transaction again, as another attempt
                    ├─ RangeKeyMismatch: the range was split ──▶ commit over many ranges, if no copy may still take effect
                    └─ no answer, AmbiguousResult ──▶ send the same attempt again, until the outcome is known or the time is over
@@ -24,6 +25,8 @@ from dsdb.txn.port_errors import error_without_effect
 from dsdb.txn.read_spans import spans_outside
 from dsdb.txn.sender import Sender
 
+BUMPS_WITHOUT_INTENTS = 2
+"""After so many bumps the commit lays intents.  Without them, a key that is read more often than a try takes could never be written."""
 BUMPS_MAX = 20
 """Timestamps at which a commit is tried before the transaction must run again."""
 BUMPS_S_MAX = 10.0
@@ -53,6 +56,8 @@ class OneRangeCommit:
         self._has_sent = False
         self._first: FirstTry | None = None
         """The try of `begin`, until `run` continues it."""
+        self.bumped_ts = MIN_TIMESTAMP
+        """The last timestamp that the gateway has chosen in vain."""
 
     def begin(self) -> FirstTry | None:
         """Send the commit to the cached leaseholder, which is enough for most transactions.  Return None if that would need a wait."""
@@ -72,7 +77,7 @@ class OneRangeCommit:
         return self._first
 
     async def run(self) -> Timestamp | None:
-        """Commit, and return the timestamp.  None: the writes lie in several ranges, and no copy of this commit can take effect.
+        """Commit, and return the timestamp.  None: it needs a `ParallelCommit`, and no copy of this commit can take effect.
 
         Raises KvError (nothing was written, except for AmbiguousResult and Gone), PortError, SqlError (nothing was written).
         """
@@ -85,7 +90,7 @@ class OneRangeCommit:
             self._first_ts = ts or self._recent_ts() or await self._sender.fresh()
         began = self._sender.now()
         try:
-            for _ in range(BUMPS_MAX):
+            for tries in range(1, BUMPS_MAX + 1):
                 if self._sender.now() - began > BUMPS_S_MAX:
                     break
                 reply = await self._send(ts)
@@ -98,6 +103,9 @@ class OneRangeCommit:
                     self._counters.one_range_commits += 1
                     return reply.ts
                 self._counters.bumps += 1
+                if ts is not None and tries >= BUMPS_WITHOUT_INTENTS and not self._copies.in_doubt:
+                    self.bumped_ts = ts
+                    return None
                 ts = await self._sender.fresh(above=reply.bound)
         except KvError as error:
             if not self._copies.in_doubt or isinstance(error.detail, _FINAL):

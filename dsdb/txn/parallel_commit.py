@@ -34,7 +34,7 @@ from dsdb.kv.intent_requests import (
     TxnMeta,
     TxnStatus,
 )
-from dsdb.kv.requests import BumpReply, ReadReply, ReadRequest, Reply
+from dsdb.kv.requests import BumpReply, Reply
 from dsdb.ranges import FirstTry, SentCopies
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports import AmbiguousCommitError, KeyExistsError, PortError, TransactionRetryError
@@ -43,6 +43,7 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.after_commit import CleanupJob, TxnCleaner
 from dsdb.txn.commit_plan import CommitPlan, refresh, refresh_from_lows
 from dsdb.txn.counters import TxnCounters
+from dsdb.txn.key_reads import KeyReads
 from dsdb.txn.port_errors import deadline_exceeded, error_without_effect, lost_error, port_error, unknown_outcome
 from dsdb.txn.read_spans import merge, spans_of_keys
 from dsdb.txn.sender import Groups, Sender
@@ -51,8 +52,6 @@ STAGES_MAX = 8
 """Timestamps at which a commit is tried before the transaction must run again."""
 READ_AGE_MAX_S = 1.0
 """If the last read is older, the commit takes a fresh timestamp.  An old first_ts restarts the transaction if the lease has moved since."""
-READ_KEYS_MAX = 512
-"""Keys of one read: 3 to 5 ms of work for its leaseholder."""
 PREWRITE_KEYS_MAX = 100_000
 """Larger than any buffer, so each range gets one prewrite."""
 
@@ -93,7 +92,11 @@ class _Try(NamedTuple):
 class ParallelCommit:
     """The commit of one attempt over many ranges."""
 
-    def __init__(self, sender: Sender, counters: TxnCounters, cleaner: TxnCleaner, plan: CommitPlan) -> None:
+    def __init__(
+        self, sender: Sender, counters: TxnCounters, cleaner: TxnCleaner, plan: CommitPlan, least_ts: Timestamp = MIN_TIMESTAMP
+    ) -> None:
+        """least_ts: was issued to this attempt; the commit is not tried below it."""
+        self._least_ts = least_ts
         self._sender = sender
         self._counters = counters
         self._cleaner = cleaner
@@ -188,30 +191,18 @@ class ParallelCommit:
         keys = sorted(write.key for write in self._plan.writes if write.must_be_absent)
         if not keys:
             return
-        read_ts = self._plan.read_ts
-        if read_ts is None:
-            read_ts = await self._sender.fresh()
+        read_ts, values = await KeyReads(self._sender, self._plan.attempt, keys, self._plan.read_ts).finish()
+        if self._plan.read_ts is None:
             self._plan = msgspec.structs.replace(self._plan, read_ts=read_ts, read_age_s=0.0)
-        ts = read_ts
-        replies = await self._sender.send_by_range(
-            keys,
-            self._sender.router.group_keys_by_range,
-            # A reply that is cut has a value, which is all that matters here.
-            lambda desc, group: ReadRequest(desc.range_id, group, ts, self._plan.attempt, may_cut=True),
-            items_max=READ_KEYS_MAX,
-            is_reading=True,
-        )
-        for group, reply in replies:
-            assert isinstance(reply, ReadReply)
-            for key, value in zip(group, reply.values):
-                if value is not None:
-                    raise KeyExistsError(key)
+        for key, value in zip(keys, values):
+            if value is not None:
+                raise KeyExistsError(key)
         self._plan = msgspec.structs.replace(self._plan, reads=tuple(merge([*self._plan.reads, *map(point_span, keys)])))
 
     async def _first_c(self) -> Timestamp:
         if self._plan.read_ts is None or self._plan.read_age_s > READ_AGE_MAX_S:
             return await self._sender.fresh()
-        return self._plan.read_ts
+        return max(self._plan.read_ts, self._least_ts)
 
     # ---- One try at one timestamp ----
 

@@ -3,6 +3,7 @@
 import random
 
 import pytest
+from msgspec.structs import replace
 
 from dsdb.kv.ids import StoreId
 from dsdb.store.leases.liveness import Liveness
@@ -77,3 +78,20 @@ def test_a_store_votes_for_nobody_until_old_promises_are_over() -> None:
     store = make(50.0)
     assert store.is_barred(50.8)
     assert not store.is_barred(50.0 + 0.8 * 1.02 + 0.001)
+
+
+def test_the_round_trip_time_ignores_late_grants_and_follows_the_link() -> None:
+    supported, supporter, now = make(0.0), make(0.0), 0.0
+
+    def exchange(took_s: float, held_s: float | None = 0.0) -> float:
+        nonlocal now
+        grant = replace(supporter.take_request(A, supported.request(now), now, 1)[0], held_s=held_s)
+        now += took_s
+        supported.time_grant(B, grant, now)
+        supported.take_grant(B, grant)
+        return round(supported.round_trip_s(now), 3)
+
+    assert exchange(0.15, held_s=None) == 0.0, "a released node does not say how long it has held a grant"
+    assert [exchange(0.002), exchange(0.3)] == [0.002, 0.002]
+    assert [exchange(0.13, held_s=0.1) for _ in range(20)][-1] == 0.03
+    assert supported.round_trip_s(now + 1.0) == 0.0, "a store that is gone does not count"

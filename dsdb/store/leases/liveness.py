@@ -19,6 +19,7 @@ Sans-I/O: the time is an argument; the caller sends and receives the frames.
 """
 
 import math
+from collections import deque
 
 import msgspec
 
@@ -27,6 +28,8 @@ from dsdb.store.store_messages import SupportGrant, SupportRequest
 
 PAUSE_S = 2.0
 """The longest pause that a store announces.  Garbage collection over all objects of a node with 10,000 ranges takes half a second."""
+ROUND_TRIPS_KEPT = 8
+"""The round-trip time to a store is the least of so many, because a busy store answers late."""
 
 
 class _Support(msgspec.Struct, gc=False):
@@ -52,6 +55,8 @@ class Liveness:
         """Store → end of our promise to it, on our clock; removed by `lapsed`."""
         self._periods: dict[StoreId, int] = {}
         """Store → period of our current or last promise to it."""
+        self._round_trips: dict[StoreId, deque[float]] = {}
+        """Store → the seconds that its last grants and their requests were on their way."""
 
     # ---- Support that this store receives ----
 
@@ -77,6 +82,15 @@ class Liveness:
         support.until = max(support.until, until)
         return False
 
+    def time_grant(self, sender: StoreId, grant: SupportGrant, now: float) -> None:
+        """Learn the round-trip time to a store."""
+        if grant.incarnation == self._incarnation and grant.held_s is not None:
+            self._round_trips.setdefault(sender, deque(maxlen=ROUND_TRIPS_KEPT)).append(max(now - grant.sent_at - grant.held_s, 0.0))
+
+    def round_trip_s(self, now: float) -> float:
+        """Return the round-trip time to the farthest store that supports this one; 0 if there is none."""
+        return max([min(times) for store, times in self._round_trips.items() if self.supported_until(store) > now], default=0.0)
+
     def supported_until(self, store: StoreId) -> float:
         """Return until when a store supports this one; 0 if it never did."""
         support = self._supports.get(store)
@@ -92,7 +106,7 @@ class Liveness:
         duration_s = min(request.duration_s, self._duration_s)
         until = now + duration_s + (PAUSE_S if request.will_pause else 0.0)
         self._promises[sender] = max(self._promises.get(sender, until), until)
-        return SupportGrant(request.incarnation, request.sent_at, duration_s, self._periods[sender]), is_new
+        return SupportGrant(request.incarnation, request.sent_at, duration_s, self._periods[sender], 0.0), is_new
 
     def prolong(self, now: float) -> None:
         """Extend all current promises over a pause in which this store cannot hear requests."""

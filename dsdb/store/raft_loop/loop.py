@@ -84,7 +84,7 @@ class RaftLoop:
         self._replicas = replicas
         self._disk = disk
         self._events = events
-        self.outbox = Outbox(context.store_id, transport, context.disk_health)
+        self.outbox = Outbox(context.store_id, transport, context.disk_health, context.clock)
         self._dirty: set[RangeId] = set()
         """Ranges whose Raft core may have effects, or that have entries to apply."""
         self.awake: set[RangeId] = set()

@@ -4,6 +4,9 @@ Invariants:
 - Messages to one store keep the order in which they were added.
 """
 
+from msgspec.structs import replace
+
+from dsdb.env import Clock
 from dsdb.kv.ids import StoreId
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.store.leases.disk_health import DiskHealth
@@ -52,7 +55,8 @@ class _PendingFrame:
 class Outbox:
     """The frames that the current turn will send."""
 
-    def __init__(self, sender: StoreId, transport: Transport, disk_health: DiskHealth) -> None:
+    def __init__(self, sender: StoreId, transport: Transport, disk_health: DiskHealth, clock: Clock) -> None:
+        self._clock = clock
         self._sender = sender
         self._disk_health = disk_health
         self._transport = transport
@@ -60,8 +64,8 @@ class Outbox:
         """Raft messages, with an entry for every store that gets a frame."""
         self._frames: dict[StoreId, _PendingFrame] = {}
         """All other contents, which few frames have."""
-        self._owed: dict[StoreId, SupportGrant] = {}
-        """Grants that go with the next frame to a store, whatever causes it."""
+        self._owed: dict[StoreId, tuple[SupportGrant, float]] = {}
+        """Grants that go with the next frame to a store, whatever causes it, and since when they wait."""
         self.issued: Timestamp = MIN_TIMESTAMP
         """The highest issued timestamp known here.  It is sent with support requests and grants."""
         self.is_stopping = False
@@ -71,7 +75,9 @@ class Outbox:
         frame = self._frames.get(store)
         if frame is None:
             frame = self._frames[store] = _PendingFrame()
-            frame.grant = self._owed.pop(store, None)
+            if store in self._owed:
+                grant, since = self._owed.pop(store)
+                frame.grant = replace(grant, held_s=self._clock.now() - since)
             self._messages.setdefault(store, [])
         return frame
 
@@ -94,7 +100,7 @@ class Outbox:
         if to in self._messages:
             self._to(to).grant = grant
         else:
-            self._owed[to] = grant
+            self._owed[to] = grant, self._clock.now()
 
     def send_owed(self) -> None:
         """Send the waiting grants at the end of this turn."""

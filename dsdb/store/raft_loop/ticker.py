@@ -452,6 +452,7 @@ class Ticker:
             context.stopping_peers.discard(frame.sender)
         if frame.grant is not None:
             was_over = context.liveness.supported_until(frame.sender) <= now
+            context.liveness.time_grant(frame.sender, frame.grant, now)
             is_new = context.liveness.take_grant(frame.sender, frame.grant)
             if is_new or was_over:
                 self._on_support(frame.sender, now, is_new=is_new)

@@ -175,10 +175,12 @@ class IntentRequestServer:
 
     async def _push(self, replica: Replica, request: PushRequest) -> Reply:
         config, clock = self._context.config, self._context.clock
-        is_brief = not request.abort or request.pusher.rank < request.meta.rank
+        # A commit that was bumped needs more rounds.  A push that did not wait for them would bump it again, or abort it.
+        rounds_s = min(config.commit_round_trips * self._context.liveness.round_trip_s(clock.now()), config.push_wait_s)
+        writer_s = config.push_wait_short_s if request.pusher.rank < request.meta.rank else config.push_wait_s
         waits = {
-            Awaited.RECORD: config.push_wait_short_s if is_brief else config.push_wait_s,
-            Awaited.OUTCOME: config.staging_wait_s,
+            Awaited.RECORD: writer_s if request.abort else max(config.push_wait_short_s, rounds_s),
+            Awaited.OUTCOME: max(config.staging_wait_s, rounds_s),
             Awaited.GATEWAY: config.gateway_wait_s,
         }
         until: dict[Awaited, float] = {}
