@@ -169,7 +169,7 @@ class Sender:
         """Send the groups in parts.  The parts of one lane follow each other, and lanes run concurrently."""
         lanes: dict[int, list[tuple[CachedRange, tuple[P, ...]]]] = {}
         for entry, group in groups:
-            lane = lanes.setdefault(0 if is_reading and self._is_led_locally(entry) else entry.desc.range_id, [])
+            lane = lanes.setdefault(0 if is_reading and self.is_led_locally(entry) else entry.desc.range_id, [])
             lane += [(entry, group[at : at + items_max]) for at in range(0, len(group), items_max)]
         found: list[tuple[tuple[P, ...], Reply | KvError]] = []
         for results in await self.round([self._run_lane(lane, ask) for lane in lanes.values()]):
@@ -177,7 +177,8 @@ class Sender:
             found += results
         return found
 
-    def _is_led_locally(self, entry: CachedRange) -> bool:
+    def is_led_locally(self, entry: CachedRange) -> bool:
+        """Return whether the cache names this node as the leaseholder of a range."""
         replica = None if entry.leaseholder is None else entry.desc.replica_on(entry.leaseholder)
         return replica is not None and replica.node_id == self.router.node_id
 

@@ -9,6 +9,7 @@
 
 Invariants:
 - A transaction waits in one range at a time, in key order, so `holds_locks` in its request stays true while it waits.
+- It may ask several ranges at once, but only for free locks.  Before it waits, it releases those behind the key that it waits for.
 - start_ts is the same for all attempts of a transaction, so the oldest goes first and none starves.  It is not older than the latest
   timestamp that this gateway knew at the start, or transactions of this gateway would go before those of others.
 - Losing a lock, or failing to release it, is harmless.  Commits are checked by refresh, and locks of silent gateways expire.
@@ -17,6 +18,7 @@ Invariants:
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from itertools import takewhile
 
 import trio
 from msgspec.structs import replace
@@ -41,7 +43,7 @@ from dsdb.oracle import OracleClient
 from dsdb.ranges import CachedRange, Router
 from dsdb.sql.ports import DeadlockError, RowLockedError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
-from dsdb.txn.sender import CUTS_MAX, Sender
+from dsdb.txn.sender import CUTS_MAX, Groups, Sender, run_all
 
 log = logging.getLogger("dsdb.txn")
 
@@ -51,6 +53,8 @@ HEARTBEAT_INTERVAL_S = 1.5
 """Leaseholders take a gateway for dead after three missed heartbeats."""
 SEND_TIMEOUT_S = 2.0
 """Time limit for a heartbeat or unlock.  If it fails, the leaseholder lets the locks expire."""
+RANGES_AT_ONCE = 16
+"""Ranges that a locking read asks in one round."""
 UNLOCKING_MAX = 8
 """Concurrent background tasks that release locks.  More would only wait for leaseholders that do not answer."""
 
@@ -107,8 +111,8 @@ class LockHeartbeats:
                     self._unlocking += 1
                     self._tasks.start_job(self._nursery, "row locks", self._unlock)
 
-    def unlock_after(self, attempt: AttemptId, keys: Sequence[bytes], savepoint: int) -> trio.Event:
-        """Release the locks taken after a savepoint, in the ranges of some keys.  Return an event that is set when that has ended."""
+    def unlock_after(self, attempt: AttemptId, keys: Sequence[bytes], savepoint: int | None) -> trio.Event:
+        """Release the locks taken after a savepoint, or all, in the ranges of some keys.  Return an event that is set at the end."""
         is_done = trio.Event()
         rest = {key: [attempt] for key in keys if not self._unlock_locally(attempt, key, savepoint)}
 
@@ -179,9 +183,11 @@ class TxnLocks:
         self.has_weaker = False
         """Some lock is weaker than UPDATE."""
         self._unlocking: list[trio.Event] = []
-        """Releases after savepoints that may be under way.  One that arrived after a new lock would undo it."""
+        """Releases that may be under way.  One that arrived after a new lock would undo it."""
         self.has_laid = False
         """The attempt has laid intents, for which others may wait as for locks (rule 30)."""
+        self._is_contended = False
+        """A round over several ranges has failed, so the attempt asks one range at a time from now on."""
 
     @property
     def holds_any(self) -> bool:
@@ -202,7 +208,56 @@ class TxnLocks:
         until: time limit by this node's clock.  savepoint: the latest that is kept.  Raises RowLockedError, DeadlockError, KvError.
         """
         self.has_weaker = self.has_weaker or mode is not LockMode.UPDATE
+        if ts is not None and len(keys) > 1 and not self._is_contended and len(groups := self._groups_of_round(keys)) > 1:
+            await self._before_locking(ts, savepoint)
+            if (reply := await self._lock_free(groups, ts, wait, mode, savepoint)).values:
+                return len(reply.values), reply
         return await self._lock_first(keys, ts, wait, until, mode, savepoint, ())
+
+    def _groups_of_round(self, keys: Sequence[bytes]) -> Groups[bytes]:
+        """Return the first keys by range, as far as one round may ask for them; none if this node serves them all.
+
+        A release takes all locks of the attempt in a range, so the round ends before a further range in which it has some.
+        """
+        router = self._sender.router
+        first = router.cache.lookup(keys[0])
+        if first is None or keys[-1] < first.end_key:
+            return []
+        groups = (router.cached_groups(keys[:LOCKED_KEYS_MAX]) or [])[:RANGES_AT_ONCE]
+        groups[1:] = takewhile(lambda group: not any(map(group[0].desc.span.contains, self.keys)), groups[1:])
+        return [] if all(self._sender.is_led_locally(entry) for entry, _ in groups) else groups
+
+    async def _lock_free(self, groups: Groups[bytes], ts: Timestamp, wait: LockWait, mode: LockMode, savepoint: int) -> LockedReadReply:
+        """Lock and read keys in several ranges at once, without a wait for other holders.  Return the first keys that this has read."""
+        assert self.start_ts is not None
+        wait = LockWait.NOWAIT if wait is LockWait.WAIT else wait
+        asks = []
+        for entry, group in groups:
+            request = LockedReadRequest(
+                entry.desc.range_id, group, ts, self.attempt, self.start_ts, wait, True, WAIT_S, True, mode, savepoint
+            )
+            self._note_range(entry, group[0])
+            asks.append(partial(self._ask_unless_refused, request))
+        values: list[bytes | None] = []
+        locked: list[bool] = []
+        for number, ((_, group), reply) in enumerate(zip(groups, await run_all(asks)), 1):
+            if isinstance(reply, KvError) and not isinstance(reply.detail, RangeKeyMismatch):
+                raise reply
+            if isinstance(reply, LockedReadReply):
+                values += reply.values
+                locked += reply.locked
+            if not isinstance(reply, LockedReadReply) or len(reply.values) < len(group):
+                self._is_contended = True
+                behind = [later[0] for _, later in groups[number:]]
+                self._unlocking.append(self._heartbeats.unlock_after(self.attempt, behind, None))
+                break
+        return LockedReadReply(ts, tuple(values), tuple(locked))
+
+    async def _ask_unless_refused(self, request: LockedReadRequest) -> Reply | None:
+        try:
+            return await self._ask(request, None)
+        except RowLockedError:
+            return None
 
     async def lock(self, modes: Mapping[bytes, LockMode], wait: LockWait, until: float | None, savepoint: int) -> set[bytes]:
         """Lock keys, each in its mode, without reading them.  Return the keys that were skipped.  Raises as `read` does."""
@@ -227,14 +282,8 @@ class TxnLocks:
         savepoint: int,
         write_modes: Sequence[LockMode],
     ) -> tuple[int, LockedReadReply | NewerReply]:
-        if self._unlocking:
-            for is_done in self._unlocking:
-                await is_done.wait()
-            self._unlocking = []
-        if self.start_ts is None:
-            latest = self._sender.oracle.latest
-            self.start_ts = ts or (latest if latest > MIN_TIMESTAMP else await self._sender.fresh())
-        self.savepoint = max(self.savepoint, savepoint)
+        await self._before_locking(ts, savepoint)
+        assert self.start_ts is not None
         for _ in range(CUTS_MAX):
             entry = await self._sender.lookup(keys[0])
             group = tuple([key for key in keys[:LOCKED_KEYS_MAX] if key < entry.end_key])
@@ -252,6 +301,16 @@ class TxnLocks:
             assert isinstance(reply, LockedReadReply | NewerReply)
             return len(reply.values if isinstance(reply, LockedReadReply) else group), reply
         raise RowLockedError("the range was split too often", keys[0], is_late=True)
+
+    async def _before_locking(self, ts: Timestamp | None, savepoint: int) -> None:
+        if self._unlocking:
+            for is_done in self._unlocking:
+                await is_done.wait()
+            self._unlocking = []
+        if self.start_ts is None:
+            latest = self._sender.oracle.latest
+            self.start_ts = ts or (latest if latest > MIN_TIMESTAMP else await self._sender.fresh())
+        self.savepoint = max(self.savepoint, savepoint)
 
     def _note_range(self, entry: CachedRange, lowest: bytes) -> None:
         if not self.keys:
