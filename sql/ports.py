@@ -145,7 +145,7 @@ class SpanScan(NamedTuple):
     """A read of the first rows of a span, or backwards of its last ones.  only_keys: the values may be empty."""
 
     span: Span
-    limit: int
+    limit: int | None
     reverse: bool = False
     only_keys: bool = False
 

@@ -13,6 +13,8 @@ import logging
 import time
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, aclosing
+from functools import partial
+from itertools import islice
 from typing import Protocol
 
 import pyarrow as pa
@@ -21,7 +23,7 @@ import trio
 from dsdb.flow.scanning import Piece, PieceSnapshot, Scanner, ScanSource, input_table
 from dsdb.kv.errors import DiskTrouble, InvalidRequest, KvError, NotLeaseholder, RangeKeyMismatch, RangeNotFound, Unavailable
 from dsdb.kv.ids import AttemptId, RangeId, StoreId
-from dsdb.kv.requests import VouchReply, VouchRequest
+from dsdb.kv.requests import Reply, VouchReply, VouchRequest
 from dsdb.ranges import CachedRange, Router
 from dsdb.sql.memory_budget import Holding, tied
 from dsdb.sql.stage_reports import FragmentCounts, StageReport
@@ -30,12 +32,15 @@ from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn import StageTransaction
+from dsdb.txn.sender import run_all
 
 log = logging.getLogger("dsdb.flow")
 
 TOO_LARGE_MAX = 1_024
 """Queries that are remembered because their scans were too large for memory."""
 
+VOUCHERS_AT_ONCE = 128
+"""Pieces of a scan for which the leaseholders are asked in one round."""
 MOVED_PAUSES_S = (0.05, 0.2)
 """Pauses before a scan restarts because a lease has moved.  Columns read so far are cached, so that is faster than reading elsewhere."""
 _MOVED = (NotLeaseholder, RangeNotFound, RangeKeyMismatch)
@@ -64,10 +69,14 @@ class VouchedStore(ScanSource, Protocol):
 class VouchedSource:
     """A `ScanSource` that reads any replica of this node, with the permission of its leaseholder.  One for each scan."""
 
-    def __init__(self, store: VouchedStore, router: Router, store_id: StoreId) -> None:
+    def __init__(self, store: VouchedStore, router: Router, store_id: StoreId, pieces: Sequence[Piece] = ()) -> None:
+        """pieces: will all be read, in this order and at one timestamp.  They share rounds of requests."""
         self._store = store
         self._router = router
         self._store_id = store_id
+        self._unasked = dict.fromkeys(pieces)
+        self._vouchers: dict[Piece, Reply | KvError] = {}
+        """Answers for pieces whose turn has not come.  They do not expire."""
         self._blocking_intents: dict[RangeId, list[tuple[bytes, Intent]]] = {}
         """Foreign intents that blocked a read here.  The next request asks the leaseholder to clear them."""
 
@@ -75,12 +84,28 @@ class VouchedSource:
         self, range_id: RangeId, span: Span, ts: Timestamp, attempt: AttemptId | None = None, *, any_replica: bool = False
     ) -> AbstractContextManager[PieceSnapshot]:
         """Take a snapshot of a span.  If another store leads the range, ask it to vouch first.  Raises KvError."""
-        if self._store.holds_lease(range_id) or (any_replica and self._store.reads_past(range_id, ts)):
+        piece = Piece(range_id, span)
+        self._unasked.pop(piece, None)
+        if self._needs_no_voucher(range_id, ts, any_replica):
             return await self._store.scan_snapshot(range_id, span, ts, attempt, any_replica=any_replica)
-        met = tuple(self._blocking_intents.pop(range_id, ()))
-        reply = await self._router.send(span.start, lambda desc: VouchRequest(desc.range_id, span, ts, attempt, self._store_id, met))
+        if piece not in self._vouchers:
+            ahead = list(islice(self._unasked, VOUCHERS_AT_ONCE - 1))
+            for each in ahead:
+                del self._unasked[each]
+            asked = [piece, *[each for each in ahead if not self._needs_no_voucher(each.range_id, ts, any_replica)]]
+            self._vouchers.update(zip(asked, await run_all([partial(self._ask, each, ts, attempt) for each in asked])))
+        reply = self._vouchers.pop(piece)
+        if isinstance(reply, KvError):
+            raise reply
         assert isinstance(reply, VouchReply)
         return await self._store.scan_snapshot(range_id, span, ts, attempt, vouch=reply)
+
+    def _needs_no_voucher(self, range_id: RangeId, ts: Timestamp, any_replica: bool) -> bool:
+        return self._store.holds_lease(range_id) or (any_replica and self._store.reads_past(range_id, ts))
+
+    async def _ask(self, piece: Piece, ts: Timestamp, attempt: AttemptId | None) -> Reply:
+        span, met = piece.span, tuple(self._blocking_intents.pop(piece.range_id, ()))
+        return await self._router.send(span.start, lambda desc: VouchRequest(desc.range_id, span, ts, attempt, self._store_id, met))
 
     def reads_past(self, range_id: RangeId, ts: Timestamp) -> bool:
         """Forward to the store."""
@@ -169,7 +194,7 @@ class LocalReader:
         if not all(self._is_here(entry) for entry, _ in cut):
             return None
         pieces = [Piece(entry.desc.range_id, span) for entry, span in cut]
-        source = VouchedSource(self._store, self._router, self._store_id)
+        source = VouchedSource(self._store, self._router, self._store_id, pieces if scan.limit is None else ())
         scanner = Scanner(source, scan, ts, txn.owner, txn.overlay(scan.spans), for_engine=True, in_order=False)
         begun = time.perf_counter()
         batches = await _batches(scanner, pieces, budget)

@@ -40,7 +40,7 @@ from dsdb.sql.execute.services import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.execute.triggers.firing import TableTriggers, compile_triggers
 from dsdb.sql.execute.triggers.queue import Constraint, StatementQueue
 from dsdb.sql.lock_modes import LockMode
-from dsdb.sql.ports import DeadlineExceededError, LeafStage, LockStrength, StatementRetryError, Transaction
+from dsdb.sql.ports import DeadlineExceededError, LeafStage, LockStrength, SpanScan, StatementRetryError, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.references import ChangedKeys, Reference, RemovedKey, RemovedRows, TableLookup, is_exact, note_added
@@ -51,7 +51,7 @@ from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.errors import ValueRangeError
 from dsdb.storage.keys import Span, key_after
 
-SPANS_SCANNED_ONE_BY_ONE = 8
+SPANS_SCANNED_MAX = 8
 """Up to so many spans are read by the transaction itself, and more by a stage."""
 CHILDREN_LOCKED_MAX = 64
 """A serializable action locks up to so many rows before it changes them."""
@@ -417,8 +417,9 @@ async def _scan_index(
     positions = {column.column_id: position for position, column in enumerate(index.table.columns)}
     key_positions = [positions[part.column_id] for part in reference.child.primary.columns]
     table = rows_of(reference.child)
-    if len(spans) <= SPANS_SCANNED_ONE_BY_ONE:
-        entries = [index.decode(value) for span in spans for _, value in await execution.txn.scan(span, limit=limit)]
+    if len(spans) <= SPANS_SCANNED_MAX:
+        scanned = await execution.txn.scan_many([SpanScan(span, limit) for span in spans])
+        entries = [index.decode(value) for pairs in scanned for _, value in pairs]
         return [table.key_of([entry[position] for position in key_positions]) for entry in entries]
     columns = [index.table.columns[position] for position in key_positions]
     scan = index.scan(key_positions, [f"c{number}" for number in range(len(columns))], spans=tuple(spans), limit=limit)
