@@ -15,7 +15,8 @@ Invariants:
 - No packet goes from a to b while (a, b) is cut.  Clients reach every node that has power and is plugged in.
 
 This needs `ip`, `unshare` and `nsenter`, and either root or a kernel that allows user namespaces.  `refusal` says what is missing.
-`slow` causes delay and loss with a queue of 1 Mbit/s before a node.  `tc netem` is not used.
+`slow` causes delay and loss with a queue of 1 Mbit/s before a node.  `lengthen` delays the packets between nodes (`delay_line`).
+`tc netem` is not used.
 """
 
 import os
@@ -24,13 +25,19 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterable, Sequence
+from pathlib import Path
 
+from tests.faults.delay_line import DelayLine
 from tests.faults.proxy import Site
 
 INSIDE = "DSDB_CHAOS_INSIDE"
 """Environment variable of a run inside its namespaces."""
 _PORT = 5400
 _SLOW = "tbf rate 1mbit burst 8kb latency 300ms"
+_LINE, _LINE_TABLE = "delay", 77
+"""Device and routing table of the delay line."""
+_CUT_PRIORITY, _LINE_PRIORITY = 100, 200
+"""Of routing rules: cuts come first."""
 _PREPARE = "mount -t tmpfs tmpfs /run && ip link set lo up && echo 1 > /proc/sys/net/ipv4/ip_forward"
 _TRY = (
     f"{_PREPARE} && ip netns add try && ip link add try0 type veth peer name eth0 netns try && ip -n try link set eth0 up"
@@ -81,6 +88,7 @@ class NamespaceNetwork:
         self._places: dict[int, int] = {}
         """Node id → the number in its namespace's name."""
         self._cut: set[tuple[int, int]] = set()
+        self._line: DelayLine | None = None
         self.faults = {"drop connections": 2, "unplug": 3, "power off": 4}
         """Additional faults of this network, with their weights."""
         if os.environ[INSIDE] == "slow":
@@ -136,11 +144,27 @@ class NamespaceNetwork:
 
     def _rule(self, link: tuple[int, int]) -> str:
         source, target = (self._places[node_id] for node_id in link)
-        return f"iif dsdb{source} to 10.77.{target}.2 blackhole"
+        return f"priority {_CUT_PRIORITY} iif dsdb{source} to 10.77.{target}.2 blackhole"
 
     def heal(self) -> None:
         """End all cuts.  Unplugged and slow nodes stay so."""
         self.mend(set(self._cut))
+
+    def lengthen(self, round_trip_s: float) -> None:
+        """Give all links between nodes this round-trip time.  Clients reach the nodes without a delay.  Needs /dev/net/tun."""
+        if self._line is None:
+            self._line = DelayLine(_LINE)
+            # Packets return from the line with the addresses of nodes, which a filter by the reverse path would drop.
+            for device in ("all", _LINE):
+                Path(f"/proc/sys/net/ipv4/conf/{device}/rp_filter").write_text("0")
+            _ip(
+                f"link set {_LINE} txqueuelen 10000 up",
+                f"route add default dev {_LINE} table {_LINE_TABLE}",
+                f"rule add priority {_LINE_PRIORITY} iif lo lookup main",
+                f"rule add priority {_LINE_PRIORITY + 1} iif {_LINE} lookup main",
+                f"rule add priority {_LINE_PRIORITY + 2} lookup {_LINE_TABLE}",
+            )
+        self._line.set_delay(round_trip_s / 2)
 
     def drop_connections(self) -> None:
         """Break all connections of all nodes, including those of clients.  New ones can be made at once."""
@@ -180,7 +204,9 @@ class NamespaceNetwork:
         self._plug_new(self._places[node_id])
 
     def close(self) -> None:
-        """Do nothing: the kernel removes the namespaces when the run ends."""
+        """End the delay line.  The kernel removes the namespaces when the run ends."""
+        if self._line is not None:
+            self._line.close()
 
 
 def _router_end(number: int) -> list[str]:

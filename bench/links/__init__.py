@@ -1,0 +1,1 @@
+"""Three nodes with slow links between them: see `__main__`."""

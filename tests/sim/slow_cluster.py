@@ -1,0 +1,76 @@
+"""Three whole nodes in simulated time, with a fixed round-trip time between them.  Work and disks take no time."""
+
+import random
+
+import trio
+
+from bench.links.statements import ORACLE
+from dsdb.env import Address, InlineDisk
+from dsdb.node.node import Node
+from dsdb.node.node_config import NodeConfig
+from dsdb.node.parts import NodeParts
+from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.rows.result_columns import rows_of_batch
+from dsdb.sql.table.table_rows import Row
+from dsdb.storage.engine.memory import MemoryEngine
+from tests.sim.network import SimClock, SimNetwork
+
+NODES = (1, 2, 3)
+
+
+class SlowCluster:
+    """Node n has the locality zone=n.  The links take no time until `lengthen`."""
+
+    def __init__(self) -> None:
+        self.network = SimNetwork(random.Random(1), delay_ms=(0, 0))
+        self.parts: dict[int, NodeParts] = {}
+
+    async def start(self, nursery: trio.Nursery) -> None:
+        for number in NODES:
+            address = Address(f"10.0.0.{number}", 7432)
+            join = (Address("10.0.0.1", 7432),) if number > 1 else ()
+            node = Node(
+                NodeConfig(store=None, listen=address, http=None, join=join, locality=(("zone", str(number)),)),
+                clock=SimClock(),
+                network=self.network.host(str(number)),
+                disk=InlineDisk(),
+                worker=InlineDisk(),
+                chance=random.Random(number),
+                engine=MemoryEngine(),
+            )
+            await nursery.start(node.run)
+            assert node.parts is not None
+            self.parts[number] = node.parts
+        await self.session(ORACLE).execute(f"ALTER CLUSTER CONFIGURE PLACEMENT (lease_preference = 'zone={ORACLE}')")
+
+    async def wait_replicated(self) -> None:
+        with trio.fail_after(60):
+            while any(len(desc.voters) < len(NODES) for desc in self.parts[ORACLE].store.descriptors()):  # noqa: ASYNC110 (no event)
+                await trio.sleep(0.1)
+
+    def lengthen(self, round_trip_ms: int) -> None:
+        for source in NODES:
+            for target in NODES:
+                self.network.slow(str(source), str(target), (round_trip_ms // 2, round_trip_ms // 2))
+
+    def session(self, node: int) -> "Session":
+        return Session(self.parts[node])
+
+
+class Session:
+    """A client beside its node."""
+
+    def __init__(self, parts: NodeParts) -> None:
+        self._executor = parts.executor
+        self._state = SessionState()
+
+    async def execute(self, *texts: str) -> list[Row]:
+        """Run statements, and return the rows of the last."""
+        rows: list[Row] = []
+        for text in texts:
+            (statement,) = self._executor.prepare(text)
+            result = await self._executor.run(self._state, statement, [])
+            rows = result.rows or []
+            if result.batches is not None:
+                rows = [row async for batch in result.batches for row in rows_of_batch(batch, result.columns)]
+        return rows

@@ -1,0 +1,174 @@
+"""Three simulated nodes that are far apart: the round trips of statements, writes beside readers, locks, and leases.
+
+`python -m bench.links` measures the same statements with processes.  A change that lowers a number here is welcome: write it down.
+"""
+
+from collections.abc import Awaitable, Callable
+from itertools import count
+
+import pytest
+import trio
+
+from bench.links.statements import KINDS, LAYOUTS, SERIALIZABLE, filled, set_up
+from tests.sim.simulated_time import run_in_simulated_time
+from tests.sim.slow_cluster import NODES, Session, SlowCluster
+
+ROUND_TRIP_MS = 30
+FAR = 3
+"""A node without leases."""
+MOST = {
+    "point read": ((0, 1, 1, 2), (0, 1, 1, 2)),
+    "read by index": ((0, 1, 2, 3), (0, 1, 2, 3)),
+    "range scan": ((0, 1, 1, 2), (0, 1, 1, 2)),
+    "keys in 8 ranges": ((0, 1, 2, 2), (0, 1, 2, 2)),
+    "count of 8 ranges": ((0, 1, 2, 2), (0, 1, 2, 2)),
+    "join of 10 rows": ((0, 1, 2, 3), (0, 1, 2, 3)),
+    "join of whole tables": ((0, 1, 2, 2), (0, 1, 2, 2)),
+    "follower read": ((0, 0, 0, 0),),
+    "INSERT": ((1, 2, 2, 3), (1, 2, 2, 3)),
+    "INSERT, serial": ((1, 3, 3, 4), (1, 3, 3, 4)),
+    "INSERT, unique index": ((1, 2, 4, 4), (1, 2, 4, 4)),
+    "INSERT, foreign key": ((1, 2, 4, 5), (1, 2, 4, 5)),
+    "INSERT of 20, foreign key": ((1, 2, 4, 5), (1, 2, 4, 5)),
+    "UPDATE": ((1, 2, 3, 4), (1, 2, 3, 4)),
+    "UPDATE, unique index": ((1, 2, 4, 5), (1, 2, 6, 7)),
+    "UPDATE in 8 ranges": ((1, 2, 4, 5), (1, 2, 4, 5)),
+    "DELETE": ((1, 2, 3, 4), (1, 2, 3, 4)),
+    "DELETE of 5, cascade": ((1, 2, 5, 6), (1, 4, 10, 13)),
+    "upsert": ((1, 2, 3, 4), (1, 2, 3, 4)),
+    "SELECT FOR UPDATE": ((0, 1, 1, 2), (0, 1, 1, 2)),
+    "TPC-B": ((1, 2, 6, 7), (1, 6, 8, 12)),
+    "NOTIFY": ((1, 3, 3, 3),),
+    "CREATE TABLE": ((8, 14, 14, 14),),
+    "ADD COLUMN": ((24, 39, 39, 39),),
+    "CREATE INDEX": ((33, 64, 64, 64),),
+}
+"""Round trips in each of LAYOUTS: under SERIALIZABLE, then under READ COMMITTED."""
+
+
+def on_cluster(scenario: Callable[[SlowCluster], Awaitable[None]]) -> None:
+    async def main() -> None:
+        async with trio.open_nursery() as nursery:
+            cluster = SlowCluster()
+            await cluster.start(nursery)
+            await scenario(cluster)
+            nursery.cancel_scope.cancel()
+
+    run_in_simulated_time(main)
+
+
+async def round_trips(session: Session, *statements: str) -> int:
+    """Count the round trips of statements, after the clean-ups of earlier ones."""
+    await trio.sleep(0.15)
+    began = trio.current_time()
+    await session.execute(*statements)
+    return round((trio.current_time() - began) * 1000 / ROUND_TRIP_MS)
+
+
+async def make_five_ranges(cluster: SlowCluster, round_trip_ms: int = ROUND_TRIP_MS) -> None:
+    """Make the table t, with the rows 1 to 5 in a range each.  All nodes know the ranges, and have measured the links."""
+    await cluster.wait_replicated()
+    await cluster.session(1).execute(
+        "CREATE TABLE t (id INT PRIMARY KEY, v INT)",
+        "INSERT INTO t VALUES (1, 0), (2, 0), (3, 0), (4, 0), (5, 0)",
+        "ALTER TABLE t SPLIT AT VALUES (2), (3), (4), (5)",
+    )
+    cluster.lengthen(round_trip_ms)
+    for node in NODES:
+        await cluster.session(node).execute("SELECT * FROM t WHERE id IN (1, 2, 3, 4, 5)")
+    await trio.sleep(2)
+
+
+async def write_beside_readers(cluster: SlowCluster) -> None:
+    """Each try of these commits takes longer than the pause between two reads of row 1."""
+
+    async def read(node: int) -> None:
+        session = cluster.session(node)
+        while True:
+            await session.execute("SELECT v FROM t WHERE id = 1")
+            await trio.sleep(0.02)
+
+    writer, write = cluster.session(FAR), "UPDATE t SET v = v + 1 WHERE id = 1"
+    async with trio.open_nursery() as readers:
+        readers.start_soon(read, 1)
+        with trio.fail_after(2):
+            assert await round_trips(writer, "BEGIN", "SELECT v FROM t WHERE id = 2", write, "COMMIT") <= 14
+            assert await round_trips(writer, "BEGIN", write, "UPDATE t SET v = v + 1 WHERE id = 2", "COMMIT") <= 9
+        readers.cancel_scope.cancel()
+    assert await writer.execute("SELECT v FROM t WHERE id IN (1, 2) ORDER BY id") == [(2,), (1,)]
+    assert cluster.parts[FAR].txn_counters.restarts == 0
+
+
+async def lock_many_ranges(cluster: SlowCluster) -> None:
+    waiter, holder, update = cluster.session(FAR), cluster.session(2), "UPDATE t SET v = 7 WHERE id IN (1, 2, 3, 4, 5)"
+    assert await round_trips(waiter, update) == 4
+    # While it waits for row 3, it must not hold row 5: transactions that lock in key order never deadlock.
+    await holder.execute("BEGIN", "SELECT v FROM t WHERE id = 3 FOR UPDATE")
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(waiter.execute, update.replace("7", "v + 1"))
+        await trio.sleep(0.3)
+        await holder.execute("SELECT v FROM t WHERE id = 5 FOR UPDATE NOWAIT", "UPDATE t SET v = 20 WHERE id = 5", "COMMIT")
+    assert await holder.execute("SELECT v FROM t WHERE id IN (1, 2, 3, 4, 5) ORDER BY id") == [(8,), (8,), (8,), (8,), (21,)]
+
+
+def test_readers_do_not_starve_writers_and_locks_share_rounds() -> None:
+    async def scenario(cluster: SlowCluster) -> None:
+        await make_five_ranges(cluster)
+        await write_beside_readers(cluster)
+        await lock_many_ranges(cluster)
+
+    on_cluster(scenario)
+
+
+@pytest.mark.long
+def test_round_trips_of_each_kind_of_statement() -> None:
+    found: dict[str, tuple[tuple[int, ...], ...]] = {}
+
+    async def scenario(cluster: SlowCluster) -> None:
+        for layout in {layout.schema: layout for layout in LAYOUTS}.values():
+            await cluster.session(1).execute(*set_up(layout))
+        await trio.sleep(20)
+        cluster.lengthen(ROUND_TRIP_MS)
+        numbers = count(1)
+        for kind in KINDS:
+            least = []
+            for layout in LAYOUTS:
+                session, mode = cluster.session(layout.gateway), "strict" if kind.level == SERIALIZABLE else "postgres"
+                await session.execute(f"SET search_path = {layout.schema}", f"SET isolation_mode = '{mode}'")
+                runs = []
+                for number in (next(numbers), next(numbers), next(numbers)):
+                    await session.execute(*filled(kind.before, number))
+                    runs.append(await round_trips(session, *filled(kind.steps, number)))
+                    await session.execute(*filled(kind.after, number))
+                least.append(min(runs))
+            found[kind.name] = (*found.get(kind.name, ()), tuple(least))
+
+    on_cluster(scenario)
+    more = {
+        name: levels
+        for name, levels in found.items()
+        if any(trips > most for level, limits in zip(levels, MOST[name], strict=True) for trips, most in zip(level, limits, strict=True))
+    }
+    assert not more
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("round_trip_ms", [2, 30, 200])
+def test_leases_stay(round_trip_ms: int) -> None:
+    async def count_up(session: Session, until: float, commits: list[int]) -> None:
+        while trio.current_time() < until:
+            await session.execute("UPDATE t SET v = v + 1 WHERE id IN (1, 5)")
+            commits.append(1)
+            await trio.sleep(0.05)
+
+    async def scenario(cluster: SlowCluster) -> None:
+        await make_five_ranges(cluster, round_trip_ms)
+        before, commits = [parts.lease_changes for parts in cluster.parts.values()], list[int]()
+        await trio.sleep(60)
+        async with trio.open_nursery() as nursery:
+            for node in NODES:
+                nursery.start_soon(count_up, cluster.session(node), trio.current_time() + 20, commits)
+        assert [parts.lease_changes for parts in cluster.parts.values()] == before
+        assert await cluster.session(FAR).execute("SELECT v FROM t WHERE id IN (1, 5)") == [(len(commits),)] * 2
+
+    on_cluster(scenario)
