@@ -29,7 +29,7 @@ from tests.faults.delay_line import TUN
 
 PAGE = ROOT / "docs" / "limits.md"
 PARTS = ("statements", "leases", "data", "failover")
-ROUND_TRIPS_MS = (2.0, 30.0)
+LINKS_MS = (2.0, 30.0)
 
 
 def statement_table(links_ms: Sequence[float], short: Latencies, long: Latencies) -> str:
@@ -58,16 +58,17 @@ def rewritten(page: str, name: str, table: str) -> str:
 
 
 @click.command()
-@click.option("--round-trips", type=(float, float), default=ROUND_TRIPS_MS, show_default=True, help="Of the two runs, in ms.")
+@click.option("--link", "links_ms", type=click.FloatRange(min=0), multiple=True, default=LINKS_MS, help="In ms; may be repeated.")
 @click.option("--part", "parts", type=click.Choice(PARTS), multiple=True, help="Measure only this; may be repeated.")
 @click.option("--only", default="", metavar="PATTERN", help="Time only the statements whose names match.")
-@click.option("--runs", type=click.IntRange(1, 4), default=3, show_default=True, help="Of each statement in each layout.")
+@click.option("--runs", type=click.IntRange(1, 4), default=2, show_default=True, help="Of each statement in each layout.")
 @click.option("--seconds", type=click.FloatRange(min=1), default=30.0, show_default=True, help="Of each watch of the leases.")
 @click.option("--megabytes", type=click.IntRange(min=1), default=50, show_default=True, help="Of the table for bulk transfers.")
-def main(round_trips: tuple[float, float], parts: tuple[str, ...], only: str, runs: int, seconds: float, megabytes: int) -> None:
+def main(links_ms: tuple[float, ...], parts: tuple[str, ...], only: str, runs: int, seconds: float, megabytes: int) -> None:
     """Measure a cluster whose nodes are far apart."""
-    if not 0 <= round_trips[0] < round_trips[1]:
-        raise click.UsageError("--round-trips needs a shorter time, then a longer one")
+    parts = parts or PARTS
+    if "statements" in parts and (len(links_ms) != 2 or links_ms[0] >= links_ms[1]):
+        raise click.UsageError("to count the round trips of statements, give --link twice: a shorter time, then a longer one")
     if not namespaces.is_inside():
         if refusal := namespaces.refusal() or (None if os.access(TUN, os.W_OK) else f"{TUN} cannot be opened"):
             raise click.ClickException(f"network namespaces with a delay cannot be used here: {refusal}")
@@ -77,22 +78,21 @@ def main(round_trips: tuple[float, float], parts: tuple[str, ...], only: str, ru
     kinds = [kind for kind in (CONNECT, *KINDS) if re.search(only, kind.name)]
     latencies: list[Latencies] = []
     figures: list[operations.Figures] = []
-    for link_ms in round_trips:
+    for link_ms in links_ms:
         network.lengthen(link_ms / 1000)
         with tempfile.TemporaryDirectory(prefix="dsdb-links-") as directory:
             cluster = FarCluster(Path(directory), network, sites)
             try:
-                found = _run(cluster, link_ms, parts or PARTS, kinds, runs, seconds, megabytes)
+                found = _run(cluster, link_ms, parts, kinds, runs, seconds, megabytes)
             finally:
                 cluster.close()
         latencies.append(found[0])
         figures.append(found[1])
     network.close()
-    header = ["", *[f"at {link:g} ms" for link in round_trips]]
-    tables = {
-        "statements": statement_table(round_trips, *latencies),
-        "operations": _table(header, [[name, *[found[name] for found in figures]] for name in figures[0]]),
-    }
+    header = ["", *[f"at {link:g} ms" for link in links_ms]]
+    tables = {"operations": _table(header, [[name, *[found[name] for found in figures]] for name in figures[0]])}
+    if "statements" in parts:
+        tables["statements"] = statement_table(links_ms, *latencies)
     for name, table in tables.items():
         click.echo(f"\n{table}")
         if not sys.argv[1:]:
@@ -117,6 +117,7 @@ def _run(
         latencies = round_trips.measure(cluster, kinds, runs, link_ms / 1000)
     if "data" in parts:
         note(operations.move_data(cluster, megabytes))
+        note(operations.replace_node(cluster))
     if "failover" in parts:
         note(operations.fail_over(cluster))
     return latencies, figures

@@ -67,7 +67,7 @@ def _transfer(cluster: FarCluster, until: float, client: int) -> Counter[str]:
 
 
 def move_data(cluster: FarCluster, megabytes: int) -> Figures:
-    """Load, read, index and back up a table at a node without leases, then give a new node a replica of it."""
+    """Load, read, change, index and back up a table at a node without leases."""
     rows, chance = megabytes * 1_000_000 // ROW_BYTES, random.Random(1)
     data = "".join([f"{key}\t{chance.getrandbits(30)}\t{chance.randbytes(ROW_BYTES // 2 - 6).hex()}\n" for key in range(rows)]).encode()
     cluster.ask(f"ALTER CLUSTER CONFIGURE PLACEMENT (lease_preference = 'zone={ORACLE}')")
@@ -91,20 +91,23 @@ def move_data(cluster: FarCluster, megabytes: int) -> Figures:
         "`UPDATE` of a tenth of its rows": timed(partial(ask, "UPDATE bulk SET k = k + 1 WHERE id % 10 = 0")),
         "`CREATE INDEX` on it": timed(partial(ask, "CREATE INDEX ON bulk (k)")),
         "`BACKUP` of its database": timed(partial(ask, f"BACKUP DATABASE defaultdb INTO '{cluster.directory / 'backup'}'")),
-        "a fourth node starts and joins": timed(cluster.join),
     }
-    return {name: f"{seconds:.1f} s" for name, seconds in found.items()} | _copy_replicas(cluster)
+    return {name: f"{seconds:.1f} s" for name, seconds in found.items()}
 
 
-def _copy_replicas(cluster: FarCluster) -> Figures:
-    """Decommission a node, whose replicas then go to the new one.  Return the rate of the Raft snapshots while they flow."""
+def replace_node(cluster: FarCluster) -> Figures:
+    """Start a new node, and decommission another, whose replicas then go to the new one."""
+    joined_s, ranges = timed(cluster.join), len(cluster.replicas())
     leaving = str(cluster.nodes[FAR].node_id)
     cluster.ask(f"ALTER NODE {leaving} SET STATE decommissioning")
     before = cluster.metric("store_snapshot_bytes_received")
     seconds = wait_until(lambda: all(leaving not in replicas for replicas in cluster.replicas()), "the replicas to move")
     moved = cluster.metric("store_snapshot_bytes_received") - before
     cluster.nodes.pop(FAR).kill()
-    return {"it takes over all replicas of another node": f"{seconds:.1f} s, {moved / 1e6:.0f} MB"}
+    return {
+        "a fourth node starts and joins": f"{joined_s:.1f} s",
+        "it takes over all replicas of another node": f"{seconds:.1f} s for {ranges} ranges, {moved / 1e6:.0f} MB",
+    }
 
 
 def fail_over(cluster: FarCluster) -> Figures:

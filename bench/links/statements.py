@@ -69,9 +69,10 @@ class Kind(NamedTuple):
 
 
 def filled(statements: tuple[str, ...], number: int) -> list[str]:
-    """Return the statements of the run with a number, from 1 to ROWS."""
+    """Return the statements of the run with a number, from 1 to half of ROWS.  {spare}: four rows that no near run uses."""
     every_range = ", ".join(str(first + number % SPLIT_ROWS) for first in range(0, ROWS, SPLIT_ROWS))
-    return [text.format(n=number, new=ROWS + 100 * number, every_range=every_range) for text in statements]
+    spare = ROWS // 2 + 4 * (number % (ROWS // 8))
+    return [text.format(n=number, new=ROWS + 100 * number, spare=spare, every_range=every_range) for text in statements]
 
 
 def _at_both_levels(name: str, *steps: str) -> tuple[Kind, Kind]:
@@ -99,7 +100,7 @@ KINDS = (
     *_at_both_levels("UPDATE, unique index", "UPDATE users SET email = {new} WHERE id = {n}"),
     *_at_both_levels("UPDATE in 8 ranges", "UPDATE wide SET v = v + 1 WHERE id IN ({every_range})"),
     *_at_both_levels("DELETE", "DELETE FROM items WHERE id = {n}"),
-    *_at_both_levels("DELETE of 5, cascade", "DELETE FROM users WHERE id IN ({n}, {n} + 1000, {n} + 1001, {n} + 1002, {n} + 1003)"),
+    *_at_both_levels("DELETE of 5, cascade", "DELETE FROM users WHERE id IN ({n}, {spare}, {spare} + 1, {spare} + 2, {spare} + 3)"),
     *_at_both_levels("upsert", "INSERT INTO items VALUES ({n}, 1) ON CONFLICT (id) DO UPDATE SET v = excluded.v"),
     *_at_both_levels("SELECT FOR UPDATE", "BEGIN", "SELECT v FROM items WHERE id = {n} FOR UPDATE", "COMMIT"),
     *_at_both_levels(

@@ -72,4 +72,5 @@ def relay(tun: int) -> None:
 
 
 if __name__ == "__main__":
-    relay(int(sys.argv[1]))
+    with suppress(KeyboardInterrupt):
+        relay(int(sys.argv[1]))

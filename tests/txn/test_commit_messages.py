@@ -271,14 +271,14 @@ def test_the_past_is_read_by_nobody_and_never_written() -> None:
 
 
 def test_a_commit_that_is_bumped_again_and_again_gives_up_in_time() -> None:
-    """Where each message takes a second, the limit on the number of bumps is not enough."""
+    """Each message takes a second, and the intents after the second bump do not help either."""
 
     async def test(world: World) -> None:
         txn = world.begin()
         txn.put(A, b"1")
 
         async def bump(request: Request, serve: Callable[[Request], Awaitable[Reply]]) -> Reply:
-            if isinstance(request, CommitRequest):
+            if isinstance(request, CommitRequest | StageRequest):
                 await trio.sleep(0.9)
                 return BumpReply(world.cluster.oracle.issue())
             return await serve(request)
