@@ -15,7 +15,8 @@ from tests.faults.proxy import Site
 
 NODES = 3
 PATIENCE_S = 180.0
-POLL_S = 0.1
+POLL_S = 0.25
+"""More queries would count as traffic, to which background work yields."""
 HTTP_PORT = 5480
 
 Connection = psycopg.Connection[tuple[object, ...]]

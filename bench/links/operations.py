@@ -8,6 +8,7 @@ import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from itertools import pairwise
 
 import psycopg
 
@@ -97,16 +98,23 @@ def move_data(cluster: FarCluster, megabytes: int) -> Figures:
 
 def replace_node(cluster: FarCluster) -> Figures:
     """Start a new node, and decommission another, whose replicas then go to the new one."""
-    joined_s, ranges = timed(cluster.join), len(cluster.replicas())
+    joined_s = timed(cluster.join)
     leaving = str(cluster.nodes[FAR].node_id)
     cluster.ask(f"ALTER NODE {leaving} SET STATE decommissioning")
-    before = cluster.metric("store_snapshot_bytes_received")
-    seconds = wait_until(lambda: all(leaving not in replicas for replicas in cluster.replicas()), "the replicas to move")
-    moved = cluster.metric("store_snapshot_bytes_received") - before
+    samples = [(time.monotonic(), cluster.metric("store_snapshot_bytes_received"))]
+
+    def has_left() -> bool:
+        samples.append((time.monotonic(), cluster.metric("store_snapshot_bytes_received")))
+        return all(leaving not in replicas for replicas in cluster.replicas())
+
+    # Most of this wait has nothing to do with the link: a new store gets replicas only after it has been healthy for a while.
+    wait_until(has_left, "the replicas to move")
+    moved = samples[-1][1] - samples[0][1]
+    flowing_s = sum(end - begin for (begin, before), (end, after) in pairwise(samples) if after > before)
     cluster.nodes.pop(FAR).kill()
     return {
         "a fourth node starts and joins": f"{joined_s:.1f} s",
-        "it takes over all replicas of another node": f"{seconds:.1f} s for {ranges} ranges, {moved / 1e6:.0f} MB",
+        "Raft snapshots to it": f"{moved / 1e6 / flowing_s:.0f} MB/s",
     }
 
 

@@ -11,6 +11,7 @@ import pytest
 
 from dsdb.driver import wire
 from tests.faults import namespaces
+from tests.faults.delay_line import TUN
 from tests.faults.namespaces import NamespaceNetwork
 from tests.faults.proxy import Site
 
@@ -38,8 +39,10 @@ def _permitted() -> None:
         pytest.skip(f"network namespaces cannot be used here: {refusal}")
 
 
-@pytest.mark.parametrize("name", ["cut_one_way_then_mend", "power_fails"])
+@pytest.mark.parametrize("name", ["cut_one_way_then_mend", "power_fails", pytest.param("long_line", marks=pytest.mark.long)])
 def test_scenario(name: str) -> None:
+    if name == "long_line" and not os.access(TUN, os.W_OK):
+        pytest.skip(f"{TUN} cannot be opened")
     before = subprocess.run(["ip", "link"], capture_output=True, text=True, check=True).stdout.count("dsdb")
     command = [*namespaces.own_namespaces(), sys.executable, "-m", "tests.faults.test_namespaces", name]
     environment = {**os.environ, namespaces.INSIDE: "plain"}
@@ -84,6 +87,20 @@ def cut_one_way_then_mend(network: NamespaceNetwork, sites: list[Site]) -> None:
     assert _line(hears[2]) == "healed"
 
 
+def long_line(network: NamespaceNetwork, sites: list[Site]) -> None:
+    """Packets between nodes take half a round trip, and cuts still work."""
+    network.lengthen(0.4)
+    hears = _python(sites[1], _HEAR)
+    assert _line(hears) == "ready"
+    network.cut([(1, 2)])
+    assert _python(sites[0], _SAY, "10.77.2.2", "lost").wait() == 0
+    network.heal()
+    assert _python(sites[0], f"import sys, time; sys.argv.append(str(time.monotonic())); {_SAY}", "10.77.2.2").wait() == 0
+    sent_at = float(_line(hears))
+    assert time.monotonic() - sent_at >= 0.2
+    network.close()
+
+
 def power_fails(network: NamespaceNetwork, sites: list[Site]) -> None:
     """A driver notices that a node has lost power, both while it waits and after it has sent data."""
     wire.SILENCE_MAX_S, wire._PROBE_AFTER_S, wire._PROBE_EVERY_S = 2, 1, 1
@@ -115,4 +132,4 @@ if __name__ == "__main__":
     where = [made.add_node(), made.add_node()]
     for place, found in enumerate(where, 1):
         made.name(place, place, found.listen)
-    {"cut_one_way_then_mend": cut_one_way_then_mend, "power_fails": power_fails}[sys.argv[1]](made, where)
+    {"cut_one_way_then_mend": cut_one_way_then_mend, "long_line": long_line, "power_fails": power_fails}[sys.argv[1]](made, where)
