@@ -44,7 +44,8 @@ def statement_table(links_ms: Sequence[float], short: Latencies, long: Latencies
         counts = [(trips(kind, at), trips(weak.get(kind.name, kind), at)) for at in range(len(LAYOUTS))]
         cells = [strict if strict == other else f"{strict} ({other})" for strict, other in counts]
         rows.append([kind.name, *cells, *[f"{found[kind][2] * 1000:.0f}" for found in (short, long)]])
-    return _table(["statement", *[layout.name for layout in LAYOUTS], *[f"ms at {link:g} ms" for link in links_ms]], rows)
+    times = [f"{LAYOUTS[2].name}, ms at {link:g} ms" for link in links_ms]
+    return _table(["statement", *[layout.name for layout in LAYOUTS], *times], rows)
 
 
 def _table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
