@@ -65,20 +65,19 @@ class Orders:
         for first in range(1, self.count + 1, size):
             yield self.chunk(np.arange(first, min(first + size, self.count + 1)))
 
-    def batches(self, size: int) -> Iterator[pa.Table]:
-        """Yield all rows in key order, as a client would send them."""
-        for chunk in self.chunks(size):
-            halves = np.stack([chunk.cents, np.zeros_like(chunk.cents)], axis=1)
-            yield pa.table(
-                {
-                    "id": chunk.id,
-                    "customer": chunk.customer,
-                    "placed": np.datetime64(FIRST_DAY, "us") + chunk.seconds.astype("timedelta64[s]"),
-                    "amount": pa.Array.from_buffers(pa.decimal128(12, 2), len(halves), [None, pa.py_buffer(halves)]),
-                    "status": pa.array(STATUSES).take(pa.array(chunk.status)),
-                    "note": pc.binary_join_element_wise("ref", pa.array(chunk.reference).cast(pa.string()), " "),
-                }
-            )
+    def batch(self, chunk: Chunk) -> pa.Table:
+        """Return rows as a client would send them."""
+        halves = np.stack([chunk.cents, np.zeros_like(chunk.cents)], axis=1)
+        return pa.table(
+            {
+                "id": chunk.id,
+                "customer": chunk.customer,
+                "placed": np.datetime64(FIRST_DAY, "us") + chunk.seconds.astype("timedelta64[s]"),
+                "amount": pa.Array.from_buffers(pa.decimal128(12, 2), len(halves), [None, pa.py_buffer(halves)]),
+                "status": pa.array(STATUSES).take(pa.array(chunk.status)),
+                "note": pc.binary_join_element_wise("ref", pa.array(chunk.reference).cast(pa.string()), " "),
+            }
+        )
 
     def rows(self, ids: Sequence[int]) -> Rows:
         """Return the rows with some ids, as a client reads them."""

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 
 import click
+import numpy as np
 import psycopg
 import pyarrow as pa
 from pyarrow import csv
@@ -171,7 +172,7 @@ class Life:
         """Load the table without its index, and a small one to compare with."""
         self._load("orders", "load without the index", has_index=False)
         self.server.run(f"DROP TABLE IF EXISTS small; CREATE TABLE small ({COLUMNS})")
-        self.server.append("small", next(self._small.batches(SMALL_ROWS)))
+        self.server.append("small", self._small.batch(next(self._small.chunks())))
         self.server.run("CREATE INDEX ON small (customer)")
 
     def load_indexed(self) -> None:
@@ -189,7 +190,7 @@ class Life:
             server.run(f"CREATE INDEX ON {table} (customer)")
         with server.measured(label) as remarks:
             loaded, began_cpu_s = 0, cpu_s(server.pids())
-            for rows in self._orders.batches(self._batch_rows):
+            for rows in map(self._orders.batch, self._orders.chunks(self._batch_rows)):
                 begun = time.monotonic()
                 server.append(table, rows)
                 seconds.append(time.monotonic() - begun)
@@ -285,6 +286,19 @@ class Life:
         self._each("INSERT", insert, {row[0]: [(row[1] + 1,)] for row in rows})
         self._each("UPDATE", "UPDATE orders SET customer = customer - 1 WHERE id = %s RETURNING *", {row[0]: [row] for row in rows})
 
+    def append(self) -> None:
+        """Add one more batch to the indexed table, and delete it."""
+        orders, size = self._orders, self._batch_rows
+        chunk = orders.chunk(np.arange(orders.count + 1, orders.count + 1 + size))
+        with self.server.measured(f"{size:,} more rows"):
+            self.server.append("orders", orders.batch(chunk))
+        customer, by_index = int(chunk.customer[0]), "SELECT * FROM orders WHERE customer = %s ORDER BY id"
+        old = orders.of_customers([customer])[customer]
+        expect("the new rows", self.server.run(by_index, customer), old + orders.rows(chunk.id[chunk.customer == customer].tolist()))
+        with self.server.measured("DELETE of these"):
+            self.server.run(f"DELETE FROM orders WHERE id > {orders.count}")
+        expect("the old rows", self.server.run(by_index, customer), old)
+
     def queries(self) -> None:
         """Run each query twice."""
         orders = self._orders
@@ -360,12 +374,13 @@ STEPS: dict[str, Callable[[Life], None]] = {
     "queries": Life.queries,
     "backup": Life.backup,
     "restore": Life.restore,
+    "append": Life.append,
     "load-indexed": Life.load_indexed,
     "replicate": Life.replicate,
     "drop": Life.drop,
 }
 """In the order of a whole run."""
-PEER_STEPS = ("load", "index", "analyze", "reads", "writes", "queries", "load-indexed")
+PEER_STEPS = ("load", "index", "analyze", "reads", "writes", "queries", "append", "load-indexed")
 
 
 @click.command()
