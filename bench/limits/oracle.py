@@ -2,8 +2,8 @@
 
 One node process is the oracle, and does nothing else.  A second node runs in this process, and asks it as statements do:
 
-    own requests   each caller sends its own, as a read by key does (`OracleClient.begin_fresh`)
-    rounds         concurrent callers share requests, as for all other statements (`OracleClient.fresh`)
+    own requests   each caller sends its own, as a read of several keys does (`OracleClient.begin_fresh`)
+    rounds         concurrent callers share requests, as most statements do (`OracleClient.fresh`)
 
 A figure is the CPU time of the oracle's process for one timestamp.  Its inverse is the rate that one core could serve.
 """
