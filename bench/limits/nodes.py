@@ -33,6 +33,8 @@ from dsdb.driver.connection import Connection
 NODES, RANGES, ACCOUNTS = 9, 36, 36_000
 STATEMENTS = 720
 """Reads in a measurement.  Dearer statements run less often."""
+ROUNDS_MIN = 3
+"""Statements of a measurement at each node, at least."""
 SETTLE_S, IDLE_S = 3.0, 4.0
 UNEVEN_MAX, UNEVEN_PART = 3, 0.1
 """Nodes are even if their numbers of replicas, and of leases, differ by at most so many, plus this part of the mean.  A
@@ -65,8 +67,8 @@ class Run:
 
     def costs(self) -> Column:
         """Measure idle nodes and statements."""
-        cluster, chance = self.cluster, random.Random(1)
-        count = len(cluster.nodes)
+        cluster, count = self.cluster, len(self.cluster.nodes)
+        chance = random.Random(count)
         time.sleep(SETTLE_S)
         idle = self._spent_on(lambda: time.sleep(IDLE_S))
         node_s, mib = idle.seconds * count, memory_mib(node.pid for node in cluster.nodes)[0] / count
@@ -85,7 +87,7 @@ class Run:
         with contextlib.ExitStack() as stack:
             gateways = [stack.enter_context(dsdb.connect(cluster.url(first), autocommit=True)) for first in range(count)]
             for name, (rarity, statement) in kinds.items():
-                found[name] = self._cost(statement, gateways * max(STATEMENTS // rarity // count, 1), idle)
+                found[name] = self._cost(statement, gateways * max(STATEMENTS // rarity // count, ROUNDS_MIN), idle)
         backup = self._directory / f"backup{count}"
         for name, text in (("`BACKUP`", f"BACKUP INTO '{backup}'"), ("`RESTORE`", f"RESTORE DATABASE defaultdb FROM '{backup}' INTO copy")):
             spent = self._spent_on(lambda text=text: cluster.query(text)).beyond(idle)  # type: ignore[misc]
