@@ -26,8 +26,10 @@ from tests.differential.postgres import run_postgres
 Row = dict[str, str | None]
 SCHEMA = Path(__file__).with_name("catalogue_schema.sql")
 DATABASE = "described"
+OF_EXTENSIONS = {"pg_stat_statements"}
+"""PostgreSQL has these tables only with an extension."""
 SOURCES = {
-    **{name: f"pg_catalog.{name}{'()' * (name in FUNCTION_TABLES)}" for name in CATALOG_TABLES},
+    **{name: f"pg_catalog.{name}{'()' * (name in FUNCTION_TABLES)}" for name in CATALOG_TABLES if name not in OF_EXTENSIONS},
     **{name: f"information_schema.{name}" for name in INFORMATION_TABLES},
 }
 NAMES = {
