@@ -16,6 +16,7 @@ import shutil
 import tempfile
 import time
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 
 import click
@@ -90,7 +91,7 @@ class Run:
                 found[name] = self._cost(statement, gateways * max(STATEMENTS // rarity // count, ROUNDS_MIN), idle)
         backup = self._directory / f"backup{count}"
         for name, text in (("`BACKUP`", f"BACKUP INTO '{backup}'"), ("`RESTORE`", f"RESTORE DATABASE defaultdb FROM '{backup}' INTO copy")):
-            spent = self._spent_on(lambda text=text: cluster.query(text)).beyond(idle)  # type: ignore[misc]
+            spent = self._spent_on(partial(cluster.query, text)).beyond(idle)
             found[name] = f"{spent.seconds:.1f} s, {spent.cpu_s:.1f} s of CPU"
         self.check("copy")
         cluster.query("DROP DATABASE copy")
