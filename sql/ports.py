@@ -428,8 +428,8 @@ class CatalogSnapshot(Protocol):
     def database(self, name: str) -> DatabaseDescriptor | None:
         """Return the database of a name; None if there is none."""
 
-    def databases(self) -> Sequence[DatabaseDescriptor]:
-        """Return all databases, ordered by name."""
+    def database_by_id(self, database_id: int) -> DatabaseDescriptor | None:
+        """Return the stored database of an id; None if there is none."""
 
     def schema(self, database_id: int, name: str) -> SchemaDescriptor | None:
         """Return the schema of exactly this name, which is not `public`; None if there is none."""

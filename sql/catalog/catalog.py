@@ -162,6 +162,10 @@ class Catalog:
         """List the stored databases, ordered by name."""
         return self._listed("database", _NO_PARENT)
 
+    def database_by_id(self, database_id: int) -> DatabaseDescriptor | None:
+        """Find a stored database by id."""
+        return self._by_id["database"].get(database_id)
+
     def schema(self, database_id: int, name: str) -> SchemaDescriptor | None:
         """Find a schema other than `public` by its exact name."""
         return self._by_name.get(("schema", database_id), _NOTHING).get(name)

@@ -35,7 +35,8 @@ class RecordingCatalog(Catalog):
 
     def is_unchanged_in(self, catalog: Catalog) -> bool:
         """Whether all look-ups give the same result in another catalogue, which has the same format."""
-        for (method, arguments), noted in self._lookups.items():
+        # A copy, because a running plan may look up more in its thread.
+        for (method, arguments), noted in self._lookups.copy().items():
             found = getattr(catalog, method)(*arguments)
             if found is not noted and found != noted:
                 return False
@@ -83,6 +84,10 @@ class RecordingCatalog(Catalog):
     def databases(self) -> Sequence[DatabaseDescriptor]:
         """List all databases, ordered by name."""
         return self._recorded(super().databases(), "databases")
+
+    def database_by_id(self, database_id: int) -> DatabaseDescriptor | None:
+        """Find a stored database by id."""
+        return self._recorded(super().database_by_id(database_id), "database_by_id", database_id)
 
     def schema(self, database_id: int, name: str) -> SchemaDescriptor | None:
         """Find a schema other than `public` by its exact name."""
@@ -151,7 +156,7 @@ def whole_database(catalog: T, database_id: int) -> T | Catalog:
     """Return the catalogue for a plan that looks objects up when it runs, and note that the plan depends on all those of a database."""
     if not isinstance(catalog, RecordingCatalog):
         return catalog
-    catalog.databases()
+    catalog.database_by_id(database_id)
     catalog.roles()
     for look_up in (catalog.schemas, catalog.tables, catalog.views, catalog.members):
         look_up(database_id)

@@ -17,13 +17,15 @@ table.  If the transaction dies, the next one that waits for the fence removes i
 Invariants:
 - At most two adjacent versions are in use in the cluster: V+1 is published only when no unexpired lease is older than V.
 - Every change locks the version before any other row of the catalogue, so changes queue, and neither deadlock nor starve each other.
-- A lease row never names a later version than the oldest one that a statement of this node still uses.
+- A lease row never names a later version than the oldest one that a statement of this node holds, until that version's lease has expired.
+  Only the newest version's lease is extended, so a statement that stays behind delays a change no longer than a dead node does.
 - A lease has expired when the oracle has issued a later timestamp.  Clocks are not compared.
 - An idle node lets its lease expire, and writes nothing.
 - A draft commits above all commits that were made under leases older than its version.  It needs no lease itself, because its transaction
   has read the version.
 
-Not here: the content of the catalogue (`catalog`), and how other nodes are asked to renew (`notify`).
+Not here: the content of the catalogue (`catalog`), how other nodes are asked to renew (`notify`), and how running statements move on to a
+version that does not concern them (`execute.catalog_moves`).
 """
 
 import math
@@ -46,7 +48,7 @@ from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, from_milliseconds
 
 LEASE_DURATION_MS = 10_000
-"""Duration of a lease, and so the time for which a dead node can delay a schema change."""
+"""Duration of a lease, and so the time for which a dead node, or a running statement, can delay a schema change."""
 NOTIFY_SECONDS = 1.0
 """How long a change waits for answers to its requests to renew.  After that it waits for leases to expire."""
 ATTEMPTS_MAX = 20
@@ -117,6 +119,8 @@ class CatalogLeases:
         """The newest catalogue that this node has read; None before the first lease."""
         self._users: dict[int, int] = {}
         """Version → number of running statements that use it."""
+        self._expirations: dict[int, Timestamp] = {}
+        """Version → end of its lease, of the versions before the current one whose leases may not have expired."""
         self._row: LeaseRow | None = None
         """The lease row as last written."""
         self._renewed_at = -math.inf
@@ -171,7 +175,7 @@ class CatalogLeases:
             del self._users[catalog.version]
 
     def resume(self, catalog: Catalog) -> bool:
-        """Take a catalogue again that was released for a while.  Return False if it is outdated and must not be used."""
+        """Take a given version, such as one that was released for a while.  Return False if it is outdated and must not be used."""
         self._users[catalog.version] = self._users.get(catalog.version, 0) + 1
         return self._current is not None and self._current.version == catalog.version
 
@@ -227,11 +231,15 @@ class CatalogLeases:
             self._on_catalog(catalog)
             # Switch before the lease row is written: no statement may take the old version after its users were counted.  Until the row is
             # written, new statements run under the old lease, which covers later versions, too.
+            if self._current is not None:
+                self._expirations[self._current.version] = self._current.lease_expiration
             self._current = catalog
         if self.before_lease is not None:
             await self.before_lease(catalog)
         expiration = Timestamp(now + self._duration)
-        row = LeaseRow(min(self._users, default=catalog.version), expiration)
+        # Statements can neither commit nor read after the end of their version's lease, so changes need not wait for them any longer.
+        self._expirations = {version: end for version, end in self._expirations.items() if end >= now}
+        row = LeaseRow(min(self._users.keys() & self._expirations.keys(), default=catalog.version), expiration)
         txn.put(self._key(), _encode(row))
         await txn.commit(deadline=expiration)
         self._row = row
@@ -247,7 +255,7 @@ class CatalogLeases:
         while True:
             await trio.sleep(pause_s)
             lags = self._row is not None and self._current is not None and self._row.version < self._current.version
-            if not self._is_used and not lags:
+            if not self._is_used and not self._users and not lags:
                 continue
             try:
                 await self.renew()

@@ -110,7 +110,8 @@ class Access:
 
     def public_rights(self, database_id: int) -> Right:
         """Return the rights on schema `public` of a database."""
-        database = next((found for found in (*self._catalog.databases(), IMPLICIT_DATABASE) if found.database_id == database_id), None)
+        implicit = IMPLICIT_DATABASE if database_id == IMPLICIT_DATABASE.database_id else None
+        database = self._catalog.database_by_id(database_id) or implicit
         return EVERY_RIGHT if database is None else self.granted(database.owner_id, database.public_grants)
 
     def may(self, held: InSchema, right: Right) -> bool:

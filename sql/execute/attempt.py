@@ -13,6 +13,7 @@ from dsdb.sql.execute.pg_catalog.reader import StatementReader
 from dsdb.sql.execute.plan_cache import CachedPlan
 from dsdb.sql.execute.planning import StatementPlanner
 from dsdb.sql.execute.port_failures import CATALOG_ERROR_CLASSES, check_unfenced, finish_error, translate_errors
+from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.result import Parameter, Result, value_of_parameter
 from dsdb.sql.execute.services import BlockNeededError, Execution, Plan
 from dsdb.sql.execute.setting_changes import MissingRoleError
@@ -55,6 +56,8 @@ async def run_attempt(
             session.locks.of_transaction.update(cached.locks)
         if catalog.fences or session.reads_past or execution.services.watches.by_table:
             await enter_tables(cached, execution)
+        if execution.holds_catalog and isinstance(cached.plan, QueryPlan):  # other plans look tables up while they run
+            execution.services.movable[execution] = cached.dependencies
         is_heavy, last = cached.is_long or are_heavy(list(map(value_of_parameter, parameters))), session.statement_values()
         mark_statement(is_heavy)
         session.caller.reader = StatementReader(execution)
@@ -90,6 +93,7 @@ async def run_attempt(
             session.end_local_settings()
         # A schema change waits until no statement holds an older version.
         execution.release_catalog()
+        execution.services.movable.pop(execution, None)
         session.caller.reader = None
     is_plain = result.batches is None and not result.notices and not execution.notices
     return cached, result if is_plain else _for_client(result, execution, catalog)
@@ -134,7 +138,7 @@ async def _note_failure(error: Exception, planner: StatementPlanner, execution: 
 
 async def _fail(error: SqlError, execution: Execution, statement: ParsedStatement) -> None:
     """Complete an error for the client, and audit it.  Raises DeadlineExceededError if the statement must be repeated instead."""
-    if await _is_of_old_catalog(error, execution, execution.held):
+    if await _is_of_old_catalog(error, execution, execution.leased):
         raise DeadlineExceededError("the catalogue's lease has run out") from error
     finish_error(error, execution.catalog, execution.access)
     error.notices = [notice for notice in execution.notices if execution.session.shows(notice.severity)]

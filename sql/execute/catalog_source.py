@@ -34,7 +34,7 @@ class CatalogSource(Protocol):
         """End one use of a version."""
 
     def resume(self, catalog: Catalog) -> bool:
-        """Hold a released version again.  Return False if it is no longer the current one; it must not be used then."""
+        """Hold a given version, such as a released one.  Return False if it is no longer the current one; it must not be used then."""
 
     async def has_expired(self, catalog: Catalog) -> bool:
         """Tell whether the lease of a version has expired."""

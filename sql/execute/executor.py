@@ -12,13 +12,14 @@
 Invariants:
 - A statement outside a transaction block is a transaction of its own, which `run` commits before it returns.
 - A statement is retried only before any of its rows were sent to the client.
-- The lease of the catalogue that a statement was planned for covers its commit timestamp; for a query, its read timestamp.
+- The lease of the catalogue that a statement holds covers its commit timestamp; for a query, its read timestamp.
 
 Not here: time limits and cancellation, which the session handles.
 """
 
 import re
 from collections.abc import AsyncIterator, Awaitable, Collection, Sequence
+from functools import partial
 
 import trio
 
@@ -37,6 +38,7 @@ from dsdb.sql.errors import (
     UnknownOutcomeError,
 )
 from dsdb.sql.execute.attempt import run_attempt
+from dsdb.sql.execute.catalog_moves import adopt
 from dsdb.sql.execute.cursors.cursor import Cursor
 from dsdb.sql.execute.ddl.alter.rewrite import BlockNeededError
 from dsdb.sql.execute.discard import drop_temporary
@@ -95,6 +97,7 @@ class StatementExecutor:
         self._transactions = SessionTransactions(services, self._planner)
         computed_calls.COMPUTERS[:] = [computer]
         services.nested, services.call_routine = NestedStatements(self._planner), call_routine
+        services.catalogs.before_lease = partial(adopt, services)
         services.run_alone = self._transactions.run_alone
         self.prepare = self._planner.prepare
         self.prepare_in_thread = self._planner.prepare_in_thread
@@ -318,8 +321,9 @@ async def _commit_writes(execution: Execution) -> None:
         await execution.services.catalogs.renew()
     if not execution.holds_catalog and execution.written:
         await _hold_catalog_again(execution)
-    locks, catalog = execution.session.locks, execution.catalog
+    locks = execution.session.locks
     while True:
+        catalog = execution.leased
         deadline = await locks.deadline_under(catalog, catalog.lease_expiration) if locks.claims else catalog.lease_expiration
         try:
             ts = await execution.txn.commit(deadline=deadline, may_wait=False)
@@ -339,10 +343,10 @@ async def _hold_catalog_again(execution: Execution) -> None:
     """
     catalogs, used = execution.services.catalogs, execution.held
     execution.held = present = execution.session.temporary.shown_in(catalogs.acquire_nowait() or await catalogs.acquire())
-    execution.holds_catalog = True
+    execution.holds_catalog, execution.moves = True, None
     if present.version != used.version:
         try:
-            check_used(execution.tables, execution.written, used, present)
+            check_used(execution.used_tables, execution.written, used, present)
         except OutdatedTableError as error:
             raise DeadlineExceededError("a table was changed while the statement wrote many rows") from error
 

@@ -20,6 +20,7 @@ import trio
 from dsdb.sql.call_record import Call, CallRecord
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.dependencies import RecordingCatalog
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft, empty_draft
 from dsdb.sql.catalog.rights import Access
@@ -165,7 +166,8 @@ class Services:
         self.locks = LockKeeper(catalogs.node_id, begin, clock)
         """Advisory locks and table locks."""
         self.watches = Watches(self.locks)
-        catalogs.before_lease = self.watches.adopt
+        self.movable: dict[Execution, RecordingCatalog] = {}
+        """The running queries and writes, with the dependencies of their plans (`catalog_moves`)."""
         self.journal_memory = MemoryBudget(JOURNALS_BYTES_MAX)
         self.replays = ReplayCounters()
         self.commits = commits or RecentCommits()
@@ -202,6 +204,25 @@ class BlockNeededError(Exception):
     """The statement must run in a transaction block, because it changes the catalogue and many rows, or its functions write."""
 
 
+class LeftVersion(msgspec.Struct, frozen=True):
+    """A version of the catalogue that a statement has held, and the timestamps at which it did."""
+
+    catalog: Catalog
+    since: Timestamp
+    until: Timestamp
+
+    def covers(self, ts: Timestamp) -> bool:
+        """Tell whether the version was held at a timestamp."""
+        return self.since <= ts < self.until
+
+
+class Moves(msgspec.Struct, frozen=True):
+    """Where `catalog_moves` has taken a statement.  held: its latest version; left: its first one, and some of those between."""
+
+    held: Catalog
+    left: Sequence[LeftVersion]
+
+
 class Execution(msgspec.Struct, eq=False):
     """One attempt at a statement."""
 
@@ -233,6 +254,10 @@ class Execution(msgspec.Struct, eq=False):
     """Number of keys that it has locked for constraints."""
     holds_catalog: bool = True
     """Whether the version of the catalogue is still held, which delays schema changes."""
+    moves: Moves | None = None
+    """Of the client's statement, once it holds a later version instead of its first one."""
+    is_waiting: bool = False
+    """Of the client's statement: whether it has released its version for the time of a wait."""
     draft: CatalogDraft | None = None
     """Schema changes of the open transaction, including those of this statement."""
     own_sequences: OwnSequences | None = None
@@ -265,6 +290,17 @@ class Execution(msgspec.Struct, eq=False):
     def root(self) -> "Execution":
         """The execution of the client's statement."""
         return self.outermost or self
+
+    @property
+    def leased(self) -> Catalog:
+        """The version of the catalogue that the statement holds, or has held last.  Its lease counts for reads and the commit."""
+        moves = (self.outermost or self).moves
+        return self.held if moves is None else moves.held
+
+    @property
+    def used_tables(self) -> Set[int]:
+        """Ids of the tables in its plan, and in its nested statements so far."""
+        return self.tables if self.nesting is None else self.tables | self.nesting.tables
 
     @property
     def whole_txn(self) -> Transaction:
@@ -356,20 +392,30 @@ class Execution(msgspec.Struct, eq=False):
     async def wait_without_catalog(self, waiting: Awaitable[T]) -> T:
         """Release the catalogue while waiting for other transactions, because one of them may be changing it.
 
-        Raises DeadlineExceededError if the catalogue has changed meanwhile.
+        Raises DeadlineExceededError if the catalogue has changed meanwhile, unless the statement has moved with it.
         """
         if not self.holds_catalog:
             return await waiting
-        catalogs, catalog = self.services.catalogs, self.held
-        catalogs.release(catalog)
-        is_present = False
+        catalogs, root = self.services.catalogs, self.outermost or self
+        catalogs.release(self.leased)
+        root.is_waiting, is_present = True, False
         try:
             found = await waiting
         finally:
-            is_present = catalogs.resume(catalog)
+            root.is_waiting, is_present = False, catalogs.resume(self.leased)
         if not is_present:
             raise DeadlineExceededError("the catalogue was changed while the statement waited for another transaction")
         return found
+
+    async def wait_for_claim(self, waiting: Awaitable[None]) -> None:
+        """Wait for an advisory lock or a table lock.  Migrations hold these, so any change meanwhile raises DeadlineExceededError."""
+        movable = self.services.movable
+        dependencies = movable.pop(self.root, None)
+        try:
+            await self.wait_without_catalog(waiting)
+        finally:
+            if dependencies is not None:
+                movable[self.root] = dependencies
 
     def write_strength(self, *, deletes: bool) -> LockStrength:
         """Return the lock that a write takes on its rows.  A serializable holder of KEY SHARE would fail after any change of the row."""
@@ -511,14 +557,14 @@ class Execution(msgspec.Struct, eq=False):
 
     async def check_lease(self) -> None:
         """Raise DeadlineExceededError if the transaction reads after the end of the catalogue's lease."""
-        if await self.txn.read_timestamp() > self.held.lease_expiration:
+        if await self.txn.read_timestamp() > self.leased.lease_expiration:
             raise DeadlineExceededError("the statement reads after the end of the catalogue's lease")
 
     def release_catalog(self) -> None:
         """Release the catalogue: at the end of the statement, or before a schema change that would wait for it."""
         if self.holds_catalog:
             self.holds_catalog = False
-            self.services.catalogs.release(self.held)
+            self.services.catalogs.release(self.leased)
 
 
 class Plan(Protocol):

@@ -1,8 +1,10 @@
 """Clients of the simulated cluster that write a table through all nodes while its schema changes.
 
-    write    insert, update, move and delete rows, with single statements and in transactions, which may outlast schema changes
+    write    insert, update, move and delete rows, with single statements and in transactions, which may outlast schema changes;
+             some statements are slow, and must move past changes of other tables only
     read     a row by its key, or the rows of an index key
-    change   CREATE and DROP INDEX, ADD and DROP COLUMN, ADD and DROP CONSTRAINT, outside transactions and within
+    change   CREATE and DROP INDEX, ADD and DROP COLUMN, ADD and DROP CONSTRAINT, outside transactions and within; CREATE and
+             DROP of another table at the same time
     check    compare all indexes with the rows, at one timestamp (`index_entries`)
 
 Only one client writes a row, so it knows every value.  After a write with an unknown outcome nobody writes the row any more.
@@ -109,6 +111,10 @@ class SchemaClients:
         dice = self._chance.random()
         if client == 0 and dice < 0.5 and self.changer is None:
             return await self._change()
+        if client == 2 and dice > 0.5 and self._unused:
+            return await self._write_slowly(client)
+        if client == 1 and dice > 0.85:
+            return await self._change_other_table()
         if dice < (0.1 if self.changer is None else 0.25):
             return await self._check_now()
         if dice < 0.35 and self._unique:
@@ -149,6 +155,22 @@ class SchemaClients:
             return "schema: rows refused"
         own.update({number: row for number, row in after.items() if row is not None})
         return "schema: rows written in a block" if is_block else "schema: rows written"
+
+    async def _write_slowly(self, client: int) -> str:
+        """Insert a row with a statement that may last longer than a schema change."""
+        number, seconds = self._unused.pop(), self._chance.choice((0.1, 1.5))
+        row = {"id": number, "a": self._value(), "b": self._value(), "u": number}
+        text = f"INSERT INTO {TABLE} (id, a, b, u) SELECT {', '.join(map(str, row.values()))} WHERE pg_sleep({seconds}) IS NOT NULL"
+
+        async def write(node: Node) -> None:
+            await Session(node, statement_s=CHANGE_S).run(text)
+
+        try:
+            await self._on_some_host(write, None, text)
+        except REFUSALS:
+            return "schema: rows refused"
+        self._rows.setdefault(client, {})[number] = row
+        return "schema: row written slowly"
 
     async def _write_twin(self, client: int) -> str:
         """Insert a row with the `u` of another one.  It must be refused once a unique index is there, and is deleted otherwise."""
@@ -250,6 +272,15 @@ class SchemaClients:
         if dice < 0.6:
             return await self._add_column(f"x{self._next}")
         return await self._create_index(f"i{self._next}")
+
+    async def _change_other_table(self) -> str:
+        async def change(node: Node) -> None:
+            session = Session(node, statement_s=CHANGE_S)
+            await session.run("CREATE TABLE IF NOT EXISTS passing (id INT PRIMARY KEY)")
+            await session.run("DROP TABLE IF EXISTS passing")
+
+        await self._on_some_host(change, None, "changes of another table")
+        return "schema: another table changed"
 
     async def _create_index(self, name: str) -> str:
         chance = self._chance

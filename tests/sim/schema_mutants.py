@@ -16,6 +16,7 @@ from dsdb.sql.catalog import draft
 from dsdb.sql.catalog.descriptors import IndexState, TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft
 from dsdb.sql.catalog.leases import CatalogLeases
+from dsdb.sql.execute import catalog_moves
 from dsdb.sql.execute.ddl import online_change
 from dsdb.sql.execute.ddl.table_work import TableWork
 from dsdb.sql.table import table_rows, writer
@@ -118,6 +119,11 @@ def older_leases_are_not_waited_for(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(CatalogLeases, "_wait_older_gone", _nothing)
 
 
+def statements_move_past_every_change(patch: pytest.MonkeyPatch) -> None:
+    """A slow write that began before an index commits rows without entries."""
+    patch.setattr(catalog_moves, "_is_concerned", lambda execution, dependencies, newest: False)
+
+
 def transactions_outlive_every_change(patch: pytest.MonkeyPatch) -> None:
     """A transaction that began before an index commits rows without entries."""
     patch.setattr(draft, "can_outlive", lambda used, present, *, has_written: True)
@@ -145,6 +151,7 @@ MUTANTS = (
     Mutant(entries_of_deleted_rows_stay, QUIET, SCHEMA),
     Mutant(old_entries_of_changed_rows_stay, QUIET, SCHEMA),
     Mutant(older_leases_are_not_waited_for, ("delays",), SCHEMA),
+    Mutant(statements_move_past_every_change, QUIET, SCHEMA),
     Mutant(transactions_outlive_every_change, QUIET, SCHEMA),
     Mutant(changes_in_transactions_need_no_fence, QUIET, SCHEMA),
     Mutant(changes_of_dead_nodes_are_left, ("schema change",), SCHEMA),

@@ -128,6 +128,9 @@ class FixedCatalog:
     def database(self, name: str) -> DatabaseDescriptor | None:
         return next((found for found in self.databases() if found.name == name), None)
 
+    def database_by_id(self, database_id: int) -> DatabaseDescriptor | None:
+        return next((found for found in self.databases() if found.database_id == database_id), None)
+
     def databases(self) -> Sequence[DatabaseDescriptor]:
         return [DatabaseDescriptor(database_id=1, name="defaultdb")]
 

@@ -47,6 +47,7 @@ def node_beside(first: LocalDatabase) -> LocalDatabase:
         duration_ms=3_600_000,
     )
     first.catalogs._notify = leases.renew_to  # type: ignore[assignment]
+    leases.before_lease = second.catalogs.before_lease
     second.catalogs = second.services.catalogs = leases
     second.services.begin = second.services.sequences._begin = store.begin
     second.services.sequences._route = first.services.sequences._route

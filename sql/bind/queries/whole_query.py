@@ -90,8 +90,8 @@ def bind_whole_query(tree: exp.Expr, catalog: CatalogSnapshot, database_id: int,
 
 def query_state(catalog: CatalogSnapshot, database_id: int, context: BindContext) -> QueryState:
     """Make the state for binding one statement's queries; sub-queries in its scalars are bound by it too."""
-    name = next((found.name for found in catalog.databases() if found.database_id == database_id), "")
-    return QueryState(catalog, database_id, name, context, bind_query)
+    database = catalog.database_by_id(database_id)
+    return QueryState(catalog, database_id, "" if database is None else database.name, context, bind_query)
 
 
 def whole_query(state: QueryState, bound: BoundQuery) -> WholeQuery:

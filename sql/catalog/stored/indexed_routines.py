@@ -25,10 +25,10 @@ _CALL = re.compile(rf"(?:({_NAME})\s*\.\s*)?(?<![\w$])({_NAME})\s*\(")
 def fixed_names(routine: RoutineDescriptor, catalog: CatalogSnapshot) -> Names:
     """Return the names for a body whose results are stored: those of its own schema, and of `public`."""
     schema = catalog.schema_by_id(routine.schema_id) if routine.schema_id else None
-    database = next((each.name for each in catalog.databases() if each.database_id == routine.database_id), "")
+    database = catalog.database_by_id(routine.database_id)
     own = dict(routine.settings).get("search_path")
     path = (*([] if schema is None else [schema.name]), PUBLIC_SCHEMA) if own is None else parse_search_path(own)
-    return Names(catalog, routine.database_id, database, path)
+    return Names(catalog, routine.database_id, "" if database is None else database.name, path)
 
 
 def indexed_routine_ids(index: IndexDescriptor) -> set[int]:

@@ -25,7 +25,7 @@ async def _lock(execution: Execution, *keys: int, mode: LockMode, is_of_session:
     lock, session = _lock_of(execution, keys, mode), execution.session
     claim = await ask_for(lock, session, execution.services)
     if not claim.is_granted:
-        await execution.wait_without_catalog(wait_granted(claim, session, execution.services))
+        await execution.wait_for_claim(wait_granted(claim, session, execution.services))
     session.locks.hold(lock, is_of_session=is_of_session)
     return ""
 

@@ -34,7 +34,7 @@ from dsdb.sql.parse.word_reader import TableName
 from dsdb.sql.ports import DeadlineExceededError
 
 NOWAIT_S = 5.0
-"""How long NOWAIT waits for a new watch, which running statements delay as they delay a schema change."""
+"""How long NOWAIT waits for a new watch, which running statements on its table delay as they delay a schema change."""
 ATTEMPTS_MAX = 20
 """Times that a watch may change before the claim of a LOCK TABLE is stored."""
 AHEAD_FACTOR, AHEAD_MAX = 16, 400
@@ -188,4 +188,4 @@ async def take_implicit(session: SessionState, services: Services, execution: Ex
         claim = await ask_for(missing[0], session, services)
         if not claim.is_granted:
             waiting = wait_granted(claim, session, services)
-            await (waiting if execution is None else execution.wait_without_catalog(waiting))
+            await (waiting if execution is None else execution.wait_for_claim(waiting))

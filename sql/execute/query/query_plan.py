@@ -176,6 +176,8 @@ class QueryPlan:
         If the statement is a transaction of its own, the query is another one that reads as of its beginning.  So writes to the tables of
         the query do not disturb it: nobody can have seen the new rows in between.
         """
+        # The rows may be many.  COMMIT checks the tables of the transaction, so other schema changes need not wait.
+        await execution.check_and_release_catalog()
         if not execution.is_alone or self.has_effects:
             return await self.table(execution)
         return await self.table(execution.within(execution.services.begin(read_ts=await execution.txn.read_timestamp())))

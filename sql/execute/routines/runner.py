@@ -25,6 +25,7 @@ from dsdb.sql.errors import ActiveTransactionError, FeatureNotSupportedError, Re
 from dsdb.sql.errors.routine_calls import TableInUseError
 from dsdb.sql.execute.attempt import enter_tables, finish_statement
 from dsdb.sql.execute.audited import note_failure, note_statement
+from dsdb.sql.execute.catalog_moves import check_found
 from dsdb.sql.execute.cursors.cursor import Cursor, RowKeys
 from dsdb.sql.execute.cursors.locked_rows import locked_rows
 from dsdb.sql.execute.notifications.statements import ChannelPlan
@@ -311,6 +312,7 @@ async def _run_once(
     execution.text, execution.tables, execution.plan = statement.text, cached.tables, plan
     execution.parameters = cached.values(parameters, session.statement_values())
     mark_statement(cached.is_long or are_heavy(list(map(value_of_parameter, parameters))))
+    check_found(root, cached.tables)
     nesting.tables |= cached.tables
     nesting.is_writing |= plan.is_writing
     if not session.reads_past:

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from dsdb.sql.catalog.descriptors import SequenceDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import ObjectNotInStateError, UndefinedTableError, WrongObjectTypeError
+from dsdb.sql.execute.catalog_moves import check_sequence
 from dsdb.sql.execute.pg_catalog.shown import Shown
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.names import name_parts
@@ -20,6 +21,7 @@ def _sequence(shown: Shown, named: int | str, rights: Right) -> SequenceDescript
         raise UndefinedTableError(f"relation with OID {named} does not exist")
     if not isinstance(found, SequenceDescriptor):
         raise WrongObjectTypeError(f'"{found.name}" is not a sequence')
+    check_sequence(shown.execution.root, found.sequence_id)
     shown.access.check(found, rights)
     return found
 

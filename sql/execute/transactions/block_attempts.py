@@ -21,6 +21,7 @@ from dsdb.sql.errors import (
     SqlError,
 )
 from dsdb.sql.execute.attempt import run_attempt
+from dsdb.sql.execute.catalog_moves import version_at
 from dsdb.sql.execute.locks.advisory import ADVISORY_FUNCTIONS
 from dsdb.sql.execute.planning import StatementPlanner
 from dsdb.sql.execute.result import Parameter, Result
@@ -88,8 +89,14 @@ class BlockAttempts:
                 execution.release_catalog()
                 raise
         finish = partial(_keep_catalog, transaction) if is_held else None
-        with txn.checked() if execution.is_weak and is_always_serializable(statement) else nullcontext():
-            cached, result = await run_attempt(self._planner, execution, statement, parameters, transaction.now, finish)
+        try:
+            with txn.checked() if execution.is_weak and is_always_serializable(statement) else nullcontext():
+                cached, result = await run_attempt(self._planner, execution, statement, parameters, transaction.now, finish)
+        except SqlError:
+            # A routine may have given the transaction its catalogue, and a savepoint lets it go on.
+            execution.draft = None
+            _follow_moves(transaction, execution)
+            raise
         if result.batches is not None:
             result.batches = waiting = self._services.waiting(result.batches, result.columns)
             session.cursors.note_result(waiting)
@@ -170,3 +177,15 @@ async def _keep_catalog(transaction: OpenTransaction, execution: Execution, plan
         # This version is still held, so it was valid at the read timestamp of the whole transaction.
         await execution.check_lease()
         transaction.use_catalog(execution.held)
+    if execution.moves is not None:
+        _follow_moves(transaction, execution)
+
+
+def _follow_moves(transaction: OpenTransaction, execution: Execution) -> None:
+    """Give a transaction the version that its first statement held at the read timestamp.  Raises DeadlineExceededError, SqlErrors."""
+    moves, txn = execution.moves, transaction.txn
+    # Under READ COMMITTED the next statement takes the present version anyway.
+    if moves is not None and transaction.catalog is not None and txn.read_ts is not None and txn.isolation is not Isolation.READ_COMMITTED:
+        catalog = version_at(moves, txn.read_ts)
+        execution.draft = None if execution.draft is None else execution.draft.onto(catalog)
+        transaction.use_catalog(catalog)
