@@ -79,7 +79,7 @@ async def _recover(addresses: "Sequence[Address]", yes: bool, certs_dir: Path | 
         lost = find_lost(states)
         usable = [one for one in lost if one.survivor is not None]
         if not usable:
-            return _report(lost, recovered)
+            return _report(lost, recovered, states)
         _show(lost, states)
         # Ask once only: an unfinished split may bring up another range, which lost the same nodes.
         if not recovered and not yes and not click.confirm("Go on without them?", default=False, err=True):
@@ -119,6 +119,8 @@ def _recovery_client(certs_dir: Path | None) -> "RecoveryClient":
 
 def _show(lost: "Sequence[LostRange]", states: "Sequence[RecoveryState]") -> None:
     """Print the lost nodes, the ranges without a quorum, and which writes may be missing."""
+    from dsdb.node.cluster.lost_quorums import find_silent
+
     gone = sorted({node_id for one in lost for node_id in one.lost_nodes})
     addresses = {entry.node_id: str(entry.address) for state in states for entry in state.nodes}
     named = [f"{node_id} ({addresses.get(node_id, 'unknown address')})" for node_id in gone]
@@ -141,6 +143,13 @@ def _show(lost: "Sequence[LostRange]", states: "Sequence[RecoveryState]") -> Non
         "If you go on, they can never come back: their stores must be removed.",
         err=True,
     )
+    given_up = {node_id for state in states for node_id in state.given_up}
+    if others := [node_id for node_id in find_silent(states) if node_id not in gone and node_id not in given_up]:
+        click.echo(
+            f"Nodes {_listed(others)} do not answer either, and these ranges may have moved there. Unless they are decommissioned, start "
+            "them first, or never again.",
+            err=True,
+        )
 
 
 def _time_of(one: "LostRange") -> str:
@@ -155,15 +164,24 @@ def _time_of(one: "LostRange") -> str:
     return datetime.fromtimestamp(to_milliseconds(one.complete_ts) / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
 
 
-def _report(lost: "Sequence[LostRange]", recovered: set[int]) -> int:
+def _report(lost: "Sequence[LostRange]", recovered: set[int], states: "Sequence[RecoveryState]") -> int:
     """Print how it ended; return the exit code."""
+    from dsdb.node.cluster.lost_quorums import find_missing, find_silent, tables_in
+
+    if missing := find_missing(states, lost):
+        tables = ", ".join(tables_in(missing, states)) or "none known"
+        click.echo(
+            f"Some ranges (tables: {tables}) cannot be recovered, because no node that answers has a "
+            f"current replica. Start nodes {_listed(find_silent(states))}, or restore a backup.",
+            err=True,
+        )
     for one in lost:
         click.echo(f"Range {one.range_id} cannot be recovered: {one.problem}.", err=True)
     if recovered:
         click.echo(f"Ranges {_listed(sorted(recovered))} are served again. They are copied to other nodes as soon as there are enough.")
-    elif not lost:
+    elif not lost and not missing:
         click.echo("Every range has a quorum: there is nothing to recover.")
-    return EXIT_REFUSED if lost else 0
+    return EXIT_REFUSED if lost or missing else 0
 
 
 def _listed(numbers: Sequence[int]) -> str:

@@ -16,7 +16,8 @@ from typing import assert_never
 import msgspec
 import trio
 
-from dsdb.coordinator.desired_state import finish_decommission, read_node_states, read_range_settings, write_node_state
+from dsdb.coordinator.decommission import Decommissions
+from dsdb.coordinator.desired_state import read_node_states, read_range_settings, write_node_state
 from dsdb.coordinator.events import EventSink
 from dsdb.coordinator.health_events import HealthEvents
 from dsdb.coordinator.moves import ChangeReplicas, Move, SplitRange, TransferLease, kind_of
@@ -37,6 +38,7 @@ from dsdb.raft.messages import ReplicaId
 from dsdb.ranges import Router
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports import PortError
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn import TransactionFactory
 
 log = logging.getLogger("dsdb.coordinator")
@@ -78,11 +80,13 @@ class Coordinator:
         ask: AskForReport,
         split: Callable[[bytes], Awaitable[None]],
         events: EventSink,
+        latest_issued: Callable[[], Timestamp] = lambda: MIN_TIMESTAMP,
         dead_after_s: float = DEAD_AFTER_S,
         settings: Settings | None = None,
         tasks: BackgroundTasks | None = None,
     ) -> None:
-        """split: splits a range at a key; raises PortError."""
+        """split: splits a range at a key; raises PortError.  latest_issued: returns the newest timestamp that this node knows."""
+        self._latest_issued = latest_issued
         self._tasks = tasks or BackgroundTasks(clock)
         self._split = split
         self._router = router
@@ -99,6 +103,9 @@ class Coordinator:
         self._collector: ReportCollector | None = None
         """The reports since this node became the coordinator; None while another node is."""
         self._health = HealthEvents(events)
+        self._decommissions = Decommissions(
+            router=router, transactions=transactions, tasks=self._tasks, is_empty=self._is_empty, on_finished=self._on_decommissioned
+        )
         self._underway: dict[RangeId, Move] = {}
         self._began_ms: dict[RangeId, int] = {}
         """When each move under way began, by the wall clock."""
@@ -149,6 +156,7 @@ class Coordinator:
                         log.info("the coordinator pauses: %s", error)
                 else:
                     self._collector = None
+                    self._decommissions.follow(nursery, {})
                 ended, self._round_ended = self._round_ended, trio.Event()
                 ended.set()
                 pause_s = min(2 * pause_s, pause_max_s)
@@ -172,7 +180,7 @@ class Coordinator:
         view.set_placements(Placements(await read_range_settings(self._router)))
         members = self._members()
         unhealthy = [store_id for store_id, store in view.stores.items() if store.state is not StoreState.LIVE]
-        await collector.collect(members, states)
+        await collector.collect(members, states, self._latest_issued())
         if any(view.stores[store_id].state is StoreState.LIVE for store_id in unhealthy):
             # Moves fail while a store is silent or full, also those of other stores' ranges if it is part of their quorum.
             self._backoffs.clear()
@@ -181,7 +189,8 @@ class Coordinator:
         self._warn(view)
         self._health.note(view.stores.values(), collector.silence_s)
         pause_s = await self._plan(view)
-        await self._finish_decommissions(states)
+        assert self._nursery is not None, "rounds need a running coordinator"
+        self._decommissions.follow(self._nursery, states)
         return pause_s
 
     async def _plan(self, view: ClusterView) -> float:
@@ -301,23 +310,19 @@ class Coordinator:
 
     # ---- Nodes ----
 
-    async def _finish_decommissions(self, states: dict[NodeId, NodeState]) -> None:
-        """Mark nodes as decommissioned once they have no replicas and get none.  Runs in each round, because the write may fail."""
-        assert self._collector is not None
-        view = self._collector.view
-        receiving = {target.node_id for move in self._underway.values() if isinstance(move, ChangeReplicas) for target in move.add}
-        for node_id, state in sorted(states.items()):
-            if state is not NodeState.DECOMMISSIONING or node_id in receiving:
-                continue
-            stores = [store for store in view.stores.values() if store.node_id == node_id]
-            if not stores or any(view.totals[store.store_id].replicas for store in stores):
-                continue
-            # A range that only silent stores hold is missing from the view, and may lie on this node.
-            if any(store.state is not StoreState.LIVE for store in stores) and not view.has_all_ranges():
-                continue
-            if await finish_decommission(self._transactions, node_id):
-                self._events.record("node", RangeId(0), f"node {node_id} is decommissioned: it has no replica left")
-                self.wake()
+    async def _is_empty(self, node_id: NodeId) -> bool:
+        """Say whether a node reports no replica, by a report that is requested after this call."""
+        since = self._clock.now()
+        try:
+            collector = await self._fresh_collector()
+        except KvError:
+            return False
+        stores = [store_id for store_id, store in collector.view.stores.items() if store.node_id == node_id]
+        return bool(stores) and all(collector.is_empty(store_id, since) for store_id in stores)
+
+    def _on_decommissioned(self, node_id: NodeId) -> None:
+        self._events.record("node", RangeId(0), f"node {node_id} is decommissioned: it has no replica left")
+        self.wake()
 
     async def set_node_state(self, node_id: NodeId, state: NodeState) -> list[NodeStatus]:
         """Set the desired state of a node.  Raises KvError with a sentence, PortError, SqlError."""
@@ -357,7 +362,8 @@ class Coordinator:
         return len(context.moves), len(left), why_scatter_waits(view, left, self._move_statuses(), collector.reliable_in_s)
 
     def _move_statuses(self) -> MoveStatuses:
-        return MoveStatuses({range_id: str(move) for range_id, move in self._underway.items()}, self._failures)
+        delays = self._decommissions.delays
+        return MoveStatuses({range_id: str(move) for range_id, move in self._underway.items()}, self._failures, delays)
 
     # ---- Settings ----
 

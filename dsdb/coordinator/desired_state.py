@@ -6,7 +6,7 @@
 The row of a table is removed with the table.
 """
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, TypeVar
 
 import msgspec
@@ -30,6 +30,12 @@ _RANGE_SETTINGS = msgspec.msgpack.Decoder(StoredSettings)
 async def read_node_states(router: Router) -> dict[NodeId, NodeState]:
     """Read the desired states of nodes.  Raises KvError."""
     return {NodeId(number): state for number, state in (await _read(router, "node", _NODE_STATES)).items()}
+
+
+async def read_leaving_nodes(router: Router) -> set[NodeId]:
+    """Read which nodes are or are being decommissioned.  Raises KvError."""
+    states = await read_node_states(router)
+    return {node_id for node_id, state in states.items() if state in (NodeState.DECOMMISSIONING, NodeState.DECOMMISSIONED)}
 
 
 async def read_range_settings(router: Router) -> dict[int, StoredSettings]:
@@ -59,13 +65,18 @@ async def write_node_state(transactions: TransactionFactory, node_id: NodeId, st
     await txn.commit()
 
 
-async def finish_decommission(transactions: TransactionFactory, node_id: NodeId) -> bool:
-    """Change a node from decommissioning to decommissioned.  Return False if its state has changed.  Raises PortError, SqlError."""
+async def finish_decommission(transactions: TransactionFactory, node_id: NodeId, wait_unneeded: Callable[[], Awaitable[None]]) -> bool:
+    """Change a node from decommissioning to decommissioned, once `wait_unneeded` has returned.  Return False if it has another state.
+
+    The wait is part of the transaction.  So the commit fails if the node was active in between, when it may have got replicas.
+    Raises PortError, SqlError.
+    """
     txn = transactions.begin()
     key = system_key("node", node_id)
     (stored,) = await txn.get([key])
     if stored is None or _NODE_STATES.decode(stored) is not NodeState.DECOMMISSIONING:
         return False
+    await wait_unneeded()
     txn.put(key, _ENCODE(NodeState.DECOMMISSIONED))
     await txn.commit()
     return True

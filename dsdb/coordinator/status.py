@@ -47,10 +47,14 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
 
 
 class MoveStatuses(msgspec.Struct, frozen=True):
-    """The move under way of each range, and the reason of its last failed move, in words."""
+    """The move under way of each range, and the reason of its last failed move, in words.
+
+    unconfirmed: node that is being decommissioned → which range does not confirm that it can do without the node; may be empty.
+    """
 
     underway: Mapping[RangeId, str] = {}
     failed: Mapping[RangeId, str] = {}
+    unconfirmed: Mapping[NodeId, str] = {}
 
 
 def node_statuses(
@@ -97,10 +101,12 @@ def node_statuses(
 def waits_for(view: ClusterView, store: StoreView, moves: MoveStatuses, reliable_in_s: Callable[[StoreId], float]) -> str:
     """Say what delays draining or decommissioning a store.
 
-    A range without a leaseholder comes first, then a failed move, then a move under way, then the reason why no move begins.
+    A range that does not confirm or has no leaseholder comes first, then a failed move, a move under way, and why no move begins.
     """
     if store.node_state in (NodeState.ACTIVE, NodeState.DECOMMISSIONED):
         return ""
+    if store.node_state is NodeState.DECOMMISSIONING and (delay := moves.unconfirmed.get(store.node_id)):
+        return delay
     kept = (view.leases_on if store.node_state is NodeState.DRAINING else view.replicas_on)[store.store_id]
     reasons = []
     for range_id in sorted(kept):

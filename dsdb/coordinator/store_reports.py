@@ -23,6 +23,7 @@ from dsdb.env import Clock
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.rpc import Method, MethodKind, RpcError
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.store.load.replica_reports import NOT_REPORTED, ReplicaReport, StoreReport
 from dsdb.store.replica.merging import is_absorbed
 
@@ -53,6 +54,7 @@ class ReportRequest(msgspec.Struct, frozen=True, array_like=True):
     life: changes with each start of the store; since: the version up to which the coordinator has its changes.
     strays: ranges of which the store has a replica that the newest descriptor does not name.  It checks itself whether to remove it.
     system_range: its descriptor, for a node that was down while all replicas that it knows moved.
+    issued: the newest timestamp.  A store that shares no range with others hears of none otherwise, and could close none.
     """
 
     life: int
@@ -61,6 +63,7 @@ class ReportRequest(msgspec.Struct, frozen=True, array_like=True):
     node_state: NodeState
     strays: tuple[RangeDescriptor, ...] = ()
     system_range: RangeDescriptor | None = None
+    issued: Timestamp = MIN_TIMESTAMP
 
 
 class ReportReply(msgspec.Struct, frozen=True, array_like=True):
@@ -106,6 +109,8 @@ class _Tracker:
         """Time since its start, and age of its store, both at `heard_at`; infinite if an older version does not report them."""
         self.is_full = False
         self.asked_at = now - RETRY_S
+        self.answered_ask_at = -math.inf
+        """`asked_at` of the last request that it answered completely."""
         self.is_silent = False
         self.is_complete = False
         """The store has reported all its replicas, or did not answer."""
@@ -168,6 +173,11 @@ class ReportCollector:
         tracker = self._trackers.get(store_id)
         return 0.0 if tracker is None or not tracker.is_silent else self._clock.now() - tracker.heard_at
 
+    def is_empty(self, store_id: StoreId, since: float) -> bool:
+        """Say whether a store has answered a request made since a time, and has no replica."""
+        tracker = self._trackers[store_id]
+        return tracker.answered_ask_at >= since and not tracker.replicas
+
     def disk(self, store_id: StoreId) -> DiskUse | None:
         """Return what a store last told of its disk."""
         tracker = self._trackers.get(store_id)
@@ -201,8 +211,8 @@ class ReportCollector:
         replicas = self.view.totals[store_id].replicas
         return replicas if self._trackers[store_id].is_silent else max(replicas - confirmed, 0)
 
-    async def collect(self, members: Sequence[Member], node_states: dict[NodeId, NodeState]) -> None:
-        """Ask every store for its changes, and merge them into the view."""
+    async def collect(self, members: Sequence[Member], node_states: dict[NodeId, NodeState], issued: Timestamp = MIN_TIMESTAMP) -> None:
+        """Ask every store for its changes, and merge them into the view.  issued: the newest timestamp, to tell the stores."""
         self.has_changes = False
         async with trio.open_nursery() as nursery:
             for member in members:
@@ -211,7 +221,7 @@ class ReportCollector:
                 if not tracker.is_silent or now - tracker.asked_at >= RETRY_S:
                     tracker.asked_at = now
                     node_state = node_states.get(member.node_id, NodeState.ACTIVE)
-                    nursery.start_soon(self._fetch_reports, member, tracker, node_state)
+                    nursery.start_soon(self._fetch_reports, member, tracker, node_state, issued)
         version = self.view.version
         now = self._clock.now()
         measured = sorted(range_id for range_id, at in self._measured_at.items() if at <= now)
@@ -225,13 +235,13 @@ class ReportCollector:
             self._put_store(member, node_states.get(member.node_id, NodeState.ACTIVE), cluster_age_s)
         self.has_changes = self.has_changes or self.view.version != version
 
-    async def _fetch_reports(self, member: Member, tracker: _Tracker, node_state: NodeState) -> None:
+    async def _fetch_reports(self, member: Member, tracker: _Tracker, node_state: NodeState, issued: Timestamp) -> None:
         try:
             while True:
                 strays = tuple([self.view.ranges[range_id].desc for range_id in sorted(tracker.strays)[:STRAYS_MAX]])
                 system = self.view.ranges.get(SYSTEM_RANGE)
                 system_range = None if system is None else system.desc
-                request = ReportRequest(tracker.life, tracker.up_to, PAGE_RANGES, node_state, strays, system_range)
+                request = ReportRequest(tracker.life, tracker.up_to, PAGE_RANGES, node_state, strays, system_range, issued)
                 reply = await self._ask(member.node_id, request, ANSWER_S)
                 tracker.capacity_bytes = _rounded(reply.capacity_bytes)
                 tracker.disk = reply.disk
@@ -246,6 +256,7 @@ class ReportCollector:
             tracker.is_silent = tracker.is_complete = True
             return
         tracker.is_complete = True
+        tracker.answered_ask_at = tracker.asked_at
 
     def _put_store(self, member: Member, node_state: NodeState, cluster_age_s: float) -> None:
         tracker = self._trackers[member.store_id]

@@ -21,7 +21,6 @@ import msgspec
 from dsdb.coordinator.placement import Locality, Placements
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaKind
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
-from dsdb.storage.keys import KEY_MAX, KEY_MIN
 
 MACHINE = "machine"
 """The key of the locality tier that names a machine."""
@@ -50,7 +49,7 @@ class NodeState(enum.Enum):
     DECOMMISSIONING = "decommissioning"
     """Its replicas move to other nodes, too."""
     DECOMMISSIONED = "decommissioned"
-    """It has no replicas any more."""
+    """No range needs it any more (`decommission`)."""
 
 
 class DiskUse(msgspec.Struct, frozen=True, array_like=True):
@@ -150,15 +149,6 @@ class ClusterView:
     def is_nearly_full(self, store: StoreView) -> bool:
         """Say whether a store's disk has too little room for further replicas."""
         return store.capacity_bytes > 0 and self.totals[store.store_id].bytes > FULL_PART * store.capacity_bytes
-
-    def has_all_ranges(self) -> bool:
-        """Say whether the known ranges cover all keys."""
-        end = KEY_MIN
-        for span in sorted(range_view.desc.span for range_view in self.ranges.values()):
-            if span.start > end:
-                return False
-            end = max(end, span.end)
-        return end >= KEY_MAX
 
     # ---- Updates ----
 

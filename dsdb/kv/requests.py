@@ -252,9 +252,13 @@ class TransferLeaseReply(msgspec.Struct, frozen=True, array_like=True, tag=True)
 
 
 class DescribeRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
-    """Ask any replica for its descriptor, whether or not it is the leaseholder."""
+    """Ask any replica for its descriptor, whether or not it is the leaseholder.  Released versions ignore both options."""
 
     range_id: RangeId
+    needs_lease: bool = False
+    """Only the leaseholder answers, so the descriptor is the current one."""
+    needs_sync: bool = False
+    """The replica answers once no crash can take it back to an older descriptor."""
 
 
 class DescribeReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

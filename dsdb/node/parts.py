@@ -17,7 +17,7 @@ from dsdb import __version__
 from dsdb.audit.log import AuditLog
 from dsdb.backup.service import NodeBackups
 from dsdb.coordinator import Coordinator, MetaWriter
-from dsdb.coordinator.desired_state import read_node_states
+from dsdb.coordinator.desired_state import read_leaving_nodes, read_node_states
 from dsdb.coordinator.events import EventLog
 from dsdb.coordinator.store_reports import REPORT, Member, ReportReply, ReportRequest
 from dsdb.coordinator.view import NodeState
@@ -187,6 +187,7 @@ class NodeParts:
         )
         resolver = ConflictResolver(self.router, self.oracle, self.txn_counters, self.cleaner.hurry)
         self.store.use_pusher(resolver)
+        self.store.changes.read_leaving_nodes = partial(read_leaving_nodes, self.router)
         self.janitor = Janitor(self.store.abandoned_txns, self.router, self.oracle, resolver, self.cleaner, self.txn_counters, self.tasks)
         self.transactions = TransactionFactory(
             router=self.router,
@@ -222,6 +223,7 @@ class NodeParts:
             ask=self._ask_for_report,
             split=lambda key: self.cluster.split((key,)),
             events=self.events,
+            latest_issued=lambda: self.oracle.latest,
             dead_after_s=self._config.dead_after_s,
             tasks=self.tasks,
         )
@@ -513,6 +515,7 @@ class NodeParts:
     async def report(self, request: ReportRequest) -> ReportReply:
         """Take the coordinator's news, and return the report of this node's store."""
         self.administration.set_own_state(request.node_state)
+        self.oracle.observe(request.issued)
         if request.system_range is not None:
             self.router.cache.update(request.system_range)
         for descriptor in request.strays:

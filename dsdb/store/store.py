@@ -28,7 +28,7 @@ from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import AmbiguousResult
 from dsdb.kv.ids import SYSTEM_RANGE, AttemptId, RangeId, StoreId
-from dsdb.kv.requests import ChangeReplicasRequest, Reply, Request, SplitRequest, VouchReply
+from dsdb.kv.requests import ChangeReplicasRequest, DescribeRequest, Reply, Request, SplitRequest, VouchReply
 from dsdb.raft.messages import InstallSnapshot, ReplicaId
 from dsdb.raft.ready import Ready, Role, RoleChange
 from dsdb.storage.engine.port import Engine, WriteBatch
@@ -75,6 +75,7 @@ from dsdb.store.replica.stored_state import (
     read_quarantined,
     read_replicated,
 )
+from dsdb.store.requests.describe import describe
 from dsdb.store.requests.evaluate import EvaluationBlocked, Started
 from dsdb.store.requests.request_server import RequestServer
 from dsdb.store.requests.snapshot_scan import SnapshotScan
@@ -141,17 +142,18 @@ class Store(LoopEvents):
         self._sender = SnapshotSender(self._context, self._replicas, self._loop, transport)
         self._receiver = SnapshotReceiver(self._context, self._replicas, self._loop, self._on_installed)
         self.snapshot_rates = (self._sender.throttle, self._receiver.throttle)
-        self._changes = MembershipChanges(self._context, self._sender)
+        self.changes = MembershipChanges(self._context, self._sender)
         self.cluster_format = self._context.cluster_format
         self.recovering = QuorumRecovery(identity.node_id, self._context, self._replicas, self._loop)
-        self._repairing = ReplicaRepair(self._context, self._replicas, self._loop, self._changes)
+        self._repairing = ReplicaRepair(self._context, self._replicas, self._loop, self.changes)
         self.consistency = ConsistencyChecker(self._context, self._replicas, self._leaseholders, self._loop, self._repairing)
         self.folding = Folding(self._context, self._replicas, self._loop, disk if worker is None else worker)
         self._reclaim = DiskReclaim(self._context, self._replicas, self._loop)
         self.old_versions = OldVersions(self._context, self._leaseholders)
         self.loads = LoadWatch(self._context, self._replicas)
         self.reports = ReplicaReporter(self._context, self._replicas, self._leaseholders, identity.created_ms)
-        self._serving.handlers |= {SplitRequest: self._splitter.serve, ChangeReplicasRequest: self._changes.serve}
+        self._serving.handlers |= {SplitRequest: self._splitter.serve, ChangeReplicasRequest: self.changes.serve}
+        self._serving.handlers[DescribeRequest] = lambda replica, request: describe(disk, replica, request)
         self.merges = RangeMerger(self._context, self._replicas, disk, self._serving)
         self._inbox = self._make_inbox()
         self._low_waters = LowWaterFetcher(self._serving.fresh, config.tick_interval_s)
@@ -215,7 +217,7 @@ class Store(LoopEvents):
                 tasks.start_soon(nursery, "intents of ranges", self._intent_scanner.run)
                 tasks.start_soon(nursery, "raft snapshots sent", self._sender.run)
                 tasks.start_soon(nursery, "raft snapshots received", self._receiver.run)
-                tasks.start_soon(nursery, "changes of replicas", self._changes.run)
+                tasks.start_soon(nursery, "changes of replicas", self.changes.run)
                 tasks.start_soon(nursery, "load of ranges", self.loads.run)
                 tasks.start_soon(nursery, "folding", self.folding.run)
                 tasks.start_soon(nursery, "merging", lambda: self._context.merges_ahead.run(self.folding.worker, self._loop.mark))
@@ -447,8 +449,7 @@ class Store(LoopEvents):
         self._sender.want(replica.range_id, message.to)
 
     def _refresh_closed(self, range_id: RangeId) -> None:
-        replica = self._replicas.get(range_id)
-        if replica is not None:
+        if (replica := self._replicas.get(range_id)) is not None:
             replica.refresh_closed()
 
     def _notify_lease(self, replica: Replica, *, held: bool) -> None:

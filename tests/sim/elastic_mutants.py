@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from dsdb.coordinator.decommission import Decommissions
 from dsdb.kv.requests import ChangeReplicasRequest
 from dsdb.raft.leading import Leading
 from dsdb.store import store
@@ -24,6 +25,7 @@ from dsdb.store.snapshots import chunks, receiver
 from dsdb.store.snapshots.receiver import put_end
 from dsdb.store.snapshots.replica_changes import MembershipChanges
 from tests.sim.node_mutants import _snapshots_without
+from tests.sim.protocol_coordinated import RETIRING, SINGLE
 from tests.sim.protocol_members import DEPARTURE
 from tests.sim.protocol_mutants import Mutant
 
@@ -145,6 +147,39 @@ def damaged_replicas_are_not_replaced(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ReplicaRepair, "_on_damage_notice", lambda self, sender, notice: None)
 
 
+# ---- Decommissioning ----
+
+
+def silent_ranges_confirm(patch: pytest.MonkeyPatch) -> None:
+    """A range that does not answer counts as one that does not need a leaving node."""
+    ask = Decommissions._ask
+
+    async def trusting(self: Decommissions, node_id: Any, key: bytes, known: Any) -> Any:
+        answer = await ask(self, node_id, key, known)
+        return known if isinstance(answer, str) and "no leaseholder" in answer else answer
+
+    patch.setattr(Decommissions, "_ask", trusting)
+
+
+def leaving_nodes_get_votes(patch: pytest.MonkeyPatch) -> None:
+    """A leaseholder obeys a late request to add a replica on a decommissioned node."""
+
+    async def accept(self: MembershipChanges, request: ChangeReplicasRequest) -> None:
+        pass
+
+    patch.setattr(MembershipChanges, "_check_staying", accept)
+
+
+def removals_are_told_before_the_sync(patch: pytest.MonkeyPatch) -> None:
+    """A removed replica is told so, and deleted, while a power failure can still undo its removal."""
+
+    def at_once(self: RaftLoop, to: Any, notice: Any) -> None:
+        self.outbox.add(to, notice)
+        self.schedule()
+
+    patch.setattr(RaftLoop, "tell_removed", at_once)
+
+
 SNAPSHOTS = ("snapshots", "members")
 MEMBERS = ("members", "transfer")
 MUTANTS = (
@@ -156,6 +191,9 @@ MUTANTS = (
     Mutant(removed_followers_go_at_once, (DEPARTURE,), seconds=40.0),
     Mutant(joint_changes_are_not_left, MEMBERS, seconds=40.0),
     Mutant(replacements_come_last, MEMBERS, seconds=40.0),
+    Mutant(silent_ranges_confirm, (RETIRING, SINGLE)),
+    Mutant(leaving_nodes_get_votes, (RETIRING,)),
+    Mutant(removals_are_told_before_the_sync, (SINGLE,)),
     Mutant(damage_is_only_told, ("damage",), seconds=40.0),
     Mutant(the_minority_is_right, ("damage",), seconds=40.0),
     Mutant(checks_leave_out_values, ("damage",), seconds=40.0),

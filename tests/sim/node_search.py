@@ -41,6 +41,8 @@ class Run(msgspec.Struct, frozen=True):
     """Add clients that load rows as blocks.  Only for the protocol."""
     hosts: int = node_sim.HOSTS
     """Size of the cluster.  Only for whole nodes."""
+    added: tuple[str, ...] = ()
+    """Faults beside those that the seed draws.  Only for the protocol."""
 
     module: ClassVar[str] = "tests.sim.node_sim"
     usual_seconds: ClassVar[float] = 20.0
@@ -67,6 +69,8 @@ class Run(msgspec.Struct, frozen=True):
         text = f"python -m {self.module} --seed {self.seed} --seconds {self.seconds:g}"
         if self.faults is not None:
             text += f" --faults '{','.join(self.faults)}'"
+        elif self.added:
+            text += f" --add '{','.join(self.added)}'"
         if self.clients is not None:
             text += f" --clients {','.join(self.clients)}"
         if self.elastic:
@@ -161,6 +165,7 @@ def _options(kind: type[Run]) -> argparse.Namespace:
     parser.add_argument("--search", type=float, metavar="MINUTES", help="run seed after seed for so long, and print the failing ones")
     parser.add_argument("--seconds", type=float, default=kind.usual_seconds)
     parser.add_argument("--faults", help="comma-separated, instead of the seed's own mix")
+    parser.add_argument("--add", help="of the protocol: comma-separated faults, beside the seed's own mix")
     parser.add_argument("--clients", help="comma-separated, instead of the seed's own")
     parser.add_argument("--keep", type=Path, metavar="FILE", help="where a history goes that is wrong, of one seed")
     parser.add_argument("--shrink", action="store_true", help="make a failing seed smaller")
@@ -185,7 +190,8 @@ def main(kind: type[Run] = Run) -> None:
         logging.disable(logging.CRITICAL)
     faults = tuple(options.faults.split(",")) if options.faults else None
     clients = tuple(options.clients.split(",")) if options.clients else None
-    run = kind(options.seed, options.seconds, faults, clients, options.elastic, options.ingests, options.hosts)
+    added = tuple(options.add.split(",")) if options.add else ()
+    run = kind(options.seed, options.seconds, faults, clients, options.elastic, options.ingests, options.hosts, added)
     if options.search is not None:
         raise SystemExit(0 if search(options.search, run) else 1)
     began = time.perf_counter()

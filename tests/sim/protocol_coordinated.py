@@ -19,12 +19,13 @@ import msgspec
 import trio
 
 from dsdb.coordinator import Coordinator
-from dsdb.coordinator.desired_state import read_node_states, write_node_state
+from dsdb.coordinator.desired_state import read_leaving_nodes, read_node_states, write_node_state
 from dsdb.coordinator.store_reports import REPORT, Member, ReportReply, ReportRequest
-from dsdb.coordinator.view import NodeState
+from dsdb.coordinator.view import MACHINE, PROCESS, NodeState
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.kv.requests import TransferLeaseRequest
+from dsdb.rpc import ReplyLost
 from dsdb.sql.ports import PortError
 from dsdb.storage.keys import KEY_MIN
 from tests.checkers.history import Violation
@@ -36,7 +37,9 @@ if TYPE_CHECKING:
     from tests.sim.protocol_sim import Simulation
 
 DEATH, EMPTYING, VISITS = "death", "emptying", "visits"
-COORDINATED = (DEATH, EMPTYING, VISITS)
+RETIRING, SINGLE = "retiring", "single"
+"""The faults of `protocol_retirement`."""
+COORDINATED = (DEATH, EMPTYING, VISITS, RETIRING, SINGLE)
 """No seed draws these faults.  They must be named."""
 RESIDENTS = 3
 """Number of nodes that always stay."""
@@ -63,10 +66,13 @@ class _Events:
         self._events[f"coordinator: {kind} {'done' if is_done else 'failed'}"] += 1
 
 
-async def coordinate(node: "SimNode", hosts: "list[Host]", events: Counter[str]) -> None:
+async def coordinate(node: "SimNode", simulation: "Simulation") -> None:
     """Start the coordinator of a node.  It acts while the node holds the lease of the system range."""
 
     def report(request: ReportRequest) -> ReportReply:
+        if simulation.mix.is_single:
+            # Other runs must do without this timestamp, as under the coordinator of a released version.
+            node.oracle.observe(request.issued)
         for desc in request.strays:
             node.store.compare_descriptor(desc)
         if request.system_range is not None:
@@ -79,13 +85,21 @@ async def coordinate(node: "SimNode", hosts: "list[Host]", events: Counter[str])
     async def ask(node_id: NodeId, request: ReportRequest, timeout_s: float) -> ReportReply:
         if node_id == node.node_id:
             return report(request)
+        if node_id in simulation.muted:
+            await trio.sleep(timeout_s)
+            raise ReplyLost("the deadline passed")
         reply: ReportReply = await node.router._peers.call(node_id, REPORT, request, timeout_s=timeout_s)
         return reply
 
     async def split(key: bytes) -> None:
         raise AssertionError(f"no table has a placement, and a split at {key!r} is asked for")
 
-    members = [Member(store_id=StoreId(host.node_id), node_id=NodeId(host.node_id), locality=()) for host in hosts]
+    def member(number: int) -> Member:
+        locality = ((MACHINE, "m"), (PROCESS, str(number))) if simulation.mix.is_single else ()
+        return Member(store_id=StoreId(number), node_id=NodeId(number), locality=locality)
+
+    members = [member(host.node_id) for host in simulation.hosts]
+    node.store.changes.read_leaving_nodes = lambda: read_leaving_nodes(node.router)
     node.handlers[REPORT.number] = (report, None)
     coordinator = Coordinator(
         router=node.router,
@@ -95,7 +109,8 @@ async def coordinate(node: "SimNode", hosts: "list[Host]", events: Counter[str])
         members=lambda: members,
         ask=ask,
         split=split,
-        events=_Events(events),
+        events=_Events(simulation.events),
+        latest_issued=lambda: node.oracle.latest,
         dead_after_s=DEAD_AFTER_S,
     )
     await node.nursery.start(coordinator.run)

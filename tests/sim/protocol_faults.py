@@ -40,9 +40,10 @@ from tests.sim.level_clients import LEVEL_KINDS
 from tests.sim.lock_clients import CALM
 from tests.sim.protocol_aims import AIMED_AT_BLOCKS, AIMED_AT_FLUSHES, AIMED_AT_PARALLEL_COMMITS, Aims
 from tests.sim.protocol_clients import KINDS, LIST_KEYS, RANGES, SPLIT_KEYS
-from tests.sim.protocol_coordinated import COORDINATED, Coordinated
+from tests.sim.protocol_coordinated import COORDINATED, RETIRING, SINGLE, Coordinated
 from tests.sim.protocol_members import DEPARTURE, ELASTIC, Members
 from tests.sim.protocol_merges import LATE_MERGE, MERGE, Merges
+from tests.sim.protocol_retirement import Retirement
 from tests.sim.queue_clients import QUEUE
 
 if TYPE_CHECKING:
@@ -101,6 +102,11 @@ class Mix:
     def is_coordinated(self) -> bool:
         """Return whether nodes run the coordinator."""
         return any(fault in COORDINATED for fault in self.faults)
+
+    @property
+    def is_single(self) -> bool:
+        """Return whether ranges have one replica."""
+        return SINGLE in self.faults
 
     def __str__(self) -> str:
         keys = "" if self.staged_keys is None else f"; records of {self.staged_keys} keys"
@@ -199,6 +205,8 @@ class Faults:
         if self._mix.is_elastic:
             self.members = Members(simulation, self._ask)
             self._strike |= self.members.faults | Coordinated(simulation, self.members).faults
+        if RETIRING in self._mix.faults or self._mix.is_single:
+            self._strike |= Retirement(simulation).faults
 
     async def run(self, seconds: float) -> None:
         """Inject faults for some seconds of simulated time."""

@@ -422,8 +422,9 @@ class Members:
         for damage in self._damages:
             if damage.is_there:
                 return f"range {damage.range_id} is bad on node {damage.host.node_id}"
+        replicas = 1 if self._simulation.mix.is_single else REPLICAS
         for range_id, desc in newest(self._hosts).items():
-            if len(desc.replicas) != REPLICAS or any(member.kind is not ReplicaKind.VOTER for member in desc.replicas):
+            if len(desc.replicas) != replicas or any(member.kind is not ReplicaKind.VOTER for member in desc.replicas):
                 return f"range {range_id} has replicas {desc.replicas}"
             if hosts is not None and any(desc.replica_on(StoreId(host.node_id)) is not None for host in self._hosts if host not in hosts):
                 return f"range {range_id} still names the dead node: {desc.replicas}"

@@ -9,6 +9,9 @@ from tests.sim.change_events import RARE_CHANGES
 from tests.sim.ingest_events import RARE_INGESTS, RARE_INGESTS_ELASTIC
 from tests.sim.protocol_watch import RARE, RARE_ELASTIC
 
+ADDED_WEIGHT = 6
+"""An added fault strikes so many times as often as each of the seed's own."""
+
 
 class Run(node_search.Run, frozen=True):
     """What a command runs, of the protocol."""
@@ -19,7 +22,12 @@ class Run(node_search.Run, frozen=True):
 
     def mix(self) -> Any:
         """Give what the seed draws."""
-        return protocol_faults.draw(self.seed, self.faults, self.clients, elastic=self.elastic, ingests=self.ingests)
+        return protocol_faults.draw(self.seed, self._faults(), self.clients, elastic=self.elastic, ingests=self.ingests)
+
+    def _faults(self) -> tuple[str, ...] | None:
+        if self.faults is not None or not self.added:
+            return self.faults
+        return protocol_faults.draw(self.seed, elastic=self.elastic, ingests=self.ingests).faults + self.added * ADDED_WEIGHT
 
     def expected(self) -> tuple[str, ...]:
         """Give what a search is expected to have seen."""
@@ -32,7 +40,7 @@ class Run(node_search.Run, frozen=True):
     def simulate(self, events: Counter[str], keep: Path | None = None) -> str:
         """Run it; give its trace, and what else is to be said of it."""
         options = {"elastic": self.elastic, "ingests": self.ingests}
-        simulation = protocol_sim.simulate(self.seed, self.seconds, self.faults, keep, self.clients, events, **options)
+        simulation = protocol_sim.simulate(self.seed, self.seconds, self._faults(), keep, self.clients, events, **options)
         return (
             f"trace {simulation.trace:08x}\n"
             f"  {simulation.heap.now:.0f} s simulated, {simulation.heap.events} events; "

@@ -7,7 +7,7 @@ It is faster than the simulation of whole nodes, so it sees rare events more oft
 `protocol_node`, `protocol_clients`, `protocol_faults`, and `protocol_search` (command line).
 
     python -m tests.sim.protocol_sim --seed N [--seconds S] [--verbose]
-    python -m tests.sim.protocol_sim --search MINUTES [--seed N] [--seconds S] [--elastic] [--ingests]
+    python -m tests.sim.protocol_sim --search MINUTES [--seed N] [--seconds S] [--elastic] [--ingests] [--add FAULTS]
 
 Invariants, during the run:
 - The oracle issues increasing timestamps, each once.
@@ -48,7 +48,7 @@ from tests.sim.lock_clients import CALM
 from tests.sim.protocol_aims import AIMED, HOT, split_soon, splitting
 from tests.sim.protocol_changes import ChangeClients
 from tests.sim.protocol_clients import BOUNDARIES, GARBAGE_S, OTHER_KEYS, ROW, SPLIT_KEYS
-from tests.sim.protocol_coordinated import NEWCOMER_S, VISITS, coordinate, wait_closed
+from tests.sim.protocol_coordinated import NEWCOMER_S, RETIRING, VISITS, coordinate, wait_closed
 from tests.sim.protocol_faults import Faults, Mix, draw
 from tests.sim.protocol_ingest import IngestClients
 from tests.sim.protocol_members import differing
@@ -110,6 +110,11 @@ class Simulation:
                 hooks.wrap(one_range_commit, "FIRST_TS_AGE_MAX_S", lambda _: self.config.outcome_keep_ms / 3000)
             if VISITS in mix.faults:
                 hooks.wrap(store_reports, "NEWCOMER_S", lambda _: NEWCOMER_S)
+            elif RETIRING in mix.faults or mix.is_single:
+                # Let the coordinator balance replicas soon after each restart.
+                hooks.wrap(store_reports, "NEWCOMER_S", lambda _: 1.0)
+            for host in self.hosts:
+                host.founded = self.hosts[0].founded
             for number in range(HOSTS + 1, HOSTS + (3 if VISITS in mix.faults else 2)):
                 spare = self._host(number)
                 spare.founded = self.hosts[0].founded
@@ -131,6 +136,8 @@ class Simulation:
             self.ingests = kind(self.heap, self.hosts, self.ingest_chance, events, self.clients, facts)
             if isinstance(mix.ingests, tuple):
                 self.ingests.aim(mix.ingests)
+        self.muted: set[int] = set()
+        """Nodes whose reports do not reach a coordinator on another node."""
         self.splits_left = SPLITS_MAX
         self._range_ids = itertools.count(101)
         self.trace = 0
@@ -140,8 +147,9 @@ class Simulation:
     def _host(self, number: int) -> Host:
         engine = RottingEngine() if "damage" in self.mix.faults else MemoryEngine()
         founded: tuple[RangeDescriptor, ...] = ()
-        if number <= HOSTS:
-            founded = found(engine, number, HOSTS, BOUNDARIES)
+        founders = 1 if self.mix.is_single else HOSTS
+        if number <= founders:
+            founded = found(engine, number, founders, BOUNDARIES)
         else:
             found_empty(engine, number)
         disk = SimDisk(random.Random(self.chance.getrandbits(64)))
@@ -217,7 +225,7 @@ class Simulation:
         if self.mix.is_elastic:
             self._tell_of_system_range(node)
         if self.mix.is_coordinated:
-            await coordinate(node, self.hosts, self.events)
+            await coordinate(node, self)
 
     def _tell_of_system_range(self, node: SimNode) -> None:
         """Tell a node regularly where the system range is, as joining and the coordinator do in production."""

@@ -2,12 +2,12 @@
 
 import logging
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 
 import pytest
 import trio
 
-from dsdb.coordinator import coordinator
+from dsdb.coordinator import decommission
 from dsdb.kv.ids import NodeId
 from dsdb.sql.ports import RangeUnavailableError
 from dsdb.txn import TransactionFactory
@@ -38,17 +38,17 @@ def test_what_dies_while_replicas_move_is_replaced_and_nodes_are_emptied() -> No
 @pytest.mark.long
 def test_a_node_is_said_to_be_decommissioned_though_that_could_not_be_written_at_first(monkeypatch: pytest.MonkeyPatch) -> None:
     """The coordinator must retry although nothing else changes in the cluster."""
-    finish, began = coordinator.finish_decommission, 0.0
+    finish, began = decommission.finish_decommission, 0.0
 
-    async def fail_at_first(transactions: TransactionFactory, node_id: NodeId) -> bool:
+    async def fail_at_first(transactions: TransactionFactory, node_id: NodeId, wait: Callable[[], Awaitable[None]]) -> bool:
         nonlocal began
         began = began or trio.current_time()
         if trio.current_time() < began + 70.0:
             raise RangeUnavailableError("the machine is busy")
-        return await finish(transactions, node_id)
+        return await finish(transactions, node_id, wait)
 
     monkeypatch.setattr(protocol_coordinated, "EMPTIED_S", 85.0)
-    monkeypatch.setattr(coordinator, "finish_decommission", fail_at_first)
+    monkeypatch.setattr(decommission, "finish_decommission", fail_at_first)
     events: Counter[str] = Counter()
     simulate(1, 5.0, (EMPTYING,), clients=("lists",), events=events)
     assert events["rare: node was emptied"] >= 1

@@ -6,6 +6,7 @@ Among the surviving replicas it chooses the one with the newest log, as an elect
 
 Invariants:
 - It never changes a range of which a quorum answers.
+- A range that no answering node reports is not taken for sound: `find_missing` returns its keys.
 - No range continues before all nodes that answered have given up the lost ones.
 """
 
@@ -21,7 +22,7 @@ from dsdb.kv.ids import NodeId, RangeId
 from dsdb.node.cluster.recovery import RECOVER, RECOVERY_STATE, RecoverRequest, RecoveryState, RecoveryStateRequest, Survivor
 from dsdb.rpc import Method, NotTrusted, Peers, Refused, RpcError, UnknownMethod
 from dsdb.rpc.method import ReplyT, RequestT
-from dsdb.storage.keys import prefix_span, table_prefix
+from dsdb.storage.keys import KEY_MAX, KEY_MIN, Span, prefix_span, table_prefix
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.store.maintenance.quorum_recovery import ReplicaState
 from dsdb.store.replica.merging import is_absorbed
@@ -52,11 +53,8 @@ class LostRange(msgspec.Struct, frozen=True, kw_only=True):
 def find_lost(states: Sequence[RecoveryState]) -> list[LostRange]:
     """Find the ranges that have lost their quorum, from the states of the remaining nodes."""
     answering = {state.node_id for state in states}
-    replicas: dict[RangeId, list[ReplicaState]] = {}
-    for state in states:
-        for replica in state.replicas:
-            replicas.setdefault(replica.descriptor.range_id, []).append(replica)
-    newest = {range_id: max((one.descriptor for one in found), key=lambda desc: desc.generation) for range_id, found in replicas.items()}
+    replicas = _by_range(states)
+    newest = {range_id: _newest(found) for range_id, found in replicas.items()}
     lost = []
     for range_id, found in sorted(replicas.items()):
         descriptor = newest[range_id]
@@ -66,6 +64,41 @@ def find_lost(states: Sequence[RecoveryState]) -> list[LostRange]:
             continue  # the range was merged into another one, and these replicas will be removed
         lost.append(_choose(descriptor, found, answering, list(newest.values()), states))
     return lost
+
+
+def find_silent(states: Sequence[RecoveryState]) -> list[NodeId]:
+    """Return the known nodes that do not answer."""
+    return sorted({entry.node_id for state in states for entry in state.nodes} - {state.node_id for state in states})
+
+
+def find_missing(states: Sequence[RecoveryState], lost: Sequence[LostRange]) -> list[Span]:
+    """Return the keys that are neither served nor in a lost range, because only silent nodes have their current replicas."""
+    if not find_silent(states):
+        return []
+    listed = {one.range_id for one in lost}
+    known = []
+    for range_id, found in _by_range(states).items():
+        desc, holders = _newest(found), {one.replica.node_id for one in found}
+        if range_id in listed or any(one.is_led for one in found) or desc.has_quorum(holders.__contains__):
+            known.append(desc.span)
+    missing, end = [], KEY_MIN
+    for span in [*sorted(known), Span(KEY_MAX, KEY_MAX)]:
+        if span.start > end:
+            missing.append(Span(end, span.start))
+        end = max(end, span.end)
+    return missing
+
+
+def _by_range(states: Sequence[RecoveryState]) -> dict[RangeId, list[ReplicaState]]:
+    replicas: dict[RangeId, list[ReplicaState]] = {}
+    for state in states:
+        for replica in state.replicas:
+            replicas.setdefault(replica.descriptor.range_id, []).append(replica)
+    return replicas
+
+
+def _newest(replicas: Sequence[ReplicaState]) -> RangeDescriptor:
+    return max((one.descriptor for one in replicas), key=lambda desc: desc.generation)
 
 
 def _choose(
@@ -95,17 +128,18 @@ def _choose(
         node_id=None if best is None else best.replica.node_id,
         survivor=None if best is None else Survivor(descriptor.range_id, best.last_term, best.last_index),
         complete_ts=MIN_TIMESTAMP if best is None else best.complete_ts,
-        tables=_tables_in(descriptor, states),
+        tables=tables_in([descriptor.span], states),
         problem=problem,
     )
 
 
-def _tables_in(descriptor: RangeDescriptor, states: Sequence[RecoveryState]) -> tuple[str, ...]:
+def tables_in(spans: Sequence[Span], states: Sequence[RecoveryState]) -> tuple[str, ...]:
+    """Return the names of the tables with keys in some spans, as far as the nodes know them."""
     names = {
         table.name
         for state in states
         for table in state.tables
-        if prefix_span(table_prefix(table.database_id, table.table_id)).overlaps(descriptor.span)
+        if any(map(prefix_span(table_prefix(table.database_id, table.table_id)).overlaps, spans))
     }
     return tuple(sorted(names))
 

@@ -269,8 +269,7 @@ class ReplicaRepair:
         if replica is None:
             return
         if replica.has_removed(notice.replica_id):
-            self._loop.outbox.tell_removed(sender, replica.removal_notice(notice.replica_id))
-            self._loop.schedule()
+            self._loop.tell_removed(sender, replica.removal_notice(notice.replica_id))
             return
         member = replica.descriptor.replica(notice.replica_id)
         if member is not None and member.store_id == sender and replica.is_leader:
@@ -315,8 +314,7 @@ class ReplicaRepair:
         log.warning("range %d: replica %d on store %d is made anew: %s", replica.range_id, replica_id, member.store_id, reason)
         await self._changes.serve(replica, ChangeReplicasRequest(replica.range_id, descriptor.generation, remove=(member.store_id,)))
         replica.damaged_peers.pop(replica_id, None)
-        self._loop.outbox.tell_removed(member.store_id, replica.removal_notice(replica_id))
-        self._loop.schedule()
+        self._loop.tell_removed(member.store_id, replica.removal_notice(replica_id))
         after = replica.descriptor
         if after.replica_on(member.store_id) is None and len(after.voters) < len(descriptor.voters):
             # If a replica was added elsewhere meanwhile, the number of voters or the generation shows it.

@@ -57,7 +57,7 @@ from dsdb.store.replica.merging import may_absorb
 from dsdb.store.replica.replica import Proposal, Replica
 from dsdb.store.replica.state_machine import Result, is_error
 from dsdb.store.replica.stored_state import META, encode, put_departing
-from dsdb.store.store_messages import RaftEnvelope, Transport
+from dsdb.store.store_messages import RaftEnvelope, ReplicaNotice, Transport
 
 log = logging.getLogger("dsdb.store")
 
@@ -70,7 +70,7 @@ TURN_RANGES = 256
 PROMPT_BYTES_MAX = 128 * 1024
 """More bytes than this are synced in the disk thread, even if the disk has been fast with less."""
 
-_Unsynced: TypeAlias = tuple[dict[RangeId, StableMark], list[tuple[StoreId, RaftEnvelope]]]
+_Unsynced: TypeAlias = tuple[dict[RangeId, StableMark], list[tuple[StoreId, RaftEnvelope | ReplicaNotice]]]
 """What the next sync makes durable, and the messages that leave after it."""
 
 
@@ -98,7 +98,7 @@ class RaftLoop:
         """Functions to call after `_batch` is written."""
         self._unwritten: list[tuple[Replica, Proposal]] = []
         """Proposals to answer after `_batch` is written."""
-        self._staged: list[tuple[StoreId, RaftEnvelope]] = []
+        self._staged: list[tuple[StoreId, RaftEnvelope | ReplicaNotice]] = []
         """Messages that leave after `_batch` is written."""
         self.is_stalled = False
         """The engine refused `_batch`, which must be written before anything else."""
@@ -109,7 +109,7 @@ class RaftLoop:
         self._pause_s = 0.0
         self._marks: dict[RangeId, StableMark] = {}
         """The log positions that the next sync makes durable."""
-        self._held: list[tuple[StoreId, RaftEnvelope]] = []
+        self._held: list[tuple[StoreId, RaftEnvelope | ReplicaNotice]] = []
         """Messages that leave after the next sync."""
         self._unsynced_bytes = 0
         self._needs_sync = False
@@ -307,8 +307,7 @@ class RaftLoop:
         marks, held = unsynced
         self.syncs += 1
         for range_id in sorted(marks):
-            replica = self._replicas.get(range_id)
-            if replica is not None:
+            if (replica := self._replicas.get(range_id)) is not None:
                 replica.raft.synced(*marks[range_id])
                 if replica.raft.has_ready:
                     self._dirty.add(range_id)
@@ -320,6 +319,12 @@ class RaftLoop:
         fill(self._batch)
         self._needs_sync = True
         self.mark(replica.range_id)
+
+    def tell_removed(self, to: StoreId, notice: ReplicaNotice) -> None:
+        """Tell a store that its replica was removed, after the next sync.  Before it, a crash could make that replica's vote necessary."""
+        self._held.append((to, notice))
+        self._needs_sync = True
+        self.schedule()
 
     # ---- Turns ----
 
@@ -432,7 +437,7 @@ class RaftLoop:
             for message in ready.messages_after_sync:
                 self._stage(replica, message, target)
 
-    def _stage(self, replica: Replica, message: Message, target: list[tuple[StoreId, RaftEnvelope]]) -> None:
+    def _stage(self, replica: Replica, message: Message, target: list[tuple[StoreId, RaftEnvelope | ReplicaNotice]]) -> None:
         if type(message) is InstallSnapshot:
             self._after_write.append(lambda: self._events.on_snapshot_wanted(replica, message))
             return
@@ -560,7 +565,7 @@ class RaftLoop:
         if not replica.has_removed(replica.replica_id):
             for member in before:
                 if replica.has_removed(member.replica_id):
-                    self.outbox.tell_removed(member.store_id, replica.removal_notice(member.replica_id))
+                    self.tell_removed(member.store_id, replica.removal_notice(member.replica_id))
 
     def truncate(self, replica: Replica, up_to: int) -> None:
         """Delete applied entries of a log, with the next turn's batch."""

@@ -68,8 +68,7 @@ class Inbox:
         if message.to != replica.replica_id or replica.is_installing or replica.is_halted or type(message) is InstallSnapshot:
             return
         if replica.has_removed(message.sender) and type(message) is not TimeoutNow:
-            loop.outbox.tell_removed(sender, replica.removal_notice(message.sender))
-            loop.schedule()
+            loop.tell_removed(sender, replica.removal_notice(message.sender))
             return
         replica.stores[message.sender] = sender
         if type(message) is AppendReply and not message.rejected and message.index > replica.raft.log.commit:

@@ -81,9 +81,12 @@ class Outbox:
             self._messages.setdefault(store, [])
         return frame
 
-    def add(self, to: StoreId, envelope: RaftEnvelope) -> None:
-        """Add a Raft message."""
-        self._messages.setdefault(to, []).append(envelope)
+    def add(self, to: StoreId, message: RaftEnvelope | ReplicaNotice) -> None:
+        """Add a Raft message, or the notice that the store's replica was removed (`RaftLoop.tell_removed`)."""
+        if isinstance(message, ReplicaNotice):
+            self._to(to).removed.append(message)
+            return
+        self._messages.setdefault(to, []).append(message)
         if to in self._owed:
             self._to(to)
 
@@ -106,10 +109,6 @@ class Outbox:
         """Send the waiting grants at the end of this turn."""
         for store in sorted(self._owed):
             self._to(store)
-
-    def tell_removed(self, to: StoreId, notice: ReplicaNotice) -> None:
-        """Tell a store that its replica was removed."""
-        self._to(to).removed.append(notice)
 
     def tell_missing(self, to: StoreId, notice: ReplicaNotice) -> None:
         """Tell a store that the replica it sent messages to is not here."""

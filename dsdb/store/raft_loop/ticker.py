@@ -367,8 +367,7 @@ class Ticker:
         if replica is None or replica.is_installing:
             return
         if replica.has_removed(notice.replica_id):
-            self._loop.outbox.tell_removed(sender, replica.removal_notice(notice.replica_id))
-            self._loop.schedule()
+            self._loop.tell_removed(sender, replica.removal_notice(notice.replica_id))
         elif replica.is_leader:
             replica.raft.renew_support(notice.replica_id)
             replica.recheck_lease()

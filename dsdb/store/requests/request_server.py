@@ -31,8 +31,6 @@ from dsdb.kv.requests import (
     CollectGarbageRequest,
     CommitReply,
     CommitRequest,
-    DescribeReply,
-    DescribeRequest,
     OutcomeReply,
     RaiseMarkReply,
     RaiseMarkRequest,
@@ -105,7 +103,6 @@ class RequestServer:
             TransferLeaseRequest: self._transfer,
             ChangesRequest: ChangeReads(context, self._clearer).serve,
             VouchRequest: self._follower_reads.serve,
-            DescribeRequest: self._describe,
             ClearSpanRequest: self._clear_span,
             CollectGarbageRequest: self._collect_garbage,
             **intents,
@@ -113,7 +110,7 @@ class RequestServer:
             StageRequest: self._lock_requests.after_locks(intents[StageRequest]),
             **self._lock_requests.handlers,
         }
-        """Handlers by request type.  `Store` adds those for requests that change ranges."""
+        """Handlers by request type.  `Store` adds those for requests that describe or change ranges."""
 
     def replica(self, range_id: RangeId) -> Replica:
         """Return the replica of a range.  Raises RangeNotFound."""
@@ -509,14 +506,6 @@ class RequestServer:
                 raise KvError(InvalidRequest(f"replica {target.replica_id} of range {replica.range_id} cannot lead"))
             replica.mark_dirty()
         return TransferLeaseReply()
-
-    async def _describe(self, replica: Replica, request: DescribeRequest) -> Reply:
-        load = replica.load
-        requests_per_s = None if not replica.is_leader else 0.0 if load is None else load.requests_per_s
-        quarantined = tuple([member.store_id for member in replica.descriptor.replicas if member.replica_id in replica.damaged_peers])
-        size_bytes = replica.machine.applied.size_bytes
-        blocks = sum(1 for _ in self._context.blocks.entries(replica.descriptor.span)) if replica.has_blocks else 0
-        return DescribeReply(replica.descriptor, replica.leader_store, size_bytes, requests_per_s, quarantined, blocks)
 
     async def _clear_span(self, replica: Replica, request: ClearSpanRequest) -> Reply:
         replica.require_lease()

@@ -10,20 +10,22 @@ Invariants:
 - No node has two voters of a range.  A change that removes voters must leave a live quorum, and either only live voters or the same
   tolerance for failures as before.  This is checked at the request, and again when the new replicas have their data, which may be minutes
   later.
-- A removed voter stays, even over a restart, until a majority of the others knows that (`Replica.can_be_destroyed`).  Until then the
-  others may have no quorum without its vote.
+- A removed voter stays, even over a restart, until a majority of the others has that on disk (`Replica.can_be_destroyed`).  Until
+  then the others may have no quorum without its vote.
+- A node that is being decommissioned gets no vote, however old the request.  The states of nodes are read after the learner is in the
+  descriptor, so either this change sees the state, or the coordinator sees the learner (`dsdb/coordinator/decommission.py`).
 - If the store of a new replica dies, the change soon fails with an error to the client, and is not retried automatically.
 """
 
 import logging
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 
 import msgspec
 import trio
 
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor, ReplicaKind
 from dsdb.kv.errors import AmbiguousResult, InvalidRequest, KvError, Unavailable
-from dsdb.kv.ids import StoreId
+from dsdb.kv.ids import NodeId, StoreId
 from dsdb.kv.requests import ChangeReplicasReply, ChangeReplicasRequest, Reply
 from dsdb.raft.messages import MembershipChange, ReplicaId
 from dsdb.store.concurrency.waiter import Waiter
@@ -52,6 +54,8 @@ class MembershipChanges:
         self._wanted: list[tuple[Replica, ChangeReplicasRequest, Waiter[Reply]]] = []
         self._waiter: Waiter[None] | None = None
         self._in_progress = 0
+        self.read_leaving_nodes: Callable[[], Awaitable[Collection[NodeId]]] | None = None
+        """Reads which nodes are or are being decommissioned now; raises KvError.  Set by the node."""
 
     async def run(self) -> None:
         """Run requested changes until cancelled."""
@@ -153,6 +157,7 @@ class MembershipChanges:
         return store == self._context.store_id or self._context.liveness.supported_until(store) > now
 
     async def _change(self, replica: Replica, request: ChangeReplicasRequest) -> RangeDescriptor:
+        await self._check_staying(request)
         new = [added for added in request.add if replica.descriptor.replica_on(added.store_id) is None]
         if new:
             await self._add_learners(replica, new)
@@ -160,12 +165,26 @@ class MembershipChanges:
         try:
             for store in learners:
                 await self._bring_up(replica, store)
+            await self._check_staying(request)
             await self._check_learners(replica, learners)
             self._check_live(replica, len(learners), request.remove)
         except KvError:
             await self._drop_learners(replica, [added.store_id for added in new])
             raise
         return await self._finish_change(replica, learners, list(request.remove))
+
+    async def _check_staying(self, request: ChangeReplicasRequest) -> None:
+        """Refuse a replica on a node that leaves the cluster.  Raises KvError."""
+        if not request.add or self.read_leaving_nodes is None:
+            return
+        try:
+            leaving = await self.read_leaving_nodes()
+        except KvError as error:
+            # The error concerns the system range, so it must not reach the client's router as one of this range.
+            raise KvError(Unavailable(f"the states of the nodes cannot be read: {error}")) from error
+        for added in request.add:
+            if added.node_id in leaving:
+                raise KvError(InvalidRequest(f"node {added.node_id} gets no replica, because it leaves the cluster"))
 
     async def _propose(self, replica: Replica, change: MembershipChange, descriptor: RangeDescriptor) -> None:
         """Propose one step, and return when it is applied.  Raises KvError."""
