@@ -50,6 +50,8 @@ DECLARED_S = 90.0
 """Simulated time after the faults within which a node must be decommissioned.  A failed move may back off for a minute."""
 SERVED_S = 15.0
 """Simulated time after the wipe within which every range must serve."""
+HIDDEN_S = 10.0
+"""Simulated time for which a range stays hidden, so that a new coordinator can make up its mind."""
 STEP_S = 3.0
 """Simulated time after which the next step begins, even if a request goes on."""
 _DECOMMISSIONED = msgspec.msgpack.encode(NodeState.DECOMMISSIONED)
@@ -134,7 +136,7 @@ class Retirement:
 
     async def _disturb(self) -> None:
         chance, steps = self._chance, (self._split, self._merge, self._move, self._restart, self._mute, self._cut_off, self._pause)
-        await self._pause()
+        await (trio.sleep(HIDDEN_S) if self._simulation.muted else self._pause())
         for _ in range(chance.randint(0, 5)):
             self._simulation.clients.burst(0.1)
             await chance.choice(steps)()

@@ -14,7 +14,7 @@ from dsdb.txn import TransactionFactory
 from tests.checkers.history import Violation
 from tests.coordinator.test_transient_stores import a_live_quorum_is_enough
 from tests.sim import protocol_coordinated
-from tests.sim.protocol_coordinated import DEATH, EMPTYING, VISITS
+from tests.sim.protocol_coordinated import DEATH, EMPTYING, RETIRING, SINGLE, VISITS
 from tests.sim.protocol_sim import simulate
 
 
@@ -72,3 +72,13 @@ def test_a_balance_that_only_asks_for_a_live_quorum_is_found(monkeypatch: pytest
     a_live_quorum_is_enough(monkeypatch)
     with pytest.raises(Violation, match="still fails"):
         simulate(1, 15.0, (VISITS,), clients=("lists",))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("faults", [(RETIRING,), (RETIRING, SINGLE)], ids=",".join)
+@pytest.mark.parametrize("seed", [1, 2, 3, 4])
+def test_the_store_of_a_decommissioned_node_may_be_wiped_at_once(seed: int, faults: tuple[str, ...]) -> None:
+    """These seeds found late moves to such a node, replicas deleted before their removal was synced, and stores that closed nothing."""
+    events: Counter[str] = Counter()
+    simulate(seed, 60.0, faults, clients=("lists",), events=events)
+    assert events["rare: node was decommissioned"] >= 1, events
