@@ -8,16 +8,21 @@ from dsdb.store.replica.replica import Replica
 
 async def describe(disk: Offload, replica: Replica, request: DescribeRequest) -> Reply:
     """Describe a replica.  Raises KvError, StorageError."""
-    context, desc = replica.context, replica.descriptor
+    context = replica.context
     if request.needs_lease:
         replica.require_lease()
-    load = replica.load
-    requests_per_s = None if not replica.is_leader else 0.0 if load is None else load.requests_per_s
-    quarantined = tuple([member.store_id for member in desc.replicas if member.replica_id in replica.damaged_peers])
-    blocks = sum(1 for _ in context.blocks.entries(desc.span)) if replica.has_blocks else 0
-    reply = DescribeReply(desc, replica.leader_store, replica.machine.applied.size_bytes, requests_per_s, quarantined, blocks)
+    reply = _reply(replica)
     if request.needs_sync:
         if not replica.is_written or context.disk_health.refuses_writes:
             raise KvError(Unavailable(f"store {context.store_id} has not written the state of range {replica.range_id} yet"))
         await disk.run(context.engine.sync)
     return reply
+
+
+def _reply(replica: Replica) -> DescribeReply:
+    context, desc = replica.context, replica.descriptor
+    load = replica.load
+    requests_per_s = None if not replica.is_leader else 0.0 if load is None else load.requests_per_s
+    quarantined = tuple([member.store_id for member in desc.replicas if member.replica_id in replica.damaged_peers])
+    blocks = sum(1 for _ in context.blocks.entries(desc.span)) if replica.has_blocks else 0
+    return DescribeReply(desc, replica.leader_store, replica.machine.applied.size_bytes, requests_per_s, quarantined, blocks)
