@@ -141,9 +141,8 @@ class Store(LoopEvents):
         self._splitter = RangeSplitter(self._context, self._replicas, self._serving)
         self._sender = SnapshotSender(self._context, self._replicas, self._loop, transport)
         self._receiver = SnapshotReceiver(self._context, self._replicas, self._loop, self._on_installed)
-        self.snapshot_rates = (self._sender.throttle, self._receiver.throttle)
+        self.snapshot_rates, self.cluster_format = (self._sender.throttle, self._receiver.throttle), self._context.cluster_format
         self.changes = MembershipChanges(self._context, self._sender)
-        self.cluster_format = self._context.cluster_format
         self.recovering = QuorumRecovery(identity.node_id, self._context, self._replicas, self._loop)
         self._repairing = ReplicaRepair(self._context, self._replicas, self._loop, self.changes)
         self.consistency = ConsistencyChecker(self._context, self._replicas, self._leaseholders, self._loop, self._repairing)
