@@ -136,7 +136,10 @@ class Retirement:
 
     async def _disturb(self) -> None:
         chance, steps = self._chance, (self._split, self._merge, self._move, self._restart, self._mute, self._cut_off, self._pause)
-        await (trio.sleep(HIDDEN_S) if self._simulation.muted else self._pause())
+        if self._simulation.muted:
+            await trio.sleep(HIDDEN_S)
+        else:
+            await self._pause()
         for _ in range(chance.randint(0, 5)):
             self._simulation.clients.burst(0.1)
             await chance.choice(steps)()
