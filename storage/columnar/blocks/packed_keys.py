@@ -54,7 +54,8 @@ class PackedKeys(Sequence[bytes]):
         return len(self.array)
 
     def __iter__(self) -> Iterator[bytes]:
-        return iter(self.array.to_pylist())
+        keys: list[bytes] = self.array.to_pylist()
+        return iter(keys)
 
     @overload
     def __getitem__(self, at: int) -> bytes: ...
