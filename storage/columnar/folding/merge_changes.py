@@ -123,21 +123,23 @@ def _by_block(
         rows = intent.live_rows()
         more = _Changes(intent.keys.keys(rows), np.full(len(rows), number), rows, intent.actions_of(rows) == RowAction.DELETE)
         rest = more if rest is None else rest.followed_by(more)
-        while rest.keys:
-            entry, count = _next_block(blocks, rest.keys, end, limits)
-            if entry is not None and count == len(rest.keys) < limits.rows_max and number + 1 < len(intents):
+        begin = 0
+        while begin < len(rest.keys):
+            entry, until = _next_block(blocks, rest.keys, begin, end, limits)
+            if entry is not None and until == len(rest.keys) < begin + limits.rows_max and number + 1 < len(intents):
                 break  # the next intent may have more changes for this block
-            yield entry, rest.part(0, count)
-            rest = rest.part(count, len(rest.keys))
+            yield entry, rest.part(begin, until)
+            begin = until
+        rest = rest.part(begin, len(rest.keys))
 
 
-def _next_block(blocks: Blocks, keys: list[bytes], end: bytes, limits: BlockLimits) -> tuple[BlockEntry | None, int]:
-    """Return the block that takes the first keys, or None for a new one, and the number of these keys."""
-    entry = blocks.entry_at(keys[0])
+def _next_block(blocks: Blocks, keys: list[bytes], begin: int, end: bytes, limits: BlockLimits) -> tuple[BlockEntry | None, int]:
+    """Return the block that takes the keys from `begin` on, or None for a new one, and the place after its keys."""
+    entry = blocks.entry_at(keys[begin])
     if entry is None or entry.last_key >= end:
         return None, len(keys)
-    below = bisect_left(keys, entry.first_key)
-    return (None, below) if below >= limits.rows_min else (entry, bisect_right(keys, entry.last_key))
+    below = bisect_left(keys, entry.first_key, begin)
+    return (None, below) if below - begin >= limits.rows_min else (entry, bisect_right(keys, entry.last_key, begin))
 
 
 def _not_merged(blocks: Blocks, changes: _Changes, ts: Timestamp) -> _Changes:
