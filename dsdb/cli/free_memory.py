@@ -1,7 +1,7 @@
 """Gives freed memory back to the system whenever a node's memory has grown.
 
-The column cache holds memory of two allocators, the C library's and Arrow's.  Each keeps what the cache drops, for its own later use.  So the
-process would stay as large as the sum of their peaks.
+The column cache holds memory of two allocators, the C library's and Arrow's.  Each keeps what the cache drops, for its own later use.  So
+the process would stay as large as the sum of their peaks.
 
 Invariants:
 - A node whose memory does not grow releases nothing, so it does not pay for getting the same pages again.
