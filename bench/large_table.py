@@ -33,7 +33,7 @@ from bench.sides.postgres import PostgresSide
 from dsdb.cli.processes import NodeProcess
 
 ROWS, SMALL_ROWS, BATCH_ROWS = 50_000_000, 100_000, 500_000
-READS, WRITES = 500, 200
+READS, WRITES, LOG_LINES = 500, 200, 60
 IDLE_SHARE, IDLE_S, SETTLE_S = 0.03, 10.0, 1_800.0
 """The nodes have settled once each uses less than this share of a processor for so long.  They get so much time for that."""
 TOTALS = """SELECT count(*), sum(id), sum(customer), sum(extract(second FROM placed)::int), sum(amount), sum(length(status) + length(note))
@@ -403,9 +403,15 @@ def main(steps: Sequence[str], rows: int, batch_rows: int, nodes: int, has_peer:
             stack.enter_context(closing(server)).start()
         click.echo(f"{rows:,} rows, {os.cpu_count()} cores, load {os.getloadavg()[0]:.1f}")
         orders = Orders(rows)
-        for step in steps or STEPS:
-            for server in servers if step in PEER_STEPS else servers[:1]:
-                STEPS[step](Life(server, orders, batch_rows))
+        try:
+            for step in steps or STEPS:
+                for server in servers if step in PEER_STEPS else servers[:1]:
+                    STEPS[step](Life(server, orders, batch_rows))
+        except Exception:
+            # A temporary directory takes the logs with it.
+            for log in sorted(directory.glob("node*/dsdb.log")):
+                click.echo("\n".join([f"{log}:", *log.read_text().splitlines()[-LOG_LINES:]]), err=True)
+            raise
 
 
 if __name__ == "__main__":

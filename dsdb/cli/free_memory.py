@@ -1,7 +1,6 @@
 """Gives freed memory back to the system whenever a node's memory has grown.
 
-The column cache holds memory of two allocators, the C library's and Arrow's.  Each keeps what the cache drops, for its own later use.  So
-the process would stay as large as the sum of their peaks.
+The C library keeps what the column cache drops, for its own later use, also while Arrow and the query engine allocate elsewhere.
 
 Invariants:
 - A node whose memory does not grow releases nothing, so it does not pay for getting the same pages again.
@@ -14,7 +13,6 @@ import sys
 from collections.abc import Callable
 from typing import NoReturn
 
-import pyarrow as pa
 import trio
 
 from dsdb.env.beats import sleep_to_beat
@@ -26,8 +24,7 @@ GROWTH_BYTES = 128 << 20
 
 
 def release_free_memory() -> None:
-    """Have the allocators return their free pages.  Blocks."""
-    pa.default_memory_pool().release_unused()
+    """Have the C library return its free pages.  Blocks."""
     # Only the GNU C library has this function.
     if sys.platform == "linux" and (trim := getattr(ctypes.CDLL(None), "malloc_trim", None)) is not None:
         trim(ctypes.c_size_t(0))
