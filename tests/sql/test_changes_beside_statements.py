@@ -203,6 +203,18 @@ def test_a_write_runs_again_if_its_function_finds_a_table_that_was_changed_meanw
 
 
 @pytest.mark.long
+def test_a_statement_that_runs_again_does_not_find_the_table_that_it_had_created() -> None:
+    async def scenario(one: Client, two: Client) -> None:
+        await one.run("CREATE FUNCTION f() RETURNS INT LANGUAGE sql AS 'UPDATE t SET a = 70 WHERE id = 1 RETURNING a'")
+        await two.run("SET isolation_mode = postgres")
+        async with paused(two, "CREATE TABLE made AS SELECT f()", LOCK) as statement:
+            await statement.delays(lambda: one.run("CREATE INDEX ON t (id, a)"))
+        assert not isinstance(statement.outcome, SqlError)
+        assert await one.run("TABLE made") == [(70,)]
+
+    run(scenario)
+
+
 def test_a_write_takes_no_value_from_a_sequence_that_was_dropped_meanwhile() -> None:
     async def scenario(one: Client, two: Client) -> None:
         await one.run("CREATE SEQUENCE s")

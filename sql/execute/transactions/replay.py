@@ -94,13 +94,15 @@ class Replayer:
     ) -> Result:
         """Run a client's statement once, and record its outcome."""
         calls, settings, cursors = transaction.calls, session.settings, session.cursors.opened
-        sequences = session.sequence_values.copy()
+        sequences, had_draft = session.sequence_values.copy(), transaction.draft is not None
         step = Ran(statement, parameters, settings, transaction.constraint_modes, sequences, session.last_sequence, calls)
         step.query_text = session.query_text
         RUNNING_CALLS.set(calls)
         try:
             plan, result = await self._attempt(session, transaction, catalog, statement, parameters)
         except CONFLICTS:
+            # The statement may run again, and must not find its own schema changes then.  With an earlier draft nothing is replayed.
+            transaction.draft = transaction.draft if had_draft else None
             session.locks.undo_attempt()
             session.restore_settings(settings)
             session.sequence_values, session.last_sequence = sequences, step.last_sequence
