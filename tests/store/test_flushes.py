@@ -181,6 +181,23 @@ def test_readers_see_very_many_intents_of_a_committed_transaction_without_resolv
     on_two_ranges(body)
 
 
+def test_readers_pass_very_many_intents_of_an_aborted_transaction_without_resolving_them() -> None:
+    async def body(desk: TxnDesk) -> None:
+        keys = [b"\x10b%04d" % number for number in range(2 * READ_THROUGH_MIN)]
+        await desk.write(keys[3], b"old")
+        meta = desk.meta()
+        await begin(desk, meta)
+        await lay(desk, meta, desk.now(), dict.fromkeys(keys, b"1"))
+        assert await push(desk, meta, desk.now(), Pusher(Timestamp(1), wounds=True)) == RecordReply(ABORTED)
+        reply = await desk.call(A, lambda range_id: ScanRequest(range_id, LEFT_SPAN, desk.now(), 10_000, 1 << 20))
+        assert list(zip(reply.keys, reply.values)) == [(keys[3], b"old")]
+        assert all(desk.intent(key) is not None for key in keys)
+        await desk.write(keys[7], b"2")
+        assert [await desk.read(key) for key in keys[6:9]] == [None, b"2", None]
+
+    on_two_ranges(body)
+
+
 def test_a_refresh_resolves_none_of_very_many_intents_of_a_committed_transaction() -> None:
     async def body(desk: TxnDesk) -> None:
         keys = [b"\x10b%04d" % number for number in range(2 * READ_THROUGH_MIN)]

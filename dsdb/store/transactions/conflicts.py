@@ -1,7 +1,7 @@
 """Clears foreign intents that block a request.  The request holds no latch meanwhile, and is evaluated again afterwards.
 
     IntentsMet ─▶ push (`txn_pusher`, the port to transaction records) ─┬─ COMMITTED, ABORTED, GONE ─▶ resolve the intents here
-                                                                        ├─ COMMITTED, with many intents ─▶ read through them
+                                                                        ├─ COMMITTED or ABORTED, with many intents ─▶ read through them
                                                                         ├─ PUSHED, or COMMITTED above ts ─▶ passable up to the reader's ts
                                                                         └─ PENDING ─▶ still running: the request meets it again
 
@@ -36,8 +36,8 @@ from dsdb.store.transactions.merged_pushes import MergedPushes
 from dsdb.store.transactions.txn_pusher import PushResult
 
 READ_THROUGH_MIN = 64
-"""Above so many intents of one committed attempt, a reader resolves none itself, because another task is already doing so.  A scan must
-meet that many in its first chunk."""
+"""Above so many intents of one ended attempt, a reader resolves none itself, because its gateway or a janitor does so.  A scan must meet
+that many in its first chunk."""
 PUSHED_AT_ONCE = 32
 """Attempts that one request pushes concurrently."""
 
@@ -157,7 +157,8 @@ class IntentClearer:
         for found, settled in zip(chosen, await self._push_all(chosen, met, pusher)):
             attempt = AttemptId(found[0][1].attempt_id)
             is_above = settled.status is TxnStatus.COMMITTED and settled.ts is not None and settled.ts > met.ts
-            if settled.status is TxnStatus.PUSHED or (is_above and not met.is_write):
+            is_large_abort = settled.status is TxnStatus.ABORTED and met.is_read and len(found) > READ_THROUGH_MIN
+            if settled.status is TxnStatus.PUSHED or (is_above and not met.is_write) or is_large_abort:
                 replica.note_passable(attempt, met.ts)
             elif settled.status is TxnStatus.COMMITTED and settled.ts is not None and _reads_through(replica, met, attempt, found):
                 replica.note_committed(attempt, settled.ts)
