@@ -86,7 +86,8 @@ def range_problems(ranges: Iterable[Row], live: set[int]) -> Iterator[str]:
         elif 2 * (len(serving) - 1) <= len(replicas):
             weak.append(row["range_id"])
     if single:
-        yield f"{counted(len(single), 'range')} with one replica ({_named(single)}) would pause with its node: use three nodes"
+        advice = "use three nodes" if len(live) < 3 else "check `replicas` in the placement of its table, or wait for more replicas"
+        yield f"{counted(len(single), 'range')} with one replica ({_named(single)}) would pause with its node: {advice}"
     if weak:
         yield f"{counted(len(weak), 'range')} ({_named(weak)}) would lose the quorum with one more node: wait, or add a node"
 

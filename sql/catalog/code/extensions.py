@@ -139,6 +139,8 @@ _ALL = (
         operators="@ ?@> ?<@ ?~ ?@",
         operator_classes="ltree_ops gist_ltree_ops gist__ltree_ops",
     ),
+    # Migrations name it even if they create no index that needs it.  Such indexes are refused.
+    Extension(_OPTIONAL_FROM + 12, "btree_gist", "1.7", "support for indexing common datatypes in GiST"),
 )
 EXTENSIONS = {each.name: each for each in _ALL}
 """By name."""
