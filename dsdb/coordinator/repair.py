@@ -172,6 +172,11 @@ class _Repair:
         if len(self.good) > max(self.placement.replicas, self.factor):
             self._remove_surplus()
             return True
+        if len(self.good) == len(self.voters) == 2 and self.good[0].host == self.good[1].host:
+            # A single replica had got its replacement when its own node came back.
+            other = next(store_id for store_id in self.voters if store_id != self.leaseholder.store_id)
+            self._remove(other, "its two replicas share a machine")
+            return True
         return False
 
     def _has_quorum_without(self, victim: StoreId) -> bool:
