@@ -168,7 +168,7 @@ class StatementExecutor:
         """Run a statement in transactions of its own until one succeeds."""
         past = None if statement.as_of is None else await self._past(session, statement.as_of)
         start_ts: Timestamp | None = None
-        calls = CallRecord()
+        calls, settings, sequences = CallRecord(), session.settings, (session.sequence_values.copy(), session.last_sequence)
         services, attempt, spent_s, needs_block, has_conflicted = self._services, 0, 0.0, False, False
         while attempt < ATTEMPTS_MAX and spent_s < RETRY_SECONDS_MAX:
             began = services.clock()
@@ -183,10 +183,12 @@ class StatementExecutor:
                 execution.calls, execution.is_retry = calls, has_conflicted
                 try:
                     return (await run_attempt(self._planner, execution, statement, parameters, services.now(), _commit))[1]
-                except (TransactionRetryError, DeadlineExceededError):
+                except BaseException as error:
+                    session.restore_settings(settings)
+                    is_repeated = isinstance(error, TransactionRetryError | DeadlineExceededError)
+                    if isinstance(error, PortError | CorruptionError) and not is_repeated:
+                        raise to_sql_error(error, catalog, execution.access) from error
                     raise
-                except (PortError, CorruptionError) as error:
-                    raise to_sql_error(error, catalog, execution.access) from error
             except BlockNeededError:
                 needs_block, session.next_runs = True, ()
             except StatementRetryError:
@@ -201,6 +203,8 @@ class StatementExecutor:
                     has_conflicted = True
                     await trio.sleep(min(_PAUSE_SECONDS * 2**attempt, _PAUSE_SECONDS_MAX))
                 attempt += not isinstance(error, FencedTableError)
+            # The next attempt must find the session as the first one did.
+            session.sequence_values, session.last_sequence = sequences[0].copy(), sequences[1]
             session.locks.undo_attempt()
             calls.restart_transaction()
             if needs_block:
