@@ -14,7 +14,8 @@ async def running(job: ImportJob) -> AsyncIterator[ImportJob]:
         with job.scope:
             yield job
     except BaseException as error:  # raises bare Exception: whatever ends the block, a cancellation too, ends the job
-        job.end(ImportEnd.FAILED, str(error) or "its statement was interrupted")
+        # A group of cancellations is no Exception, and its text says nothing.
+        job.end(ImportEnd.FAILED, (isinstance(error, Exception) and str(error)) or "its statement was interrupted")
         raise
     if job.scope.cancelled_caught:
         job.end(ImportEnd.CANCELLED, "CANCEL JOB")
