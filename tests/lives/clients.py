@@ -14,7 +14,8 @@ from typing import Any, NamedTuple
 import psycopg
 
 import dsdb
-from dsdb.sql.types.sql_type import INT, TEXT, row_of
+from dsdb.sql.types.builtin.hstore import hstore_of
+from dsdb.sql.types.sql_type import INT, TEXT, TypeName, row_of
 from dsdb.sql.types.text_format import format_text
 
 DRIVERS = ("psycopg", "native", "binary")
@@ -117,7 +118,8 @@ class NativeClient:
                     return Answer(tag=f"COPY {count}", names=("line",), rows=tuple((line,) for line in lines))
                 cursor.execute(sql, parameters)
                 names = tuple(column[0] for column in cursor.description or ())
-                rows = _comparable([tuple(map(_as_text_if_row, row)) for row in cursor.fetchall()]) if names else ()
+                types = [column[1] for column in cursor.description or ()]
+                rows = _comparable([tuple(map(_as_psycopg_has, row, types)) for row in cursor.fetchall()]) if names else ()
                 return Answer(tag=cursor.statusmessage or "", names=names, rows=rows)
         except dsdb.Error as error:
             return Answer(error.sqlstate or NO_ANSWER, str(error).replace("\n", "  "))
@@ -129,8 +131,10 @@ class NativeClient:
 Client = PsycopgClient | NativeClient
 
 
-def _as_text_if_row(value: Any) -> Any:
-    """Return a value of the composite type as its text, which psycopg gives."""
+def _as_psycopg_has(value: Any, type_name: TypeName) -> Any:
+    """Return a value of the composite type, or an hstore, as its text, which psycopg gives."""
+    if type_name is TypeName.HSTORE and value is not None:
+        return hstore_of(value)
     return format_text(value, row_of("nt", (INT, TEXT))) if isinstance(value, tuple) else value
 
 
