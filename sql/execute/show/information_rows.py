@@ -20,6 +20,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.collations import CollationDescriptor
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
+from dsdb.sql.catalog.code.extensions import ExtensionDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.triggers import TRUNCATE, replaces_writes
 from dsdb.sql.catalog.descriptors import (
@@ -190,10 +191,13 @@ def type_names(shown: ShownDatabase, type_: SqlType) -> tuple[str, str, str]:
     named = named_type(type_)
     if named is None and (extension := (type_.element or type_).definition.extension) is not None:
         place = shown.display.names.extension_schema(extension) or PG_CATALOG
-        return "ARRAY" if type_.is_array else "USER-DEFINED", place, short_name(type_)
+        # PostgreSQL names the types of pg_catalog.  An extension that was never created looks as it would in its usual schema.
+        members = shown.catalog.members(shown.database_id) if place == PG_CATALOG else ()
+        is_created_there = any(isinstance(each, ExtensionDescriptor) and each.name == extension for each in members)
+        name = short_name(type_) if is_created_there else "USER-DEFINED"
+        return "ARRAY" if type_.is_array else name, place, short_name(type_)
     if named is None:
-        name = "USER-DEFINED" if type_.definition.extension else str(type_.plain)
-        return "ARRAY" if type_.is_array else name, PG_CATALOG, short_name(type_)
+        return "ARRAY" if type_.is_array else str(type_.plain), PG_CATALOG, short_name(type_)
     schema = shown.catalog.schema_by_id(named.schema_id)
     place = PUBLIC_SCHEMA if schema is None else schema.name
     return ("ARRAY", place, f"_{named.name}") if type_.is_array and type_.domain is None else ("USER-DEFINED", place, named.name)
