@@ -428,6 +428,9 @@ class CatalogSnapshot(Protocol):
     def database(self, name: str) -> DatabaseDescriptor | None:
         """Return the database of a name; None if there is none."""
 
+    def owned_sequences(self, table_id: int) -> Sequence[SequenceDescriptor]:
+        """Return the sequences that belong to the columns of a table, ordered by name."""
+
     def database_by_id(self, database_id: int) -> DatabaseDescriptor | None:
         """Return the stored database of an id; None if there is none."""
 

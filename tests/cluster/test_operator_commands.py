@@ -54,6 +54,7 @@ def said(cluster: Nodes, *words: str) -> str:
     return done.stdout
 
 
+@pytest.mark.long
 def test_a_node_is_drained_and_recommissioned(steered: Nodes) -> None:
     assert "node 2 is drained" in said(steered, "node", "drain", "2")
     assert steered.states()[2][0::2] == ("draining", 0)

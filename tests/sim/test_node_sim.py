@@ -46,6 +46,10 @@ def simulate_until(wanted: dict[str, int], first: int, seconds: float, faults: t
 
 def test_properties_hold_under_faults() -> None:
     simulate_until(SETS, 91, 1.5, FAULTS, ("insert", "count", "append", "lists"))
+
+
+@pytest.mark.long
+def test_transfers_and_scans_stay_correct_under_faults() -> None:
     simulate_until(TRANSFERS, 100, 2, FAULTS, ("transfers", "pairs", "rows"))
 
 
