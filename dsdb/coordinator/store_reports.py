@@ -5,6 +5,7 @@
 Invariants:
 - A round sends one message to each store, and more only if the changes exceed a page.  It never sends one per range.
 - The last report of a store stays valid until a newer one, so a range is still known if none of its stores answers.
+- A range that was merged is not in the view, and each store that still has a replica of it is told.
 - A store that does not answer or cannot write is suspect at once.  It is dead `dead_after_s` after it was last healthy.
 - A store must be healthy without a break for some time to count as reliable, and longer not to count as a newcomer.  That also holds
   after a change of coordinator.  Both times are shorter in a young cluster, whose first stores are all new.
@@ -17,6 +18,7 @@ from collections.abc import Awaitable, Callable, Sequence
 import msgspec
 import trio
 
+from dsdb.coordinator.merged_ranges import MergedRanges
 from dsdb.coordinator.placement import Locality
 from dsdb.coordinator.view import ClusterView, DiskUse, NodeState, RangeView, StoreState, StoreView
 from dsdb.env import Clock
@@ -25,7 +27,6 @@ from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.rpc import Method, MethodKind, RpcError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.store.load.replica_reports import NOT_REPORTED, ReplicaReport, StoreReport
-from dsdb.store.replica.merging import is_absorbed
 
 log = logging.getLogger("dsdb.coordinator")
 
@@ -52,7 +53,8 @@ class ReportRequest(msgspec.Struct, frozen=True, array_like=True):
     """Ask a store for its changes, and tell its node the desired state.
 
     life: changes with each start of the store; since: the version up to which the coordinator has its changes.
-    strays: ranges of which the store has a replica that the newest descriptor does not name.  It checks itself whether to remove it.
+    strays: descriptors that show a replica on the store to be surplus: the newest of its range, which does not name it, or that of a
+    range into which it was merged.  The store checks itself whether to remove it.
     system_range: its descriptor, for a node that was down while all replicas that it knows moved.
     issued: the newest timestamp.  A store that shares no range with others hears of none otherwise, and could close none.
     """
@@ -97,7 +99,7 @@ class _Tracker:
         self.up_to = 0
         self.replicas: dict[RangeId, ReplicaReport] = {}
         self.strays: set[RangeId] = set()
-        """Ranges whose newest descriptor does not name the replica on this store."""
+        """Ranges that were merged, or whose newest descriptor does not name the replica on this store."""
         self.unconfirmed: set[RangeId] = set()
         """Replicas reported before the store restarted.  They are dropped unless it reports them again."""
         self.heard_at = now
@@ -154,10 +156,7 @@ class ReportCollector:
         """How long a store may be unhealthy before it is dead.  May change at any time."""
         self._trackers: dict[StoreId, _Tracker] = {}
         self._holders: dict[RangeId, set[StoreId]] = {}
-        self._doubtful: set[tuple[RangeId, StoreId]] = set()
-        """Ranges, and stores that should have a replica of them and have none: the range was merged, or the replica was lost."""
-        self._merged: set[RangeId] = set()
-        """Ranges that were merged into others while a silent store still had a replica."""
+        self._merged = MergedRanges()
         self._measured_at: dict[RangeId, float] = {}
         """Range whose lease has moved → when the load that its new leaseholder reports counts."""
         self.has_changes = False
@@ -229,7 +228,6 @@ class ReportCollector:
             del self._measured_at[range_id]
             self.view.settle(range_id)
             self._merge(range_id)
-        self._drop_merged()
         cluster_age_s = self._cluster_age_s(now)
         for member in members:
             self._put_store(member, node_states.get(member.node_id, NodeState.ACTIVE), cluster_age_s)
@@ -238,7 +236,7 @@ class ReportCollector:
     async def _fetch_reports(self, member: Member, tracker: _Tracker, node_state: NodeState, issued: Timestamp) -> None:
         try:
             while True:
-                strays = tuple([self.view.ranges[range_id].desc for range_id in sorted(tracker.strays)[:STRAYS_MAX]])
+                strays = tuple([self._newest_for(range_id) for range_id in sorted(tracker.strays)[:STRAYS_MAX]])
                 system = self.view.ranges.get(SYSTEM_RANGE)
                 system_range = None if system is None else system.desc
                 request = ReportRequest(tracker.life, tracker.up_to, PAGE_RANGES, node_state, strays, system_range, issued)
@@ -305,37 +303,36 @@ class ReportCollector:
             tracker.replicas.pop(range_id, None)
             self._holders.get(range_id, set()).discard(store_id)
             tracker.strays.discard(range_id)
-            self._doubtful.add((range_id, store_id))
             changed.append(range_id)
         self.has_changes = self.has_changes or bool(changed)
         for range_id in changed:
             self._merge(range_id)
 
-    def _drop_merged(self) -> None:
-        """Drop ranges that were merged into others.  A dead store may have a replica for ever, and nothing can repair such a range."""
-        self._doubtful = {pair for pair in self._doubtful if self._misses(*pair)}
-        for range_id in sorted({range_id for range_id, _ in self._doubtful}):
-            desc = self.view.ranges[range_id].desc
-            if any(is_absorbed(desc, other.desc) for other in self.view.ranges.values()):
-                self._merged.add(range_id)
-                for tracker in self._trackers.values():
-                    tracker.strays.discard(range_id)
-                self._merge(range_id)
+    def _newest_for(self, range_id: RangeId) -> RangeDescriptor:
+        """Return the descriptor of a range, or of the range into which it was merged."""
+        return self._merged.successors.get(range_id) or self.view.ranges[range_id].desc
 
-    def _misses(self, range_id: RangeId, store_id: StoreId) -> bool:
-        known = self.view.ranges.get(range_id)
-        is_member = known is not None and known.desc.replica_on(store_id) is not None
-        return is_member and range_id not in self._trackers[store_id].replicas
+    def _drop_merged(self, range_id: RangeId) -> None:
+        """Drop a range that was merged, and have its replicas removed.  A dead store may keep one for ever, and nothing can repair it."""
+        self.view.drop_range(range_id)
+        for store_id in self._holders[range_id]:
+            self._trackers[store_id].strays.add(range_id)
 
     def _merge(self, range_id: RangeId) -> None:
         """Merge the reports of a range's stores: take the newest descriptor, and the leaseholder of the highest term."""
         holders = self._holders.get(range_id)
-        if not holders or range_id in self._merged:
+        if not holders:
             self._holders.pop(range_id, None)
+            self._merged.forget(range_id)
             self.view.drop_range(range_id)
             return
         reports = [(store_id, self._trackers[store_id].replicas[range_id]) for store_id in sorted(holders)]
         newest = max(reports, key=lambda pair: pair[1].descriptor.generation)[1]
+        for merged in self._merged.put(newest.descriptor):
+            self._drop_merged(merged)
+        if range_id in self._merged.successors:
+            self._drop_merged(range_id)
+            return
         for store_id, _ in reports:
             strays = self._trackers[store_id].strays
             (strays.add if newest.descriptor.replica_on(store_id) is None else strays.discard)(range_id)

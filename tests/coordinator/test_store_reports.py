@@ -166,6 +166,31 @@ def test_a_range_that_was_merged_is_forgotten_though_a_dead_store_reported_it() 
     run(body)
 
 
+@pytest.mark.parametrize("is_stale_first", [False, True])
+def test_a_store_that_missed_a_merge_is_told_until_its_replica_is_gone(is_stale_first: bool) -> None:
+    """This coordinator never saw the range on any other store."""
+    merged = msgspec.structs.replace(a_range(8, 2), range_id=RangeId(6), start_key=b"", end_key=b"c")
+
+    async def strays(stores: Stores, collector: ReportCollector) -> dict[int, tuple[RangeDescriptor, ...]]:
+        await collector.collect(MEMBERS, {})
+        await collector.collect(MEMBERS, {})
+        return {node_id: request.strays for node_id, request in stores.asked}
+
+    async def body(stores: Stores, collector: ReportCollector) -> None:
+        for number in (1, 2, 3):
+            stores.say(number)
+        reports = [(2, said(merged, term=6)), (1, said(a_range(4, 1, 2, 3)))]
+        for store, report in reversed(reports) if is_stale_first else reports:
+            stores.say(store, report)
+            await collector.collect(MEMBERS, {})
+        assert await strays(stores, collector) == {1: (merged,), 2: (), 3: ()}
+        assert list(collector.view.ranges) == [RangeId(6)]
+        stores.say(1, gone=(SEVEN,))
+        assert await strays(stores, collector) == {1: (), 2: (), 3: ()}
+
+    run(body)
+
+
 def test_replicas_missing_after_a_store_restart_are_removed() -> None:
     async def body(stores: Stores, collector: ReportCollector) -> None:
         stores.say(1, said(a_range(4, 1), term=6))

@@ -15,6 +15,7 @@ from tests.checkers.history import Violation
 from tests.coordinator.test_transient_stores import a_live_quorum_is_enough
 from tests.sim import protocol_coordinated
 from tests.sim.protocol_coordinated import DEATH, EMPTYING, RETIRING, SINGLE, VISITS
+from tests.sim.protocol_search import Run
 from tests.sim.protocol_sim import simulate
 
 
@@ -81,4 +82,13 @@ def test_the_store_of_a_decommissioned_node_may_be_wiped_at_once(seed: int, faul
     """These seeds found late moves to such a node, replicas deleted before their removal was synced, and stores that closed nothing."""
     events: Counter[str] = Counter()
     simulate(seed, 60.0, faults, clients=("lists",), events=events)
+    assert events["rare: node was decommissioned"] >= 1, events
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", [9409, 9708])
+def test_one_machine_keeps_no_surplus_replica(seed: int) -> None:
+    """9409 found two replicas of a range on one machine; 9708 a removed replica that a power failure brought back before a merge."""
+    events: Counter[str] = Counter()
+    Run(seed, 120.0, added=(RETIRING, SINGLE)).simulate(events)
     assert events["rare: node was decommissioned"] >= 1, events
