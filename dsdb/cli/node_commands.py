@@ -91,7 +91,10 @@ def drain(node_id: int, no_wait: bool, url: str) -> None:
             return _figure(asking, node_id, "leases", "draining")
 
         asking.wait(f"Draining node {node_id}", left, unit="leases", why=lambda: _job(asking, node_id))
-        click.echo(f"node {node_id} is drained: it leads no range, and takes no sessions; it may be stopped")
+        if asking.rows("SELECT 1 FROM system.nodes WHERE node_id = ? AND is_live", (node_id,)):
+            click.echo(f"node {node_id} is drained: it leads no range, and takes no sessions; it may be stopped")
+        else:
+            click.echo(f"node {node_id} does not answer: no range is known to be led by it, but it may take sessions until it answers")
 
 
 @node_command.command("decommission")

@@ -210,10 +210,7 @@ class StatementExecutor:
             if needs_block:
                 return await self._transactions.run_alone(session, statement, parameters, calls=calls)
             start_ts = txn.start_ts
-        raise SerializationError(
-            f"could not serialize access: {tables_in([statement])} changed by others at each of {attempt} attempts",
-            hint="Run the statement again.",
-        )
+        raise _given_up(statement, attempt, spent_s)
 
     def _may_commit_together(self, session: SessionState, statement: ParsedStatement) -> bool:
         """Tell whether the next runs of a statement may share its transaction.  Not under a time limit, which is meant for one run."""
@@ -353,6 +350,19 @@ async def _hold_catalog_again(execution: Execution) -> None:
             check_used(execution.used_tables, execution.written, used, present)
         except OutdatedTableError as error:
             raise DeadlineExceededError("a table was changed while the statement wrote many rows") from error
+
+
+def _given_up(statement: ParsedStatement, attempts: int, blocked_s: float) -> SerializationError:
+    """Return the error after the last attempt.  blocked_s: time of the attempts that waited for another transaction in vain."""
+    tables = tables_in([statement])
+    if blocked_s >= RETRY_SECONDS_MAX:
+        return SerializationError(
+            f"could not serialize access: {tables} written by another transaction that did not end within {blocked_s:.0f} s",
+            hint="Run the statement again. If it fails again, look for a dead node or a full disk in system.stores.",
+        )
+    return SerializationError(
+        f"could not serialize access: {tables} changed by others at each of {attempts} attempts", hint="Run the statement again."
+    )
 
 
 __all__ = ["ATTEMPTS_MAX", "StatementExecutor"]

@@ -72,6 +72,19 @@ def recommissioned(steered: Nodes) -> Iterator[Nodes]:
 
 
 @pytest.mark.long
+def test_a_node_that_does_not_answer_is_not_called_drained(recommissioned: Nodes) -> None:
+    victim = recommissioned.nodes[3]
+    victim.kill()
+    try:
+        wait_until(lambda: silence_s(recommissioned, victim.node_id) > 0, timeout_s=20)
+        assert f"node {victim.node_id} does not answer" in said(recommissioned, "node", "drain", str(victim.node_id))
+    finally:
+        victim.start()
+        said(recommissioned, "node", "recommission", str(victim.node_id))
+    wait_until(lambda: ask(recommissioned.url, "SELECT DISTINCT behind FROM system.nodes") == [(0,)], timeout_s=PATIENCE_S)
+
+
+@pytest.mark.long
 def test_a_node_is_still_emptied_after_the_waiting_command_is_interrupted(recommissioned: Nodes) -> None:
     steered = recommissioned
     process = subprocess.Popen(command(steered, "node", "decommission", "3"), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)

@@ -94,7 +94,7 @@ def test_a_statement_that_others_block_is_retried_for_some_seconds_only() -> Non
             raise TransactionLateError("blocked")
 
         database.store.before_commit = block
-        with pytest.raises(SerializationError):
+        with pytest.raises(SerializationError, match="written by another transaction that did not end"):
             await database.run(session, "INSERT INTO t VALUES (1, 1)")
         assert len(attempts) == 2
 
