@@ -15,6 +15,7 @@ from dsdb.kv.errors import InvalidRequest, KvError
 from dsdb.kv.ids import NodeId
 from dsdb.node.cluster.administration import NodesReply, NodesRequest, SetNodeStateRequest, administer
 from tests.cluster.cut_cluster import ask, wait_until
+from tests.cluster.test_health import metric, ranges_without_quorum
 from tests.cluster.writer import Writer
 
 DEAD_AFTER_S = 3
@@ -28,8 +29,8 @@ class Nodes:
         self.directory = directory
         self.nodes: list[NodeProcess] = []
 
-    def add(self, *options: str) -> NodeProcess:
-        return self._make(*options).start()
+    def add(self, *options: str, http: bool = False) -> NodeProcess:
+        return self._make(*options, http=http).start()
 
     def add_several(self, count: int) -> None:
         """Add several nodes at the same time to a running cluster.  The order of their ids is random."""
@@ -37,10 +38,10 @@ class Nodes:
         with ThreadPoolExecutor(count) as pool:
             list(pool.map(NodeProcess.start, made))
 
-    def _make(self, *options: str) -> NodeProcess:
+    def _make(self, *options: str, http: bool = False) -> NodeProcess:
         join = [self.nodes[0].address] if self.nodes else []
         store = self.directory / f"node{len(self.nodes) + 1}"
-        node = NodeProcess(store, join=join, options=("--dead-after", str(DEAD_AFTER_S), *options))
+        node = NodeProcess(store, join=join, http=http, options=("--dead-after", str(DEAD_AFTER_S), *options))
         self.nodes.append(node)
         return node
 
@@ -120,6 +121,25 @@ def test_replicas_move_when_nodes_join_die_and_are_decommissioned(cluster: Nodes
     finally:
         writer.stop()
     writer.check(cluster.url)
+
+
+@pytest.mark.long
+def test_a_node_that_was_down_while_its_ranges_merged_removes_their_replicas(cluster: Nodes) -> None:
+    late = cluster.add("--locality", "region=eu,zone=z3", http=True)
+    with dsdb.connect(f"dsdb://{cluster.nodes[0].address}", autocommit=True) as connection, connection.cursor() as cursor:
+        cursor.execute("CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 100)")
+        cursor.execute("ALTER TABLE t SPLIT AT VALUES (10), (20), (30), (40), (50), (60), (70)")
+        wait_until(lambda: sum(4 in found for found in cluster.replicas()) >= 5, timeout_s=PATIENCE_S)
+        late.kill()
+        wait_until(cluster.have(1, 2, 3), timeout_s=PATIENCE_S)
+        cursor.execute("SET CLUSTER SETTING merge_after = '10s'")
+        wait_until(lambda: len(cluster.replicas()) <= 3, timeout_s=PATIENCE_S)
+        # A replica of the merged range would replace the stale ones, so the node must get none.
+        cursor.execute("ALTER NODE 4 SET STATE draining")
+    late.start()
+    wait_until(lambda: metric(late, "dsdb_store_replicas") == 0, timeout_s=PATIENCE_S)
+    assert ranges_without_quorum(late) == 0
+    assert ask(f"dsdb://{cluster.nodes[0].address}", "SELECT count(*) FROM t") == [(100,)]
 
 
 def test_a_draining_node_transfers_its_leases_and_refuses_sessions(cluster: Nodes) -> None:

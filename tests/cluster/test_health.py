@@ -24,9 +24,13 @@ def health(node: NodeProcess) -> tuple[int, str | None]:
     return status, body["reason"]
 
 
-def ranges_without_quorum(node: NodeProcess) -> float:
+def metric(node: NodeProcess, name: str) -> float:
     with urllib.request.urlopen(f"http://{node.http_address}/metrics", timeout=5) as response:
-        return next(float(line.split()[1]) for line in response if line.startswith(b"dsdb_ranges_without_quorum "))
+        return next(float(line.split()[1]) for line in response if line.startswith(f"{name} ".encode()))
+
+
+def ranges_without_quorum(node: NodeProcess) -> float:
+    return metric(node, "dsdb_ranges_without_quorum")
 
 
 @pytest.mark.long

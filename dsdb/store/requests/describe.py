@@ -9,6 +9,8 @@ from dsdb.store.replica.replica import Replica
 async def describe(disk: Offload, replica: Replica, request: DescribeRequest) -> Reply:
     """Describe a replica.  Raises KvError, StorageError."""
     context = replica.context
+    # This request is no load.  Otherwise a program that watches `system.ranges` would keep idle ranges from merging.
+    replica.requests -= 1
     if request.needs_lease:
         replica.require_lease()
     reply = _reply(replica)
