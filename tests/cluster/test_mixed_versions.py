@@ -62,9 +62,8 @@ def test_an_older_node_keeps_indexes_away_and_then_indexes_keep_it_away(released
         assert run(first, "SELECT id FROM t WHERE a = 5 ORDER BY id") == [(1,), (2,)]
         upgraded.terminate()
 
-        said = len(second.lines)
-        second.start()
-        assert "the store has format 2; this version reads up to 1" in "".join(second.lines[said:])
+        with pytest.raises(RuntimeError, match="the store has format 2; this version reads up to 1"):
+            second.start()
     finally:
         second.kill()
         first.kill()
