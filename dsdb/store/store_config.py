@@ -11,6 +11,8 @@ ROWS_CACHE_BYTES = 384 << 20
 class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Settings of a `Store`.  Raises ValueError on values that cannot work."""
 
+    shares_machine: bool = False
+    """The node is one of several processes of a machine, so a range's only replica may move to another one for load."""
     tick_interval_s: float = 0.05
     """Time between ticks of the groups that are awake, and between checks of deadlines."""
     raft: RaftConfig = RaftConfig(announces_commit=False)
@@ -176,5 +178,5 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
             raise ValueError(f"clock_drift_max must lie within 0 and 0.5, not {self.clock_drift_max}")
         for name in self.__struct_fields__:
             value = getattr(self, name)
-            if isinstance(value, (int, float)) and value <= 0 and name not in ("folds", "campaign_jitter_s", "clock_drift_max"):
+            if type(value) in (int, float) and value <= 0 and name not in ("campaign_jitter_s", "clock_drift_max"):
                 raise ValueError(f"{name} must be above 0, not {value}")

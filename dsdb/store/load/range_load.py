@@ -11,7 +11,7 @@ Invariants:
 - A range far below its limits is visited only every CALM_S, so very many of them may be in use.
 - Keys are sampled only for ranges that are in use and led here.
 - After a split both sides rest, and so does a range without a useful split key.  So ranges are not split into ever smaller ones.
-- Load splits a range only if the load can move to other replicas.
+- Load splits a range only if the load can move: to other replicas, or to other processes of the machine.
 """
 
 import enum
@@ -163,8 +163,7 @@ class LoadWatch:
             self._forget_load(range_id)
             replica.clear_load()
             return
-        is_shared = is_led and len(replica.descriptor.voters) > 1
-        if is_shared:
+        if is_led and (len(replica.descriptor.voters) > 1 or self._context.config.shares_machine):
             load.note_heat(settings, seconds)
             self._keep_sample(replica, load, settings)
         else:
