@@ -125,17 +125,20 @@ def test_replicas_move_when_nodes_join_die_and_are_decommissioned(cluster: Nodes
 
 @pytest.mark.long
 def test_a_node_that_was_down_while_its_ranges_merged_removes_their_replicas(cluster: Nodes) -> None:
-    late = cluster.add("--locality", "region=eu,zone=z3", http=True)
+    """The node never has a replica of the range that takes the others over, so only the coordinator can tell it."""
     with dsdb.connect(f"dsdb://{cluster.nodes[0].address}", autocommit=True) as connection, connection.cursor() as cursor:
+        cursor.execute("ALTER CLUSTER CONFIGURE PLACEMENT (constraints = '-zone=z3')")
         cursor.execute("CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 100)")
-        cursor.execute("ALTER TABLE t SPLIT AT VALUES (10), (20), (30), (40), (50), (60), (70)")
-        wait_until(lambda: sum(4 in found for found in cluster.replicas()) >= 5, timeout_s=PATIENCE_S)
+        cursor.execute("ALTER TABLE t SPLIT AT VALUES (30), (60)")
+        late = cluster.add("--locality", "region=eu,zone=z3", http=True)
+        cursor.execute("ALTER TABLE t CONFIGURE PLACEMENT (constraints = 'region=eu')")
+        wait_until(lambda: sum(4 in found for found in cluster.replicas()) >= 2, timeout_s=PATIENCE_S)
         late.kill()
         wait_until(cluster.have(1, 2, 3), timeout_s=PATIENCE_S)
+        cursor.execute("ALTER TABLE t CONFIGURE PLACEMENT DEFAULT")
         cursor.execute("SET CLUSTER SETTING merge_after = '10s'")
-        wait_until(lambda: len(cluster.replicas()) <= 3, timeout_s=PATIENCE_S)
-        # A replica of the merged range would replace the stale ones, so the node must get none.
-        cursor.execute("ALTER NODE 4 SET STATE draining")
+        # This also shows that listing the ranges does not count as their load.
+        wait_until(lambda: len(cluster.replicas()) == 2, timeout_s=2 * PATIENCE_S)
     late.start()
     wait_until(lambda: metric(late, "dsdb_store_replicas") == 0, timeout_s=PATIENCE_S)
     assert ranges_without_quorum(late) == 0
