@@ -12,13 +12,13 @@ import json
 from collections.abc import Callable, Sequence
 from types import ModuleType
 from typing import Any
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, finalize
 
 from sqlalchemy import types
 from sqlalchemy.dialects.postgresql import INTERVAL
 from sqlalchemy.dialects.postgresql.base import PGDialect
 from sqlalchemy.dialects.postgresql.ranges import AbstractMultiRange, AbstractSingleRange
-from sqlalchemy.engine import URL
+from sqlalchemy.engine import URL, Engine
 from sqlalchemy.engine.interfaces import IsolationLevel
 from sqlalchemy.engine.processors import to_decimal_processor_factory, to_float
 
@@ -120,6 +120,12 @@ class DsdbDialect(PGDialect):
     def import_dbapi(cls) -> ModuleType:
         """Return the module with PEP 249's names."""
         return dsdb
+
+    @classmethod
+    def engine_created(cls, engine: Engine) -> None:
+        """Release a database in memory with its engine.  The dialect may live much longer, in SQLAlchemy's caches."""
+        super().engine_created(engine)
+        finalize(engine, setattr, engine.dialect, "_memory", None).atexit = False
 
     def create_connect_args(self, url: URL) -> tuple[Sequence[Any], dict[str, Any]]:
         """Return the arguments of `connect`."""

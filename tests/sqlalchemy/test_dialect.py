@@ -1,6 +1,7 @@
 """SQLAlchemy over the native driver: statements, transactions, retries and URLs."""
 
 import datetime
+import gc
 import threading
 import uuid
 from collections.abc import Iterator
@@ -142,6 +143,20 @@ def test_migrations_find_nothing_to_do_after_create_all(engine: sa.Engine) -> No
     with engine.connect() as connection:
         context = MigrationContext.configure(connection, opts={"compare_type": True, "compare_server_default": True})
         assert compare_metadata(context, Base.metadata) == []
+
+
+def test_a_database_in_memory_outlives_dispose_and_ends_with_its_engine() -> None:
+    before = set(threading.enumerate())
+    engine = sa.create_engine("dsdb://")
+    sa.Table("t", sa.MetaData(), sa.Column("id", sa.Integer)).create(engine)
+    (node,) = [thread for thread in set(threading.enumerate()) - before if thread.name == "dsdb-node"]
+    engine.dispose()
+    assert sa.inspect(engine).get_table_names() == ["t"]
+    assert list(sa.Table("t", sa.MetaData(), autoload_with=engine).c.keys()) == ["id"]
+    del engine
+    gc.collect()
+    node.join(30)
+    assert not node.is_alive()
 
 
 @pytest.mark.parametrize(
