@@ -8,6 +8,7 @@ import gc
 import logging
 import os
 import signal
+import threading
 from collections.abc import Iterator
 from typing import Any
 
@@ -36,6 +37,8 @@ if not os.environ.get("DSDB_EXPLORE"):
     # worker would first have to parse all of dsdb.
     providers._get_local_constants = providers.Constants
 
+STOP_S = 30.0
+"""Time for an embedded node to stop on a busy machine."""
 PROCESSES = "tests/cluster/"
 """Tests of real processes."""
 SIMULATORS = "tests/sim/"
@@ -82,6 +85,17 @@ def background_failures(request: pytest.FixtureRequest) -> Iterator[None]:
     log.removeHandler(failures)
     if request.node.get_closest_marker("plants_failures") is None:
         assert not failures.records, "\n".join(failures.records)
+
+
+@pytest.fixture(autouse=True, scope="module")
+def stop_embedded_nodes() -> Iterator[None]:
+    """Stop the embedded nodes that a file leaves to the garbage collector.  The hooks of a later simulation would watch them too."""
+    before = set(threading.enumerate())
+    yield
+    for thread in set(threading.enumerate()) - before:
+        if thread.name == "dsdb-node" and (run := getattr(thread, "_target", None)) is not None:
+            run.__self__.stop()
+            thread.join(STOP_S)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
