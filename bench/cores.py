@@ -2,7 +2,7 @@
 
 One node and one machine of `--processes` answer the same reads in turns, each through one port.  The clients are pgbench's, with prepared
 statements, because clients in Python would take as much of the processors as the server.  A figure is the median over the turns of the
-ratio of the rates.  It takes two minutes.
+ratio of the rates.  Before the first turn, the machine runs long enough for load to split its table.  It takes three minutes.
 
 The clients and the host leave less than a whole core to each process.  So a third side shows the most that this machine can give: as many
 separate nodes, which each have all rows and exchange no messages.
@@ -41,6 +41,8 @@ READS = {
 ONE, MACHINE, SEPARATE = "one process", "machine", "separate nodes"
 KEPT_TURNS_MIN = 11
 """Figures of fewer turns do not go into the table."""
+WARM_UP_S = 30
+"""Short slices would split the machine's table at some turn, or never.  After steady load for this long, its ranges are as in real use."""
 
 
 class Measured(NamedTuple):
@@ -78,9 +80,15 @@ def measure(servers: Sequence[NodeProcess], script: Path, clients: int, seconds:
     return Measured(sum(rates), (read_machine().tree_cpu_s(pids) - before) * 1e6 / sum(counts))
 
 
+def write_script(name: str, script: Path) -> Path:
+    """Write pgbench's script for one kind of read."""
+    script.write_text(f"\\set id random(1, {ROWS - 100})\n{READS[name]}\n")
+    return script
+
+
 def compare(name: str, sides: Mapping[str, list[NodeProcess]], script: Path, clients: int, seconds: int, turns: int) -> dict[str, float]:
     """Run one kind of read in turns, print its figures, and return each side's rate as a multiple of that of ONE."""
-    script.write_text(f"\\set id random(1, {ROWS - 100})\n{READS[name]}\n")
+    write_script(name, script)
     found: dict[str, list[Measured]] = {side: [] for side in sides}
     for turn in range(turns):
         for side in list(sides)[:: -1 if turn % 2 else 1]:
@@ -112,6 +120,7 @@ def main(processes: int, clients: int, seconds: int, turns: int) -> None:
             for server in (machine, *separate):
                 stack.callback(server.terminate)
                 fill(server.start())
+            measure([machine], write_script("by key", scratch / "script.sql"), clients, WARM_UP_S)
             before, began = read_machine(), time.monotonic()
             ratios = {read: compare(read, sides, scratch / "script.sql", clients, seconds, turns) for read in READS}
         except RuntimeError as error:

@@ -3,6 +3,7 @@
 A test's time is its setup, a connection by psycopg with one query, and its teardown.  The first one also starts the server.
 """
 
+import compileall
 import json
 import os
 import statistics
@@ -74,6 +75,7 @@ def measure(tests: int) -> dict[str, float]:
 @click.option("--tests", type=click.IntRange(min=5), default=TESTS, show_default=True, help="Tests with an empty database.")
 def main(tests: int) -> None:
     """Time the fixtures."""
+    compileall.compile_dir(ROOT / "dsdb", quiet=1)  # as pip does; a checkout may have no bytecode
     seconds = measure(tests)
     (first, *empty), (_, *copies), (cluster,) = (
         [took for test, took in seconds.items() if f"::test_{kind}" in test] for kind in ("empty", "copy", "cluster")

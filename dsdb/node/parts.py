@@ -133,7 +133,7 @@ class NodeParts:
         self.store = Store(
             engine=opened.engine,
             identity=self.identity,
-            config=StoreConfig(column_cache_bytes=config.cache_bytes + config.rows_cache_bytes, shares_machine=config.processes > 1),
+            config=StoreConfig(column_cache_bytes=config.cache_bytes + config.rows_cache_bytes, machine_processes=config.processes),
             clock=clock,
             random=chance,
             disk=disk,

@@ -11,8 +11,8 @@ ROWS_CACHE_BYTES = 384 << 20
 class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Settings of a `Store`.  Raises ValueError on values that cannot work."""
 
-    shares_machine: bool = False
-    """The node is one of several processes of a machine, so a range's only replica may move to another one for load."""
+    machine_processes: int = 1
+    """Processes of the node's machine.  A range's only replica may move to another one for load."""
     tick_interval_s: float = 0.05
     """Time between ticks of the groups that are awake, and between checks of deadlines."""
     raft: RaftConfig = RaftConfig(announces_commit=False)

@@ -106,7 +106,7 @@ def test_connections_are_shared_evenly_and_avoid_a_drained_process(machines: Mac
 
 
 def test_load_spreads_a_small_table_over_the_processes(machines: Machines) -> None:
-    machine = machines("m", "--processes", "2", "--memory").start()
+    machine = machines("m", "--processes", "3", "--memory").start()
     rows(machine, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(0, 999)")
     rows(machine, "ALTER CLUSTER CONFIGURE RANGES (load_requests = 50)")
     with psycopg.connect(f"postgresql://root@{machine.address}/defaultdb", autocommit=True) as connection:
@@ -114,7 +114,7 @@ def test_load_spreads_a_small_table_over_the_processes(machines: Machines) -> No
         def is_spread() -> bool:
             for key in range(0, 1000, 3):
                 assert connection.execute("SELECT id FROM t WHERE id = %s", [key * 37 % 1000]).fetchall() == [(key * 37 % 1000,)]
-            return {"1", "2"} <= {found[0] for found in replicas(machine, "t")}
+            return len({found[0] for found in replicas(machine, "t")}) > 1
 
         wait_until(is_spread, timeout_s=120)
 

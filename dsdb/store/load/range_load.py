@@ -50,6 +50,8 @@ VAIN_REST_S = 60.0
 """A range without a useful split key rests for this long."""
 ROWS_LEAST = 64
 """Least rows on each side of a split by load."""
+PROCESSES_LEAST = 3
+"""Load splits a range with one replica only on a machine of so many processes.  With two, the added messages cost more than it gains."""
 
 
 class SplitKind(enum.Enum):
@@ -163,7 +165,7 @@ class LoadWatch:
             self._forget_load(range_id)
             replica.clear_load()
             return
-        if is_led and (len(replica.descriptor.voters) > 1 or self._context.config.shares_machine):
+        if is_led and (len(replica.descriptor.voters) > 1 or self._context.config.machine_processes >= PROCESSES_LEAST):
             load.note_heat(settings, seconds)
             self._keep_sample(replica, load, settings)
         else:
