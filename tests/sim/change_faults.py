@@ -5,6 +5,7 @@
 | stalls | the engine of a host refuses many of its writes |
 | torn merge | a host dies between two steps of a merge, or loses its leases, or sends Raft snapshots to a host that was cut off |
 | block echo | copies of blocks, later writes and rollbacks arrive while or after their transaction is resolved |
+| busy | most hosts behave as beside small statements from now on: they resolve one block at a time, and compute merges ahead |
 | released | the cluster stays at version 2, so that gateways unpack their blocks |
 | upgrade | it begins at version 2; then one node after another learns of version 3 |
 
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
 
 Strike = Callable[["Host"], Awaitable[None]]
 
-RELEASED, UPGRADE = "released", "upgrade"
+RELEASED, UPGRADE, BUSY = "released", "upgrade", "busy"
 AIMED_AT_CHANGES = ("stalls", "torn merge", "block echo") * 2
 """Seeds with ingests draw these faults in addition."""
 WAIT_S = 2.0
@@ -99,11 +100,18 @@ class ChangeFaults:
             "stalls": self._stall,
             "torn merge": lambda _: self._tear_merges(crash, storm),
             "block echo": self._echo,
+            BUSY: self._make_busy,
             RELEASED: self._let_work,
             UPGRADE: self._upgrade,
         }
 
     # ---- Merges ----
+
+    async def _make_busy(self, struck: "Host") -> None:
+        for host in self._simulation.hosts:
+            if host.node is not None:
+                host.node.store._context.pacer.is_yielding = self._chance.random() < 0.8
+        await self._let_work(struck)
 
     def _apply_slowly(self, original: Any) -> Any:
         heap = self._simulation.heap

@@ -247,7 +247,7 @@ MUTANTS = (
     _mutant(blocks_leave_rows_in_blocks),
     _mutant(single_intents_forget_rows_of_blocks, acts=("regret",)),
     _mutant(blocks_replace_rows_across_savepoints, acts=("regret",)),
-    _mutant(late_blocks_replace_later_rows, "block echo", acts=("repeat",)),
+    _mutant(late_blocks_replace_later_rows, "block echo", "busy", seconds=8.0, acts=("repeat",)),
     _mutant(rollbacks_pass_by_blocks, acts=("regret",)),
     _mutant(rollbacks_remove_blocks, "block echo", acts=("withdraw",)),
     _mutant(blocks_stay_exclusive),

@@ -160,9 +160,9 @@ def refreshes_ignore_intents(patch: pytest.MonkeyPatch) -> None:
     """A refresh checks versions but not intents (rule 7)."""
     changes = mvcc.changes
 
-    def blind(reader: Any, span: Any, low: Any, high: Any, **options: Any) -> Any:
+    def blind(*arguments: Any, **options: Any) -> Any:
         try:
-            yield from changes(reader, span, low, high, **options)
+            yield from changes(*arguments, **options)
         except mvcc.IntentsFoundError:
             return
 

@@ -4,6 +4,7 @@
 | --- | --- | --- |
 | lists | read lists of several ranges, one by one or by a scan, some under locks, and append to some of them | `listappend`, `timestamps` |
 | bank | move money between accounts in several ranges; read all accounts, now or as they were | `bank` |
+| auditors | only read all accounts of the bank as they were, mostly at followers | `bank` |
 | registers | read, set, or compare and set a single key | `register`: linearizable, key by key |
 
 `level_clients` adds clients below SERIALIZABLE.
@@ -15,6 +16,7 @@ If the process of a client dies, or does not answer for long, the outcome of its
 import random
 from collections import Counter
 from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -149,7 +151,8 @@ class Clients:
 
     def _acts(self) -> dict[str, Callable[[int], Awaitable[None]]]:
         """Return, for each kind of client, the function that runs one transaction."""
-        return {"lists": self._append, "bank": self._transfer, "registers": self._use_register}
+        audit = partial(self._transfer, is_audit=True)
+        return {"lists": self._append, "bank": self._transfer, "auditors": audit, "registers": self._use_register}
 
     async def _loop(self, client: int) -> None:
         acts = self._acts()
@@ -234,13 +237,13 @@ class Clients:
         record.ops += [ReadList(number, values) for number, values in lists.items()]
         return lists
 
-    async def _transfer(self, client: int) -> None:
+    async def _transfer(self, client: int, *, is_audit: bool = False) -> None:
         chance = self._chance
         record = self.records["bank"].begin(client)
-        is_total, is_locking = chance.random() < 0.3, chance.random() < 0.3
+        is_total, is_locking = is_audit or chance.random() < 0.3, chance.random() < 0.3
         source, target = chance.sample(range(ACCOUNTS), 2)
         amount = chance.randint(1, 20)
-        past_ms = chance.choice((0, 100, 500, 4_000)) if is_total else 0
+        past_ms = chance.choice((1_000, 2_000, 4_000) if is_audit else (0, 100, 500, 4_000)) if is_total else 0
 
         async def total(txn: KvTransaction) -> None:
             keys = ACCOUNT_KEYS[:]

@@ -163,7 +163,7 @@ MUTANTS = (
     Mutant(newer_versions_do_not_bump_prewrites, ("echo",)),
     Mutant(earlier_flushes_replace_later_ones, ("echo",)),
     Mutant(nothing_is_noted_where_nothing_was_resolved, ("echo",)),
-    Mutant(followers_read_past_intents, ("orphan", "delays"), ("bank",)),
+    Mutant(followers_read_past_intents, ("orphan", "gateway"), ("bank",) * 2 + ("auditors",) * 4),
     Mutant(spans_are_vouched_for_and_not_noted, ("delays",)),
     Mutant(replicas_do_not_wait_for_what_was_vouched_for, ("delays",)),
     Mutant(node_mutants.late_intents_become_versions, ("late",)),

@@ -56,6 +56,14 @@ def test_replicas_come_go_are_sent_whole_and_go_bad_and_nothing_is_lost_or_wrong
 
 
 @pytest.mark.long
+def test_followers_give_exact_totals_of_the_past_beside_intents_of_dead_gateways() -> None:
+    events: Counter[str] = Counter()
+    for seed in range(1, 9):
+        simulate(seed, 60.0, ("orphan", "gateway"), clients=("bank",) * 2 + ("auditors",) * 4, events=events)
+    assert events["store: follower reads"] >= 100, events
+
+
+@pytest.mark.long
 def test_a_host_that_dies_for_good_in_a_change_of_replicas_leaves_every_range_a_leader() -> None:
     events: Counter[str] = Counter()
     for seed in (1, 2, 3):
