@@ -64,7 +64,8 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
     kind = node.this
     qualified = node.args.get("kind")
     if isinstance(qualified, exp.Dot) and qualified.this.name == "pg_catalog":
-        return type_from(exp.DataType.build(qualified.expression.sql(dialect="postgres"), dialect="postgres", udt=True))
+        own = qualified.expression
+        return type_from(_quoted(own.name) if own.quoted else exp.DataType.build(own.sql(dialect="postgres"), dialect="postgres", udt=True))
     if kind in (exp.DType.FLOAT, exp.DType.DOUBLE) and len(arguments) == 1:
         if not 1 <= arguments[0] <= 53:
             raise InvalidParameterError("precision for type float must be between 1 and 53", position=position)
@@ -86,12 +87,20 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
         return _with_arguments(definition, arguments, position)
     if isinstance(qualified, exp.Identifier) and (built_in := _built_in(qualified.name, node)) is not None:
         return type_from(built_in)
+    # PostgreSQL's internal names of array types.
+    if isinstance(qualified, exp.Identifier) and qualified.quoted and qualified.name[:1] == "_":
+        return array_of(type_from(_quoted(qualified.name[1:]), find_type))
     if kind is exp.DType.USERDEFINED and name[:1] == "_":
-        # PostgreSQL's internal names of array types.
         return array_of(type_from(exp.DataType.build(name[1:], dialect="postgres", udt=name[1:] not in _INTERNAL), find_type))
     if kind is exp.DType.USERDEFINED and name.split("(")[0] not in _KNOWN_ELSEWHERE:
-        raise UndefinedObjectError(f'type "{name}" does not exist', position=position)
+        shown = ".".join(part.name for part in qualified.find_all(exp.Identifier, bfs=False)) if '"' in name and qualified else name
+        raise UndefinedObjectError(f'type "{shown}" does not exist', position=position)
     raise FeatureNotSupportedError(f"the type {name} is not supported", position=position)
+
+
+def _quoted(name: str) -> exp.DataType:
+    """Return the parsed name of a type that is written in quotes."""
+    return exp.DataType(this=exp.DType.USERDEFINED, kind=exp.to_identifier(name, quoted=True))
 
 
 def _is_number(argument: exp.Expr) -> bool:
@@ -131,7 +140,7 @@ def type_node(type_: SqlType) -> exp.DataType:
         return parse_type(str(type_))
     if named is None:
         return exp.DataType.build("varbit" if type_.is_bits else str(type_), dialect="postgres", udt=True)
-    node = exp.DataType(this=exp.DType.USERDEFINED, kind=exp.to_identifier(named.name, quoted=True))
+    node = _quoted(named.name)
     node.meta[_KNOWN_TYPE] = type_  # whatever the search_path is
     return node
 
