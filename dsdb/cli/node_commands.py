@@ -56,9 +56,25 @@ def list_nodes(place: str | None, output_format: str, url: str) -> None:
     with Asking(place or url) as asking:
         nodes = asking.records("SELECT * FROM system.nodes ORDER BY node_id")
         print_rows(list(_COLUMNS.values()), [[node.get(name) for name in _COLUMNS] for node in nodes], output_format)
+        members = [node for node in nodes if node.get("state") != "decommissioned"]
+        notes = list(address_notes(members))
         with contextlib.suppress(Error):  # without a quorum nobody knows
-            for note in store_notes(asking.records("SELECT * FROM system.stores ORDER BY node_id")):
-                click.echo(note, err=True)
+            stores = asking.records("SELECT * FROM system.stores ORDER BY node_id")
+            notes += store_notes(store for store in stores if any(node["node_id"] == store["node_id"] for node in members))
+        for note in notes:
+            click.echo(note, err=True)
+
+
+def address_notes(nodes: Iterable[Mapping[str, object]]) -> Iterator[str]:
+    """Explain why nodes have the same address, from the rows of system.nodes in the order of their ids."""
+    earlier: dict[object, object] = {}
+    for node in nodes:
+        if (other := earlier.get(node["address"])) is not None:
+            yield (
+                f"Nodes {other} and {node['node_id']} have the same address, with different stores. "
+                "If a --store was mistyped or a store is lost, decommission the node that will not return."
+            )
+        earlier[node["address"]] = node["node_id"]
 
 
 def store_notes(stores: Iterable[Mapping[str, object]]) -> Iterator[str]:
@@ -67,6 +83,8 @@ def store_notes(stores: Iterable[Mapping[str, object]]) -> Iterator[str]:
         if store["liveness"] == "full":
             advice = "Free some space. A range takes writes only while most of its nodes have room."
             yield f"The disk of node {store['node_id']} is full or hangs. {advice}"
+        if store["liveness"] == "dead":
+            yield f"Node {store['node_id']} counts as dead. Its replicas are replaced where another node can take them."
         if store.get("waits_for"):
             yield f"Node {store['node_id']}: {store['waits_for']}."
 
@@ -115,12 +133,13 @@ def decommission(node_id: int, no_wait: bool, url: str) -> None:
             click.echo(f"node {node_id} is to be decommissioned")
             return
 
-        def left() -> int:
-            (row,) = asking.rows("SELECT state, ranges FROM system.nodes WHERE node_id = ?", (node_id,))
+        def left(column: str) -> int:
+            (row,) = asking.rows(f"SELECT state, {column} FROM system.nodes WHERE node_id = ?", (node_id,))
             _check_state(node_id, row[0], ("decommissioning", "decommissioned"))
-            return 0 if row[0] == "decommissioned" else max(row[1] or 0, 1)
+            return 0 if row[0] == "decommissioned" else 1 if row[1] is None else int(row[1])
 
-        asking.wait(f"Decommissioning node {node_id}", left, unit="replicas", why=lambda: _job(asking, node_id))
+        asking.wait(f"Decommissioning node {node_id}", lambda: left("ranges"), unit="replicas", why=lambda: _job(asking, node_id))
+        asking.wait(f"Confirming that no range needs node {node_id}", lambda: left("1"), unit="step", why=lambda: _job(asking, node_id))
         click.echo(f"node {node_id} is decommissioned: it has no replica left, and may be stopped for good")
 
 

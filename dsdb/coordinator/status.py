@@ -173,6 +173,8 @@ def why_few_replicas(
         range_view = view.ranges[range_id]
         voters = [view.stores[store_id] for store_id in voters_of(range_view.desc) if store_id in view.stores]
         for source in voters:
+            if source.state is StoreState.DEAD and fits(context, range_view, source, store):
+                return ""  # the repair brings it replicas
             is_fuller = source.takes_replicas and view.totals[source.store_id].replicas > have + 1
             if is_fuller and source.store_id != range_view.leaseholder and fits(context, range_view, source, store):
                 if context.is_safe(range_view, add=(store,), remove=(source.store_id,)):

@@ -7,7 +7,7 @@ import pytest
 from click.testing import CliRunner
 
 from dsdb.cli.main import main
-from dsdb.cli.node_commands import store_notes
+from dsdb.cli.node_commands import address_notes, store_notes
 from dsdb.cli.operator_session import print_rows
 from dsdb.cli.upgrade_check import disk_problems, job_problems, node_problems, range_problems
 
@@ -67,9 +67,17 @@ def test_the_list_of_nodes_explains_full_disks_and_waits() -> None:
     stores: list[dict[str, object]] = [
         {"node_id": 1, "liveness": "full"},
         {"node_id": 2, "liveness": "live", "waits_for": None},
+        {"node_id": 3, "liveness": "dead", "waits_for": None},
         {"node_id": 4, "liveness": "live", "waits_for": "node 3 does not answer"},
     ]
     assert list(store_notes(stores)) == [
         "The disk of node 1 is full or hangs. Free some space. A range takes writes only while most of its nodes have room.",
+        "Node 3 counts as dead. Its replicas are replaced where another node can take them.",
         "Node 4: node 3 does not answer.",
     ]
+
+
+def test_the_list_of_nodes_points_out_a_shared_address() -> None:
+    nodes = [{"node_id": number, "address": address} for number, address in enumerate(["a:1", "b:1", "a:2", "b:1"], 1)]
+    [note] = address_notes(nodes)
+    assert note.startswith("Nodes 2 and 4 have the same address")

@@ -100,6 +100,7 @@ def test_the_warning_of_too_few_machines_counts_dead_nodes_but_not_removed_ones(
     ("stores", "said"),
     [
         (["", "", "", "newcomer"], ""),
+        (["", "", "dead", "newcomer"], ""),
         (["", "", "", "new"], "node 4 has just started or recovered, and gets replicas in about 42 s"),
         (
             ["", "", "suspect", "newcomer"],
