@@ -361,8 +361,6 @@ class Leading(Following):
         """Adopt a membership.  A leader then tracks the new members, and may commit more entries if the quorum became smaller."""
         self.release_appends()
         self.membership = membership
-        if self.followed != self.replica and not self.membership.is_voter(self.followed):
-            self._unfollow()
         if self.role is Role.LEADER:
             self._is_departing = not self.membership.is_voter(self.replica)
             self._track_members()

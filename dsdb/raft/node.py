@@ -307,6 +307,8 @@ class RaftNode(Election):
     def applied(self, index: int) -> None:
         """Report that all entries up to `index` are applied."""
         self.log.applied_to(index)
+        if self.followed not in (NO_REPLICA, self.replica) and self._has_left(self.followed):
+            self._unfollow()
         if self._early_timeout is not None:
             # As if the network had delayed it.  Otherwise the successor of a removed leader would wait for its election timeout.
             message, self._early_timeout = self._early_timeout, None

@@ -118,20 +118,21 @@ class RaftState:
 
     def _follow(self, leader: ReplicaId) -> None:
         """Acknowledge a leader.  Assume that this store's promise to the leader's store holds, until the store reports otherwise."""
+        self.followed_term = self.term
         if self._has_left(leader):
             self._unfollow()
         elif self.followed != leader:
             self.followed = leader
             self._is_supported = True
             self._is_role_dirty = True
-        self.followed_term = self.term
 
     def _has_left(self, leader: ReplicaId) -> bool:
-        """Whether the leader of this term is known to be no voter any more, so that it holds no lease and will step down soon.
+        """Whether the leader of `followed_term` is known to be no voter any more, so that it holds no lease and will step down soon.
 
         It was a voter when it was elected.  If an entry of its own term is applied here, the applied membership is newer than its election.
+        Otherwise the membership may be from before it became a voter, and its lease may rest on this replica.
         """
-        return not self.membership.is_voter(leader) and self.log.term(self.log.applied) == self.term
+        return not self.membership.is_voter(leader) and self.log.term(self.log.applied) >= self.followed_term
 
     def _unfollow(self) -> None:
         """Forget the followed leader, which no longer leads, so that a promise to its store protects nothing here."""

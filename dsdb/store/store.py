@@ -354,7 +354,7 @@ class Store(LoopEvents):
         """Pass on a new applied descriptor."""
         self._by_start = None
         self._context.note_applied(replica.range_id)
-        self.ticker.add_peers(replica)
+        self.ticker.on_descriptor(replica)
         self.closed_timestamps.note_change(replica.range_id)
         if replica.has_served:
             replica.locks.clip(replica.descriptor.end_key, self._context.clock.now())

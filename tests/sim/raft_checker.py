@@ -87,6 +87,10 @@ class Checker:
         require(not others, "one lease at a time", (node.replica, node.term), [(other.replica, other.term) for other in others])
         require(node.commit >= self.acknowledged_index, "a lease holder is current", node.replica, node.commit, self.acknowledged_index)
 
+    def on_counted(self, node: RaftNode, voter: ReplicaId, *, protects: bool) -> None:
+        """Leases: each voter that counts for one would refuse to elect another leader, whether or not anybody campaigns."""
+        require(protects, "a voter protects the lease for which it counts", voter, node.replica, node.term)
+
     def on_read(self, replica: ReplicaId, index: int, acknowledged_before: int) -> None:
         """Read index: a read sees every entry that was acknowledged before the read began."""
         self.counts["read confirmed"] += 1

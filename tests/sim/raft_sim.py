@@ -5,8 +5,10 @@ python -m tests.sim.raft_sim --search MINUTES [--seed N] [--seconds S]
 """
 
 import argparse
+import contextlib
 import random
 import time
+from collections.abc import Callable
 
 from dsdb.raft.messages import Membership, MembershipChange, ReplicaId
 from dsdb.raft.node import RaftNode
@@ -71,12 +73,12 @@ class Simulation(World):
                 self._nemesis_leader,
                 self._nemesis_compact,
                 self._nemesis_usurp,
+                self._nemesis_newcomer,
             ),
-            weights=(4, 4, 2, 4, 3, 3, 16),
+            weights=(4, 4, 2, 4, 3, 3, 16, 2),
         )[0]
-        if up:
-            action(up)
-        self._after(self.chance.choice((20, 100, 250, 600)), self._nemesis)
+        busy_ms = action(up) if up else None
+        self._after(busy_ms or self.chance.choice((20, 100, 250, 600)), self._nemesis)
 
     def _nemesis_crash(self, up: list[Host]) -> None:
         leaders = self._leaders()
@@ -147,6 +149,47 @@ class Simulation(World):
             # Restart a voter that may just have voted, within the same campaign.
             victim = self.chance.choice(others)
             self._after(self.chance.randrange(15, 60), lambda: self._crash(victim, restart_ms=2) if victim.node is not None else None)
+
+    def _nemesis_newcomer(self, up: list[Host]) -> int | None:
+        """While a follower is away, let a new replica join and lead.  Return how long that takes.
+
+        The follower then applies the change that added its present leader as a learner.
+        """
+        leaders = self._leaders()
+        if len(leaders) != 1 or self._mute or len(self.hosts) >= HOSTS_MAX:
+            return None
+        leader = leaders[0]
+        voters = self._prepared(leader).membership.voters
+        followers = [host for host in up if host is not leader and host.replica in voters]
+        if len(followers) < 2:
+            return None
+        self._cut.clear()
+        self._drop = 0.0
+        away, newcomer = self.chance.choice(followers), ReplicaId(len(self.hosts) + 1)
+        self._add_host(newcomer, Membership())
+
+        def at_leader(act: Callable[[RaftNode], object]) -> None:
+            if leader.node is not None:
+                with contextlib.suppress(ValueError):
+                    act(self._prepared(leader))
+                self._pump(leader)
+
+        def come_back() -> None:
+            self._mute.clear()
+            self.counts["newcomer led a returning follower"] += self.hosts[newcomer] in self._leaders()
+
+        swap = MembershipChange(add_voters=(newcomer,), remove=(leader.replica,))
+        at_leader(lambda node: node.propose_membership(MembershipChange(add_learners=(newcomer,))))
+        self._mute.add(away.replica)
+        self._after(300, lambda: at_leader(lambda node: node.propose_membership(swap)))
+        self._after(600, lambda: self._transfer_to(newcomer))
+        self._after(800, come_back)
+        return 1200
+
+    def _transfer_to(self, target: ReplicaId) -> None:
+        for host in self._leaders():
+            self._prepared(host).transfer_leadership(target)
+            self._pump(host)
 
     def _campaign(self, host: Host) -> None:
         if host.node is not None:

@@ -442,6 +442,15 @@ class World:
         if self._believes_in_lease(host):
             others = [other for other in self.hosts.values() if other is not host and self._believes_in_lease(other)]
             self.checker.on_lease(node, [other.node for other in others if other.node is not None])
+            for voter, progress in node._progress.items():
+                if progress.is_acknowledged and node.membership.is_voter(voter) and self._has_support(host, voter):
+                    self.checker.on_counted(node, voter, protects=self._protects(self.hosts[voter], host.replica))
+
+    def _protects(self, host: Host, leader: ReplicaId) -> bool:
+        """Whether a host would now refuse to elect another replica in place of a leader."""
+        if host.node is None or host.replica == leader or self._clock(host) < host.barred_until:
+            return True
+        return host.node.followed == leader and self._promise_stands(host, leader)
 
     # --- the end ----------------------------------------------------------------------------------------------------------------------
 

@@ -86,6 +86,11 @@ def test_the_store_of_a_decommissioned_node_may_be_wiped_at_once(seed: int, faul
 
 
 @pytest.mark.long
+def test_a_range_elects_a_leader_after_a_snapshot_from_its_removed_leader() -> None:
+    Run(22018, 120.0, added=(RETIRING,)).simulate(Counter())
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [9409, 9708])
 def test_one_machine_keeps_no_surplus_replica(seed: int) -> None:
     """9409 found two replicas of a range on one machine; 9708 a removed replica that a power failure brought back before a merge."""

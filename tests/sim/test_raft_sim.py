@@ -29,6 +29,7 @@ AT_LEAST = {
     "message late": 1000,
     "message lost": 20000,
     "message muted": 3000,
+    "newcomer led a returning follower": 3,
     "one-way partition": 25,
     "partition": 60,
     "read confirmed": 200,
@@ -102,6 +103,13 @@ class VotesWhilePromised(RaftNode):
         return self._is_barred
 
 
+class TrustsOldMembership(RaftNode):
+    """A follower takes its leader for removed by a membership from before that leader's election."""
+
+    def _has_left(self, leader: ReplicaId) -> bool:
+        return leader in self.membership.learners or super()._has_left(leader)
+
+
 class HandsOverWithoutSteppingDown(RaftNode):
     """The leader does not step down after it has told another replica to campaign."""
 
@@ -143,18 +151,19 @@ class Mutant:
 
 
 MUTANTS = (
-    Mutant("vote not persisted", Rules(node_class=ForgetsVote), 153),
-    Mutant("stale sync counted", Rules(node_class=CountsStaleSync), 29),
-    Mutant("old terms commit by counting", Rules(node_class=CountsOldTerms), 1),
-    Mutant("learners counted", Rules(node_class=CountsLearners), 4),
+    Mutant("vote not persisted", Rules(node_class=ForgetsVote), 299),
+    Mutant("stale sync counted", Rules(node_class=CountsStaleSync), 33),
+    Mutant("old terms commit by counting", Rules(node_class=CountsOldTerms), 2),
+    Mutant("learners counted", Rules(node_class=CountsLearners), 2),
     Mutant("unsynced counted", Rules(node_class=CountsUnsynced), 2),
-    Mutant("votes while promised", Rules(node_class=VotesWhilePromised), 40),
-    Mutant("hands over without stepping down", Rules(node_class=HandsOverWithoutSteppingDown), 5),
-    Mutant("reads without a round", Rules(node_class=ReadsWithoutRound), 26),
-    Mutant("outgoing voters ignored", Rules(node_class=IgnoresOutgoingVoters), 77),
+    Mutant("votes while promised", Rules(node_class=VotesWhilePromised), 13),
+    Mutant("old membership trusted", Rules(node_class=TrustsOldMembership), 74),
+    Mutant("hands over without stepping down", Rules(node_class=HandsOverWithoutSteppingDown), 1),
+    Mutant("reads without a round", Rules(node_class=ReadsWithoutRound), 25),
+    Mutant("outgoing voters ignored", Rules(node_class=IgnoresOutgoingVoters), 2),
     Mutant("acknowledged before the sync", Rules(acks_after_sync=False), 1, "Replicas send acknowledgements before their disk has synced"),
-    Mutant("no sitting out after a restart", Rules(sits_out=False), 63, "A restarted host votes before its old promises have expired"),
-    Mutant("support renewed silently", Rules(renews_support=False), 17, "A leader does not learn that support has lapsed and begun anew"),
+    Mutant("no sitting out after a restart", Rules(sits_out=False), 1, "A restarted host votes before its old promises have expired"),
+    Mutant("support renewed silently", Rules(renews_support=False), 8, "A leader does not learn that support has lapsed and begun anew"),
 )
 SEEDS_MAX = 100
 

@@ -191,7 +191,7 @@ class Ticker:
         """Rebuild `_peers` soon: fewer stores may be needed than before."""
         self._are_peers_outdated = True
 
-    def add_peers(self, replica: Replica) -> None:
+    def _add_peers(self, replica: Replica) -> None:
         """Add the stores of a range's members, which may be new."""
         if replica.is_leader:
             stores = {member.store_id for member in replica.descriptor.replicas} - {self._context.store_id}
@@ -217,13 +217,23 @@ class Ticker:
     def _jitter(self) -> float:
         return self._context.chance.random() * self._context.config.campaign_jitter_s
 
+    def on_descriptor(self, replica: Replica) -> None:
+        """Handle a new applied descriptor, which may have new members or lack the leader."""
+        self._add_peers(replica)
+        if replica.raft.followed != NO_REPLICA and replica.has_removed(replica.raft.followed):
+            self._note_leader(replica)
+
+    def _note_leader(self, replica: Replica) -> None:
+        """Tell the core whether our promise protects the leader that it follows."""
+        followed = _followed_store(replica)
+        self._by_leader.note(replica.range_id, followed, leads=replica.is_leader)
+        replica.raft.set_leader_supported(followed is not None and self._context.liveness.promises(followed))
+
     def on_role(self, replica: Replica, change: RoleChange) -> None:
         """Handle a new role, term or leader."""
         context = self._context
         replica.recheck_lease()
-        followed = _followed_store(replica)
-        self._by_leader.note(replica.range_id, followed, leads=replica.is_leader)
-        replica.raft.set_leader_supported(followed is not None and context.liveness.promises(followed))
+        self._note_leader(replica)
         if change.leader != NO_REPLICA:
             self._cancel_wake(replica)
         if change.role is Role.LEADER:
@@ -415,7 +425,7 @@ class Ticker:
     def _ask_support_for(self, replica: Replica, now: float) -> None:
         """Request the support that a new leader, or one with new members, lacks."""
         liveness = self._context.liveness
-        self.add_peers(replica)
+        self._add_peers(replica)
         for store in sorted({member.store_id for member in replica.descriptor.replicas} - {self._context.store_id}):
             if liveness.supported_until(store) <= now:
                 self._loop.outbox.request(store, liveness.request(now))
@@ -501,9 +511,12 @@ class Ticker:
 
 
 def _followed_store(replica: Replica) -> StoreId | None:
-    """Return the store of the leader that this replica must not vote against while we support that store."""
+    """Return the store of the leader that this replica must not vote against while we support that store.
+
+    A removed leader has no such protection.  It may be destroyed before the core knows that it has left, and its store lives on.
+    """
     followed = replica.raft.followed
-    return None if followed == NO_REPLICA else replica.stores.get(followed)
+    return None if followed == NO_REPLICA or replica.has_removed(followed) else replica.stores.get(followed)
 
 
 def is_quiet(replica: Replica, promises: Callable[[StoreId], bool]) -> bool:
