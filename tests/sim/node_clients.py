@@ -128,7 +128,7 @@ class Clients:
         self.past = PastClients(chance, model, self._on_some_host, has_accounts="transfers" in kinds)
         self.columns = ColumnClients(chance, model.events, self._on_some_host)
         self.notify = NotifyClients(chance, model.events, self._on_some_host, hosts)
-        self.numbers = SequenceClients(chance, self._sql)
+        self.numbers = SequenceClients(chance, self._sql_with_sequence)
         # These keys lie beside those of the lists, and do not extend them: no stored key may be a prefix of another.
         prefixes = [key[:-1] + bytes([LISTS]) for key in list_keys[:COUNTERS]]
         self.recoveries = RecoveryClients(chance, model.events, self._on_some_host, partial(nursery.start_soon, self._try), prefixes)
@@ -264,6 +264,11 @@ class Clients:
 
     async def _sql(self, text: str, *values: int) -> list[tuple[Any, ...]]:
         return await self._on_some_host(lambda node: execute(node, text, *values), STATEMENT_S, text)
+
+    async def _sql_with_sequence(self, text: str) -> list[tuple[Any, ...]]:
+        """Run a statement that may wait through one outage for its values, and through another to write them."""
+        limit_s = 2 * STATEMENT_S if text.startswith("INSERT") else STATEMENT_S
+        return await self._on_some_host(lambda node: execute(node, text), limit_s, text)
 
     async def _on_some_host(self, act: Callable[[Node], Awaitable[T]], limit_s: float | None, name: str = "a transaction") -> T:
         """Run a request on a random host.  Raises UnknownOutcome if it may have taken effect, else the error of the request.

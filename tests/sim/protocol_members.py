@@ -53,6 +53,7 @@ SETTLE_S = 90.0
 """Simulated time after the last fault within which all ranges must have three sound replicas."""
 FOUND_S = 25.0
 """Simulated time within which a replica with a silent change must be found, without other faults."""
+RIGHT = b"\x00"
 WRONG = b"\x00wrong"
 """A stored value that no client wrote."""
 VOTERS = (ReplicaKind.VOTER, ReplicaKind.VOTER_INCOMING, ReplicaKind.VOTER_OUTGOING)
@@ -89,6 +90,19 @@ class Damage:
         engine = self.host.engine
         assert isinstance(engine, RottingEngine)
         return engine.reads_as(self._place[1]) == WRONG if self._is_silent else self._place in engine.rot.places
+
+    def undo_if_copied(self, hosts: "list[Host]") -> bool:
+        """Restore a changed value on all hosts if a Raft snapshot has copied it, and return whether one has.
+
+        The changed value is then in the majority, and no comparison can tell which replicas are right.
+        """
+        key = self._place[1]
+        engines = [host.engine for host in hosts if isinstance(host.engine, RottingEngine) and host.engine.reads_as(key) == WRONG]
+        if len(engines) < 2:
+            return False
+        for engine in engines:
+            engine.change(key, RIGHT)
+        return True
 
     @property
     def is_too_old(self) -> bool:
@@ -327,7 +341,7 @@ class Members:
         assert isinstance(engine, RottingEngine)
         desc = self._chance.choice(self._whole(host) or [None])
         others = [] if desc is None else [key for key in OTHER_KEYS if desc.span.contains(key)]
-        keys = [found for key in others for found in engine.keys(key, key + b"\xff") if engine.reads_as(found) == b"\x00"]
+        keys = [found for key in others for found in engine.keys(key, key + b"\xff") if engine.reads_as(found) == RIGHT]
         if desc is None or not keys:
             return
         damage = Damage(host, desc, (DELTA, self._chance.choice(keys)), is_silent=True)
@@ -336,6 +350,7 @@ class Members:
         # Stores check only ranges with new writes.
         end = simulation.heap.now + FOUND_S
         while not damage.is_found:
+            self._events["value changed at rest was copied before it was found"] += damage.undo_if_copied(self._hosts)
             if not damage.is_there or damage.is_too_old:
                 # A Raft snapshot has replaced the value, or it may be collected.
                 self._events["value changed at rest was gone before it was found"] += 1

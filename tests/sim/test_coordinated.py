@@ -91,6 +91,11 @@ def test_a_range_elects_a_leader_after_a_snapshot_from_its_removed_leader() -> N
 
 
 @pytest.mark.long
+def test_replicas_agree_in_the_end_after_a_snapshot_has_copied_a_changed_value() -> None:
+    Run(24020, 120.0, clients=("bank", "bank", "auditors", "auditors"), elastic=True).simulate(Counter())
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [9409, 9708])
 def test_one_machine_keeps_no_surplus_replica(seed: int) -> None:
     """9409 found two replicas of a range on one machine; 9708 a removed replica that a power failure brought back before a merge."""

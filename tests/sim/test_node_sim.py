@@ -66,6 +66,11 @@ def test_seeds_whose_writers_wait_for_flushed_transactions(seed: int) -> None:
 
 
 @pytest.mark.long
+def test_an_insert_ends_although_its_sequence_and_its_write_meet_two_outages() -> None:
+    simulate(25002, 20)
+
+
+@pytest.mark.long
 def test_a_sequence_whose_issuer_cannot_be_reached_gives_57p03() -> None:
     simulate(7005, 20, ("one-way out", "join"), clients=("count", "numbers"))
 
