@@ -65,6 +65,8 @@ UNAVAILABLE = (CannotConnectNowError, LockNotAvailableError, SerializationError,
 """Errors of schema changes that faults or conflicts may cause."""
 REFUSALS = (UniqueViolationError, CheckViolationError, UndefinedColumnError)
 """Errors of writes that a schema change may cause."""
+LINGERING_S = (0, 0.1, 0.5)
+"""Times for which a statement keeps its version of the table before it reads or writes."""
 FINISH_S = 60.0
 """Simulated time after the last fault in which every change must be finished or undone."""
 
@@ -111,6 +113,8 @@ class SchemaClients:
         dice = self._chance.random()
         if client == 0 and dice < 0.5 and self.changer is None:
             return await self._change()
+        if client == 1 and dice < 0.7 and any(self._indexes[name] == "changing" for name in self._unique):
+            return await self._write_twin(client)
         if client == 2 and dice > 0.5 and self._unused:
             return await self._write_slowly(client)
         if client == 1 and dice > 0.85:
@@ -179,10 +183,11 @@ class SchemaClients:
             return "schema: nothing to copy"
         number, copied = self._unused.pop(), own[self._chance.choice(sorted(own))]
         refusing = [name for name in sorted(self._unique) if self._indexes[name] == "there"]
+        seconds = self._chance.choice(LINGERING_S)
 
         async def write(node: Node) -> None:
             session = Session(node, statement_s=CHANGE_S)
-            await session.run(f"INSERT INTO {TABLE} VALUES ({number}, 0, 0, {copied['u']})")
+            await session.run(f"INSERT INTO {TABLE} SELECT {number}, 0, 0, {copied['u']} WHERE pg_sleep({seconds}) IS NOT NULL")
 
         async def delete(node: Node) -> None:
             await Session(node, statement_s=CHANGE_S).run(f"DELETE FROM {TABLE} WHERE id = {number}")
@@ -196,6 +201,7 @@ class SchemaClients:
             return "schema: duplicate refused"
         if any(self._indexes[name] == "there" for name in refusing):
             raise Violation(f"a duplicate of {copied} is accepted, although {refusing} are unique")
+        await self._on_some_host(partial(self._check_table, table=TABLE), None, "a check beside a duplicate")
         await self._on_some_host(delete, None, "the end of a duplicate")
         self._has_twins = has_twins
         return "schema: duplicate accepted"
@@ -384,6 +390,7 @@ class SchemaClients:
         catalog = await leases.acquire()
         described = catalog.table(FIRST_DATABASE_ID, table)
         try:
+            await trio.sleep(self._chance.choice(LINGERING_S))
             # Statements wait for the end of a fence, so they do not use this version of the table.
             if described is not None and described.table_id not in catalog.fences:
                 await check_indexes(txn, table, catalog)
