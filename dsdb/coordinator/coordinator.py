@@ -50,7 +50,7 @@ BUSY_INTERVAL_S = 0.1
 UNDERWAY_INTERVAL_S = 0.5
 """Longest time between rounds while moves are under way."""
 MOVE_TIMEOUT_S = 330.0
-"""Time limit for a change of replicas, which copies the whole range."""
+"""Time limit for a change of replicas that has begun, and copies the whole range."""
 CONFIRM_S = 3.0
 """How long to wait until reports confirm a move that has succeeded."""
 BACKOFF_S, BACKOFF_MAX_S = 1.0, 60.0
@@ -265,7 +265,8 @@ class Coordinator:
                     for number, target in enumerate(move.add)
                 )
                 request = ChangeReplicasRequest(desc.range_id, desc.generation, add=added, remove=move.remove)
-                await self._router.send(desc.start_key, lambda _: request, deadline_s=MOVE_TIMEOUT_S)
+                # Only a change that has begun gets more time (`_completes_later`): other ranges wait for the stores of this move.
+                await self._router.send(desc.start_key, lambda _: request)
             case TransferLease():
                 transfer = TransferLeaseRequest(desc.range_id, move.to)
                 await self._router.send(desc.start_key, lambda _: transfer)
