@@ -1,5 +1,6 @@
 """Node processes join, die and are decommissioned: replicas move accordingly, and no acknowledged write is lost."""
 
+import random
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -159,3 +160,23 @@ def test_a_draining_node_transfers_its_leases_and_refuses_sessions(cluster: Node
     assert cluster.have(1, 2, 3)()
     call(other, SetNodeStateRequest(NodeId(leader), NodeState.ACTIVE))
     wait_until(lambda: ask(f"dsdb://{node.address}", "SELECT 1") == [(1,)], timeout_s=PATIENCE_S)
+
+
+@pytest.mark.long
+def test_a_copy_that_outlasts_the_call_for_it_is_no_failure(tmp_path: Path) -> None:
+    cluster = Nodes(tmp_path)
+    try:
+        cluster.add()
+        with dsdb.connect(cluster.url, autocommit=True) as connection:
+            connection.execute("CREATE TABLE noise (id INT PRIMARY KEY, body BYTEA)")
+            for number in range(8):
+                connection.execute("INSERT INTO noise VALUES (?, ?)", (number, random.Random(number).randbytes(1 << 16)))
+            connection.execute("SET CLUSTER SETTING snapshot_bytes_per_s = '64KiB'")
+        cluster.add_several(2)
+        wait_until(cluster.have(1, 2, 3), timeout_s=2 * PATIENCE_S)
+        moves = "SELECT is_done FROM system.events WHERE kind = 'replicas' AND range_id > 1"
+        wait_until(lambda: bool(ask(cluster.url, moves)), timeout_s=PATIENCE_S)
+        assert set(ask(cluster.url, moves)) == {(True,)}
+    finally:
+        for node in reversed(cluster.nodes):
+            node.terminate()
