@@ -30,6 +30,7 @@ from dsdb.raft.messages import (
     MembershipChange,
     Message,
     ReplicaId,
+    SnapshotMetadata,
     TimeoutNow,
     Vote,
     VoteReply,
@@ -338,6 +339,13 @@ class RaftNode(Election):
         """Report that a replica lives although it cannot answer, so that the leader does not step down for its silence."""
         if (progress := self._progress.get(replica)) is not None:
             progress.is_recently_active = True
+
+    def start_from(self, snapshot: SnapshotMetadata) -> None:
+        """Give a replica that has never had any state the applied state of another member, so that it can vote.  It follows nobody."""
+        assert self.log.last_index == 0, f"replica {self.replica} is not empty"
+        self._become_follower(max(self.term, snapshot.term), NO_REPLICA)
+        self.log.restore(snapshot)
+        self.membership = snapshot.membership
 
     def report_snapshot(self, replica: ReplicaId, ok: bool) -> None:
         """Report the end of the snapshot stream that an InstallSnapshot started.  After a failure, a later tick requests another one."""

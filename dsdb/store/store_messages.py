@@ -61,6 +61,8 @@ class ReplicaNotice(msgspec.Struct, frozen=True, array_like=True, gc=False):
     voters: tuple[StoreId, ...] = ()
     """In notices of removal: the stores of the range's voters as the sender knows them.  A majority of them must confirm the removal
     (`Replica.can_be_destroyed`)."""
+    answers_vote: bool = False
+    """The missing replica was asked for its vote, and takes a Raft snapshot from the candidate.  Released versions never set it."""
 
 
 class ClosedUpdate(msgspec.Struct, frozen=True, array_like=True, gc=False, kw_only=True):
@@ -137,6 +139,7 @@ class SnapshotHeader(msgspec.Struct, frozen=True, array_like=True, kw_only=True)
     descriptor: RangeDescriptor
     to: ReplicaId
     sender_replica: ReplicaId
+    """The leader; NO_REPLICA if a candidate sends it to a missing replica."""
     term: int
     """The leader's term."""
     metadata: SnapshotMetadata

@@ -30,7 +30,6 @@ from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.kv.requests import ChangeReplicasRequest, SplitRequest
 from dsdb.raft.messages import ReplicaId
 from dsdb.sql.ports import PortError
-from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.keys import system_key
 from dsdb.store import Store
 from dsdb.store.raft_loop.loop import RaftLoop
@@ -162,7 +161,7 @@ class Retirement:
         leaving = self._leaving
         for host in self._hosts if self._chance.random() < 0.5 else [leaving]:
             self._kill(host)
-        leaving.engine = MemoryEngine()
+        leaving.engine = type(leaving.engine)()
         found_empty(leaving.engine, leaving.node_id)
         await self._heal(but=leaving)
         witness = next(host for host in self._hosts if host is not leaving)

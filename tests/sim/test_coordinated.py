@@ -96,6 +96,11 @@ def test_a_move_that_does_not_reach_its_range_does_not_hold_up_repairs() -> None
 
 
 @pytest.mark.long
+def test_a_range_elects_a_leader_although_a_voter_has_skipped_its_split() -> None:
+    Run(27095, 120.0, added=(RETIRING,)).simulate(Counter())
+
+
+@pytest.mark.long
 def test_replicas_agree_in_the_end_after_a_snapshot_has_copied_a_changed_value() -> None:
     Run(24020, 120.0, clients=("bank", "bank", "auditors", "auditors"), elastic=True).simulate(Counter())
 

@@ -10,7 +10,7 @@ from store_cluster import Cluster, HoldableDisk, simulate
 
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
-from dsdb.kv.requests import SplitRequest
+from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import Family, WriteBatch
 from dsdb.storage.keys import prefix_end
@@ -312,6 +312,44 @@ def test_a_right_side_whose_split_will_never_come_is_sent_at_last() -> None:
         assert cluster.wires[store.identity.store_id].snapshots >= 2
 
     simulate(3, body, config=StoreConfig(log_bytes_max=256 << 10))
+
+
+@pytest.mark.parametrize("count", [3, 5])
+def test_a_store_that_missed_a_split_completes_the_quorum_of_the_right_side(count: int) -> None:
+    async def body(cluster: Cluster) -> None:
+        await fill(cluster)
+        for range_id in (SYSTEM_RANGE, TABLES):
+            await cluster.replicate(range_id, list(range(2, count + 1)))
+        cluster.kill(StoreId(count))
+        await cluster.call(lambda range_id: SplitRequest(range_id, key(200), RangeId(100)), key(200))
+        await cluster.put(key(300), b"after the split")
+        for number in range(40):
+            await cluster.put(key(number), bytes(64 << 10))
+        for number in range(count // 2):
+            cluster.kill(StoreId(1 + number))
+        await cluster.restart(StoreId(count))
+        await cluster.eventually(lambda: cluster.store(count).range_status(RangeId(100)) is not None, timeout_s=30.0)
+        await cluster.put(key(301), b"with its vote")
+        assert await cluster.get(key(300)) == b"after the split"
+
+    simulate(count, body, config=msgspec.structs.replace(SMALL, log_bytes_max=256 << 10, snapshot_bytes_per_s=64 << 20))
+
+
+def test_a_leader_that_was_deposed_while_it_waited_to_send_sends_nothing() -> None:
+    async def body(cluster: Cluster) -> None:
+        await fill(cluster)
+        await cluster.replicate(TABLES, [2, 3])
+        store, meddler = await cluster.wait_leaseholder(TABLES), Meddler(cluster)
+        replica, sender = store._replicas[TABLES], store._sender
+        async with sender._slots:
+            sender.want(TABLES, replica.descriptor.replica_on(StoreId(3)).replica_id)
+            await trio.sleep(0.1)
+            await cluster.call(lambda range_id: TransferLeaseRequest(range_id, StoreId(2)), key(0))
+            await cluster.eventually(lambda: cluster.store(2).holds_lease(TABLES))
+        await trio.sleep(1.0)
+        assert not meddler.firsts
+
+    simulate(3, body, config=StoreConfig(snapshot_senders_max=1))
 
 
 def test_a_raft_snapshot_is_taken_while_very_many_other_ranges_have_something_to_do(monkeypatch: pytest.MonkeyPatch) -> None:

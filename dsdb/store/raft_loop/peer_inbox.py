@@ -85,7 +85,7 @@ class Inbox:
             return
         if isinstance(message, Vote):
             self._keep_vote(range_id, message)
-        self._loop.outbox.tell_missing(sender, ReplicaNotice(range_id, message.to))
+        self._loop.outbox.tell_missing(sender, ReplicaNotice(range_id, message.to, answers_vote=isinstance(message, Vote)))
         self._loop.schedule()
 
     def _take_notices(self, frame: StoreFrame) -> None:

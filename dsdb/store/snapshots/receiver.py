@@ -10,9 +10,13 @@
 
 A crash before the switch leaves the old replica as it was.  After a later crash the copy is repeated, with the same result.
 
+A store that has skipped a split lacks the right side, and cannot vote for it.  If that range has no leader, a candidate sends the Raft
+snapshot instead.  Applied state is committed, so the new replica is like one that has lagged since then.
+
 Invariants:
 - The switch is atomic: a voter never loses acknowledged entries before it has a complete newer state.
 - A Raft snapshot never overlaps another replica's keys, and never brings back a replica that was removed.
+- Only a leader replaces the state of an existing replica, and only in the name of a term that it leads.
 - The sender copies one state: keys, outcomes, transaction records, descriptor and applied index come from one engine snapshot.
 - While both stores run, an acknowledged part is not sent again.  A Raft snapshot whose sender is silent is deleted after
   `snapshot_patience_s` if another needs its place, else after EXPIRY_FACTOR times as long: a busy sender may pause for long.
@@ -29,7 +33,7 @@ from typing import NoReturn
 import trio
 
 from dsdb.kv.ids import RangeId
-from dsdb.raft.messages import InstallSnapshot, Membership
+from dsdb.raft.messages import NO_REPLICA, InstallSnapshot, Membership
 from dsdb.raft.ready import Ready
 from dsdb.storage.engine.port import Engine, WriteBatch
 from dsdb.storage.errors import CorruptionError, DiskFullError, WriteStallError
@@ -141,6 +145,9 @@ class SnapshotReceiver:
         now = self._context.clock.now()
         if header.first_chunk == 0:
             if partial is not None:
+                if header.sender_replica == NO_REPLICA and now < partial.heard_at + self._context.config.snapshot_patience_s:
+                    # Several candidates would otherwise interrupt each other.
+                    raise TransportError(f"a Raft snapshot of range {range_id} is being received")
                 # Its sender has started again, or another store has become the sender.
                 self._drop(range_id)
             if len(self._in_progress) >= self._context.config.snapshot_receivers_max:
@@ -193,6 +200,8 @@ class SnapshotReceiver:
         for range_id in sorted(self._replicas):
             replica = self._replicas[range_id]
             if range_id == descriptor.range_id:
+                if header.sender_replica == NO_REPLICA:
+                    raise TransportError(f"range {range_id} has a replica here, which takes Raft snapshots only from a leader")
                 if replica.replica_id != header.to or replica.is_installing:
                     raise TransportError(f"range {range_id} has replica {replica.replica_id} here, not {header.to}, or it is busy")
             elif replica.descriptor.span.overlaps(descriptor.span) and (
@@ -277,8 +286,11 @@ class SnapshotReceiver:
             self._replicas[replica.range_id] = replica
         replica.incoming = incoming
         replica.learn_stores_of(header.descriptor)
-        replica.stores[header.sender_replica] = header.sender
-        replica.raft.step(InstallSnapshot(to=header.to, sender=header.sender_replica, term=header.term, snapshot=header.metadata))
+        if header.sender_replica == NO_REPLICA:
+            replica.raft.start_from(header.metadata)
+        else:
+            replica.stores[header.sender_replica] = header.sender
+            replica.raft.step(InstallSnapshot(to=header.to, sender=header.sender_replica, term=header.term, snapshot=header.metadata))
         self._loop.mark(replica.range_id)
         # Run this range's turn now, because only after it is known whether the core accepts the Raft snapshot.
         self._loop.turn_first(replica.range_id)

@@ -11,7 +11,7 @@ import msgspec
 import trio
 
 from dsdb.kv.ids import RangeId, StoreId
-from dsdb.raft.messages import ReplicaId, SnapshotMetadata
+from dsdb.raft.messages import NO_REPLICA, ReplicaId, SnapshotMetadata
 from dsdb.storage.errors import CorruptionError
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.context import StoreContext
@@ -23,7 +23,7 @@ from dsdb.store.replica.stored_state import (
 )
 from dsdb.store.snapshots.chunks import range_chunks
 from dsdb.store.snapshots.throttle import Throttle, rest_in_snapshot
-from dsdb.store.store_messages import SnapshotHeader, StoreFrame, Transport, TransportError
+from dsdb.store.store_messages import ReplicaNotice, SnapshotHeader, StoreFrame, Transport, TransportError
 
 log = logging.getLogger("dsdb.store")
 
@@ -46,15 +46,16 @@ class SnapshotSender:
         self._in_progress: set[tuple[RangeId, ReplicaId]] = set()
         self._missing_since: dict[tuple[RangeId, ReplicaId], float] = {}
         """Members whose store reported that it has no replica, and when it first did."""
-        self._wanted: list[tuple[RangeId, ReplicaId]] = []
+        self._wanted: dict[tuple[RangeId, ReplicaId], bool] = {}
+        """Members that get a Raft snapshot soon, and whether a candidate sends it."""
         self._waiter: Waiter[None] | None = None
 
-    def want(self, range_id: RangeId, to: ReplicaId) -> None:
+    def want(self, range_id: RangeId, to: ReplicaId, *, as_candidate: bool = False) -> None:
         """Send a Raft snapshot soon, unless one is already being sent."""
         key = (range_id, to)
-        if key in self._in_progress or key in self._wanted:
+        if key in self._in_progress:
             return
-        self._wanted.append(key)
+        self._wanted[key] = as_candidate
         if self._waiter is not None:
             self._waiter.settle(None)
             self._waiter = None
@@ -62,12 +63,13 @@ class SnapshotSender:
     def receive(self, frame: StoreFrame) -> None:
         """Handle the notices of missing replicas in a frame."""
         for notice in frame.missing:
-            self.note_missing(frame.sender, notice.range_id, notice.replica_id)
+            self._note_missing(frame.sender, notice)
 
-    def note_missing(self, sender: StoreId, range_id: RangeId, replica_id: ReplicaId) -> None:
+    def _note_missing(self, sender: StoreId, notice: ReplicaNotice) -> None:
         """Note a report that a member's store has no replica.  If this lasts, no split will create it, so send a Raft snapshot."""
+        range_id, replica_id = notice.range_id, notice.replica_id
         replica = self._replicas.get(range_id)
-        if replica is None or not replica.is_leader or replica.is_changing:
+        if replica is None or replica.is_changing or not _may_send(replica, as_candidate=notice.answers_vote):
             return
         member = replica.descriptor.replica(replica_id)
         if member is None or member.store_id != sender:
@@ -77,7 +79,7 @@ class SnapshotSender:
         config = self._context.config
         if now - since >= (config.split_patience_s if self._is_split_awaited(replica, replica_id) else config.snapshot_retry_s):
             del self._missing_since[range_id, replica_id]
-            self.want(range_id, replica_id)
+            self.want(range_id, replica_id, as_candidate=notice.answers_vote)
 
     def _is_split_awaited(self, replica: Replica, missing: ReplicaId) -> bool:
         """Return whether a missing replica will probably be created by a split that its store has yet to apply.
@@ -106,20 +108,20 @@ class SnapshotSender:
                 if not self._wanted:
                     self._waiter = Waiter()
                     await self._waiter.wait()
-                wanted, self._wanted = self._wanted, []
-                for range_id, to in wanted:
-                    self._context.tasks.start_job(nursery, "raft snapshots sent", self._send_wanted, range_id, to)
+                wanted, self._wanted = self._wanted, {}
+                for (range_id, to), as_candidate in wanted.items():
+                    self._context.tasks.start_job(nursery, "raft snapshots sent", self._send_wanted, range_id, to, as_candidate)
 
-    async def _send_wanted(self, range_id: RangeId, to: ReplicaId) -> None:
+    async def _send_wanted(self, range_id: RangeId, to: ReplicaId, as_candidate: bool) -> None:
         replica = self._replicas.get(range_id)
-        if replica is None or not replica.is_leader:
+        if replica is None:
             return
         try:
-            await self.send(replica, to)
+            await self.send(replica, to, as_candidate=as_candidate)
         except TransportError as error:
             log.info("range %d: no Raft snapshot to replica %d: %s", range_id, to, error)
 
-    async def send(self, replica: Replica, to: ReplicaId) -> None:
+    async def send(self, replica: Replica, to: ReplicaId, *, as_candidate: bool = False) -> None:
         """Send a Raft snapshot to a member, and report the result to the Raft core.  Raises TransportError."""
         key = (replica.range_id, to)
         store = replica.stores.get(to)
@@ -129,7 +131,10 @@ class SnapshotSender:
         is_done = False
         try:
             async with self._slots:
-                index = await self._stream(replica, to, store)
+                # Check after the wait for a slot, during which another replica may have become the leader.
+                if not _may_send(replica, as_candidate=as_candidate):
+                    raise TransportError(f"the leader of range {replica.range_id} has changed")
+                index = await self._stream(replica, to, store, as_candidate=as_candidate)
             is_done = True
             replica.snapshots_sent[to] = index
             replica.damaged_peers.pop(to, None)
@@ -142,7 +147,7 @@ class SnapshotSender:
             if not replica.is_destroyed:
                 self._loop.mark(replica.range_id)
 
-    async def _stream(self, replica: Replica, to: ReplicaId, store: StoreId) -> int:
+    async def _stream(self, replica: Replica, to: ReplicaId, store: StoreId, *, as_candidate: bool) -> int:
         """Send the engine's current state.  Return its log index.  Raises TransportError."""
         snapshot = self._context.engine.snapshot()
         try:
@@ -154,7 +159,7 @@ class SnapshotSender:
                 sender=self._context.store_id,
                 descriptor=state.descriptor,
                 to=to,
-                sender_replica=replica.replica_id,
+                sender_replica=NO_REPLICA if as_candidate else replica.replica_id,
                 term=replica.raft.term,
                 metadata=SnapshotMetadata(index=applied.index, term=applied.term, membership=state.membership),
                 floor=state.floor,
@@ -202,6 +207,14 @@ class SnapshotSender:
         for chunk in chunks:
             await self.throttle.wait_for(len(chunk))
             yield chunk
+
+
+def _may_send(replica: Replica, *, as_candidate: bool) -> bool:
+    """Return whether a replica leads; or, as a candidate, knows no leader and has whole data."""
+    if not as_candidate:
+        return replica.is_leader
+    is_whole = not (replica.is_installing or replica.is_destroyed or replica.is_halted) and replica.damage is None
+    return is_whole and replica.raft.leader == NO_REPLICA
 
 
 def _part_of(header: SnapshotHeader, first: int, part: Sequence[bytes], *, is_last: bool) -> SnapshotHeader:
