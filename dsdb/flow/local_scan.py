@@ -6,6 +6,7 @@
 Invariants:
 - A read returns all rows of the spans at one timestamp, with the transaction's buffered writes, or nothing.  In that case the caller runs
   the stage where the ranges are led (`gather`).
+- A replica is read only with a voucher of its own range.  One that has missed a split would pass the index of the new range at once.
 - The rows stay in memory until the query ends, so their size is limited.
 """
 
@@ -104,8 +105,10 @@ class VouchedSource:
         return self._store.holds_lease(range_id) or (any_replica and self._store.reads_past(range_id, ts))
 
     async def _ask(self, piece: Piece, ts: Timestamp, attempt: AttemptId | None) -> Reply:
-        span, met = piece.span, tuple(self._blocking_intents.pop(piece.range_id, ()))
-        return await self._router.send(span.start, lambda desc: VouchRequest(desc.range_id, span, ts, attempt, self._store_id, met))
+        """Ask the piece's own range: the answer is an index of its log.  Raises RangeKeyMismatch if another range has the keys now."""
+        met = tuple(self._blocking_intents.pop(piece.range_id, ()))
+        request = VouchRequest(piece.range_id, piece.span, ts, attempt, self._store_id, met)
+        return await self._router.send(piece.span.start, lambda _: request)
 
     def reads_past(self, range_id: RangeId, ts: Timestamp) -> bool:
         """Forward to the store."""

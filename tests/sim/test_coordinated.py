@@ -101,6 +101,11 @@ def test_a_range_elects_a_leader_although_a_voter_has_skipped_its_split() -> Non
 
 
 @pytest.mark.long
+def test_a_removed_replica_of_a_range_that_has_split_since_serves_no_scan() -> None:
+    Run(30059, 120.0, added=(RETIRING, SINGLE)).simulate(Counter())
+
+
+@pytest.mark.long
 def test_replicas_agree_in_the_end_after_a_snapshot_has_copied_a_changed_value() -> None:
     Run(24020, 120.0, clients=("bank", "bank", "auditors", "auditors"), elastic=True).simulate(Counter())
 

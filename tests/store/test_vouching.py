@@ -7,9 +7,13 @@ import trio
 from store_cluster import Cluster, simulate
 from txn_desk import LEFT, A, B, C, TxnDesk, X, on_two_ranges
 
-from dsdb.kv.errors import KvError, NotLeaseholder, Unavailable
-from dsdb.kv.ids import AttemptId
-from dsdb.kv.requests import ReadRequest, TransferLeaseRequest, VouchReply, VouchRequest
+from dsdb.env import SystemClock, TcpNetwork
+from dsdb.flow.local_scan import VouchedSource
+from dsdb.kv.errors import KvError, NotLeaseholder, RangeKeyMismatch, Unavailable
+from dsdb.kv.ids import AttemptId, RangeId
+from dsdb.kv.requests import ReadRequest, SplitRequest, TransferLeaseRequest, VouchReply, VouchRequest
+from dsdb.ranges import Router
+from dsdb.rpc import Peers
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent, IntentsFoundError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
@@ -161,3 +165,26 @@ def test_what_sends_an_evaluation_back_never_leaves_the_store(error: Exception) 
             assert isinstance(raised.value.detail, Unavailable)
 
     simulate(1, body)
+
+
+def test_a_replica_that_has_missed_a_split_is_not_read_with_the_index_of_the_right_side() -> None:
+    async def body(cluster: Cluster) -> None:
+        leader, reader = await three(cluster)
+        for _ in range(20):
+            await cluster.put(C, b"old")
+        await trio.sleep(1.0)
+        cluster.network.isolate(reader.identity.store_id, list(cluster.network.stores))
+        right = RangeId(100)
+        await leader.serve(SplitRequest(LEFT, C, right))
+        await cluster.put(C, b"new")
+        # The gateway has planned its scan before it heard of the split.
+        leader, clock = await cluster.wait_leaseholder(right), SystemClock()
+        peers = Peers(TcpNetwork(), clock, address_of=lambda _: None)
+        router = Router(node_id=leader.identity.node_id, local=leader, peers=peers, clock=clock)
+        router.cache.update(leader.range_status(right).descriptor, leader.identity.store_id)
+        source = VouchedSource(reader, router, reader.identity.store_id)
+        with pytest.raises(KvError) as raised:
+            await source.scan_snapshot(LEFT, Span(C, C + b"\x00"), cluster.oracle.issue())
+        assert isinstance(raised.value.detail, RangeKeyMismatch)
+
+    simulate(3, body)
