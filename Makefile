@@ -139,6 +139,7 @@ sim-many: $(STAMP)
 	$(BIN)/python -m tests.sim.protocol_sim --search $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED)) --elastic --ingests
 	$(BIN)/python -m tests.sim.protocol_sim --search $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED)) --add retiring
 	$(BIN)/python -m tests.sim.protocol_sim --search $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED)) --add retiring,single
+	$(BIN)/python -m tests.sim.protocol_sim --search $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED)) --add lag
 	$(BIN)/python -m tests.sim.node_sim --search $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED))
 
 # make model [HISTORIES=12000 | MINUTES=5] [RULES=each]: see tests/model/README.md

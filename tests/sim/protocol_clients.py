@@ -114,6 +114,8 @@ class Clients:
         self.is_over = False
         self.flushes = False
         """Whether transactions flush their writes, and so need more time."""
+        self.lagging: int | None = None
+        """A host whose scans begin with the descriptors of its own replicas."""
         self.is_narrow = False
         """Whether to prefer transactions in one range, because ranges are being split."""
         self.is_undoing = False
@@ -228,7 +230,15 @@ class Clients:
         router = txn._sender.router
         node = self._hosts[router.node_id - 1].node
         self._scans += 1
-        if node is not None and node.router is router and self._scans % 2:
+        if node is not None and node.router is router and router.node_id == self.lagging:
+            self._events["scans near, planned with old descriptors"] += 1
+            # It begins at a key at which the range may have been split.
+            span = Span(LIST_KEYS[letter], span.end)
+            router.cache.clear()
+            for desc in sorted(node.store.descriptors(), key=lambda desc: desc.generation):
+                router.cache.update(desc)
+            found = await scan_near(txn, node, span)
+        elif node is not None and node.router is router and self._scans % 2:
             self._events["scans near"] += 1
             found = await scan_near(txn, node, span)
         else:

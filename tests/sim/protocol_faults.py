@@ -16,6 +16,7 @@
 | slow disk | syncs take up to 0.5 s |
 | transfer, storm, oracle | a lease moves; leases move many times while messages are slow; the lease of the system range moves |
 | split, splits | a range is split; ranges are split while messages and syncs are slow |
+| lag | the replicas of a host stand still while it serves clients, and their ranges split or merge; only with `--add lag` |
 
 `protocol_aims` and `change_faults` have faults that strike at one step of a transaction.  `protocol_members` has faults of Raft snapshots,
 membership and damaged replicas.  These need a fourth host, and only runs with `--elastic` draw them.
@@ -198,6 +199,7 @@ class Faults:
             "oracle": self._move_oracle,
             "split": self._split,
             "splits": self._split_often,
+            "lag": self._lag,
         }
         self._strike |= Aims(simulation, self._crash).faults
         self._strike |= simulation.change_faults.faults(self._crash, self._storm)
@@ -469,6 +471,22 @@ class Faults:
         right = self._simulation.next_range_id()
         if right is not None:
             await self._ask(gateway, key, lambda desc: SplitRequest(desc.range_id, key, right), "split")
+
+    async def _lag(self, host: "Host") -> None:
+        """Keep Raft messages from a host while ranges change.  Then another host may die, so that the quorum needs this one."""
+        await self._heal()
+        chance, others = self._chance, self._others(host)
+        self._network.lagging = self._simulation.clients.lagging = host.node_id
+        for _ in range(chance.randint(2, 8)):
+            self._simulation.clients.burst(0.5)
+            await trio.sleep(chance.choice((0.05, 0.5, 2.0)))
+            if chance.random() < 0.5:
+                await self._split(host, LIST_KEYS[:RANGES])
+            else:
+                await self._strike[chance.choice(("transfer", MERGE))](chance.choice(others))
+        self._network.lagging = self._simulation.clients.lagging = None
+        if chance.random() < 0.3:
+            await self._crash(others[0])
 
     def _write_pairs(self) -> None:
         """Let every node write pairs of keys that a split may separate."""

@@ -14,7 +14,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from dsdb.kv.requests import ReadReply, VouchReply
+from dsdb.flow.local_scan import VouchedSource
+from dsdb.kv.requests import ReadReply, VouchReply, VouchRequest
 from dsdb.raft.node import RaftNode
 from dsdb.sql.errors import SqlError
 from dsdb.storage.columnar.rows import DeltaRows, FoldedRows
@@ -140,6 +141,16 @@ def replicas_do_not_wait_for_what_was_vouched_for(patch: pytest.MonkeyPatch) -> 
     patch.setattr(follower_reads, "VouchReply", lambda _, *rest: VouchReply(0, *rest))
 
 
+def vouchers_come_from_any_range(patch: pytest.MonkeyPatch) -> None:
+    """A follower that has missed a split reads with the index that the new range vouched for (rule 34)."""
+
+    async def ask(self: VouchedSource, piece: Any, ts: Timestamp, attempt: Any) -> Any:
+        span, met = piece.span, tuple(self._blocking_intents.pop(piece.range_id, ()))
+        return await self._router.send(span.start, lambda desc: VouchRequest(desc.range_id, span, ts, attempt, self._store_id, met))
+
+    patch.setattr(VouchedSource, "_ask", ask)
+
+
 @dataclass(frozen=True)
 class Mutant:
     plant: Callable[[pytest.MonkeyPatch], None]
@@ -166,6 +177,7 @@ MUTANTS = (
     Mutant(followers_read_past_intents, ("orphan", "gateway"), ("bank",) * 2 + ("auditors",) * 4),
     Mutant(spans_are_vouched_for_and_not_noted, ("delays",)),
     Mutant(replicas_do_not_wait_for_what_was_vouched_for, ("delays",)),
+    Mutant(vouchers_come_from_any_range, ("lag",)),
     Mutant(node_mutants.late_intents_become_versions, ("late",)),
     Mutant(node_mutants.stage_asks_c_against_the_low_water, ("storm",), ("lists", "bank")),
     Mutant(node_mutants.oracle_starts_at_its_clock, ("clock", "oracle", "crash")),

@@ -18,6 +18,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 from typing import Any, Protocol
 
+import msgspec
 import outcome
 import trio
 
@@ -110,6 +111,8 @@ class Network:
         self._calls: dict[_Call, None] = {}
         self.loss = 0.0
         """Share of the frames and calls that are lost."""
+        self.lagging: int | None = None
+        """A node that gets no Raft messages, but everything else."""
         self.lateness = 0.0
         """Share of the calls that the caller counts as lost, but that arrive later."""
         self.keeps_back: Callable[[Any], bool] | None = None
@@ -147,6 +150,7 @@ class Network:
         self._slow.clear()
         self._given_up.clear()
         self.loss = self.lateness = self.snapshot_trouble = 0.0
+        self.lagging = None
         held, self._held = self._held, {}
         for calls in held.values():
             if is_patient or self._chance.random() < 0.5:
@@ -234,6 +238,8 @@ class Network:
         if target is None or (self.loss and self._chance.random() < self.loss):
             self._events["network: frame lost"] += 1
             return
+        if to == self.lagging:
+            frame = msgspec.structs.replace(frame, messages=())
         self._transmit(source, target, lambda: target.receive(frame))
 
     def is_connected(self, source: Process, node_id: NodeId) -> bool:
