@@ -265,7 +265,7 @@ class Coordinator:
                     for number, target in enumerate(move.add)
                 )
                 request = ChangeReplicasRequest(desc.range_id, desc.generation, add=added, remove=move.remove)
-                # Only a change that has begun gets more time (`_completes_later`): other ranges wait for the stores of this move.
+                # Give up soon, because the move keeps its stores from other moves.  `_completes_later` waits for one that has begun.
                 await self._router.send(desc.start_key, lambda _: request)
             case TransferLease():
                 transfer = TransferLeaseRequest(desc.range_id, move.to)

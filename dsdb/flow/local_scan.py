@@ -6,7 +6,7 @@
 Invariants:
 - A read returns all rows of the spans at one timestamp, with the transaction's buffered writes, or nothing.  In that case the caller runs
   the stage where the ranges are led (`gather`).
-- A replica is read only with a voucher of its own range.  One that has missed a split would pass the index of the new range at once.
+- A voucher comes from the range of the replica that is read, because log indexes of different ranges cannot be compared.
 - The rows stay in memory until the query ends, so their size is limited.
 """
 

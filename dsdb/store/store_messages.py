@@ -141,7 +141,7 @@ class SnapshotHeader(msgspec.Struct, frozen=True, array_like=True, kw_only=True)
     sender_replica: ReplicaId
     """The leader; NO_REPLICA if a candidate sends it to a missing replica."""
     term: int
-    """The leader's term."""
+    """The leader's term.  The receiver ignores that of a candidate."""
     metadata: SnapshotMetadata
     floor: Timestamp
     threshold: Timestamp

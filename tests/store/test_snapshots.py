@@ -1,7 +1,8 @@
 """Sending Raft snapshots: in parts, resumed after errors, throttled and checked.  An abandoned one leaves no data."""
 
-from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
+from functools import partial
 
 import msgspec
 import pytest
@@ -314,6 +315,15 @@ def test_a_right_side_whose_split_will_never_come_is_sent_at_last() -> None:
     simulate(3, body, config=StoreConfig(log_bytes_max=256 << 10))
 
 
+async def break_once(send: Callable[..., Awaitable[None]], parts: list[int], to: StoreId, header: SnapshotHeader, chunks: Chunks) -> None:
+    """Fail the first later part of a Raft snapshot of range 100.  parts: gets the first chunk of each later part."""
+    if header.descriptor.range_id == 100 and header.first_chunk:
+        parts.append(header.first_chunk)
+        if len(parts) == 1:
+            raise TransportError("the connection broke")
+    await send(to, header, chunks)
+
+
 @pytest.mark.parametrize("count", [3, 5])
 def test_a_store_that_missed_a_split_completes_the_quorum_of_the_right_side(count: int) -> None:
     async def body(cluster: Cluster) -> None:
@@ -327,8 +337,14 @@ def test_a_store_that_missed_a_split_completes_the_quorum_of_the_right_side(coun
             await cluster.put(key(number), bytes(64 << 10))
         for number in range(count // 2):
             cluster.kill(StoreId(1 + number))
+        parts: list[int] = []
+        for wire in cluster.wires.values():
+            wire.send_snapshot = partial(break_once, wire.send_snapshot, parts)
         await cluster.restart(StoreId(count))
+        began = trio.current_time()
         await cluster.eventually(lambda: cluster.store(count).range_status(RangeId(100)) is not None, timeout_s=30.0)
+        assert parts[:2] == [parts[0]] * 2, "the part is sent again"
+        assert trio.current_time() - began < 14.0, "the candidate does not start anew"
         await cluster.put(key(301), b"with its vote")
         assert await cluster.get(key(300)) == b"after the split"
 

@@ -1,4 +1,4 @@
-"""Receive Raft snapshots: how a replica that lacks the log gets a whole range, copied from an engine snapshot of the leaseholder.
+"""Receive Raft snapshots: how a replica that lacks the log gets a whole range, copied from an engine snapshot of another replica.
 
     sender                                  receiver
       │ header, chunks of a part ────────────▶ │ stages the chunks in META as they arrive

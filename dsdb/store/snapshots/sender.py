@@ -197,7 +197,8 @@ class SnapshotSender:
                     await self._transport.send_snapshot(store, header, stream)
                 return
             except TransportError as error:
-                if header.first_chunk == 0 or attempt == PART_ATTEMPTS - 1 or not replica.is_leader:
+                may_send = _may_send(replica, as_candidate=header.sender_replica == NO_REPLICA)
+                if header.first_chunk == 0 or attempt == PART_ATTEMPTS - 1 or not may_send:
                     raise
                 log.info("range %d: sending the chunks from %d on again: %s", replica.range_id, header.first_chunk, error)
                 self.parts_repeated += 1
@@ -210,7 +211,7 @@ class SnapshotSender:
 
 
 def _may_send(replica: Replica, *, as_candidate: bool) -> bool:
-    """Return whether a replica leads; or, as a candidate, knows no leader and has whole data."""
+    """Return whether a replica may send a Raft snapshot.  A candidate may if it knows no leader and its data is complete and undamaged."""
     if not as_candidate:
         return replica.is_leader
     is_whole = not (replica.is_installing or replica.is_destroyed or replica.is_halted) and replica.damage is None
