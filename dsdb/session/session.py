@@ -217,6 +217,10 @@ class Session:
         """Return a description of the session.  now_us: the wall clock."""
         now, is_running = self._now(), bool(self.running_id)
         since = self._began if is_running else self._idle_since
+        began_us = now_us - int((now - self._began) * 1_000_000)
+        if self.state.transaction is not None:
+            # The two clocks are read at different moments, which must not put a statement before its transaction.
+            began_us = max(began_us, self.state.transaction.now)
         return SessionInfo(
             node_id=node_id,
             session_id=self.session_id,
@@ -228,7 +232,7 @@ class Session:
             since_us=now_us - int((now - since) * 1_000_000),
             statement=without_passwords(self._statement),
             host=self.state.host,
-            statement_began_us=now_us - int((now - self._began) * 1_000_000) if self._statement else None,
+            statement_began_us=began_us if self._statement else None,
         )
 
     def describe(self, node_id: int, now_us: int) -> OpenTransactionInfo | None:

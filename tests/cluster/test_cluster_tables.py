@@ -12,6 +12,7 @@ import pytest
 import dsdb
 from dsdb.cli.processes import ProcessCluster
 from dsdb.driver.connection import Connection
+from dsdb.session.session import Session
 from tests.cluster.cut_cluster import SLEEP, wait_until
 
 
@@ -66,18 +67,28 @@ def test_lock_waits_name_waiter_and_holder(tmp_path: Path) -> None:
         second.execute("BEGIN")
         with ThreadPoolExecutor(1) as pool:
             waiting = pool.submit(rows, second, take)
-            wait_until(lambda: rows(looker, "SELECT waiters FROM system.locks") == [(1,)])
-            activity = """
-                SELECT w.wait_event_type, h.wait_event_type, h.xact_start <= h.query_start, h.client_addr, pg_blocking_pids(h.pid)
-                FROM pg_stat_activity w JOIN pg_stat_activity h ON h.pid = ANY (pg_blocking_pids(w.pid))"""
-            assert rows(looker, activity) == [("Lock", "Client", True, "127.0.0.1", [])]
-            held = "SELECT granted, state FROM pg_locks JOIN pg_stat_activity USING (pid) WHERE relation = 't'::regclass ORDER BY 1"
-            assert rows(looker, held) == [(False, "active"), (True, "idle in transaction")]
-            first.execute("COMMIT")
+            try:
+                wait_until(lambda: rows(looker, "SELECT waiters FROM system.locks") == [(1,)])
+                activity = """
+                    SELECT w.wait_event_type, h.wait_event_type, h.xact_start <= h.query_start, h.client_addr, pg_blocking_pids(h.pid)
+                    FROM pg_stat_activity w JOIN pg_stat_activity h ON h.pid = ANY (pg_blocking_pids(w.pid))"""
+                assert rows(looker, activity) == [("Lock", "Client", True, "127.0.0.1", [])]
+                held = "SELECT granted, state FROM pg_locks JOIN pg_stat_activity USING (pid) WHERE relation = 't'::regclass ORDER BY 1"
+                assert rows(looker, held) == [(False, "active"), (True, "idle in transaction")]
+            finally:
+                first.execute("COMMIT")  # or the pool would wait for ever
             assert waiting.result(timeout=10) == [("x", 42)]
         wait_until(lambda: rows(looker, blocked) == [("t", "(x, 42)", 0, 1, True, 2, "idle", take)])
         second.execute("ROLLBACK")
         wait_until(lambda: rows(looker, "SELECT * FROM system.locks") == [])
+
+
+def test_a_statement_never_begins_before_its_transaction(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    info = Session.info
+    monkeypatch.setattr(Session, "info", lambda self, node_id, now_us: info(self, node_id, now_us - 60_000_000))  # an old wall time
+    with dsdb.connect(tmp_path / "store", autocommit=True) as connection:
+        connection.execute("BEGIN")
+        assert rows(connection, "SELECT xact_start <= query_start FROM pg_stat_activity WHERE pid = pg_backend_pid()") == [(True,)]
 
 
 @pytest.mark.long
