@@ -371,6 +371,16 @@ class RaftNode(Election):
             self._elapsed = max(self._elapsed, self.config.election_ticks)
         self._is_supported = supported and self.followed != NO_REPLICA and self.followed != self.replica
 
+    def forget_leader(self) -> None:
+        """Forget the followed leader, whose store has restarted.  No promise protects it until this replica acknowledges it again.
+
+        Call this only when no lease can count an earlier acknowledgement: at the start of a new period of support.
+        """
+        if self.role is not Role.LEADER:
+            self._unfollow()
+            self.leader = NO_REPLICA
+            self._is_role_dirty = True
+
     def set_votes_barred(self, barred: bool) -> None:
         """Forbid this replica to vote and campaign, except in a transfer.  A store does so after a start, for as long as a promise from
         before the start may hold."""

@@ -11,7 +11,7 @@ The classes of the core, each a subclass of the next:
 Invariants:
 - Every change of term or vote marks the hard state for writing, and invalidates earlier durability marks (`RaftLog.generation`).
 - `followed` survives a change of term.  It changes only when this replica acknowledges another leader, or learns that the followed leader
-  no longer leads.
+  no longer leads, or that its store has restarted.
 """
 
 import random

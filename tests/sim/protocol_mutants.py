@@ -57,7 +57,14 @@ def promises_are_forgotten_at_a_start(patch: pytest.MonkeyPatch) -> None:
 
 def earlier_lives_are_heard(patch: pytest.MonkeyPatch) -> None:
     """A late message of a dead process releases followers from their promise to the restarted process."""
-    patch.setattr(ticker, "OLD_INCARNATIONS_MAX", 0)
+    on_request = ticker.Ticker._on_request
+
+    def ending_the_promise(self, store, request, now) -> None:
+        if self._context.liveness.is_other_run(store, request):
+            self._context.liveness._promises.pop(store, None)
+        on_request(self, store, request, now)
+
+    patch.setattr(ticker.Ticker, "_on_request", ending_the_promise)
 
 
 def removed_records_leave_no_tombstone(patch: pytest.MonkeyPatch) -> None:

@@ -101,6 +101,11 @@ def test_a_range_elects_a_leader_although_a_voter_has_skipped_its_split() -> Non
 
 
 @pytest.mark.long
+def test_a_store_is_supported_although_a_frame_of_an_unknown_earlier_run_arrives() -> None:
+    Run(38052, 120.0, added=(RETIRING,)).simulate(Counter())
+
+
+@pytest.mark.long
 def test_a_removed_replica_of_a_range_that_has_split_since_serves_no_scan() -> None:
     Run(30059, 120.0, added=(RETIRING, SINGLE)).simulate(Counter())
 

@@ -15,7 +15,7 @@ from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import Family
 from dsdb.storage.errors import DiskFullError, WriteStallError
 from dsdb.storage.keys import point_span
-from dsdb.store import Store, StoreConfig, StoreFrame
+from dsdb.store import Store, StoreConfig
 
 TABLES = RangeId(2)
 KEYS = [b"\x10key%d" % number for number in range(6)]
@@ -233,30 +233,3 @@ async def propose_in_vain(cluster: Cluster, store: Store, key: bytes) -> None:
     with pytest.raises(KvError) as caught:
         await store.serve(CommitRequest(TABLES, cluster.new_attempt(), cluster.oracle.issue(), None, (Write(key, b"lost"),)))
     assert isinstance(caught.value.detail, AmbiguousResult)
-
-
-def test_a_frame_of_an_earlier_life_that_comes_late_sets_nobody_free() -> None:
-    """A late message of the dead process must not end the promise to the restarted one, whose leases depend on it."""
-
-    async def body(cluster: Cluster) -> None:
-        await cluster.replicate(TABLES, [2, 3])
-        holder = await cluster.wait_leaseholder(TABLES)
-        first = StoreId(1)
-        assert holder.identity.store_id == first
-        late = StoreFrame(sender=first, request=holder._context.liveness.request(holder._context.clock.now()))
-        await trio.sleep(1)
-        cluster.kill(first)
-        await cluster.wait_leaseholder(TABLES, but=first)
-        await cluster.restart(first)
-        with trio.fail_after(20):
-            while not cluster.store(1).holds_lease(TABLES):
-                other = await cluster.wait_leaseholder(TABLES)
-                await other.serve(TransferLeaseRequest(TABLES, first))
-                await trio.sleep(0.5)
-        await trio.sleep(1)
-        for number in (2, 3):
-            store = cluster.store(number)
-            store.receive(late)
-            assert store._replicas[TABLES].raft.status().is_supported, f"store {number} may vote against a leaseholder"
-
-    simulate(3, body)

@@ -13,6 +13,7 @@ Invariants:
 - A promise can only be extended.  Nothing but time ends it.
 - A store forgets its promises at a restart.  So it does not vote until the longest of them must have ended (`is_barred`).
 - A grant counts only for a request of the store's current run.
+- A period of support belongs to one run.  Runs have no order and frames may be late, so another run waits until the promise has ended.
 - A store that announces a pause does not count it as support.  It may only find its leases intact afterwards.
 
 Sans-I/O: the time is an argument; the caller sends and receives the frames.
@@ -55,6 +56,8 @@ class Liveness:
         """Store → end of our promise to it, on our clock; removed by `lapsed`."""
         self._periods: dict[StoreId, int] = {}
         """Store → period of our current or last promise to it."""
+        self._incarnations: dict[StoreId, int] = {}
+        """Store → the run that got that promise."""
         self._round_trips: dict[StoreId, deque[float]] = {}
         """Store → the seconds that its last grants and their requests were on their way."""
 
@@ -98,11 +101,16 @@ class Liveness:
 
     # ---- Support that this store gives ----
 
+    def is_other_run(self, sender: StoreId, request: SupportRequest) -> bool:
+        """Return whether our current or last promise to a store went to another run, earlier or later, than the one that asks."""
+        return self._incarnations.get(sender, request.incarnation) != request.incarnation
+
     def take_request(self, sender: StoreId, request: SupportRequest, now: float, new_period: int) -> tuple[SupportGrant, bool]:
         """Promise the requested support.  Return the grant, and whether it begins a new period, which gets the name `new_period`."""
         is_new = sender not in self._promises
         if is_new:
             self._periods[sender] = new_period
+            self._incarnations[sender] = request.incarnation
         duration_s = min(request.duration_s, self._duration_s)
         until = now + duration_s + (PAUSE_S if request.will_pause else 0.0)
         self._promises[sender] = max(self._promises.get(sender, until), until)

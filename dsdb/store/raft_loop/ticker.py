@@ -3,7 +3,7 @@
 Invariants:
 - A quiet group costs nothing.  It is not ticked or visited until a message, a request or the end of a promise wakes it.
 - A replica neither campaigns nor votes while this store supports its leader's store.  Its core is told every change of that support.
-- A delayed frame from an earlier run of a store does not end our support for its current run.
+- When we begin to support another run of a store, our replicas forget their leaders on it until they acknowledge them again.
 - Support is requested only from stores that hold replicas of groups led here.
 - When a store falls silent or returns, only the replicas concerned are visited (`replicas_by_leader`).
 - When very many replicas must act at once, because their leader's store is lost or back, they are woken a few at a time and not ticked
@@ -15,7 +15,6 @@ import heapq
 import logging
 import math
 from bisect import bisect_right
-from collections import deque
 from collections.abc import Callable, Sequence
 
 from dsdb.kv.descriptor import RangeDescriptor
@@ -29,7 +28,7 @@ from dsdb.store.leases.liveness import PAUSE_S
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.raft_loop.replicas_by_leader import ReplicasByLeader
 from dsdb.store.replica.replica import Replica
-from dsdb.store.store_messages import ReplicaNotice, StoreFrame
+from dsdb.store.store_messages import ReplicaNotice, StoreFrame, SupportRequest
 
 log = logging.getLogger("dsdb.store")
 
@@ -59,8 +58,6 @@ BUSY_LATE_S = 0.02
 """A tick that is this late shows that the store is not idle, even if its groups are quiet."""
 BUSY_S = 3.0
 """Time after such a tick, an announced pause, or the waking of a group, until the store counts as idle."""
-OLD_INCARNATIONS_MAX = 16
-"""Earlier runs remembered per store.  No frames of still older runs can arrive."""
 PERIOD_BITS = 62
 """Size of the random numbers that name periods of support, so that none is drawn twice."""
 
@@ -91,10 +88,6 @@ class Ticker:
         """Those of `_peers` whose support for this store had ended at the last check."""
         self._pause_ends = 0.0
         """Until then missing support is due to our own announced pause, and our groups do not step down for it."""
-        self._incarnations: dict[StoreId, int] = {}
-        """Store → incarnation in its last support request."""
-        self._old_incarnations: dict[StoreId, deque[int]] = {}
-        """Store → its earlier incarnations, newest last."""
         self._scheduled_wakes: list[tuple[float, RangeId]] = []
         """When resting replicas are woken: a heap.  An entry counts only if it matches the replica's `wake_at`."""
         self._urgent_wakes: list[tuple[float, RangeId]] = []
@@ -465,30 +458,30 @@ class Ticker:
             is_new = context.liveness.take_grant(frame.sender, frame.grant)
             if is_new or was_over:
                 self._on_support(frame.sender, now, is_new=is_new)
-        if frame.request is None:
+        if frame.request is not None:
+            self._on_request(frame.sender, frame.request, now)
+
+    def _on_request(self, store: StoreId, request: SupportRequest, now: float) -> None:
+        """Grant support, unless a promise to another run of the store still stands."""
+        liveness = self._context.liveness
+        is_other_run = liveness.is_other_run(store, request)
+        if is_other_run and liveness.promises(store):
+            # Either run may be the current one, whose leases rest on the promise.  The current one will ask again.
             return
-        incarnation = frame.request.incarnation
-        old_incarnations = self._old_incarnations.setdefault(frame.sender, deque(maxlen=OLD_INCARNATIONS_MAX))
-        if incarnation in old_incarnations:
-            # A delayed frame of an earlier run must not end our promise to the current one, on which its leases rest.
-            return
-        before = self._incarnations.get(frame.sender, incarnation)
-        is_same_run = before == incarnation
-        if not is_same_run:
-            old_incarnations.append(before)
-        self._incarnations[frame.sender] = incarnation
-        period = context.chance.getrandbits(PERIOD_BITS)
-        grant, is_new = context.liveness.take_request(frame.sender, frame.request, now, period)
-        if frame.request.may_wait and is_same_run and not is_new and frame.sender in self._peers:
+        grant, is_new = liveness.take_request(store, request, now, self._context.chance.getrandbits(PERIOD_BITS))
+        if request.may_wait and not is_new and store in self._peers:
             # Our next request to it is due soon.  So a busy pair of stores exchanges two frames per interval, not four.
-            self._loop.outbox.grant_later(frame.sender, grant)
+            self._loop.outbox.grant_later(store, grant)
         else:
-            self._loop.outbox.grant(frame.sender, grant)
-        if not is_same_run:
-            # Its leases ended with its earlier run, and our replicas have acknowledged no leader of the new run.
-            self._on_promise_ended(frame.sender, now)
+            self._loop.outbox.grant(store, grant)
+        if is_other_run:
+            # A leader of this run asks for new acknowledgements when it gets the grant.  The others ended with their run.
+            followers = self._followers(store)
+            for replica in followers:
+                replica.raft.forget_leader()
+            self._schedule_wakes(followers, now, least_s=self._context.config.campaign_jitter_s)
         elif is_new:
-            for replica in self._followers(frame.sender):
+            for replica in self._followers(store):
                 replica.raft.set_leader_supported(True)
                 self._cancel_wake(replica)
 
