@@ -32,13 +32,16 @@ $(VENV)/.installed-docs: $(STAMP)
 	$(BIN)/python -m pip install --quiet --editable '.[docs]'
 	touch $@
 
+# A test that hangs prints the stacks of its threads after so many seconds, and fails.
+TIME_LIMIT = -o faulthandler_exit_on_timeout=true -o faulthandler_timeout=$(1)
+
 # make test [WORKERS=3]: a third worker uses the time in which tests wait for clusters
 test: $(STAMP) $(VENV)/.installed-clients
-	$(BIN)/python -m pytest --numprocesses $(or $(WORKERS),3) -m "not long"
+	$(BIN)/python -m pytest --numprocesses $(or $(WORKERS),3) $(call TIME_LIMIT,300) -m "not long"
 
 # make test-long [WORKERS=3]: the tests that make test leaves out
 test-long: $(STAMP) $(VENV)/.installed-clients
-	$(BIN)/python -m pytest --numprocesses $(or $(WORKERS),3) -m long
+	$(BIN)/python -m pytest --numprocesses $(or $(WORKERS),3) $(call TIME_LIMIT,1800) -m long
 
 lint: $(STAMP)
 	$(BIN)/ruff check .
