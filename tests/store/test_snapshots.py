@@ -324,19 +324,27 @@ async def break_once(send: Callable[..., Awaitable[None]], parts: list[int], to:
     await send(to, header, chunks)
 
 
+SHORT_LOGS = msgspec.structs.replace(SMALL, log_bytes_max=256 << 10, snapshot_bytes_per_s=64 << 20)
+
+
+async def split_without_the_last_store(cluster: Cluster, count: int) -> None:
+    """Split off range 100 while the last store is down, and truncate the log.  Then kill so many stores that the quorum needs that one."""
+    await fill(cluster)
+    for range_id in (SYSTEM_RANGE, TABLES):
+        await cluster.replicate(range_id, list(range(2, count + 1)))
+    cluster.kill(StoreId(count))
+    await cluster.call(lambda range_id: SplitRequest(range_id, key(200), RangeId(100)), key(200))
+    await cluster.put(key(300), b"after the split")
+    for number in range(40):
+        await cluster.put(key(number), bytes(64 << 10))
+    for number in range(count // 2):
+        cluster.kill(StoreId(1 + number))
+
+
 @pytest.mark.parametrize("count", [3, 5])
 def test_a_store_that_missed_a_split_completes_the_quorum_of_the_right_side(count: int) -> None:
     async def body(cluster: Cluster) -> None:
-        await fill(cluster)
-        for range_id in (SYSTEM_RANGE, TABLES):
-            await cluster.replicate(range_id, list(range(2, count + 1)))
-        cluster.kill(StoreId(count))
-        await cluster.call(lambda range_id: SplitRequest(range_id, key(200), RangeId(100)), key(200))
-        await cluster.put(key(300), b"after the split")
-        for number in range(40):
-            await cluster.put(key(number), bytes(64 << 10))
-        for number in range(count // 2):
-            cluster.kill(StoreId(1 + number))
+        await split_without_the_last_store(cluster, count)
         parts: list[int] = []
         for wire in cluster.wires.values():
             wire.send_snapshot = partial(break_once, wire.send_snapshot, parts)
@@ -348,7 +356,33 @@ def test_a_store_that_missed_a_split_completes_the_quorum_of_the_right_side(coun
         await cluster.put(key(301), b"with its vote")
         assert await cluster.get(key(300)) == b"after the split"
 
-    simulate(count, body, config=msgspec.structs.replace(SMALL, log_bytes_max=256 << 10, snapshot_bytes_per_s=64 << 20))
+    simulate(count, body, config=SHORT_LOGS)
+
+
+def test_a_candidate_does_not_interrupt_the_raft_snapshot_of_another_one() -> None:
+    async def body(cluster: Cluster) -> None:
+        await split_without_the_last_store(cluster, 3)
+        wire, refusals = cluster.wires[StoreId(2)], []
+        send = wire.send_snapshot
+
+        async def no_chunks() -> Chunks:
+            return
+            yield
+
+        async def after_a_rival(to: StoreId, header: SnapshotHeader, chunks: Chunks) -> None:
+            if header.descriptor.range_id == 100 and header.first_chunk:
+                try:
+                    await send(to, msgspec.structs.replace(header, snapshot_id=header.snapshot_id + 1, first_chunk=0), no_chunks())
+                except TransportError as error:
+                    refusals.append(str(error))
+            await send(to, header, chunks)
+
+        wire.send_snapshot = after_a_rival
+        await cluster.restart(StoreId(3))
+        await cluster.eventually(lambda: cluster.store(3).range_status(RangeId(100)) is not None, timeout_s=30.0)
+        assert set(refusals) == {"a Raft snapshot of range 100 is being received"}
+
+    simulate(3, body, config=SHORT_LOGS)
 
 
 def test_a_leader_that_was_deposed_while_it_waited_to_send_sends_nothing() -> None:
