@@ -30,6 +30,8 @@ MARKS_MAX = 400
 READ_AGAIN_MAX = 60
 """Number of reads to repeat on every host at the end."""
 STATEMENT_S = 15.0
+CHANGES_S = 2 * STATEMENT_S
+"""`changes()` reads in steps, each with its own deadline.  One step may wait through an outage, and the next may meet another."""
 READS = ("SELECT id FROM sets", "SELECT n FROM counters WHERE id = 2", "SELECT n FROM counters WHERE id = 1")
 # Do not scan all of `counters`: other clients keep lists between its keys, which are not rows.
 MONEY_READ = "SELECT id, balance FROM accounts"
@@ -82,7 +84,8 @@ class PastClients:
         # Prefer recent marks, which only some replicas have resolved.
         mark = self._marks[-min(len(self._marks), int(self._chance.expovariate(0.4)) + 1)]
         text = self._chance.choice((*self._reads, self._changes_until(mark)))
-        rows = await self._on_some_host(lambda node: read_past(node, text, mark.ts), STATEMENT_S, text)
+        limit_s = CHANGES_S if text.startswith(CHANGES) else STATEMENT_S
+        rows = await self._on_some_host(lambda node: read_past(node, text, mark.ts), limit_s, text)
         self._check(mark, text, rows)
         return "reads of the past"
 

@@ -66,7 +66,7 @@ def test_seeds_whose_writers_wait_for_flushed_transactions(seed: int) -> None:
 
 
 @pytest.mark.long
-def test_an_insert_ends_although_its_sequence_and_its_write_meet_two_outages() -> None:
+def test_a_statement_ends_although_two_of_its_steps_meet_outages() -> None:
     simulate(25002, 20)
 
 
