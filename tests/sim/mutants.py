@@ -143,6 +143,9 @@ def main() -> None:
     parser.add_argument("--first", type=int, default=1, metavar="SEED", help="first seed of the simulators of nodes and of the protocol")
     parser.add_argument("--table", type=Path, metavar="FILE", help="also append the rows to this file; skip faults that it has")
     options = parser.parse_args()
+    names = [fault.name for fault in planted(options.first)]
+    if unknown := [part for part in options.names if not any(part in name for name in names)]:
+        parser.error(f"no planted fault has {unknown[0]!r} in its name")
     logging.disable(logging.CRITICAL)
     table: Path | None = options.table
     done = table.read_text() if table is not None and table.exists() else ""
