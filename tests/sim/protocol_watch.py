@@ -3,6 +3,7 @@
 Invariants:
 - The oracle's timestamps increase, whichever node issues them.  All nodes share one process, so calls happen in the order of real time.
 - When a lease begins, no other replica of the range holds one.
+- Each voter that counts for a lease would refuse to elect another leader, whether or not anybody campaigns.
 - During a change of replicas, a range never has fewer voters than both before and after it.
 - No Raft core finds a broken promise of a peer or its disk.
 - A replica with work to do gets ticks, or is scheduled for them.
@@ -15,6 +16,7 @@ from typing import Any
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor, ReplicaKind
 from dsdb.kv.ids import RangeId
 from dsdb.oracle import Issuer
+from dsdb.raft.messages import ReplicaId
 from dsdb.store.concurrency.latches import Latches
 from dsdb.store.maintenance.replica_repair import ReplicaRepair
 from dsdb.store.raft_loop.loop import RaftLoop
@@ -84,6 +86,20 @@ def _is_forgotten(store: Store, replica: Replica) -> bool:
     return not is_quiet(replica, replica.context.liveness.promises)
 
 
+def _counted_voters(leader: Replica) -> list[ReplicaId]:
+    """Return the other voters that count for a replica's lease now; none if it has no lease."""
+    context, raft = leader.context, leader.raft
+
+    def supports(voter: ReplicaId) -> bool:
+        store = leader.stores.get(voter)
+        return voter == leader.replica_id or (store is not None and context.liveness.supported_until(store) > context.clock.now())
+
+    if not raft.quorum_active(supports):
+        return []
+    acknowledged = [peer.replica for peer in raft._peers if peer.is_acknowledged]
+    return [voter for voter in acknowledged if raft.membership.is_voter(voter) and supports(voter)]
+
+
 class Watch:
     """Checks one run."""
 
@@ -109,7 +125,8 @@ class Watch:
         hooks.wrap(receiver, "put_staged", self._put_staged)
 
     def look(self) -> None:
-        """Check that no replica waits for ever for ticks, now and every FORGOTTEN_S.  Raises Violation."""
+        """Check the voters of leases, and that no replica waits for ever for ticks, now and every FORGOTTEN_S.  Raises Violation."""
+        self._check_voters()
         found = {
             (host.node_id, host.starts, replica.range_id)
             for host in self._hosts
@@ -121,6 +138,15 @@ class Watch:
             raise Violation(f"nobody wakes the replica of range {range_id} on node {node_id}, which has something to do")
         self._asleep = found
         self._heap.after(FORGOTTEN_S, self.look)
+
+    def _check_voters(self) -> None:
+        stores = [host.node.store for host in self._hosts if host.node is not None]
+        replicas = {(replica.range_id, replica.replica_id): replica for store in stores for replica in store._replicas.values()}
+        for leader in replicas.values():
+            for voter in _counted_voters(leader):
+                follower = replicas.get((leader.range_id, voter))
+                if follower is not None and not follower.raft._must_not_vote():
+                    raise Violation(f"the lease of range {leader.range_id} counts replica {voter}, which is free to vote")
 
     def _issue(self, original: Any) -> Any:
         def wrapped(issuer: Any, count: int = 1) -> Any:
