@@ -102,7 +102,7 @@ class LevelClients(Clients):
     async def _change_references(self, client: int) -> None:
         chance = self._chance
         number = chance.randrange(PARENTS)
-        parent, prefix = key_of(4, number), index_of(2 * number) + bytes([5, number])
+        parent, prefix = key_of(6, number), index_of(2 * number) + bytes([5, number])
         child, children = prefix + bytes([chance.randrange(CHILDREN)]), Span(prefix, prefix + b"\xff")
         is_locking, reads_more, pause_s = chance.random() < 0.3, chance.random() < 0.3, chance.choice(PAUSES_S)
 

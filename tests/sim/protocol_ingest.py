@@ -75,7 +75,7 @@ class GivenUp(Exception):
 
 
 def key_of(letter: int, area: int, row: int) -> bytes:
-    """Return the key of a row.  It lies after the keys of all other clients in its range."""
+    """Return the key of a row.  It lies after the split keys of its range, and no other client has keys of its kind."""
     return index_of(letter) + bytes([4, area, row])
 
 
