@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.sim.protocol_members import DEPARTURE, SENDER_DEATH
+from tests.sim.protocol_search import Run
 from tests.sim.protocol_sim import simulate
 from tests.sim.protocol_watch import LATER, RARE, RARE_ELASTIC
 
@@ -69,3 +70,13 @@ def test_a_host_that_dies_for_good_in_a_change_of_replicas_leaves_every_range_a_
     for seed in (1, 2, 3):
         simulate(seed, 40.0, (DEPARTURE,), clients=("lists",), events=events)
     assert events["rare: host departed in a change"] >= 10, events
+
+
+@pytest.mark.long
+def test_a_removed_replica_goes_although_it_does_not_know_all_voters() -> None:
+    Run(43010, 120.0, elastic=True).simulate(Counter())
+
+
+@pytest.mark.long
+def test_clients_with_references_and_clients_that_ingest_have_separate_keys() -> None:
+    Run(47003, 120.0, elastic=True, ingests=True).simulate(Counter())

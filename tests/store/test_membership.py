@@ -78,6 +78,21 @@ def test_a_replica_that_was_removed_while_its_store_was_away_asks_when_it_hears_
     simulate(4, body)
 
 
+def test_a_removed_replica_also_asks_voters_that_it_knows_only_from_a_notice() -> None:
+    async def body(cluster: Cluster) -> None:
+        await cluster.replicate(TABLES, [2, 3])
+        await trio.sleep(1)
+        cluster.kill(StoreId(3))
+        leader = await cluster.wait_leaseholder(TABLES)
+        await leader.serve(ChangeReplicasRequest(TABLES, described(leader).generation, add=(on(4),), remove=(StoreId(3),)))
+        await leader.serve(ChangeReplicasRequest(TABLES, described(leader).generation, add=(on(5),), remove=(StoreId(2),)))
+        await cluster.eventually(lambda: not has(cluster.store(2)))
+        assert has(await cluster.restart(StoreId(3)))
+        await cluster.eventually(lambda: not has(cluster.store(3)))
+
+    simulate(5, body)
+
+
 def test_a_removed_replica_goes_on_asking_after_its_leader_was_silent_for_a_moment() -> None:
     """When it hears the leader again, it may still wait for its turn to campaign.  This must not stop its questions."""
 

@@ -16,6 +16,7 @@ import logging
 import math
 from bisect import bisect_right
 from collections.abc import Callable, Sequence
+from itertools import chain
 
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
@@ -349,9 +350,11 @@ class Ticker:
         interval_s = self._context.config.inquiry_interval_s
         if replica.inquire_at <= now:
             notice = ReplicaNotice(replica.range_id, replica.replica_id)
-            for member in replica.descriptor.replicas:
-                if member.replica_id != replica.replica_id:
-                    self._loop.outbox.inquire(member.store_id, notice)
+            # Notices of its removal may name voters that joined after its last descriptor.
+            stores = dict.fromkeys(chain((member.store_id for member in replica.descriptor.replicas), *replica.removal_notices.values()))
+            for other in stores:
+                if other != self._context.store_id:
+                    self._loop.outbox.inquire(other, notice)
             replica.inquire_at = now + interval_s
         replica.inquire_at = min(replica.inquire_at, now + interval_s)
 
