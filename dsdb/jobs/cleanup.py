@@ -1,28 +1,28 @@
 """Removes the rows of dropped and truncated tables once no statement can read them any more.
 
-    DROP, TRUNCATE ─▶ garbage row in the catalogue ─ AGE_S ─▶ every range: raise the garbage collection threshold, clear ─▶ delete the row
+    DROP, TRUNCATE ─▶ garbage row in the catalogue ─ no reader left ─▶ every range: raise the threshold, clear ─▶ delete the row
 
 It also ends resumable imports whose client has not continued for IMPORT_AGE_S, and drops the temporary tables of sessions whose node was
-killed: those of this node after its start, and those of nodes that have been dead for AGE_S.
+killed: those of this node after its start, and those of nodes that have been dead for `version_age`.
 
 Invariants:
 - A range is cleared only after its garbage collection threshold has passed the drop.  A statement that still reads the table at an older
   timestamp gets an error, never an incomplete result.
-- Rows stay while a changefeed or a schedule of backups may still read them (`version_holds`).
+- Rows stay while a transaction or a job may still read them.  `version_holds` chooses the threshold, which other tables of the range share.
 - Clearing is idempotent.  The next leader of the system range starts again with the garbage rows that are left.
 
 Not here: giving the disk back (`dsdb.store.maintenance.disk_reclaim`).
 """
 
 import logging
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Callable, Collection
 
 import msgspec
 import trio
 
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
-from dsdb.jobs.version_holds import no_hold
+from dsdb.jobs.version_holds import VersionHolds
 from dsdb.kv.errors import KvError
 from dsdb.kv.requests import ClearSpanReply, ClearSpanRequest, CollectGarbageReply, CollectGarbageRequest
 from dsdb.ranges import Router
@@ -37,8 +37,6 @@ from dsdb.txn import TransactionFactory
 
 log = logging.getLogger("dsdb.jobs")
 
-AGE_S = 600.0
-"""How long the rows of a dropped table stay for statements that began before the drop."""
 IMPORT_AGE_S = 86_400.0
 """How long a resumable import waits for its client."""
 INTERVAL_S = 20.0
@@ -60,12 +58,11 @@ class Cleanup:
         transactions: TransactionFactory,
         clock: Clock,
         is_leader: Callable[[], bool],
+        holds: VersionHolds,
         node_id: int = 0,
         is_live: Callable[[int], bool] = lambda node_id: True,
         temporary_schemas: Callable[[], Collection[int | None]] = tuple,
         failed_discards: Callable[[], int] = int,
-        oldest_hold: Callable[[], Awaitable[Timestamp]] = no_hold,
-        age_s: float = AGE_S,
         interval_s: float = INTERVAL_S,
         tasks: BackgroundTasks | None = None,
     ) -> None:
@@ -77,18 +74,13 @@ class Cleanup:
         self._node_id = node_id
         self._is_live = is_live
         self._temporary_schemas = temporary_schemas
-        self._oldest_hold = oldest_hold
+        self._holds = holds
         self._failed_discards = failed_discards
         self._looked_after: int | None = None
         """The number of failed discards when this node last dropped what its own sessions left; None if not since its start."""
         self._dead_since: dict[int, float] = {}
         """When this node first saw that another one is dead, by its clock."""
-        self._default_age_s = self._age_s = age_s
         self._interval_s = interval_s
-
-    def use_age(self, age_s: float | None) -> None:
-        """Set how long dropped rows stay, from the next check on.  None restores the default."""
-        self._age_s = self._default_age_s if age_s is None else age_s
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Check and clear until cancelled."""
@@ -110,7 +102,7 @@ class Cleanup:
         self._dead_since = {node_id: self._dead_since.get(node_id, now) for node_id in sorted(dead)}
         for rows in found:
             is_own = rows.node_id == self._node_id and rows.schema_id not in self._temporary_schemas()
-            if is_own or (rows.node_id in dead and now - self._dead_since[rows.node_id] >= self._age_s):
+            if is_own or (rows.node_id in dead and now - self._dead_since[rows.node_id] >= self._holds.age_s):
                 log.info("dropped the temporary tables of a session on node %d", rows.node_id)
                 discard(txn, rows)
         await txn.commit()
@@ -131,8 +123,7 @@ class Cleanup:
         rows = await txn.scan(listed)
         if not rows:
             return
-        old = Timestamp(max(await txn.read_timestamp() - from_milliseconds(int(self._age_s * 1000)), 1))
-        threshold = min(old, await self._oldest_hold())
+        threshold = await self._holds.threshold(await txn.read_timestamp())
         # A read of the past tells which rows are old enough, also after a restart.  It is refused for some time after the age was raised.
         aged = {key for key, _ in await self._transactions.begin(read_ts=threshold).scan(listed)}
         for key, value in rows:

@@ -1,18 +1,15 @@
 """Removes old versions of rows that no read at or above a threshold can see.
 
     every INTERVAL_S, on each node: ranges led here with enough writes below the threshold ─▶ CollectGarbage
-    threshold = AGE_S ago, or the lowest timestamp at which an open transaction or a job (`version_holds`) reads, if that is older
 
 Invariants:
-- Versions are kept for at least AGE_S, so that statements, transactions and AS OF SYSTEM TIME can read them.
-- Versions that an open transaction may read are kept for up to PROTECTED_S, if its node answers.  Later its reads of them fail.
-- A range without writes costs nothing.  Under steady writes a range is collected once in AGE_S; a burst as soon as it is that old.
+- `version_holds` chooses the threshold.
+- A range without writes costs nothing.  Under steady writes a range is collected once in `version_age`; a burst as soon as it is that old.
 - Writes from before a restart or a split count too (`dsdb.store.maintenance.old_versions`).
 """
 
 import logging
 import math
-from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import NoReturn, Protocol
 
@@ -20,7 +17,7 @@ import trio
 
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
-from dsdb.jobs.version_holds import no_hold
+from dsdb.jobs.version_holds import VersionHolds
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import CollectGarbageReply, CollectGarbageRequest, Reply, Request
@@ -31,10 +28,6 @@ from dsdb.store.maintenance.old_versions import OldVersions
 
 log = logging.getLogger("dsdb.jobs")
 
-AGE_S = 600.0
-"""Least time for which old versions are kept, by the oracle's timestamps."""
-PROTECTED_S = 3600.0
-"""Longest time for which open transactions protect old versions.  A forgotten transaction must not keep garbage forever."""
 INTERVAL_S = 15.0
 """Time between two checks for ranges with writes."""
 WRITES_MIN = 1_000
@@ -93,33 +86,19 @@ class VersionCollector:
         store: CollectableStore,
         oracle: OracleClient,
         clock: Clock,
-        oldest_read: Callable[[], Awaitable[Timestamp]],
-        oldest_hold: Callable[[], Awaitable[Timestamp]] = no_hold,
-        age_s: float = AGE_S,
-        protected_s: float = PROTECTED_S,
+        holds: VersionHolds,
         interval_s: float = INTERVAL_S,
         writes_min: int = WRITES_MIN,
         tasks: BackgroundTasks | None = None,
     ) -> None:
-        """oldest_read: returns the lowest read timestamp of all open transactions on nodes that answer; MAX_TIMESTAMP without one.
-
-        oldest_hold: `VersionHolds.oldest`.
-        """
-        self._oldest_hold = oldest_hold
+        self._holds = holds
         self._tasks = tasks or BackgroundTasks(clock)
         self._store = store
-        self._oldest_read = oldest_read
-        self._protected_s = protected_s
         self._oracle = oracle
         self._clock = clock
-        self._default_age_s = self._age_s = age_s
         self._interval_s = interval_s
         self._writes_min = writes_min
         self._progress: dict[RangeId, _Progress] = {}
-
-    def use_age(self, age_s: float | None) -> None:
-        """Set how long old versions are kept, from the next check on.  None restores the default."""
-        self._age_s = self._default_age_s if age_s is None else age_s
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> NoReturn:
         """Check and collect until cancelled."""
@@ -130,24 +109,18 @@ class VersionCollector:
 
     async def _step(self) -> None:
         await self._mark()
-        aged_at = self._clock.now() - self._age_s
+        aged_at = self._clock.now() - self._holds.age_s
         due = [range_id for range_id in self._progress if self._is_due(range_id, aged_at)]
         if not due:
             return
         began, now = self._clock.now(), await self._oracle.fresh()
-        threshold = await self._threshold(now)
+        threshold = await self._holds.threshold(now)
         # Versions that are held back are collected later, even if no more writes come.
         aged_at = began - (now - threshold) / from_milliseconds(1000)
         for range_id in due:
             if self._is_due(range_id, aged_at):
                 collect = partial(self._collect, range_id, threshold, aged_at)
                 await self._tasks.attempt("old versions", f"range {range_id}", collect, expected=EXPECTED)
-
-    async def _threshold(self, now: Timestamp) -> Timestamp:
-        ages_s = (self._age_s, max(self._age_s, self._protected_s))
-        old, too_old = (Timestamp(max(now - from_milliseconds(int(age_s * 1000)), 1)) for age_s in ages_s)
-        # A transaction that begins after this look-up reads at a newer timestamp, or its read below the threshold is refused.
-        return min(old, max(await self._oldest_read(), too_old), await self._oldest_hold())
 
     async def _mark(self) -> None:
         """Note the writes of all ranges led here, and estimate the earlier ones of those that are new."""

@@ -39,7 +39,7 @@ from dsdb.sql.cluster_ports import (
 )
 from dsdb.sql.execute.transactions.conflicts import RecentCommits
 from dsdb.sql.ports import LockStrength, RangeUnavailableError
-from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
+from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.store import Store
 from dsdb.store.concurrency.wait_graph import Party, pid_of, session_party
 
@@ -51,6 +51,8 @@ ANSWER_S = 1.0
 """Time limit for a node's answer."""
 EARLIER_PIDS_OF_NODE = 1_000_000_000
 """Nodes of earlier versions tell their clients the process id node_id * this + session_id."""
+SILENT_READER_S = 30.0
+"""How long garbage collection waits for a node that has lost its connections."""
 ROWS_MAX = 10_000
 """Rows of one kind in an answer, which are some megabytes."""
 
@@ -170,6 +172,8 @@ class Activity:
         self._clock = clock
         self._directory = directory
         self._peers = peers
+        self._silent_since: dict[NodeId, float] = {}
+        """Nodes that did not answer the last `oldest_read`, and since when they have answered none."""
 
     async def serve(self, request: ActivityRequest) -> ActivityReply:
         """Return the rows of this node."""
@@ -324,8 +328,17 @@ class Activity:
             raise RangeUnavailableError(f"node {node_id} did not answer: {error}") from error
 
     async def oldest_read(self) -> Timestamp:
-        """Return the lowest read timestamp of all open transactions, MAX_TIMESTAMP without one.  Skips nodes that do not answer."""
-        rows, _ = await self.transactions()
+        """Return the lowest read timestamp of all open transactions, MAX_TIMESTAMP without one.
+
+        A node that is slow, paused or briefly cut off may have any transaction.  So the result is MIN_TIMESTAMP while a silent node is
+        connected, and for SILENT_READER_S after it first failed to answer here.
+        """
+        replies, _ = await self._gather(ActivityRequest(transactions=True))
+        now, silent = self._clock.now(), {entry.node_id for entry in self._directory.entries()} - replies.keys() - self._directory.given_up
+        self._silent_since = {node_id: self._silent_since.get(node_id, now) for node_id in sorted(silent)}
+        if any(self._peers.is_connected(node_id) or now - since < SILENT_READER_S for node_id, since in self._silent_since.items()):
+            return MIN_TIMESTAMP
+        rows = [row for reply in replies.values() for row in reply.transactions]
         return min([ts for row in rows for ts in (row.read_timestamp, *row.snapshots) if ts is not None], default=MAX_TIMESTAMP)
 
     async def locks(self) -> tuple[list[LockInfo], list[str]]:

@@ -227,7 +227,7 @@ class NodeParts:
             dead_after_s=self._config.dead_after_s,
             tasks=self.tasks,
         )
-        self.version_holds = VersionHolds(self.transactions.begin)
+        self.version_holds = VersionHolds(self.transactions.begin, lambda: self.activity.oldest_read())
         self.cleanup = Cleanup(
             router=self.router,
             transactions=self.transactions,
@@ -237,7 +237,7 @@ class NodeParts:
             is_live=lambda node_id: any(entry.node_id == node_id and self.is_live(entry) for entry in self.directory.entries()),
             temporary_schemas=lambda: self.executor.temporary_schemas,
             failed_discards=lambda: self.executor.failed_discards,
-            oldest_hold=self.version_holds.oldest,
+            holds=self.version_holds,
             tasks=self.tasks,
         )
         self.imports = Imports(node_id=self.identity.node_id, transactions=self.transactions, clock=self._clock)
@@ -245,8 +245,7 @@ class NodeParts:
             store=self.store,
             oracle=self.oracle,
             clock=self._clock,
-            oldest_read=lambda: self.activity.oldest_read(),
-            oldest_hold=self.version_holds.oldest,
+            holds=self.version_holds,
             tasks=self.tasks,
         )
         self.duplicates = DuplicateSearch(self.peers, self._peers_at)
@@ -325,8 +324,6 @@ class NodeParts:
             transactions=self.transactions,
             store=self.store,
             coordinator=self.coordinator,
-            cleanup=self.cleanup,
-            version_collector=self.version_collector,
             version_holds=self.version_holds,
             statistics=self.statistics.source,
             sessions=lambda: self.sessions,

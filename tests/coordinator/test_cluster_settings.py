@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from dsdb.coordinator.coordinator import DEAD_AFTER_S
 from dsdb.coordinator.plan_context import Settings
 from dsdb.env import Address
-from dsdb.jobs import cleanup, garbage_collection, table_statistics, version_holds
+from dsdb.jobs import table_statistics, version_holds
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
 from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS, NEW_CLUSTER_VALUES, SettingKind
@@ -39,12 +39,11 @@ def test_defaults_match_the_modules_that_use_them() -> None:
         "snapshot_bytes_per_s": StoreConfig().snapshot_bytes_per_s,
         "statistics_percent": table_statistics.PERCENT_DEFAULT,
         "version": formats.CLUSTER,
-        "version_age": garbage_collection.AGE_S,
+        "version_age": version_holds.AGE_S,
         "version_hold": version_holds.HOLD_S,
     }
     assert {name: setting.default for name, setting in CLUSTER_SETTINGS.items()} == parts
     assert NEW_CLUSTER_VALUES["merge_after"] == cold_ranges.REST_S
-    assert cleanup.AGE_S == garbage_collection.AGE_S
     assert all(setting.read(setting.spelled(setting.default)) == setting.default for setting in CLUSTER_SETTINGS.values())
 
 
@@ -109,7 +108,6 @@ def obeyed(node: Node) -> dict[str, float]:
     parts = node.parts
     sent, taken = parts.store.snapshot_rates
     assert sent.bytes_per_s == taken.bytes_per_s
-    assert parts.cleanup._age_s == parts.version_collector._age_s
     return {
         "check_bytes_per_s": parts.store.consistency.throttle.bytes_per_s,
         "check_interval": parts.store.consistency.interval_s,
@@ -118,7 +116,7 @@ def obeyed(node: Node) -> dict[str, float]:
         "fold_percent": 100 * parts.store.folding.share,
         "rebalance_moves_max": parts.coordinator._settings.moves_max,
         "snapshot_bytes_per_s": sent.bytes_per_s,
-        "version_age": parts.version_collector._age_s,
+        "version_age": parts.version_holds.age_s,
         "version_hold": parts.version_holds.limit_s,
     }
 

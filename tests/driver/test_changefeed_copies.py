@@ -18,6 +18,7 @@ from dsdb.jobs.change_feeds import kafka_sink
 from dsdb.node.parts import NodeParts
 from dsdb.sql.catalog.change_feeds import change_feeds
 from tests.driver.test_changefeeds import Receiver, brokers, connection, receiver, wait_for
+from tests.jobs.test_cleanup import holds_of
 
 __all__ = ["brokers", "connection", "receiver"]
 
@@ -67,18 +68,11 @@ def on_node(connection: Connection, work: Callable[[NodeParts], Awaitable[None]]
 
 async def collect_garbage(parts: NodeParts) -> None:
     """Remove all old versions and dropped rows that nothing holds back."""
-    hold, clock = parts.version_holds.oldest, parts._clock
-    collector = VersionCollector(
-        store=parts.store,
-        oracle=parts.oracle,
-        clock=clock,
-        oldest_read=parts.activity.oldest_read,
-        oldest_hold=hold,
-        age_s=0,
-    )
-    cleanup = Cleanup(router=parts.router, transactions=parts.transactions, clock=clock, is_leader=lambda: True, oldest_hold=hold, age_s=0)
-    await cleanup._step()
-    threshold = await collector._threshold(await parts.oracle.fresh())
+    holds, clock = holds_of(parts, 0), parts._clock
+    holds.limit_s = parts.version_holds.limit_s
+    collector = VersionCollector(store=parts.store, oracle=parts.oracle, clock=clock, holds=holds)
+    await Cleanup(router=parts.router, transactions=parts.transactions, clock=clock, is_leader=lambda: True, holds=holds)._step()
+    threshold = await holds.threshold(await parts.oracle.fresh())
     for range_id in parts.store.old_versions.write_counts():
         await collector._collect(range_id, threshold, 0.0)
 

@@ -5,10 +5,13 @@ from collections.abc import Sequence
 import pytest
 import trio
 
+import dsdb
 from dsdb.env import Address
-from dsdb.jobs import Cleanup, cleanup
+from dsdb.jobs import Cleanup, VersionHolds, cleanup
+from dsdb.node import activity
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
+from dsdb.node.parts import NodeParts
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.storage.engine import Family
 from dsdb.storage.engine.memory import MemoryEngine
@@ -26,6 +29,10 @@ def stored_rows(engine: MemoryEngine) -> int:
     return sum(len(keys) for keys, _ in engine.scan(Family.DELTA, TABLE_PREFIX, prefix_end(TABLE_PREFIX)))
 
 
+def holds_of(parts: NodeParts, age_s: float) -> VersionHolds:
+    return VersionHolds(parts.transactions.begin, parts.activity.oldest_read, age_s=age_s)
+
+
 async def clean(node: Node, *, is_leader: bool = True, temporary_schemas: Sequence[int | None] = ()) -> None:
     assert node.parts is not None
     parts = node.parts
@@ -35,7 +42,7 @@ async def clean(node: Node, *, is_leader: bool = True, temporary_schemas: Sequen
         clock=node._clock,
         is_leader=lambda: is_leader,
         temporary_schemas=lambda: temporary_schemas,
-        age_s=0.02,
+        holds=holds_of(parts, 0.02),
         interval_s=0.01,
     )
     with trio.move_on_after(0.5):
@@ -102,6 +109,40 @@ def test_temporary_tables_of_killed_sessions_are_removed() -> None:
             await executor.end(sessions[0])
             await clean(node)
             assert stored_rows(engine) == 0
+            nursery.cancel_scope.cancel()
+
+    trio.run(main)
+
+
+@pytest.mark.parametrize("is_slow", [False, True], ids=["answers", "too slow to answer"])
+def test_a_drop_does_not_end_an_old_transaction_of_another_node(is_slow: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def main() -> None:
+        engine = MemoryEngine()
+        node = Node(NodeConfig(store=None, listen=Address("127.0.0.1", 0)), engine=engine)
+        async with trio.open_nursery() as nursery:
+            await nursery.start(node.run)
+            gateway = Node(NodeConfig(store=None, listen=Address("127.0.0.1", 0), join=(node.address,)))
+            await nursery.start(gateway.run)
+            for table in ("dropped", "kept"):
+                await execute(node, f"CREATE TABLE {table} (id INT PRIMARY KEY)")
+                await execute(node, f"INSERT INTO {table} VALUES (1), (2)")
+            connection = await trio.to_thread.run_sync(dsdb.connect, f"dsdb://{gateway.address}")
+
+            async def query(text: str) -> list[tuple[object, ...]]:
+                return await trio.to_thread.run_sync(lambda: connection.execute(text).fetchall())
+
+            assert await query("SELECT id FROM kept WHERE id = 1") == [(1,)]
+            await execute(node, "DROP TABLE dropped")
+            with monkeypatch.context() as patch:
+                if is_slow:
+                    patch.setattr(activity, "ANSWER_S", 0.0)
+                await clean(node)
+            assert await query("SELECT id FROM kept WHERE id = 2") == [(2,)]
+            assert stored_rows(engine) == 4
+            await trio.to_thread.run_sync(connection.close)
+            with trio.fail_after(60):
+                while stored_rows(engine) != 2:
+                    await clean(node)
             nursery.cancel_scope.cancel()
 
     trio.run(main)

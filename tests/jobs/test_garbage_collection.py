@@ -5,7 +5,7 @@ import trio
 
 import dsdb
 from dsdb.env import Address
-from dsdb.jobs import VersionCollector
+from dsdb.jobs import VersionCollector, version_holds
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import PrewriteReply, PrewriteRequest, TxnMeta
 from dsdb.node.node import Node
@@ -13,20 +13,18 @@ from dsdb.node.node_config import NodeConfig
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.timestamp import Timestamp
-from tests.jobs.test_cleanup import execute, stored_rows
+from tests.jobs.test_cleanup import execute, holds_of, stored_rows
 
 WRITES = 20
 
 
-async def collect(node: Node, *, seconds: float, age_s: float = 0.05, writes_min: int = 5, protected_s: float = 3600) -> None:
+async def collect(node: Node, *, seconds: float, age_s: float = 0.05, writes_min: int = 5) -> None:
     assert node.parts is not None
     collector = VersionCollector(
         store=node.parts.store,
         oracle=node.parts.oracle,
         clock=node._clock,
-        oldest_read=node.parts.activity.oldest_read,
-        age_s=age_s,
-        protected_s=protected_s,
+        holds=holds_of(node.parts, age_s),
         interval_s=0.01,
         writes_min=writes_min,
     )
@@ -72,7 +70,7 @@ def test_old_versions_are_removed_and_late_writes_land_above_the_threshold() -> 
     trio.run(main)
 
 
-def test_versions_that_an_open_transaction_reads_are_kept_for_some_time() -> None:
+def test_versions_that_an_open_transaction_reads_are_kept_for_some_time(monkeypatch: pytest.MonkeyPatch) -> None:
     async def main() -> None:
         engine = MemoryEngine()
         node = Node(NodeConfig(store=None, listen=Address("127.0.0.1", 0)), engine=engine)
@@ -90,7 +88,9 @@ def test_versions_that_an_open_transaction_reads_are_kept_for_some_time() -> Non
                 await execute(node, "UPDATE t SET n = n + 1 WHERE id = 1")
             await collect(node, seconds=0.4)
             assert await query("SELECT sum(n) FROM t") == [(0,)], "the open transaction still reads the versions from its start"
-            await collect(node, seconds=0.4, protected_s=0.05)
+            monkeypatch.setattr(version_holds, "HOLD_S", 0.0)
+            monkeypatch.setattr(version_holds, "TRANSACTION_HOLD_MIN_S", 0.05)
+            await collect(node, seconds=0.4)
             with pytest.raises(dsdb.Error):
                 await query("SELECT max(n) FROM t")
             await trio.to_thread.run_sync(connection.close)

@@ -174,10 +174,10 @@ def test_values_survive_blocks_splits_replication_and_dumps(nodes: Nodes, connec
 
     # Old versions removed, dumped and loaded.
     for parts in nodes.parts():
-        parts.version_collector.use_age(0.0)
+        parts.version_holds.age_s = 0.0
         for desc in parts.store.descriptors():
             if parts.store.holds_lease(desc.range_id):
-                threshold = nodes.run(parts.version_collector._threshold, nodes.run(parts.oracle.fresh))
+                threshold = nodes.run(parts.version_holds.threshold, nodes.run(parts.oracle.fresh))
                 nodes.run(parts.version_collector._collect, desc.range_id, threshold, 0.0)
     check(connection)
     assert dict(dump(connection, str(tmp_path / "dump"), "parquet"))["edges"] == len(ROWS)

@@ -15,6 +15,7 @@ from dsdb.storage.engine.freed_spans import SPANS_MAX, FreedSpans, step_end
 from dsdb.storage.engine.port import Family, Freed, TableFile
 from dsdb.storage.engine.rocksdb import RocksEngine
 from dsdb.store.maintenance import disk_reclaim
+from tests.jobs.test_cleanup import holds_of
 from tests.node.hosts import until
 from tests.sim.node_clients import execute
 
@@ -82,14 +83,17 @@ def test_a_store_shrinks_after_a_restart_and_says_so(statement: str, tmp_path: P
                 await execute(node, statement)
             else:
                 assert await used_bytes(node) > size_bytes
-                parts, clock = node.parts, node._clock
+                parts, clock, holds = node.parts, node._clock, holds_of(node.parts, 0)
                 jobs = (
                     cleanup.Cleanup(
-                        router=parts.router, transactions=parts.transactions, clock=clock, is_leader=lambda: True, age_s=0, interval_s=0.2
+                        router=parts.router,
+                        transactions=parts.transactions,
+                        clock=clock,
+                        is_leader=lambda: True,
+                        holds=holds,
+                        interval_s=0.2,
                     ),
-                    garbage_collection.VersionCollector(
-                        store=parts.store, oracle=parts.oracle, clock=clock, oldest_read=parts.activity.oldest_read, age_s=0, interval_s=0.2
-                    ),
+                    garbage_collection.VersionCollector(store=parts.store, oracle=parts.oracle, clock=clock, holds=holds, interval_s=0.2),
                 )
                 for job in jobs:
                     nursery.start_soon(job.run)

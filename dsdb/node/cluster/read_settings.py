@@ -16,7 +16,7 @@ import trio
 
 from dsdb.audit.log import AuditLog
 from dsdb.coordinator import Coordinator
-from dsdb.jobs import Cleanup, Statistics, VersionCollector, VersionHolds
+from dsdb.jobs import Statistics, VersionHolds
 from dsdb.kv.errors import KvError, sentence
 from dsdb.kv.ids import SYSTEM_RANGE
 from dsdb.kv.requests import ScanReply, ScanRequest
@@ -49,8 +49,6 @@ class ClusterSettings:
         transactions: TransactionFactory,
         store: Store,
         coordinator: Coordinator,
-        cleanup: Cleanup,
-        version_collector: VersionCollector,
         version_holds: VersionHolds,
         statistics: Statistics,
         sessions: Callable[[], SessionServer],
@@ -60,8 +58,6 @@ class ClusterSettings:
         self._transactions = transactions
         self._store = store
         self._coordinator = coordinator
-        self._cleanup = cleanup
-        self._version_collector = version_collector
         self._version_holds = version_holds
         self._statistics = statistics
         self._sessions = sessions
@@ -134,8 +130,7 @@ class ClusterSettings:
         self._store.loads.cold_ranges.rest_s = values.get("merge_after", CLUSTER_SETTINGS["merge_after"].default)
         self._store.folding.share = values.get("fold_percent", CLUSTER_SETTINGS["fold_percent"].default) / 100
         self._sessions().default_settings = _session_defaults(values)
-        self._cleanup.use_age(values.get("version_age"))
-        self._version_collector.use_age(values.get("version_age"))
+        self._version_holds.age_s = values.get("version_age", CLUSTER_SETTINGS["version_age"].default)
         self._version_holds.limit_s = values.get("version_hold", CLUSTER_SETTINGS["version_hold"].default)
         self._audit.use_size(int(values.get("audit_bytes", 0)))
         self._statistics.percent = values.get("statistics_percent", CLUSTER_SETTINGS["statistics_percent"].default)
