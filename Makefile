@@ -84,7 +84,7 @@ $(VENV)/.installed-bench: $(STAMP)
 	$(BIN)/python -m pip install --quiet --editable '.[bench]'
 	touch $@
 
-# make upgrade [RELEASE=86c58855]: replace the nodes of a released version under load
+# make upgrade [RELEASE=b55d6884]: replace the nodes of a released version under load
 upgrade: $(STAMP)
 	$(BIN)/python -m tests.released.rolling_upgrade $(if $(RELEASE),--release $(RELEASE))
 

@@ -51,7 +51,7 @@ if TYPE_CHECKING:
     from dsdb.sql.types.ranges.values import Multirange as Multirange
     from dsdb.sql.types.ranges.values import Range as Range
 
-__version__ = "0.3.0"
+__version__ = "0.4.0"
 
 apilevel = "2.0"
 threadsafety = 2

@@ -107,9 +107,9 @@ def definitions_of(catalog: Catalog, database: DatabaseDescriptor, only: Collect
     # DROP SCHEMA leaves its default privileges behind.
     defaults = [each for each in database.default_grants if not each.schema_id or catalog.schema_by_id(each.schema_id) is not None]
     database = _replace(database, types=tuple(types), default_grants=tuple(defaults))
-    made = Definitions(database=database, schemas=(), tables=(), sequences=(), roles={}, stored=tuple(sorted(stored))).with_parts(
-        [*catalog.schemas(database_id), *tables.values(), *sequences, *catalog.members(database_id)]
-    )
+    made = Definitions(
+        format=catalog.format, database=database, schemas=(), tables=(), sequences=(), roles={}, stored=tuple(sorted(stored))
+    ).with_parts([*catalog.schemas(database_id), *tables.values(), *sequences, *catalog.members(database_id)])
     if only is not None:
         needed = needed_by(made, only)
         made = made.with_parts([part for number, part in made.parts.items() if number in needed])

@@ -81,8 +81,8 @@ class Foreground:
             if report != nothing or last != nothing:
                 self._send(report)
             last = report
-            if self._directory.has_outdated():
-                # Released nodes do not report, and may have statements.
+            if self._directory.has_version_0_1():
+                # Nodes of version 0.1 do not report, and may have statements.
                 self._pacer.hear(0, ForegroundReport(is_active=True))
             self._pacer.adapt()
 
@@ -107,6 +107,6 @@ class Foreground:
     def _send(self, report: ForegroundReport) -> None:
         self._pacer.hear(self._node_id, report)
         for entry in self._directory.entries():
-            if entry.node_id != self._node_id and not self._directory.is_outdated(entry.node_id):
+            if entry.node_id != self._node_id and not self._directory.is_outdated(entry.node_id, format=3):
                 with suppress(RpcError):
                     self._peers.send(entry.node_id, FOREGROUND, report)

@@ -175,14 +175,14 @@ class NodeParts:
         self.oracle = OracleClient(node_id=node_id, issuer=self.issuer, cache=self.router.cache, peers=self.peers, clock=clock)
         self._timestamps.source = self.oracle
         self.txn_counters = TxnCounters()
-        self.cleaner = TxnCleaner(self.router, self.oracle, self.txn_counters, self.tasks, self.peers, self.directory.has_outdated)
+        self.cleaner = TxnCleaner(self.router, self.oracle, self.txn_counters, self.tasks, self.peers, self.directory.has_version_0_1)
         self.lock_heartbeats = LockHeartbeats(self.router, self.oracle, self.tasks)
         self.deadlocks = DeadlockDetector(
             self.store.waits,
             node_id,
             self.peers,
             nodes=lambda: [entry.node_id for entry in self.directory.entries()],
-            has_older_nodes=self.directory.has_outdated,
+            has_older_nodes=self.directory.has_version_0_1,
             sessions=lambda: self.activity.session_parties(),
         )
         resolver = ConflictResolver(self.router, self.oracle, self.txn_counters, self.cleaner.hurry)
@@ -198,7 +198,7 @@ class NodeParts:
             counters=self.txn_counters,
             limits=self._config.transactions,
             worker=worker,
-            has_older_nodes=self.directory.has_outdated,
+            has_older_nodes=self.directory.has_version_0_1,
             can_change_blocks=self.store.cluster_format.can_change_blocks,
             announce=self._announce,
         )
@@ -207,7 +207,7 @@ class NodeParts:
             oracle=self.oracle,
             peers=self.peers,
             begin=self.transactions.begin,
-            has_older_nodes=self.directory.has_outdated,
+            has_older_nodes=self.directory.has_version_0_1,
         )
 
     def _wire_cluster(self, own: NodeEntry) -> None:
@@ -560,7 +560,7 @@ class NodeParts:
     def _announce(self, commit: Announcement) -> None:
         self.hear_announcement(commit)
         for entry in self.directory.entries():
-            if entry.node_id != self.identity.node_id and not self.directory.is_outdated(entry.node_id):
+            if entry.node_id != self.identity.node_id and not self.directory.is_outdated(entry.node_id, format=3):
                 with suppress(RpcError):
                     self.peers.send(entry.node_id, ANNOUNCE, commit)
 

@@ -6,6 +6,7 @@ layouts.  The first change that needs such a field raises the catalogue's format
     format 1    VERSION_KEY = version                 nodes of all versions
     format 2    VERSION_KEY = (version, format)       nodes of the first release cannot decode it, so they get no lease and run no statement
     format 3    the same                              nodes of the second release find the format too new, and end
+    format 4    the same                              so do nodes of the third release
 
 Invariants:
 - A format is raised only if all nodes know it (`leases`), and never lowered.
@@ -29,6 +30,7 @@ from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage import formats
 
 FIRST_FORMAT = 1
+FORMAT_OF_BYTE_KEYS = 3
 
 
 class ReleasedFormat(NamedTuple):
@@ -48,12 +50,25 @@ RELEASED_FORMATS: Mapping[int, ReleasedFormat] = {
     ),
     2: ReleasedFormat(
         {
-            "DatabaseDescriptor": 7, "SchemaDescriptor": 5, "SequenceDescriptor": 16, "RoleDescriptor": 15, "Membership": 4,
+            "DatabaseDescriptor": 7, "SchemaDescriptor": 5, "SequenceDescriptor": 16, "RoleDescriptor": 15, "Membership": 2,
             "Grant": 5, "DefaultGrant": 4, "EnumLabels": 5, "TableDescriptor": 29, "ColumnDescriptor": 12, "SqlType": 6,
             "IdentityKind": 3, "IndexDescriptor": 15, "IndexColumn": 2, "IndexExpression": 3, "CheckDescriptor": 5,
             "ForeignKeyDescriptor": 11, "PolicyDescriptor": 9, "ViewReference": 4, "PendingChange": 5, "RowLayout": 2, "LayoutColumn": 7,
         },
         last_type=35,
+    ),
+    3: ReleasedFormat(
+        {
+            "RoleDescriptor": 16, "Membership": 2, "DatabaseDescriptor": 15, "EnumLabels": 5, "Grant": 5, "DefaultGrant": 4,
+            "TypeOwner": 2, "TypeComment": 2, "TypeGrants": 2, "SchemaDescriptor": 6, "TableDescriptor": 35, "ColumnDescriptor": 16,
+            "SqlType": 11, "RowFields": 5, "DomainName": 4, "Collation": 4, "RangeNames": 3, "RangeName": 3, "IdentityKind": 3,
+            "IndexDescriptor": 27, "IndexColumn": 2, "IndexExpression": 3, "CheckDescriptor": 5, "RowLayout": 2, "LayoutColumn": 8,
+            "ValueShape": 2, "ForeignKeyDescriptor": 12, "PendingChange": 6, "JobStatement": 3, "ViewReference": 4,
+            "PolicyDescriptor": 10, "TriggerDescriptor": 17, "RowTtl": 4, "SequenceDescriptor": 19, "CollationDescriptor": 11,
+            "CompositeDescriptor": 11, "ConfigurationDescriptor": 9, "DomainDescriptor": 13, "DomainCheck": 4, "ExtensionDescriptor": 9,
+            "RangeTypeDescriptor": 11, "RoutineDescriptor": 25, "RoutineArgument": 4,
+        },
+        last_type=82,
     ),
 }  # fmt: skip
 """By format, oldest first.  Later versions add fields at the end of a struct."""
@@ -71,17 +86,22 @@ def check_format(format: int) -> None:
         )
 
 
-def needed_format(changes: Mapping[tuple[str, int], tuple[Any, Any]]) -> int:
-    """Return the oldest format that can store the new descriptors of changes."""
+def needed_format(changes: Mapping[tuple[str, int], tuple[Any, Any]], least: int = FIRST_FORMAT) -> int:
+    """Return the oldest format from `least` on that can store the new descriptors of changes."""
+    if least >= formats.CLUSTER:
+        return least
     descriptors = [new for _, new in changes.values() if new is not None]
     # An unfinished change must not be refused at its last step.
     descriptors += [decode_target(change.target) for each in descriptors if isinstance(each, TableDescriptor) for change in each.pending]
     texts = _texts(descriptors)
     has_ids = any(map(type_ids_in, texts))
+    has_keys = any(isinstance(each, TableDescriptor) and has_byte_keys(each) for each in descriptors)
     # A text that a released version stored may name a user's type that is now also built in.
     texts -= _texts([old for old, _ in changes.values()])
     for format, released in RELEASED_FORMATS.items():
-        if (has_ids and format < FORMAT_OF_TYPE_IDS) or any(has_later_names(text, released.last_type) for text in texts):
+        if format < least or (has_ids and format < FORMAT_OF_TYPE_IDS) or (has_keys and format < FORMAT_OF_BYTE_KEYS):
+            continue
+        if any(has_later_names(text, format, released.last_type) for text in texts):
             continue
         if all(type(each).__name__ in released.fields and _fits(each, released) for each in descriptors):
             return format
@@ -99,8 +119,6 @@ def _fits(value: object, released: ReleasedFormat) -> bool:
     if not isinstance(value, msgspec.Struct):
         return True
     if isinstance(value, SqlType) and value.name > released.last_type:
-        return False
-    if isinstance(value, TableDescriptor) and has_byte_keys(value):
         return False
     parts = msgspec.structs.astuple(value)
     known = released.fields.get(type(value).__name__, len(parts))

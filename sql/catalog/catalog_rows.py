@@ -224,7 +224,7 @@ def write_changes(
     for garbage in discarded:
         txn.put(garbage_key(garbage), _encode(garbage))
     version = catalog.version + 1
-    format = max(catalog.format, least_format, needed_format(changes))
+    format = needed_format(changes, max(catalog.format, least_format))
     txn.put(VERSION_KEY, _encode(version if format == FIRST_FORMAT else (version, format)))
     txn.put(CHANGES_KEY, _encode(_latest([*catalog.recent, VersionChange(version, tuple(changed))])))
     return version

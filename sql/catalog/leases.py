@@ -329,7 +329,7 @@ class CatalogLeases:
 
     async def _check_format(self, catalog: Catalog, changes: Changes) -> None:
         """Raise FeatureNotSupportedError if changes need a format of the catalogue that some nodes do not know."""
-        format = needed_format(changes)
+        format = needed_format(changes, catalog.format)
         if format > catalog.format:
             await self.check_versions("this change of the schema is", format)
 

@@ -14,14 +14,12 @@ import pytest
 from dsdb.cli.processes import NodeProcess
 
 HERE = Path(__file__).parent
-RELEASES = ("25b3505", "86c58855")
+RELEASES = ("25b3505", "86c58855", "b55d6884")
 """Oldest first."""
 PROGRAMS = sorted(HERE.glob("*/program_*.py"))
 STORES = sorted(path.parent for path in HERE.glob("*/stores/*/store.tar.xz"))
-LONG_STORES = {
-    *(f"25b3505/stores/{name}" for name in ("cluster", "killed")),
-    *(f"86c58855/stores/{name}" for name in ("one", "cluster", "killed", "backup", "backup_encrypted", "dump")),
-}
+QUICK_STORES = ("25b3505/stores/one", "b55d6884/stores/embedded")
+"""The others are left to `make test-long`."""
 PATIENCE_S = 240
 REFUSED_THEN = ('refused(lambda: run("CREATE INDEX i ON people (name)"), dsdb.NotSupportedError, "0A000")\n',)
 """Lines of programs that check that a feature was missing."""
@@ -68,7 +66,7 @@ def test_program_runs(program: Path, url: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    "store", [pytest.param(store, marks=[pytest.mark.long] if name_of(store) in LONG_STORES else []) for store in STORES], ids=name_of
+    "store", [pytest.param(store, marks=[] if name_of(store) in QUICK_STORES else [pytest.mark.long]) for store in STORES], ids=name_of
 )
 def test_a_store_opens_accepts_writes_and_opens_again(store: Path) -> None:
     assert ": ok: " in run(store.parents[1] / "open_stores.py", store.name)

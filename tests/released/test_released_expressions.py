@@ -67,7 +67,7 @@ def test_an_operator_ends_the_upgrade_without_a_schema_change(tmp_path: Path) ->
         assert connection.execute("SHOW CLUSTER SETTING version").fetchall() == [("3",)]
 
 
-def test_expressions_that_released_nodes_cannot_read_need_the_present_format(tmp_path: Path) -> None:
+def test_expressions_that_86c58855_cannot_read_need_format_3(tmp_path: Path) -> None:
     subprocess.run(["tar", "-xf", str(STORE), "-C", str(tmp_path)], check=True)
     with dsdb.connect(tmp_path / "store", autocommit=True) as connection:
         connection.execute("""CREATE VIEW old AS SELECT 'unaccent(a::inet)' COLLATE "C" < 'b' AS "host(", now()::timestamptz""")
@@ -81,8 +81,9 @@ def test_expressions_that_released_nodes_cannot_read_need_the_present_format(tmp
     ["unaccent(s)", "to_tsvector(s)", "int4range(a, b)", "s::inet[]", "s::vector(3)", "s::time(3) with time zone", 's COLLATE "de-x-icu"'],
 )
 def test_later_names_are_found(text: str) -> None:
-    assert has_later_names(text, RELEASED_FORMATS[2].last_type)
-    assert not has_later_names(f"s::public.inet = '{text}'", RELEASED_FORMATS[2].last_type)
+    assert has_later_names(text, 2, RELEASED_FORMATS[2].last_type)
+    assert not has_later_names(text, 3, RELEASED_FORMATS[3].last_type)
+    assert not has_later_names(f"s::public.inet = '{text}'", 2, RELEASED_FORMATS[2].last_type)
 
 
 def test_a_type_keeps_its_meaning_when_a_built_in_one_takes_its_name() -> None:

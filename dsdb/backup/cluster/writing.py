@@ -101,7 +101,9 @@ class ClusterBackup(Backup):
             is_whole=True,
             cluster_id=self._cluster_id,
             tables=(),
-            cluster=SavedCluster(databases=tuple(databases), roles=roles, settings=decode_settings(settings), duties=duties),
+            cluster=SavedCluster(
+                format=catalog.format, databases=tuple(databases), roles=roles, settings=decode_settings(settings), duties=duties
+            ),
         )
 
     async def _with_history(self, planned: Manifest, catalog: Catalog, known: Sequence[SavedDatabase]) -> Manifest:

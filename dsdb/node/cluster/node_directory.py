@@ -83,14 +83,18 @@ class Directory:
         known = self._nodes.get(node_id)
         return now_ms if known is None else max(now_ms, known.started_ms + 1)
 
-    def is_outdated(self, node_id: NodeId) -> bool:
-        """Say whether a node runs an older version than this one."""
+    def is_outdated(self, node_id: NodeId, format: int = formats.CLUSTER) -> bool:
+        """Say whether a node runs a version that does not know a format of the cluster, by default the newest."""
         entry = self._nodes.get(node_id)
-        return entry is not None and entry.format < formats.CLUSTER
+        return entry is not None and entry.format < format
 
-    def has_outdated(self) -> bool:
-        """Say whether any node that was not given up runs an older version than this one."""
-        return any(self.is_outdated(node_id) for node_id in self._nodes if node_id not in self.given_up)
+    def has_outdated(self, format: int = formats.CLUSTER) -> bool:
+        """Say whether any node that was not given up `is_outdated`."""
+        return any(self.is_outdated(node_id, format) for node_id in self._nodes if node_id not in self.given_up)
+
+    def has_version_0_1(self) -> bool:
+        """Say whether any node runs one of the first two releases, which both call themselves 0.1."""
+        return self.has_outdated(format=3)
 
     def machines(self) -> int:
         """Return the number of machines that the nodes run on."""

@@ -1,4 +1,4 @@
-"""Finds the built-in functions, types and collations in a stored text that no released version has.
+"""Finds the built-in functions, types and collations in a stored text that a released version lacks.
 
 A node of such a version cannot bind the text.  So it could not write to a table with such a CHECK, nor read one with such an index.
 
@@ -7,6 +7,7 @@ Not here: new operators, and new arguments of old functions, whose operands have
 
 import re
 
+from dsdb.sql.catalog.code.collations import FORMAT_OF_COLLATIONS
 from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION
 from dsdb.sql.types.sql_type import DEFINITIONS
 
@@ -29,8 +30,9 @@ _BUILT_IN = """
     regexp_substr scale set_byte set_masklen setweight sha224 sha384 sha512 similar_to_escape strip to_regprocedure to_tsquery
     to_tsvector trim_scale ts_delete ts_filter ts_headline ts_lexize ts_rank ts_rank_cd tsquery_and tsquery_not tsquery_or
     tsquery_phrase tsvector_concat tsvector_to_array txid_current_if_assigned unistr upper_inc upper_inf websearch_to_tsquery"""
-_FUNCTIONS = frozenset({*_BUILT_IN.split(), *EXTENSION_OF_FUNCTION})
-_RELEASED_COLLATIONS = frozenset({"C", "POSIX", "default", "ucs_basic"})
+_FORMAT_OF_FUNCTION = dict.fromkeys((*_BUILT_IN.split(), *EXTENSION_OF_FUNCTION), 3)
+"""The format of the catalogue since which nodes have a function.  A new function is added here with `formats.CLUSTER`."""
+_FIRST_COLLATIONS = frozenset({"C", "POSIX", "default", "ucs_basic"})
 _TYPES = {word: name for name, each in sorted(DEFINITIONS.items(), reverse=True) for word in (each.entry.name, each.sql_name)}
 _NAME = re.compile(
     r"""COLLATE "?(?P<collation>[\w.@=-]+)"?|"""
@@ -40,10 +42,12 @@ _NAME = re.compile(
 """One of these names, or a literal or quoted name, inside which there is none."""
 
 
-def has_later_names(text: str, last_type: int) -> bool:
-    """Tell whether a release lacks something that a stored text names.  last_type: its highest `TypeName`."""
+def has_later_names(text: str, format: int, last_type: int) -> bool:
+    """Tell whether the release of a format lacks something that a stored text names.  last_type: its highest `TypeName`."""
     for match in _NAME.finditer(text):
-        if match["function"] in _FUNCTIONS or (match["collation"] and match["collation"] not in _RELEASED_COLLATIONS):
+        if _FORMAT_OF_FUNCTION.get(match["function"], 0) > format:
+            return True
+        if format < FORMAT_OF_COLLATIONS and match["collation"] and match["collation"] not in _FIRST_COLLATIONS:
             return True
         if _TYPES.get(re.sub(r"\(\d\)", "", match["type"] or match["function"] or ""), 0) > last_type:
             return True

@@ -34,7 +34,8 @@ from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.ownership import check_changes, checked
 from dsdb.sql.execute.services import BlockNeededError, Execution, Services
 from dsdb.sql.table.table_rows import rows_of
-from dsdb.storage import formats
+
+FORMAT_OF_JOB_STATEMENTS = 3
 
 
 class TableChange(msgspec.Struct, frozen=True):
@@ -154,9 +155,9 @@ async def _check_job_is_possible(execution: Execution, catalog: Catalog) -> None
     """Raise BlockNeededError if another node could not run the statement: it has parameters, or nodes of older versions do not know how."""
     if len(execution.parameters) > len(STATEMENT_VALUES):
         raise BlockNeededError
-    if catalog.format < formats.CLUSTER:
+    if catalog.format < FORMAT_OF_JOB_STATEMENTS:
         try:
-            await execution.services.catalogs.check_versions("such a job is")
+            await execution.services.catalogs.check_versions("such a job is", FORMAT_OF_JOB_STATEMENTS)
         except FeatureNotSupportedError:
             raise BlockNeededError from None
 

@@ -154,7 +154,7 @@ async def _watch(lock: Lock, services: Services, likely_next: Callable[[], Itera
 
     watch = services.watches.by_table.get(table_id)
     if watch is None or modes & ~watch.modes:
-        await services.catalogs.check_versions("LOCK TABLE is")
+        await services.catalogs.check_versions("LOCK TABLE is", format=3)
         try:
             watch = await services.catalogs.change(edit, committed=lambda: None)
         except UnknownOutcomeError as error:

@@ -26,7 +26,7 @@ async def ask_for(lock: Lock, session: SessionState, services: Services, *, may_
     locks.check()
     if not keeper.has_lease:
         # An older leader of the system range would never remove the locks of a dead node.
-        await services.catalogs.check_versions("advisory locks and LOCK TABLE are")
+        await services.catalogs.check_versions("advisory locks and LOCK TABLE are", format=3)
     claim = locks.claim(lock, keeper, may_wait=may_wait)
     if not claim.is_granted:
         # ACCESS SHARE is what a read takes anyway, so it keeps the snapshot.  pg_dump relies on that.

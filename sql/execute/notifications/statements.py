@@ -47,7 +47,7 @@ async def notify(execution: Execution, name: str | None, payload: str | None) ->
             hint="Put the data into a table, and send the key of its row.",
         )
     if execution.txn.channel_commands is None:
-        await execution.services.catalogs.check_versions(_FEATURE)
+        await execution.services.catalogs.check_versions(_FEATURE, format=3)
     execution.txn.defer(Notification(_channel(execution, name), payload or "", execution.session.pid))
     return ""
 
@@ -64,7 +64,7 @@ async def _check_may_listen(execution: Execution) -> None:
             "LISTEN is not supported for this client, which cannot receive notifications",
             hint="Use the newest version of dsdb's driver, or a client for PostgreSQL.",
         )
-    await execution.services.catalogs.check_versions(_FEATURE)
+    await execution.services.catalogs.check_versions(_FEATURE, format=3)
 
 
 def _channel(execution: Execution, name: str) -> Channel:
