@@ -25,6 +25,7 @@ from dsdb.driver.files.locations import Location
 from dsdb.env.clock import SystemClock
 from dsdb.jobs import job_loop
 from dsdb.sql.catalog.jobs.backup_schedules import backup_schedule, put_schedule
+from dsdb.storage import formats
 
 
 @pytest.fixture(scope="module")
@@ -418,6 +419,6 @@ def test_backups_warn_while_the_cluster_can_go_back(connection: Connection, tmp_
     connection.notices.clear()
     connection.execute(f"BACKUP TABLE parent INTO '{tmp_path}/b'")
     assert not connection.notices
-    monkeypatch.setattr(writing, "FORMAT_OF_DESCRIPTORS", writing.FORMAT_OF_DESCRIPTORS + 1)
+    monkeypatch.setattr(writing, "FORMAT_OF_DESCRIPTORS", formats.CLUSTER + 1)
     connection.execute(f"BACKUP INTO '{tmp_path}/b' INCREMENTAL")
     assert "older version of dsdb, which cannot read this backup" in connection.notices[-1]
