@@ -11,7 +11,7 @@ from dsdb.storage.columnar.blocks.directory_entry import Bounds
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding.fold import fold
 from dsdb.storage.columnar.nearest.distances import Query
-from dsdb.storage.columnar.nearest.request import Metric, Nearest
+from dsdb.storage.columnar.nearest.request import DEFAULT_MARGIN, Metric, Nearest
 from dsdb.storage.columnar.nearest.search import Search
 from dsdb.storage.columnar.nearest.signatures import Signatures
 from dsdb.storage.columnar.scans.merge import Columns, Step
@@ -66,7 +66,8 @@ class Table:
         self.engine.write(batch)
 
     def steps(self, query, metric=Metric.L2, count=10, ts=None, writes: Layer = NO_WRITES, bounds=()):
-        nearest = Nearest(position=1, item_type="<f4", metric=metric, query=np.asarray(query, "<f4").tobytes(), count=count, margin=0.75)
+        packed = np.asarray(query, "<f4").tobytes()
+        nearest = Nearest(position=1, item_type="<f4", metric=metric, query=packed, count=count, margin=DEFAULT_MARGIN)
         blocks = Blocks(self.engine.snapshot(), self.cache, number=self.cache.writes.number)
         request = Request(SPAN, View(Timestamp(ts or self.ts)), writes, bounds)
         return Search(nearest).steps(blocks, request, Columns(LAYOUT.columns, {1: LAYOUT}))
@@ -82,8 +83,8 @@ def numbers_of(steps: Sequence[Step]) -> list[int]:
 def points(shape: str) -> np.ndarray:
     random = np.random.default_rng(1)
     if shape == "plane":
-        return random.random((ROWS + 10, 2)) + 5
-    noise = random.standard_normal((ROWS + 10, 48))
+        return random.random((ROWS + 30, 2)) + 5
+    noise = random.standard_normal((ROWS + 30, 48))
     return noise if shape == "noise" else 3 + random.standard_normal((50, 48))[random.integers(50, size=len(noise))] + noise / 3
 
 
@@ -94,7 +95,7 @@ def test_it_finds_most_of_the_nearest_rows(shape: str) -> None:
     for metric in [each for each in Metric if (shape, each) != ("plane", Metric.COSINE)]:  # these differ only by rounding
         found = [(table.nearest(query, metric), np.argsort(DISTANCES[metric](rows, query))[:10]) for query in queries]
         assert all(len(numbers) >= 10 for numbers, _ in found)
-        assert np.mean([np.isin(nearest, numbers) for numbers, nearest in found]) >= 0.9, metric
+        assert np.mean([np.isin(nearest, numbers) for numbers, nearest in found]) >= 0.95, metric
 
 
 def test_it_compares_few_rows(monkeypatch: pytest.MonkeyPatch) -> None:

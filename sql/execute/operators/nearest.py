@@ -32,7 +32,7 @@ from dsdb.sql.table.table_rows import Row, picker, rows_of
 from dsdb.sql.table_scan import TableScan
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.storage.columnar.nearest.distances import Distances, Positions, Query, slices
-from dsdb.storage.columnar.nearest.request import Nearest
+from dsdb.storage.columnar.nearest.request import DEFAULT_MARGIN, Nearest
 from dsdb.storage.datum import Datum
 
 FILTERED_TIMES = 4
@@ -41,8 +41,6 @@ GROWTH_MIN, GROWTH_MAX = 2, 16
 """Each further search looks for twice as many rows as seem necessary, within these factors."""
 COUNT_MAX = 1 << 60
 """More rows than any table has."""
-DEFAULT_MARGIN = 0.75
-"""With the default settings.  It finds some 99 % of the nearest embeddings (`bench.vectors`)."""
 DOUBLING_MARGIN = 0.4
 """The margin grows by this whenever a setting doubles."""
 EF_SEARCH_DEFAULT = 40

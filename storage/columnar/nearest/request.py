@@ -4,6 +4,9 @@ import enum
 
 import msgspec
 
+DEFAULT_MARGIN = 1.5
+"""`Nearest.margin` with the default settings.  It finds 97 % of the nearest random vectors, which are the hardest; 0.75 finds 90 %."""
+
 
 class Metric(enum.Enum):
     """A distance between vectors.  The values are pgvector's operators."""
