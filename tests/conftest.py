@@ -20,6 +20,8 @@ from hypothesis.internal.conjecture import providers
 from dsdb.env.poller import install_poller
 from tests import forked, kept_databases
 
+# Without this, the client of S3 would ask a cloud's metadata service for its region and keys.
+os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 # With the default of 700, workers spend a twentieth of their time collecting garbage.
 gc.set_threshold(20_000)
 # Forked nodes start in a tenth of the time, and those of this process in a quarter.

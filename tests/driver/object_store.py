@@ -4,10 +4,13 @@ It knows one access key (`KEY`), and denies requests with another key or none.  
 and may not delete.
 """
 
+import contextlib
 import hashlib
 import re
+import socket
 import threading
-from collections.abc import Iterator
+import uuid
+from collections.abc import Callable, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 from urllib.parse import parse_qs, unquote, urlsplit
@@ -28,6 +31,9 @@ class ObjectStore:
         """The requests of LIMITED_KEY that were denied."""
         self.failing_part = 0
         """Number of the part of each upload that is refused; 0 for none."""
+        self.before: Callable[[str, str], int | None] = lambda method, path: None
+        """Called with each request, which it may delay.  It returns a status with which the request fails, or None."""
+        self.connections: list[socket.socket] = []
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), _Handler)
         self._server.daemon_threads = True
         self._server.store = self  # type: ignore[attr-defined]
@@ -40,6 +46,10 @@ class ObjectStore:
     def __exit__(self, *_: object) -> None:
         self._server.shutdown()
         self._thread.join()
+        # Clients keep their connections, and the next store may get the same port.
+        for connection in self.connections:
+            with contextlib.suppress(OSError):
+                connection.shutdown(socket.SHUT_RDWR)
         self._server.server_close()
 
     @property
@@ -49,11 +59,18 @@ class ObjectStore:
 
     def url(self, path: str, *, key: str = KEY) -> str:
         """Return the URL of bucket/key."""
-        return f"s3://{key}:{SECRET}@{path}?endpoint_override={self.endpoint}&scheme=http"
+        return f"s3://{key}:{SECRET}@{path}?endpoint_override={self.endpoint}&scheme=http&region=us-east-1"
 
 
 class _Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def handle(self) -> None:
+        """Serve a connection, until the client closes it or gives up."""
+        self.server.store.connections.append(self.connection)  # type: ignore[attr-defined]
+        with contextlib.suppress(ConnectionError):
+            super().handle()
 
     def log_message(self, *_: Any) -> None:
         """Log nothing."""
@@ -93,6 +110,10 @@ class _Handler(BaseHTTPRequestHandler):
         self.rfile.readline()
 
     def _is_refused(self, store: ObjectStore, bucket: str) -> bool:
+        if (status := store.before(self.command, self.path)) is not None:
+            self._body()
+            self._fault(status, "SlowDown" if status == 503 else "InternalError")
+            return True
         is_limited = f"Credential={LIMITED_KEY}/" in self.headers.get("Authorization", "")
         _, _, key, options = self._asked()
         is_own = (key or options.get("prefix", "")).startswith("own/") and self.command != "DELETE"
@@ -104,6 +125,9 @@ class _Handler(BaseHTTPRequestHandler):
         if is_failing or not (is_allowed if is_limited else f"Credential={KEY}/" in self.headers.get("Authorization", "")):
             self._body()
             self._fault(403, "AccessDenied")
+        elif self.command == "PUT" and not key:
+            store.buckets.setdefault(bucket, {})
+            return False
         elif bucket not in store.buckets:
             self._body()
             self._fault(404, "NoSuchBucket")
@@ -155,7 +179,7 @@ class _Handler(BaseHTTPRequestHandler):
             return
         body = self._body().decode()
         if "uploads" in options:
-            number = str(len(store.uploads) + 1)
+            number = uuid.uuid4().hex
             store.uploads[number] = {}
             self._answer(200, _xml("InitiateMultipartUploadResult", Bucket=bucket, Key=key, UploadId=number))
         elif "uploadId" in options:

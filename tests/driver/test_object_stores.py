@@ -12,9 +12,9 @@ from object_store import LIMITED_KEY, SECRET, ObjectStore
 import dsdb
 from dsdb.cli.main import main
 from dsdb.driver.connection import Connection
-from dsdb.driver.files import uploads
 from dsdb.driver.files.folders import Folder
 from dsdb.driver.files.locations import files_of, inside, located, public_name, unreachable
+from dsdb.driver.files.object_stores import uploads
 from dsdb.driver.files.row_files import format_of
 
 
@@ -134,7 +134,7 @@ def test_queries_read_from_object_stores(store: ObjectStore, target: Connection,
     target.execute(f"COPY (SELECT * FROM source WHERE id < 5) TO '{store.url('rows/q/x.csv')}' (HEADER)")
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "tester")
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", SECRET)
-    plain = f"s3://rows/q?endpoint_override={store.endpoint}&scheme=http"
+    plain = f"s3://rows/q?endpoint_override={store.endpoint}&scheme=http&region=us-east-1"
     assert target.execute(f"SELECT sum(id) FROM read_csv('{plain}')").fetchall() == [(10,)]
 
 
@@ -169,7 +169,7 @@ def test_a_missing_or_denied_object_is_named(store: ObjectStore, target: Connect
             "gs://rows/x.csv: the server does not answer",
         ),
         ("hdfs://127.0.0.1:1/x.csv", "0A000", "hdfs://127.0.0.1:1/x.csv: HDFS is read and written by Hadoop's own library"),
-        ("s3://k:secret@rows/x.csv?nonsense=1", "0A000", "s3://rows/x.csv: Unexpected query parameter"),
+        ("s3://k:secret@rows/x.csv?endpoint_override=127.0.0.1:1&region=r&x=1", "0A000", "s3://rows/x.csv: Unexpected query parameter"),
         ("ftp://k:secret@rows/x.csv", "0A000", "ftp://rows/x.csv: "),
         ("s3://k:secret@/x.csv?endpoint_override=127.0.0.1:1&scheme=http", "22023", "s3:///x.csv names no bucket"),
     ],
@@ -213,5 +213,5 @@ def test_object_names_are_parsed_as_urls() -> None:
     assert format_of("s3://b/x.csv.gz?region=x") == "csv"
     assert inside("s3://b/d/?region=x", "f") == "s3://b/d/f?region=x"
     assert inside("d", "f") == "d/f"
-    assert located("gs://b/100% [1].csv").path == "b/100% [1].csv"
+    assert located("gs://anonymous@b/100% [1].csv?endpoint_override=127.0.0.1:1").path == "b/100% [1].csv"
     assert [file.name for file in files_of("no/such.csv")] == ["no/such.csv"]

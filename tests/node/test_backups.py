@@ -201,7 +201,7 @@ def test_a_failure_of_any_read_or_write_is_an_error_and_leaves_no_backup(
     connection: Connection, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     system = Failing(LocalFileSystem(), 0)
-    monkeypatch.setattr(folders, "located", lambda name: Location(system, name, name))
+    monkeypatch.setattr(folders, "located", lambda name, retries: Location(system, name, name))
     wanted = rows(connection, "SELECT count(*), sum(id) FROM parent")
 
     def fails(text: str) -> bool:

@@ -25,6 +25,7 @@ import msgspec
 
 from dsdb.driver.errors import DataError, NotSupportedError, OperationalError, ProgrammingError
 from dsdb.driver.files.locations import Location, files_of, folders_of, unreachable
+from dsdb.driver.files.object_stores.downloads import Download
 
 _HEAD_BYTES = 512
 _LAYERS_MAX = 3
@@ -89,7 +90,8 @@ def content_of(file: Location) -> Content:
         if file.member is not None:
             content = Content(_member_of(file))
         else:
-            content = Content(file.system.open_input_stream(file.path, compression=None))
+            system, path = file.system, file.path
+            content = Content(Download(system, path) if file.is_object else system.open_input_stream(path, compression=None))
             content.is_plain = True
         for _ in range(_LAYERS_MAX):
             if content.kind == "xz":

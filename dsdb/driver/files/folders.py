@@ -2,74 +2,70 @@
 
 Invariants:
 - In an object store, only `remove` needs more than the rights to list, read and write below the directory's prefix.
+- A missing bucket is an error, unless the URL allows its creation.
 """
 
-from typing import Any
+import contextlib
+from collections.abc import Callable
+from functools import partial
+from typing import Any, TypeVar
 
-from dsdb.driver.files.locations import Location, inside, located, public_name, unreachable
-from dsdb.driver.files.uploads import upload
+from dsdb.driver.files.locations import NO_BUCKET, Location, inside, located, public_name, unreachable
+from dsdb.driver.files.object_stores.clients import may_create_bucket
+from dsdb.driver.files.object_stores.downloads import Download
+from dsdb.driver.files.object_stores.retries import Retries
+from dsdb.driver.files.object_stores.uploads import upload
 from dsdb.driver.files.writing import created
+
+T = TypeVar("T")
 
 
 class Folder:
     """A directory, named by its path or URL.  All methods block, and raise DatabaseError if it cannot be reached."""
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, retries: Retries | None = None) -> None:
         self._name = name
         self.name = public_name(name)
         """Its name without the keys of a URL."""
+        self.retries = retries or Retries()
 
     def inner(self, name: str) -> "Folder":
         """Return a directory in this one, which need not exist."""
-        return Folder(inside(self._name, name))
+        return Folder(inside(self._name, name), self.retries)
+
+    def location(self) -> Location:
+        """Return the directory itself, which need not exist."""
+        return located(self._name, retries=False)
+
+    def file(self, name: str, *, retries: bool = True) -> Location:
+        """Return a file of the directory, which need not exist.  retries: as in `located`."""
+        return located(inside(self._name, name), retries=retries)
 
     def sizes(self) -> dict[str, int | None]:
         """Return the sizes of the files in it, by name, and None for directories.  It may not exist."""
-        from pyarrow import fs
-
-        where = located(self._name)
-        try:
-            found = where.system.get_file_info(fs.FileSelector(where.path, allow_not_found=True))
-        except OSError as error:
-            raise unreachable(where.name, error) from None
-        return {each.base_name: each.size for each in sorted(found, key=lambda each: each.base_name)}
+        return {each.base_name: each.size for each in sorted(self._run(self.location(), _listing), key=lambda each: each.base_name)}
 
     def is_missing(self) -> bool:
         """Tell whether it does not exist.  In an object store, which has no directories, it is only empty."""
         from pyarrow import fs
 
-        where = located(self._name)
-        try:
-            return not where.is_object and where.system.get_file_info(where.path).type is fs.FileType.NotFound
-        except OSError as error:
-            raise unreachable(where.name, error) from None
-
-    def file(self, name: str) -> Location:
-        """Return a file of the directory, which need not exist."""
-        return located(inside(self._name, name))
+        where = self.location()
+        return not where.is_object and self._run(where, _info).type is fs.FileType.NotFound
 
     def make(self) -> None:
         """Create the directory if it does not exist.  An object store needs none, and would be asked about the whole bucket."""
-        where = located(self._name)
-        if where.is_object:
-            return
-        try:
-            where.system.create_dir(where.path, recursive=True)
-        except OSError as error:
-            raise unreachable(where.name, error) from None
+        if not (where := self.location()).is_object:
+            self._run(where, lambda where: where.system.create_dir(where.path, recursive=True))
 
     def size(self, name: str) -> int | None:
         """Return the size of a file in bytes; None if it does not exist."""
         from pyarrow import fs
 
-        where = self.file(name)
+        where = self.file(name, retries=False)
         if where.is_object:
             # To keys that may list only a prefix, S3 answers "access denied" about a missing object.
             return self.sizes().get(name)
-        try:
-            found: Any = where.system.get_file_info(where.path)
-        except OSError as error:
-            raise unreachable(where.name, error) from None
+        found = self._run(where, _info)
         return found.size if found.type is fs.FileType.File else None
 
     def has(self, name: str) -> bool:
@@ -78,32 +74,60 @@ class Folder:
 
     def read(self, name: str) -> bytes:
         """Return the contents of a file.  Raises OperationalError with 58P01 if it does not exist."""
-        where = self.file(name)
-        with where.open() as file:
-            try:
-                data: bytes = file.read()
-            except OSError as error:
-                raise unreachable(where.name, error) from None
-        return data
+        return self._run(self.file(name, retries=False), _contents)
 
     def write(self, name: str, data: bytes | memoryview) -> None:
         """Create or replace a file.  It has either its old contents or all of the new ones."""
-        where = self.file(name)
-        if not where.is_object:
+        self._run(self.file(name, retries=False), partial(self._write_once, data=data))
+
+    def _write_once(self, where: Location, data: bytes | memoryview) -> None:
+        if where.is_object:
+            upload(where, data)
+        else:
             with created(where) as out:
                 out.write(data)
-            return
-        try:
-            upload(where, data)
-        except OSError as error:
-            raise unreachable(where.name, error) from None
 
     def remove(self, name: str) -> None:
         """Remove a file, if it exists."""
-        where = self.file(name)
-        try:
-            where.system.delete_file(where.path)
-        except FileNotFoundError:
-            return
-        except OSError as error:
-            raise unreachable(where.name, error) from None
+        self._run(self.file(name, retries=False), _remove)
+
+    def _run(self, where: Location, operation: Callable[[Location], T]) -> T:
+        """Call a function that raises OSError.  Repeat it during an outage of an object store."""
+
+        def attempt() -> T:
+            try:
+                return operation(where)
+            except OSError as error:
+                raise unreachable(where.name, error) from None
+
+        return self.retries.run(attempt) if where.is_object else attempt()
+
+
+def _listing(where: Location) -> list[Any]:
+    from pyarrow import fs
+
+    try:
+        # With allow_not_found, a missing bucket would look like an empty directory.
+        return list(where.system.get_file_info(fs.FileSelector(where.path, allow_not_found=not where.is_object)))
+    except OSError as error:
+        is_empty = may_create_bucket(where.system) if NO_BUCKET.search(str(error)) else isinstance(error, FileNotFoundError)
+        if is_empty:
+            return []
+        raise
+
+
+def _info(where: Location) -> Any:
+    return where.system.get_file_info(where.path)
+
+
+def _contents(where: Location) -> bytes:
+    if where.is_object:
+        return Download(where.system, where.path).read()
+    with where.open() as file:
+        data: bytes = file.read()
+    return data
+
+
+def _remove(where: Location) -> None:
+    with contextlib.suppress(FileNotFoundError):
+        where.system.delete_file(where.path)

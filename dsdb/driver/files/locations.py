@@ -20,6 +20,7 @@ from urllib.parse import quote, unquote
 import msgspec
 
 from dsdb.driver.errors import DatabaseError, NotSupportedError, OperationalError
+from dsdb.driver.files.object_stores.clients import client_of
 from dsdb.sql.hidden_passwords import without_passwords
 from dsdb.storage.errors import full_disk_reason
 
@@ -40,17 +41,19 @@ _HIVE_NULL = "__HIVE_DEFAULT_PARTITION__"
 _GS_PATIENCE = "retry_limit_seconds=30"
 """Limit for retries.  The default of Google's library is a quarter of an hour."""
 
-_MISSING = re.compile(r"NO_SUCH_(BUCKET|KEY)|NoSuchBucket|\bBucket '.*' not found|\bdoes not exist|\bNOT_FOUND\b", re.IGNORECASE)
+NO_BUCKET = re.compile(r"NO_SUCH_BUCKET|NoSuchBucket|\bBucket '.*' not found", re.IGNORECASE)
+_MISSING = re.compile(rf"{NO_BUCKET.pattern}|NO_SUCH_KEY|\bdoes not exist|\bNOT_FOUND\b", re.IGNORECASE)
 _DENIED = re.compile(
     r"ACCESS_DENIED|INVALID_ACCESS_KEY|INVALID_CLIENT_TOKEN|SIGNATURE_DOES_NOT_MATCH|PERMISSION_DENIED|UNAUTHENTICATED|OAuth2"
     r"|HTTP (?:status|response code:?) 40[13]"
 )
-_SILENT = re.compile(r"NETWORK_CONNECTION|\bUNAVAILABLE\b|curlCode|CURL error|Connection refused")
+NO_ANSWER = re.compile(r"NETWORK_CONNECTION|\bUNAVAILABLE\b|curlCode|CURL error|Connection refused")
 _KEYS_HINT = (
     "Keys are taken from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, from ~/.aws, or from the URL: s3://KEY:SECRET@bucket/…; "
     "Google's from GOOGLE_APPLICATION_CREDENTIALS, or gs://anonymous@bucket/…"
 )
 _HADOOP_HINT = "Install Java and Hadoop's client, and set JAVA_HOME, HADOOP_HOME and CLASSPATH: pyarrow's documentation has them."
+_BUCKET_HINT = "The bucket does not exist. Create it, or add allow_bucket_creation=true to the URL of a write."
 _SPACE_HINT = "Free some space on that disk, or choose another place, and repeat the statement."
 _ENDPOINT_HINT = "Another server than the provider's is named in the URL: ?endpoint_override=host:port&scheme=http"
 
@@ -126,13 +129,14 @@ def known_fault(name: str, error: Exception) -> DatabaseError | None:
         what = "HDFS is read and written by Hadoop's own library, which is not found here"
         return NotSupportedError(f"{name}: {what} ({_first_line(error)})", sqlstate="0A000", hint=_HADOOP_HINT)
     if isinstance(error, FileNotFoundError) or _MISSING.search(text):
-        return OperationalError(f"{name}: there is no such {'file or bucket' if '://' in name else 'file'}", sqlstate="58P01")
+        hint = _BUCKET_HINT if NO_BUCKET.search(text) else None
+        return OperationalError(f"{name}: there is no such {'file or bucket' if '://' in name else 'file'}", sqlstate="58P01", hint=hint)
     if isinstance(error, NotADirectoryError) or "Not a directory" in text:
         return OperationalError(f"{name}: a file is where a directory is expected", sqlstate="58030")
     if isinstance(error, PermissionError) or _DENIED.search(text):
         hint = _KEYS_HINT if "://" in name else None
         return OperationalError(f"{name}: access is denied: {_first_line(error)}", sqlstate="42501", hint=hint)
-    if _SILENT.search(text):
+    if NO_ANSWER.search(text):
         return OperationalError(f"{name}: the server does not answer: {_first_line(error)}", sqlstate="58030", hint=_ENDPOINT_HINT)
     return None
 
@@ -163,7 +167,7 @@ def inside(directory: str, file: str) -> str:
     return f"{directory[: len(directory) - len(options)].rstrip('/')}/{file}{options}"
 
 
-def _system_of(parts: UrlParts) -> tuple[Any, str]:
+def _system_of(parts: UrlParts, *, retries: bool) -> tuple[Any, str]:
     from pyarrow import fs
 
     options = [parts.options] if parts.options else []
@@ -171,12 +175,18 @@ def _system_of(parts: UrlParts) -> tuple[Any, str]:
         options.append(_GS_PATIENCE)
     log_in = f"{quote(_NO_ESCAPE.sub('%25', parts.log_in), safe='%:')}@" if parts.log_in else ""
     path = quote(_NO_ESCAPE.sub("%25", parts.path), safe="/%*~!$&'()+,;=:@")
-    system, found = fs.FileSystem.from_uri(f"{parts.scheme}://{log_in}{path}{'?' if options else ''}{'&'.join(options)}")
+    query = f"?{'&'.join(options)}" if options else ""
+    if parts.scheme.lower() in _STORES:
+        return client_of(f"{parts.scheme}://{log_in}{path.partition('/')[0]}{query}", retries=retries), unquote(path).rstrip("/")
+    system, found = fs.FileSystem.from_uri(f"{parts.scheme}://{log_in}{path}{query}")
     return system, found
 
 
-def located(name: str) -> Location:
-    """Return the location of a file, which need not exist.  Raises OperationalError, NotSupportedError."""
+def located(name: str, *, retries: bool = True) -> Location:
+    """Return the location of a file, which need not exist.  Raises OperationalError, NotSupportedError.
+
+    retries: whether the client of S3 repeats failed requests; not if the caller does.
+    """
     import pyarrow as pa
     from pyarrow import fs
 
@@ -188,7 +198,7 @@ def located(name: str) -> Location:
         # The library would ask the provider for all buckets.
         raise OperationalError(f"{plain} names no bucket", sqlstate="22023", hint=f"Write {parts.scheme}://bucket/directory.")
     try:
-        return Location(*_system_of(parts), plain)
+        return Location(*_system_of(parts, retries=retries), plain)
     except (pa.ArrowException, NotImplementedError, ImportError) as error:
         # The library's message contains the URL with its keys, so remove it.
         why = re.sub(r"(in|parse) URI:? .*", r"\1 it", _first_line(error)) if name != plain else _first_line(error)

@@ -15,9 +15,9 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
 from dsdb.driver.files.locations import Location, unreachable
+from dsdb.driver.files.object_stores.uploads import uploaded
 from dsdb.driver.files.options import FileOptions
 from dsdb.driver.files.sheets import SheetWriter
-from dsdb.driver.files.uploads import uploaded
 from dsdb.protocol.messages import Column
 from dsdb.sql.types.builtin.arrays import has_list_items
 from dsdb.sql.types.builtin.vectors import vector_type
@@ -29,7 +29,8 @@ if TYPE_CHECKING:
 
 _GROUP_ROWS = 131_072
 _GROUP_BYTES = 64 << 20
-_PARTIAL = ".partial"
+PARTIAL = ".partial"
+"""Ends the name of a local file while it is written."""
 
 
 class Sink(Protocol):
@@ -60,7 +61,7 @@ def created(file: Location) -> Iterator[Sink]:
             raise unreachable(file.name, error) from None
         return
     is_local = type(file.system).__name__ == "LocalFileSystem"
-    part = Location(file.system, file.path + _PARTIAL, file.name) if is_local else file
+    part = Location(file.system, file.path + PARTIAL, file.name) if is_local else file
     if is_local:
         # A process that hangs may still write to the old one.
         with contextlib.suppress(OSError):

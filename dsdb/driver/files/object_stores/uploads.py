@@ -10,7 +10,8 @@ import tempfile
 from collections.abc import Iterator
 from typing import IO, Any
 
-from dsdb.driver.files.locations import Location, compressed
+from dsdb.driver.files.locations import NO_BUCKET, Location, compressed
+from dsdb.driver.files.object_stores.clients import may_create_bucket
 
 SPOOLED_BYTES = 16 << 20
 """Smaller files wait in memory."""
@@ -33,7 +34,18 @@ def uploaded(file: Location) -> Iterator[Any]:
 
 
 def upload(file: Location, data: Any) -> None:
-    """Create or replace an object with some bytes.  If a part of them fails, the library does not complete it.  Raises OSError."""
+    """Create or replace an object with some bytes, and its bucket if the URL allows that.  Raises OSError."""
+    try:
+        _send(file, data)
+    except OSError as error:
+        if not (NO_BUCKET.search(str(error)) and may_create_bucket(file.system)):
+            raise
+        file.system.create_dir(file.path.partition("/")[0])
+        _send(file, data)
+
+
+def _send(file: Location, data: Any) -> None:
+    """If a part of the bytes fails, the library does not complete the object."""
     import pyarrow as pa
 
     with file.system.open_output_stream(file.path, compression=None) as out:
