@@ -2,6 +2,7 @@
 
     service                               what statements call; `own_keys` says which URLs every user may give
     folder, manifest, table_files         the directory of a backup, its last file, and its Parquet files
+    directory_lock                        keeps a second BACKUP out of a directory
     definitions                           the descriptors in a manifest
     writing                               BACKUP
     incremental, history                  BACKUP … INCREMENTAL; `sequence_values` has its part for sequences

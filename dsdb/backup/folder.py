@@ -10,18 +10,25 @@ Invariants:
 
 import base64
 import os
+from collections.abc import Callable
 from typing import Any
 
 import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from dsdb.backup.threads import UndefinedFileError
+from dsdb.backup.threads import UndefinedFileError, check_cancelled
 from dsdb.driver.files.folders import Folder
-from dsdb.driver.files.locations import inside
+from dsdb.driver.files.locations import Location, inside
+from dsdb.driver.files.object_stores.retries import Retries
+from dsdb.driver.files.writing import PARTIAL
 from dsdb.sql.errors import DataCorruptedError, FeatureNotSupportedError, InvalidParameterError
 from dsdb.storage.encryption.secret_key import derived_key
 
+LOCK_FILE, MARKERS = ".lock", ".writers"
+"""The names that `directory_lock` uses."""
+PARTIAL_FILES = (f".json{PARTIAL}", f".parquet{PARTIAL}", f".sql{PARTIAL}")
+"""Endings of the files that a killed backup leaves."""
 _PURPOSE = "dsdb backup manifest"
 _NONCE_BYTES = 12
 
@@ -36,13 +43,29 @@ class _Encrypted(msgspec.Struct, frozen=True):
 class BackupFolder(Folder):
     """A directory for a backup.  key: None for one that is not encrypted."""
 
-    def __init__(self, name: str, key: bytes | None = None) -> None:
-        super().__init__(name)
+    def __init__(self, name: str, key: bytes | None = None, outer: "BackupFolder | None" = None) -> None:
+        super().__init__(name, Retries(check_cancelled) if outer is None else outer.retries)
         self.key = key
+        self.lock_checks: list[Callable[[], None]] = [] if outer is None else outer.lock_checks
+        """Called before each write; they raise if the writer has lost its lock.  Inner and outer directories share the list."""
 
     def inner(self, name: str) -> "BackupFolder":
         """Return a directory in this one, with the same key."""
-        return BackupFolder(inside(self._name, name), self.key)
+        return BackupFolder(inside(self._name, name), self.key, self)
+
+    def markers(self, retries: Retries) -> Folder:
+        """Return the directory with the markers of writers."""
+        return Folder(inside(self._name, MARKERS), retries)
+
+    def sizes(self) -> dict[str, int | None]:
+        """Return the sizes of the complete files by name, and None for directories.  The lock is left out."""
+        found = super().sizes()
+        return {name: size for name, size in found.items() if name not in (LOCK_FILE, MARKERS) and not name.endswith(PARTIAL_FILES)}
+
+    def _write_once(self, where: Location, data: bytes | memoryview) -> None:
+        for check in self.lock_checks:
+            check()
+        super()._write_once(where, data)
 
     def check_exists(self) -> None:
         """Raise UndefinedFileError if there is no such directory.  Raises DatabaseError."""
@@ -52,7 +75,7 @@ class BackupFolder(Folder):
 
     def tidy(self, name: str) -> None:
         """Remove a file that is no longer needed, but not from an object store: its keys need not allow that."""
-        if not self.file(name).is_object:
+        if not self.location().is_object:
             self.remove(name)
 
     def write_secret(self, name: str, data: bytes, version: int) -> None:

@@ -200,6 +200,11 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
         """All Parquet files."""
         return [*[file for table in (*self.tables, *self.copies, *self.changes) for file in table.files], *self.sequence_files]
 
+    @property
+    def bytes(self) -> int:
+        """Size of all Parquet files."""
+        return sum(file.bytes for file in self.files)
+
 
 def time_text(timestamp: Timestamp) -> str:
     """Return the time of day of a timestamp."""

@@ -8,23 +8,24 @@ import os
 from contextlib import nullcontext
 from pathlib import Path
 
-from dsdb.backup.chain import Chain, read_chain, timestamp_for
+from dsdb.backup.chain import Chain, folder_name, read_chain, timestamp_for
 from dsdb.backup.cloning import Clone
 from dsdb.backup.cluster.contents import cluster_at, read_named
 from dsdb.backup.cluster.duties import omitted_duties
 from dsdb.backup.cluster.restoring import ClusterRestore
 from dsdb.backup.cluster.writing import ClusterBackup
 from dsdb.backup.collection import latest_in, list_backups
+from dsdb.backup.directory_lock import in_use, locked
 from dsdb.backup.folder import BackupFolder
 from dsdb.backup.incremental import IncrementalBackup
 from dsdb.backup.inspecting import inspect
-from dsdb.backup.manifest import Manifest, time_text
+from dsdb.backup.manifest import MANIFEST, Manifest, time_text
 from dsdb.backup.outcomes import BackupOutcomes
 from dsdb.backup.own_keys import OPTIONS, with_own_keys
 from dsdb.backup.placing import warning
 from dsdb.backup.restoring import Restore, unfinished_warning
 from dsdb.backup.threads import in_thread
-from dsdb.backup.writing import Backup
+from dsdb.backup.writing import Backup, check_free
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError, InvalidParameterError, SqlError, WrongObjectTypeError
 from dsdb.sql.execute.result import Result
@@ -64,7 +65,10 @@ class NodeBackups:
             return await in_thread(list_backups, folder)
         if isinstance(statement, BackupStatement) and not statement.is_incremental:
             backup = (ClusterBackup if statement.is_cluster else Backup)(statement, execution, folder, self._cluster_id)
-            return _backup_result(backup, await backup.run(), folder, execution)
+            # Check before locking too, because the lock must not write to a directory with other files.
+            await in_thread(check_free, folder)
+            async with locked(folder):
+                return _backup_result(backup, await backup.run(), folder, execution)
         moment = None
         if isinstance(statement, RestoreStatement) and statement.as_of is not None:
             moment = moment_of(statement.as_of, await execution.txn.read_timestamp())
@@ -88,7 +92,12 @@ class NodeBackups:
             hint = "Write BACKUP CLUSTER INTO '...' INCREMENTAL."
             raise WrongObjectTypeError(f"{folder.name} is a backup of the cluster, to which one database cannot be added", hint=hint)
         backup = (IncrementalBackup if first.cluster is None else ClusterBackup)(statement, execution, folder, self._cluster_id)
-        return _backup_result(backup, await backup.add_to(chain.links, await execution.txn.read_timestamp()), folder, execution)
+        until, last = await execution.txn.read_timestamp(), chain.links[-1].saved
+        async with locked(folder):
+            is_overtaken = last.cluster_id == self._cluster_id and last.timestamp > until
+            if is_overtaken or await in_thread(folder.inner(folder_name(len(chain.links))).has, MANIFEST):
+                raise in_use(folder)
+            return _backup_result(backup, await backup.add_to(chain.links, until), folder, execution)
 
     async def clone(self, statement: CreateDatabaseStatement, execution: Execution) -> Result:
         """Run CREATE DATABASE with a template.  Raises SqlErrors, PortError."""
@@ -113,12 +122,11 @@ class NodeBackups:
 
 def _backup_result(backup: Backup, saved: Manifest, folder: BackupFolder, execution: Execution) -> Result:
     """Return a row for each database of a new backup."""
-    databases = backup.databases if isinstance(backup, ClusterBackup) else [saved]
+    databases = backup.databases if isinstance(backup, ClusterBackup) else [(saved, saved.bytes)]
     start = execution.services.runner.node_id, folder.name
-    counts = [sum(table.rows for table in each.tables) for each in databases]
+    counts = [sum(table.rows for table in each.tables) for each, _ in databases]
     rows: list[Row] = [
-        (*start, each.database, each.time, len(each.tables), count, sum(file.bytes for file in each.files))
-        for each, count in zip(databases, counts)
+        (*start, each.database, each.time, len(each.tables), count, size) for (each, size), count in zip(databases, counts)
     ]
     warnings = [backup.warning, *(backup.omissions if isinstance(backup, ClusterBackup) else ())]
     return Result("BACKUP", columns=_DONE, rows=rows, row_count=sum(counts), notices=tuple([warning(text) for text in warnings if text]))

@@ -62,8 +62,20 @@ def run_behind_others(encode: Callable[[], None]) -> None:
     _encoders.submit(encode).result()
 
 
+def check_cancelled() -> bool:
+    """Raise Cancelled if the task that waits for this thread is cancelled.  Return whether a task waits for it."""
+    try:
+        trio.from_thread.check_cancelled()
+    except RuntimeError:
+        return False
+    return True
+
+
 async def in_thread(work: Callable[P, T], *arguments: P.args, **options: P.kwargs) -> T:
-    """Call a function that reads or writes files.  Raises SqlError.  *Cancellation*: waits until the function returns."""
+    """Call a function that reads or writes files.  Raises SqlError.
+
+    *Cancellation*: waits until the function returns, or until it calls `check_cancelled`, as operations on object stores do.
+    """
     try:
         limiter = _threads.get()
     except LookupError:

@@ -7,12 +7,13 @@ Invariants:
   changes of the catalogue, do not matter.
 - A file counts only once `unfinished.json` or `backup.json` has its checksum, which is written after it.  The same statement continues an
   unfinished backup at its timestamp.
+- The caller holds the lock on the directory (`directory_lock`).
 - While it runs, its timestamp protects old versions of rows like that of an open transaction.  If they are gone, it fails.
 """
 
 import os
 from collections.abc import Iterable, Sequence
-from contextlib import AbstractAsyncContextManager, aclosing, nullcontext
+from contextlib import AbstractAsyncContextManager, aclosing, nullcontext, suppress
 from typing import NamedTuple
 
 import msgspec
@@ -79,6 +80,8 @@ CONTINUED_S = 86_400.0
 """An unfinished backup that is older is begun again, so that nobody takes its rows for newer ones."""
 NOTE_S = 5.0
 """Least time between two versions of `unfinished.json`.  What was written after the last one is written again."""
+LAST_NOTE_S = 1.0
+"""Time limit for noting the written files after a failure, which may be one of the object store."""
 FORMAT_OF_DESCRIPTORS = 3
 """The cluster's version from which all nodes read backups that have descriptors."""
 _TOO_OLD = "Raise the cluster setting version_age above the time that the backup takes, and repeat it."
@@ -124,11 +127,8 @@ class Backup:
 
     async def run(self) -> Manifest:
         """Write the backup, or what an earlier run has left to do.  Raises SqlErrors, PortError."""
-        names = await in_thread(self._folder.sizes)
-        if MANIFEST in names or (names and UNFINISHED not in names):
-            what = "holds a backup already" if MANIFEST in names else "is not empty"
-            raise DuplicateObjectError(f"{self._folder.name} {what}", hint="Give another directory.")
-        begun = await in_thread(read_manifest, self._folder, UNFINISHED) if names else None
+        is_begun = await in_thread(check_free, self._folder)
+        begun = await in_thread(read_manifest, self._folder, UNFINISHED) if is_begun else None
         if begun is not None and (not begun.cluster_id or (begun.cluster is not None) != self._statement.is_cluster):
             begun = None  # version 1 has other files, and so have a cluster and a database
         elif begun is not None:
@@ -255,7 +255,7 @@ class Backup:
             try:
                 await self._write_files(self._missing(planned, txn), planned, job)
             except BaseException:
-                with trio.CancelScope(shield=True):
+                with trio.move_on_after(LAST_NOTE_S, shield=True), suppress(SqlError):
                     await in_thread(write_manifest, self._folder, UNFINISHED, self._with_files(planned))
                 raise
             return await self._finish(planned)
@@ -357,6 +357,15 @@ class Backup:
 
     def _as_written(self, table: SavedTable) -> SavedTable:
         return msgspec.structs.replace(table, files=tuple([self._written.get(file.name, file) for file in table.files]))
+
+
+def check_free(folder: BackupFolder) -> bool:
+    """Check that a full backup may go into a directory, and tell whether one was begun there.  Raises DuplicateObjectError."""
+    names = folder.sizes()
+    if MANIFEST in names or (names and UNFINISHED not in names):
+        what = "holds a backup already" if MANIFEST in names else "is not empty"
+        raise DuplicateObjectError(f"{folder.name} {what}", hint="Give another directory.")
+    return bool(names)
 
 
 def saved_columns(table: TableDescriptor) -> tuple[SavedColumn, ...]:

@@ -29,7 +29,7 @@ from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Services
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.hidden_passwords import without_passwords
-from dsdb.sql.names import quoted_text
+from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.ports import Transaction
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, from_milliseconds
 
@@ -116,12 +116,13 @@ class BackupSchedules(JobLoop[BackupSchedule]):
     async def _made_before(self, schedule: BackupSchedule, show: str, due: datetime, *, is_full: bool) -> datetime | None:
         """Return the time of the backup for this due time, if a node that died has completed it.  Raises PortError, SqlErrors."""
         try:
-            made = _last_time(await self._run(schedule, show))
+            shown = await self._run(schedule, show)
         except SqlError as error:
             if error.sqlstate == UNDEFINED_FILE:
                 return None
             raise
-        return made if is_full or made >= due else None
+        made = _last_time(shown)
+        return made if (is_full and _is_of(schedule, shown)) or (not is_full and made >= due) else None
 
     async def _run(self, schedule: BackupSchedule, sql: str) -> Result:
         """Run a statement with the rights that the schedule's owner has now."""
@@ -134,6 +135,17 @@ class BackupSchedules(JobLoop[BackupSchedule]):
             raise UndefinedObjectError("the owner of the schedule was dropped")
         session = SessionState(database=schedule.database, user=owner.name)
         return await self._executor.run(session, self._executor.prepare(sql)[0], ())
+
+
+def _is_of(schedule: BackupSchedule, shown: Result) -> bool:
+    """Tell whether the result of SHOW BACKUP has the subject of a schedule.  Another schedule may reach the directory by a link."""
+    rows = [[None if name is None else quoted_name(str(name)) for name in row[:3]] for row in shown.rows or ()]
+    if any(database is None for database, _, _ in rows):
+        return schedule.subject == "CLUSTER"
+    if schedule.subject.startswith("TABLE"):
+        own = quoted_name(schedule.database)
+        return all(database == own and f" {schema}.{table}," in f"{schedule.subject}," for database, schema, table in rows)
+    return all(schedule.subject == f"DATABASE {database}" for database, _, _ in rows)
 
 
 def _last_time(result: Result) -> datetime:

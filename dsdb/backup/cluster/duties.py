@@ -18,6 +18,7 @@ from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule, backup_schedu
 from dsdb.sql.catalog.placement_constraints import Constraints, constraints_text
 from dsdb.sql.cluster_ports import RefusedError
 from dsdb.sql.errors import SqlError
+from dsdb.sql.execute.changes.shared_directories import normal_directory
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.services import Services
 from dsdb.sql.hidden_passwords import without_passwords
@@ -121,7 +122,8 @@ class DutiesRestore:
     def _schedules(self, existing: Sequence[BackupSchedule], role_ids: Mapping[int, int]) -> list[BackupSchedule]:
         found = []
         for each in self._saved.schedules:
-            rivals = [other.name for other in existing if other.name == each.name or other.place.rstrip("/") == each.place.rstrip("/")]
+            directory = normal_directory(each.place)
+            rivals = [other.name for other in existing if other.name == each.name or normal_directory(other.place) == directory]
             if rivals:
                 why = f'schedule "{rivals[0]}" has its name or its directory'
             elif each.owner_id not in role_ids:

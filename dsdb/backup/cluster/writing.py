@@ -35,7 +35,7 @@ from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.transfer.backup_statements import BackupStatement
 from dsdb.sql.ports import Transaction
 from dsdb.storage.keys import point_span
-from dsdb.storage.timestamp import Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.timestamp import before as just_before
 
 _replace = msgspec.structs.replace
@@ -50,8 +50,10 @@ class ClusterBackup(Backup):
         super().__init__(statement, execution, folder, cluster_id)
         self._root = folder
         """The directory of the full backup, which has those of all databases."""
-        self.databases: list[Manifest] = []
-        """The backups of the databases that exist at the timestamp."""
+        self.databases: list[tuple[Manifest, int]] = []
+        """The last backup of each database, with the bytes that this run adds.  A dropped or renamed one is listed if it adds some."""
+        self._since = MIN_TIMESTAMP
+        """The timestamp of the cluster's last backup."""
         self.omissions: list[str] = []
         """Warnings about what was left out."""
 
@@ -67,6 +69,7 @@ class ClusterBackup(Backup):
         last = chain[-1].saved
         if last.cluster_id != self._cluster_id or last.timestamp > until:
             raise other_cluster(self._root)
+        self._since = last.timestamp
         then = await self._protected(last.timestamp)
         known = [each for each in cluster_of(last).databases if each.end == last.timestamp]
         for database in known:
@@ -167,11 +170,12 @@ class ClusterBackup(Backup):
         if not await in_thread(folder.has, MANIFEST):
             await Backup(statement, self._execution, folder, self._cluster_id, whole).run_at(database.begin)
         chain = (await in_thread(read_chain, folder)).links
-        saved = chain[-1].saved
-        if saved.timestamp != database.end:
-            saved = await IncrementalBackup(statement, self._execution, folder, self._cluster_id, whole).add_to(chain, database.end)
-        if database.end == until:
-            self.databases.append(saved)
+        saved = [link.saved for link in chain]
+        if saved[-1].timestamp != database.end:
+            saved.append(await IncrementalBackup(statement, self._execution, folder, self._cluster_id, whole).add_to(chain, database.end))
+        size = sum(each.bytes for each in saved if each.timestamp > self._since)
+        if database.end == until or size:
+            self.databases.append((saved[-1], size))
 
 
 def _continued(known: Sequence[SavedDatabase], catalog: Catalog, timestamp: Timestamp) -> list[SavedDatabase]:

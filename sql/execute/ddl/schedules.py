@@ -23,6 +23,7 @@ from dsdb.sql.errors import (
     InvalidParameterError,
     UndefinedObjectError,
 )
+from dsdb.sql.execute.changes.shared_directories import normal_directory
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.administration import check_superuser
 from dsdb.sql.execute.services import Execution
@@ -86,7 +87,7 @@ class SchedulePlan:
                 raise DuplicateObjectError(message)
             return Result("CREATE SCHEDULE", row_count=None, notices=(Notice(f"{message}, skipping"),))
         for other in await backup_schedules(execution.txn):
-            if other.place.rstrip("/") == statement.backup.place.rstrip("/"):
+            if normal_directory(other.place) == normal_directory(statement.backup.place):
                 raise InvalidParameterError(f'schedule "{other.name}" writes to the same directory')
         if execution.services.backups is None:
             raise FeatureNotSupportedError("this node cannot make backups")
