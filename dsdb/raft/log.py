@@ -164,6 +164,15 @@ class RaftLog:
         self.snapshot = snapshot
         self.generation += 1
 
+    def replace_applied(self, snapshot: SnapshotMetadata) -> None:
+        """Replace the applied state with a snapshot, and keep the entries after it.  They are returned for applying again."""
+        assert self.applied <= snapshot.index <= self.stable, (self.applied, snapshot.index, self.stable)
+        self.commit_to(snapshot.index)
+        self.base_index = self.applying = self.applied = snapshot.index
+        self.base_term = snapshot.term
+        self.snapshot = snapshot
+        self._trim()
+
     # --- the marks ---------------------------------------------------------------------------------------------------------------------
 
     def commit_to(self, index: int) -> bool:

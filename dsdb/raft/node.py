@@ -347,6 +347,18 @@ class RaftNode(Election):
         self.log.restore(snapshot)
         self.membership = snapshot.membership
 
+    def replace_state(self, snapshot: SnapshotMetadata) -> None:
+        """Give a follower with damaged data the state of a snapshot, although its log has these entries.  Step InstallSnapshot first.
+
+        The follower keeps its vote and all later entries, so it forgets nothing that it has acknowledged.  Nothing happens if it has
+        applied entries after the snapshot, or if those up to it are not durable here.
+        """
+        log = self.log
+        is_in_log = log.applied <= snapshot.index <= log.stable and log.matches(snapshot.index, snapshot.term)
+        if self.role is Role.FOLLOWER and log.snapshot is None and is_in_log:
+            log.replace_applied(snapshot)
+            self.membership = snapshot.membership
+
     def report_snapshot(self, replica: ReplicaId, ok: bool) -> None:
         """Report the end of the snapshot stream that an InstallSnapshot started.  After a failure, a later tick requests another one."""
         progress = self._progress.get(replica)

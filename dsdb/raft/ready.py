@@ -58,7 +58,8 @@ class Ready(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     snapshot: SnapshotMetadata | None = None
     """Install the snapshot data that the store holds for this index, durably, before all other effects of this Ready.  It replaces the
-    whole log and state, and makes entries from earlier Readys void.  Then call `applied(snapshot.index)`."""
+    whole log and state, and makes entries from earlier Readys void.  Then call `applied(snapshot.index)`.  After
+    `replace_state` the entries that follow the snapshot stay, and `committed` begins with them."""
 
     entries: tuple[Entry, ...] = ()
     """Write these to the log.  If entries[0].index was written before, they replace all entries from there on."""

@@ -144,7 +144,7 @@ class Store(LoopEvents):
         self.snapshot_rates, self.cluster_format = (self._sender.throttle, self._receiver.throttle), self._context.cluster_format
         self.changes = MembershipChanges(self._context, self._sender)
         self.recovering = QuorumRecovery(identity.node_id, self._context, self._replicas, self._loop)
-        self._repairing = ReplicaRepair(self._context, self._replicas, self._loop, self.changes)
+        self._repairing = ReplicaRepair(self._context, self._replicas, self._loop, self.changes, self._sender)
         self.consistency = ConsistencyChecker(self._context, self._replicas, self._leaseholders, self._loop, self._repairing)
         self.folding = Folding(self._context, self._replicas, self._loop, disk if worker is None else worker)
         self._reclaim = DiskReclaim(self._context, self._replicas, self._loop)

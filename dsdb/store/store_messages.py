@@ -98,6 +98,8 @@ class DamageNotice(msgspec.Struct, frozen=True, array_like=True, gc=False):
     range_id: RangeId
     replica_id: ReplicaId
     reason: str
+    takes_snapshot: bool = False
+    """The log of the replica is sound, and a Raft snapshot replaces its data in place.  Released versions never set it."""
 
 
 class StoreFrame(msgspec.Struct, frozen=True, array_like=True, kw_only=True, omit_defaults=True):

@@ -144,8 +144,7 @@ class Retirement:
             await chance.choice(steps)()
         stays_dead = not self._simulation.mix.is_single and chance.random() < 0.5
         await self._heal()
-        # A damaged replica is removed before it is made anew.  With a dead node beside it, its range would lose the quorum.
-        if stays_dead and "damage" not in self._simulation.mix.faults:
+        if stays_dead:
             await self._wait_three_voters()
             self._kill(self._leaving)
         await trio.sleep(DECLARED_S)

@@ -67,11 +67,12 @@ def problems(check: RangeCheck) -> dict[int, str]:
 async def wait_repaired(cluster: Cluster, old: ReplicaId, store_id: int) -> None:
     def is_repaired() -> bool:
         status = cluster.store(store_id).range_status(TABLES)
-        if status is None or status.damage is not None:
+        repaired = sum(store.statistics()["replicas_repaired"] for store in cluster.network.stores.values())
+        if status is None or status.damage is not None or not repaired:
             return False
         desc = status.descriptor
         member = desc.replica_on(StoreId(store_id))
-        return member is not None and member.replica_id != old and len(desc.voters) == 3 and len(digests(cluster)) == 1
+        return member is not None and member.replica_id == old and len(desc.voters) == 3 and len(digests(cluster)) == 1
 
     await cluster.eventually(is_repaired, timeout_s=30.0)
     for number in range(ROWS):
@@ -183,10 +184,10 @@ def test_quarantine_outlasts_a_restart() -> None:
     async def body(cluster: Cluster) -> None:
         await filled(cluster)
         store = await lead(cluster, 1)
-        # With one of three stores down, no replica may be removed, because no quorum would be left.
         damage(cluster, 2, 3)
         old = replica_on(cluster, 2)
-        cluster.network.cut |= {(StoreId(2), StoreId(3)), (StoreId(3), StoreId(2))}
+        # The copy must not arrive before the restart.
+        cluster.store(2).snapshot_rates[1].bytes_per_s = 10.0
         await store.consistency.check(TABLES, is_urgent=True)
         await cluster.eventually(lambda: cluster.store(2).statistics()["replicas_quarantined"] == 1)
         cluster.network.isolate(StoreId(2), cluster.ids)
@@ -199,6 +200,48 @@ def test_quarantine_outlasts_a_restart() -> None:
         assert cluster.store(2).statistics()["replicas_quarantined"] == 1
         cluster.network.heal()
         await wait_repaired(cluster, old, 2)
+
+    simulate(3, body)
+
+
+def test_a_range_takes_writes_while_one_replica_is_repaired_and_another_is_down() -> None:
+    """The damaged replica is needed for every quorum, so removing it before its copy exists would stop the range."""
+
+    async def body(cluster: Cluster) -> None:
+        await filled(cluster)
+        store = await lead(cluster, 1)
+        before = store.descriptor(TABLES)
+        damage(cluster, 2, 3, delete=True)
+        cluster.store(2).snapshot_rates[1].bytes_per_s = 300.0
+        await store.consistency.check(TABLES, is_urgent=True)
+        cluster.kill(StoreId(3))
+        await cluster.eventually(lambda: cluster.store(2).statistics()["replicas_quarantined"] == 1)
+        written = 0
+        with trio.fail_after(120):
+            while cluster.store(2).statistics()["replicas_quarantined"]:
+                await cluster.put(key(1000), b"%d" % written)
+                written += 1
+                await trio.sleep(0.05)
+        assert written > 10
+        assert store.descriptor(TABLES) == before
+        # The entries that came during the transfer are applied, and a restart keeps them.
+        await cluster.eventually(lambda: len(digests(cluster)) == 1)
+        cluster.kill(StoreId(2))
+        await cluster.restart(StoreId(2))
+        await lead(cluster, 2)
+        assert (await cluster.get(key(3)), await cluster.get(key(1000))) == (b"value 3", b"%d" % (written - 1))
+
+    simulate(3, body)
+
+
+def test_a_halted_replica_is_removed_and_added_again() -> None:
+    async def body(cluster: Cluster) -> None:
+        await filled(cluster)
+        store, old = await lead(cluster, 1), replica_on(cluster, 2)
+        cluster.store(2)._halt(cluster.store(2)._replicas[TABLES], AssertionError("it lost what it acknowledged"))
+        await cluster.eventually(lambda: store.statistics()["replicas_repaired"] == 1, timeout_s=30.0)
+        await wait_repaired(cluster, ReplicaId(store.descriptor(TABLES).next_replica_id - 1), 2)
+        assert replica_on(cluster, 2) != old
 
     simulate(3, body)
 

@@ -132,7 +132,9 @@ def test_a_damaged_replica_that_was_quarantined_is_replaced_after_a_restart() ->
         await fold_rows(cluster)
         before = cluster.store(1).descriptor(TABLES).replica_on(StoreId(2))
         await restart(cluster, 2, mark=FALSE_MARK, lose_block_of=30)
-        await cluster.eventually(lambda: cluster.store(1).descriptor(TABLES).replica_on(StoreId(2)) not in (None, before), timeout_s=30)
+        await cluster.eventually(lambda: mark_on(cluster, 2) is None and damaged_on(cluster, 2) == 0, timeout_s=30)
+        assert cluster.store(1).statistics()["replicas_repaired"] == 1
+        assert cluster.store(1).descriptor(TABLES).replica_on(StoreId(2)) == before
 
     simulate(3, body, config=CONFIG)
 

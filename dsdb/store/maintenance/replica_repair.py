@@ -1,17 +1,18 @@
-"""Confirms damage and replaces damaged replicas: such a replica goes out of service, and the leaseholder makes it anew.
+"""Confirms damage and replaces damaged replicas: such a replica goes out of service, and the leaseholder copies it anew.
 
     a read fails, or a store starts with a mark ─▶ read the whole replica from a new engine snapshot ─▶ sound: it serves, without a mark
                                                         │ unreadable                └─▶ the only voter: mark in META; it serves what it can
                                                         ▼
     differs from the majority ─▶ quarantined: mark in META, no lease, no reads ─▶ DamageNotice to the other members, repeatedly
                                                                                     │
-    leaseholder ─▶ removes it from the range (tombstone, data deleted) ─▶ adds a replica on the same store: learner, Raft snapshot, voter
+    leaseholder ─▶ sends a Raft snapshot, which replaces the data once it has arrived whole; the replica stays a voter throughout
+                └▶ halted, or of a released version: removes it from the range ─▶ adds a replica on the same store
 
 Invariants:
 - One failed read quarantines nothing, unless it belonged to a command that was being applied.  Such a replica applies no further commands.
 - A quarantined replica serves no requests until it is removed, a Raft snapshot has replaced its data, or it proves readable after a
   restart.  A replica that differed from the majority never returns, because reading it proves nothing.
-- It still votes and keeps the log, which is not damaged, so quarantine costs no quorum.
+- It still votes and keeps the log, which is not damaged, so neither quarantine nor repair costs a quorum.
 - A leaseholder removes no replica if it is out of service itself, if it would be the last one, or if the others have no live quorum.
 - Without damage, no task runs here.
 
@@ -37,7 +38,8 @@ from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.stored_state import META
 from dsdb.store.requests.evaluate import EvaluationBlocked
 from dsdb.store.snapshots.replica_changes import MembershipChanges
-from dsdb.store.store_messages import DamageNotice, StoreFrame
+from dsdb.store.snapshots.sender import SnapshotSender
+from dsdb.store.store_messages import DamageNotice, StoreFrame, TransportError
 
 log = logging.getLogger("dsdb.store")
 
@@ -54,11 +56,14 @@ SALVAGE_ADVICE = "restore a backup, or stop the node and run `dsdb debug salvage
 class ReplicaRepair:
     """One for each store."""
 
-    def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], loop: RaftLoop, changes: MembershipChanges) -> None:
+    def __init__(
+        self, context: StoreContext, replicas: dict[RangeId, Replica], loop: RaftLoop, changes: MembershipChanges, sender: SnapshotSender
+    ) -> None:
         self._context = context
         self._replicas = replicas
         self._loop = loop
         self._changes = changes
+        self._sender = sender
         self._damaged: dict[RangeId, Replica] = {}
         """Replicas of this store that are out of service."""
         self._flawed: dict[RangeId, Replica] = {}
@@ -66,7 +71,7 @@ class ReplicaRepair:
         self._to_read: dict[RangeId, Replica] = {}
         """Replicas that wait for their second read, in order of arrival."""
         self._read_waiter: Waiter[None] | None = None
-        self._to_repair: dict[tuple[RangeId, ReplicaId], str] = {}
+        self._to_repair: dict[tuple[RangeId, ReplicaId], DamageNotice] = {}
         """Replicas on other stores that this store must replace as leaseholder, and why."""
         self._damage_waiter: Waiter[None] | None = None
         self._repair_waiter: Waiter[None] | None = None
@@ -244,7 +249,7 @@ class ReplicaRepair:
                 if replica.is_destroyed or replica.damage is None or self._replicas.get(range_id) is not replica:
                     del self._damaged[range_id]
                     continue
-                notice = DamageNotice(range_id, replica.replica_id, replica.damage)
+                notice = DamageNotice(range_id, replica.replica_id, replica.damage, takes_snapshot=not replica.is_halted)
                 for store in sorted(set(replica.stores.values()) - {self._context.store_id}):
                     self._loop.outbox.tell_damaged(store, notice)
                 # It may lead again, or still: a newly elected leader does not know yet which member could take over.
@@ -274,7 +279,7 @@ class ReplicaRepair:
         member = replica.descriptor.replica(notice.replica_id)
         if member is not None and member.store_id == sender and replica.is_leader:
             replica.damaged_peers[notice.replica_id] = notice.reason
-            self._to_repair.setdefault((notice.range_id, notice.replica_id), notice.reason)
+            self._to_repair[notice.range_id, notice.replica_id] = notice
             if self._repair_waiter is not None:
                 self._repair_waiter.settle(None)
                 self._repair_waiter = None
@@ -297,15 +302,26 @@ class ReplicaRepair:
                 self._repair_waiter = Waiter()
                 await self._repair_waiter.wait()
             range_id, replica_id = min(self._to_repair)
-            reason = self._to_repair.pop((range_id, replica_id))
+            notice = self._to_repair.pop((range_id, replica_id))
             replica = self._replicas.get(range_id)
             if replica is None or not replica.is_leader:
                 continue
             item = f"range {range_id}, replica {replica_id}"
-            await self._context.tasks.attempt("replica repairs", item, self._repair, replica, replica_id, reason, expected=(KvError,))
+            repair = self._copy_in_place if notice.takes_snapshot else self._remove_and_add
+            await self._context.tasks.attempt("replica repairs", item, repair, replica, notice, expected=(KvError, TransportError))
 
-    async def _repair(self, replica: Replica, replica_id: ReplicaId, reason: str) -> None:
+    async def _copy_in_place(self, replica: Replica, notice: DamageNotice) -> None:
+        """Replace the data of a member by a Raft snapshot.  Raises KvError, TransportError."""
+        replica.require_lease()
+        await self._sender.send(replica, notice.replica_id)
+        # Notices that were sent during the transfer are out of date.
+        self._to_repair.pop((notice.range_id, notice.replica_id), None)
+        self.repaired += 1
+        log.warning("range %d: replica %d was copied anew: %s", replica.range_id, notice.replica_id, notice.reason)
+
+    async def _remove_and_add(self, replica: Replica, notice: DamageNotice) -> None:
         """Remove a replica, and add another one on the same store.  Raises KvError."""
+        replica_id, reason = notice.replica_id, notice.reason
         replica.require_lease()
         descriptor = replica.descriptor
         member = descriptor.replica(replica_id)

@@ -416,7 +416,7 @@ class RaftLoop:
             if ready.stable is not None:
                 self._marks[range_id] = ready.stable
                 self._needs_sync = True
-            if ready.committed and not replica.machine.is_damaged:
+            if ready.committed and (not replica.machine.is_damaged or replica.is_installing):
                 if queue is None:
                     queue = self._to_apply[range_id] = deque()
                 queue.extend(ready.committed)

@@ -13,6 +13,8 @@ A crash before the switch leaves the old replica as it was.  After a later crash
 A store that has skipped a split lacks the right side, and cannot vote for it.  If that range has no leader, a candidate sends the Raft
 snapshot instead.  Applied state is committed, so the new replica is like one that has lagged since then.
 
+A quarantined replica takes a leader's Raft snapshot even if its log is complete, and keeps the entries after it (`replica_repair`).
+
 Invariants:
 - The switch is atomic: a voter never loses acknowledged entries before it has a complete newer state.
 - A Raft snapshot never overlaps another replica's keys, and never brings back a replica that was removed.
@@ -156,6 +158,9 @@ class SnapshotReceiver:
                 raise TransportError(f"store {self._context.store_id} takes no Raft snapshot of range {range_id} now")
             partial = self._partials[range_id] = _Partial(header.snapshot_id, now)
             self._in_progress.add(range_id)
+            if (replica := self._replicas.get(range_id)) is not None and replica.damage is not None:
+                # Stop applying, because a Raft snapshot cannot replace a newer state.
+                replica.machine.is_damaged = True
             if self._expiry_waiter is not None:
                 self._expiry_waiter.settle(None)
                 self._expiry_waiter = None
@@ -291,6 +296,8 @@ class SnapshotReceiver:
         else:
             replica.stores[header.sender_replica] = header.sender
             replica.raft.step(InstallSnapshot(to=header.to, sender=header.sender_replica, term=header.term, snapshot=header.metadata))
+            if replica.damage is not None and not replica.is_halted and replica.raft.term == header.term:
+                replica.raft.replace_state(header.metadata)
         self._loop.mark(replica.range_id)
         # Run this range's turn now, because only after it is known whether the core accepts the Raft snapshot.
         self._loop.turn_first(replica.range_id)
@@ -300,6 +307,8 @@ class SnapshotReceiver:
                 del self._replicas[replica.range_id]
                 self._loop.forget(replica.range_id)
                 raise TransportError(f"the Raft snapshot of range {replica.range_id} was not wanted")
+            if replica.damage is not None:
+                raise TransportError(f"the Raft snapshot of range {replica.range_id} does not fit the log of the damaged replica yet")
         return incoming.is_taken
 
     def switch(self, replica: Replica, batch: WriteBatch, ready: Ready) -> Callable[[], None]:
@@ -328,7 +337,10 @@ class SnapshotReceiver:
         batch.put(META, keys.installing, encode(Installing(incoming.chunks)))
         # The new state replaces any damaged data.
         batch.delete(META, keys.quarantined)
-        replica.log.reset(batch, header.metadata.index, header.metadata.term)
+        if replica.raft.log.last_index > header.metadata.index:
+            replica.log.truncate(batch, header.metadata.index)
+        else:
+            replica.log.reset(batch, header.metadata.index, header.metadata.term)
         replica.is_installing = True
         replica.recheck_lease()
 

@@ -211,11 +211,9 @@ class SnapshotSender:
 
 
 def _may_send(replica: Replica, *, as_candidate: bool) -> bool:
-    """Return whether a replica may send a Raft snapshot.  A candidate may if it knows no leader and its data is complete and undamaged."""
-    if not as_candidate:
-        return replica.is_leader
+    """Return whether a replica may send a Raft snapshot: a leader with undamaged data, or such a candidate if it knows no leader."""
     is_whole = not (replica.is_installing or replica.is_destroyed or replica.is_halted) and replica.damage is None
-    return is_whole and replica.raft.leader == NO_REPLICA
+    return is_whole and (replica.raft.leader == NO_REPLICA if as_candidate else replica.is_leader)
 
 
 def _part_of(header: SnapshotHeader, first: int, part: Sequence[bytes], *, is_last: bool) -> SnapshotHeader:
