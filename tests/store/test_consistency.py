@@ -186,9 +186,9 @@ def test_quarantine_outlasts_a_restart() -> None:
         store = await lead(cluster, 1)
         damage(cluster, 2, 3)
         old = replica_on(cluster, 2)
-        # The copy must not arrive before the restart.
-        cluster.store(2).snapshot_rates[1].bytes_per_s = 10.0
         await store.consistency.check(TABLES, is_urgent=True)
+        # The leaseholder must not hear of the damage before the restart.
+        cluster.network.cut |= {(StoreId(2), StoreId(1))}
         await cluster.eventually(lambda: cluster.store(2).statistics()["replicas_quarantined"] == 1)
         cluster.network.isolate(StoreId(2), cluster.ids)
         await trio.sleep(0.2)

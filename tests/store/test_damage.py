@@ -198,3 +198,26 @@ def test_all_rows_beside_damage_are_read(bad: list[int]) -> None:
     assert [one for chunk in found if chunk not in gaps for one in chunk[0]] == [key(2 * n) for n in range(10) if n not in bad]
     for number in bad:
         assert any((gap.after or b"") < key(2 * number) < (gap.before or b"\xff") for gap in gaps)
+
+
+def test_the_right_side_of_a_split_does_not_inherit_lost_rows() -> None:
+    async def body(cluster: Cluster) -> None:
+        await cluster.replicate(TABLES, [2, 3])
+        for number in range(4):
+            await cluster.put(key(number), row(number))
+        await trio.sleep(1)
+        engine, right = cluster.engines[StoreId(2)], RangeId(50)
+        batch = engine.new_batch()
+        batch.delete_range(Family.DELTA, key(3), key(4))
+        engine.write(batch)
+        # The split arrives before the copy, which the leaseholder sends at the first notice.
+        cluster.network.cut |= {(StoreId(2), StoreId(1))}
+        await restart(cluster, 2, mark=INCOMPLETE)
+        await cluster.store(1).serve(SplitRequest(TABLES, key(2), right))
+        await trio.sleep(0.5)
+        cluster.network.heal()
+        await cluster.eventually(lambda: cluster.store(2).range_status(right) is not None and damaged_on(cluster, 2) == 0, timeout_s=60)
+        await trio.sleep(1)
+        assert cluster.engines[StoreId(2)].first(Family.DELTA, key(3), key(4)) is not None
+
+    simulate(3, body)

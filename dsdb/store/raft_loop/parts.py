@@ -6,8 +6,9 @@ Each part goes into a batch of its own, ahead of the command.  Applying a part a
 from dsdb.raft.messages import Entry
 from dsdb.storage import mvcc
 from dsdb.storage.engine.port import WriteBatch
+from dsdb.storage.errors import CorruptionError
 from dsdb.store.replica import merging
-from dsdb.store.replica.commands import Command, CommitCommand, ResolveCommand
+from dsdb.store.replica.commands import Command, CommitCommand, MergeCommand, MergeStepCommand, ResolveCommand, SplitCommand
 from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.state_machine import CommitParts, StateMachine
 from dsdb.store.transactions.block_merging import BlockMerging, to_merge
@@ -21,6 +22,9 @@ def apply_part(replica: Replica, batch: WriteBatch, entry: Entry, command: Comma
     machine = replica.machine
     if type(command) is CommitCommand:
         return len(command.keys) > PART_WRITES and put_commit_part(machine, batch, entry.index, entry.term, command)
+    if replica.damage is not None and isinstance(command, (SplitCommand, MergeStepCommand, MergeCommand)):
+        # The other range would get the damaged data without its mark, and serve it.
+        raise CorruptionError(replica.damage)
     if type(command) is not ResolveCommand:
         return False
     if machine.merging is None:

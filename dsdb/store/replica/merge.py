@@ -37,6 +37,7 @@ from dsdb.kv.merge_requests import (
 )
 from dsdb.kv.requests import Reply
 from dsdb.storage.engine.port import Family
+from dsdb.storage.errors import CorruptionError
 from dsdb.storage.timestamp import MIN_TIMESTAMP
 from dsdb.storage.versions import INTENT_SUFFIX
 from dsdb.store.concurrency.latches import Latch
@@ -93,9 +94,12 @@ class RangeMerger:
         """Return the replicas here that a merge removes: of the right range, and of earlier ranges of its keys.
 
         If a later range has some of the keys, the left replica was removed from its range.  Then it must go, and the result is None.
+        Raises CorruptionError if one of them is quarantined, because the left replica would serve its data.
         """
         newer = merged(left.descriptor, command.contents)
         ended = self.absorbed(newer)
+        if damages := [other.damage for other in ended if other.damage is not None]:
+            raise CorruptionError(damages[0])
         for other in self._replicas.values():
             if other is not left and not other.is_destroyed and other not in ended and other.descriptor.span.overlaps(newer.span):
                 self._remove(left)
