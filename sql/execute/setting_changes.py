@@ -53,7 +53,7 @@ class SetPlan:
             session.reset_settings()
         else:
             change_setting(execution, name, value, is_local=statement.is_local)
-            if SETTINGS.get(name.lower(), OWN_SETTING).is_tuning and value is not None:
+            if value is not None and SETTINGS.get(name.lower(), OWN_SETTING).is_ignored(name, value):
                 return Result("SET", notices=(Notice(f'parameter "{name}" has no effect in dsdb'),))
         return Result("RESET" if statement.is_reset else "SET")
 

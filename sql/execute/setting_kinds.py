@@ -48,8 +48,7 @@ class Setting(msgspec.Struct, frozen=True):
     """A setting.
 
     type: as `pg_settings.vartype`; least, most: of a number; words: of an enum; read: returns the stored spelling of a string, or None if
-    it is invalid; allowed: the only stored values that dsdb takes, if not all; is_fixed: nobody may change it;
-    is_tuning: it only tunes PostgreSQL.
+    it is invalid; allowed: the only stored values that dsdb takes, if not all; is_fixed: nobody may change it.
     """
 
     default: str
@@ -62,7 +61,10 @@ class Setting(msgspec.Struct, frozen=True):
     read: Callable[[str], str | None] = str
     allowed: tuple[str, ...] = ()
     is_fixed: bool = False
-    is_tuning: bool = False
+
+    def is_ignored(self, name: str, text: str) -> bool:
+        """Say whether a value asks for something that dsdb does not do: the setting has no effect, and the value is not its default."""
+        return self.description.startswith("Without effect") and self.checked(name, text) != self.default
 
     def checked(self, name: str, text: str) -> str:
         """Return a value in its stored spelling.  Raises InvalidParameterError; FeatureNotSupportedError if only PostgreSQL takes it."""
@@ -171,7 +173,7 @@ def _fixed_number(value: int, description: str) -> Setting:
 _bool = partial(Setting, type="bool")
 _timeout = partial(Setting, "0", type="integer", unit="ms")
 _memory = partial(Setting, "0", type="integer", unit="kB", most=sys.maxsize >> 10)
-_tuning = partial(Setting, description="Without effect: dsdb has no such parameter.", is_tuning=True)
+_tuning = partial(Setting, description="Without effect: dsdb has no such parameter.")
 _count = partial(_tuning, type="integer")
 _cost = partial(_tuning, type="real", most=sys.float_info.max)
 _ALWAYS_ITERATES = "Without effect: a vector index is always searched until enough rows qualify."

@@ -14,6 +14,7 @@ SHOW
 hash_mem_multiplier
 2
 SHOW
+notice: 00000 parameter "jit" has no effect in dsdb
 SET
 jit
 on
@@ -199,3 +200,17 @@ ALTER ROLE
 rolconfig
 {app.tenant=7}
 SELECT 1
+
+# Every setting without effect says so, unless it gets its default.
+SET synchronous_commit = off; SET jit = on; SET hnsw.iterative_scan = strict_order; SET quote_all_identifiers = on; SET xmloption = content; SET jit = false
+---
+notice: 00000 parameter "synchronous_commit" has no effect in dsdb
+SET
+notice: 00000 parameter "jit" has no effect in dsdb
+SET
+notice: 00000 parameter "hnsw.iterative_scan" has no effect in dsdb
+SET
+notice: 00000 parameter "quote_all_identifiers" has no effect in dsdb
+SET
+SET
+SET
