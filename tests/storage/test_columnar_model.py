@@ -460,6 +460,20 @@ def test_a_long_history_on_rocksdb_agrees_with_a_plain_list(tmp_path_factory: py
     engine.close()
 
 
+def test_readers_of_changes_can_pause_after_each_block(monkeypatch: pytest.MonkeyPatch) -> None:
+    """After a large UPDATE all blocks have old versions, none of which is wanted."""
+    history = History(World.made(MemoryEngine(), MemoryEngine(), cache_bytes=50_000))
+    history.apply(("write all", 1))
+    after = Timestamp(history.clock)
+    for step in (("write all", 2), ("fold", 0, 1_000, 3, 1_000)):
+        history.apply(step)
+    read, history_of = [], Blocks.history
+    monkeypatch.setattr(Blocks, "history", lambda blocks, entry: read.append(entry) or history_of(blocks, entry))
+    counts = [len(read) for _ in changed_versions(history.world.blocks(), SPAN, after, View(Timestamp(history.clock)))]
+    assert counts[-1] > 3
+    assert max(later - earlier for earlier, later in zip([0, *counts], counts)) == 1
+
+
 def test_an_undecided_write_stops_readers_of_changes_before_later_keys() -> None:
     """A reader that stopped in between missed the write, and so did change streams and incremental backups."""
     engine = MemoryEngine()

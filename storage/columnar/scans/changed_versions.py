@@ -6,8 +6,10 @@
 Invariants:
 - The result does not depend on folding, as long as `after` is not below the garbage collection threshold.  A caller must check that.
 - A block without such versions costs one look at its directory entry.
+- The work between two entries is bounded by the size of a block, however many blocks have changed.
 """
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from heapq import merge
 
@@ -38,6 +40,8 @@ from dsdb.storage.versions import (
 _Entry = tuple[bytes, bytes]
 PAUSE = b""
 """Stands for a stored version where none was found for a while, so that the caller can do other work."""
+VERSIONS_AT_ONCE = 4_096
+"""Old versions that are looked at between two pauses."""
 
 
 def changed_versions(blocks: Blocks, span: Span, after: Timestamp, view: View) -> Iterator[_Entry]:
@@ -102,11 +106,25 @@ def _current_rows(blocks: Blocks, span: Span, after: Timestamp, until: Timestamp
             part = rows[start : start + ROWS_AT_ONCE]
             for key, ts, value in zip(run.keys(part), versions[part].tolist(), blocks.row_values(entry, part)):
                 yield key + version_suffix(Timestamp(ts)), VALUE + value
-        yield entry.last_key + version_suffix(MIN_TIMESTAMP), PAUSE
+        yield _pause_after(entry.last_key)
 
 
 def _older_versions(blocks: Blocks, span: Span, after: Timestamp, newest: bytes, oldest: bytes) -> Iterator[_Entry]:
     for entry in _changed_blocks(blocks, span, after):
-        for engine_key, stored in zip(*blocks.history(entry)):
-            if newest <= engine_key[-SUFFIX_BYTES:] < oldest and span.contains(engine_key[:-SUFFIX_BYTES]):
-                yield engine_key, stored
+        engine_keys, stored = blocks.history(entry)
+        begin, end = bisect_left(engine_keys, span.start, key=_key_of), bisect_left(engine_keys, span.end, key=_key_of)
+        while begin < end:
+            last_key = _key_of(engine_keys[min(begin + VERSIONS_AT_ONCE, end) - 1])
+            stop = bisect_right(engine_keys, last_key, begin, end, key=_key_of)
+            yield from [each for each in zip(engine_keys[begin:stop], stored[begin:stop]) if newest <= suffix_of(each[0]) < oldest]
+            yield _pause_after(last_key)
+            begin = stop
+        yield _pause_after(entry.last_key)
+
+
+def _key_of(engine_key: bytes) -> bytes:
+    return engine_key[:-SUFFIX_BYTES]
+
+
+def _pause_after(key: bytes) -> _Entry:
+    return key + version_suffix(MIN_TIMESTAMP), PAUSE
