@@ -5,7 +5,7 @@ Invariants:
 - The reads need no refresh at the commit, because versions at or below an issued timestamp never change.
 """
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from functools import partial
 from typing import NamedTuple
 
@@ -28,7 +28,7 @@ class ChangesAsked(NamedTuple):
     with_base: bool
 
 
-async def read_changes(sender: Sender, span: Span, asked: ChangesAsked) -> AsyncIterator[VersionBatch]:
+async def read_changes(sender: Sender, span: Span, asked: ChangesAsked) -> AsyncGenerator[VersionBatch]:
     """Yield the changes of a span.  Raises KvError."""
     rest, below = span, None
     cuts = 0

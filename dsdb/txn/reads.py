@@ -377,8 +377,9 @@ class TxnReads(TxnWrites, eq=False):
         try:
             if until > self._sender.oracle.latest and until > await self._sender.fresh():
                 raise future_read_error()
-            async for batch in read_changes(self._sender, span, ChangesAsked(after, until, with_base)):
-                yield batch
+            async with contextlib.aclosing(read_changes(self._sender, span, ChangesAsked(after, until, with_base))) as batches:
+                async for batch in batches:
+                    yield batch
         except KvError as error:
             if isinstance(error.detail, BelowThreshold):
                 raise changes_collected_error(after, error.detail.threshold) from error

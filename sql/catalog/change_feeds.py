@@ -3,7 +3,7 @@
     system_key("changefeed", database id, name)  ─▶  ChangeFeed
 
 Invariants:
-- `resolved` is stored only after the sink has everything up to it.
+- `resolved` and `progress` are stored together, and only after the sink has everything up to them.
 - Only the node that the row names runs the feed.  It finds out with every write of the row, which reads it first.
 """
 
@@ -27,6 +27,19 @@ class FeedState(enum.StrEnum):
     PAUSED = "paused"
     FAILED = "failed"
     """It cannot continue by itself, for instance because its table was dropped or its sink refuses a row."""
+
+
+class FeedProgress(msgspec.Struct, frozen=True, array_like=True):
+    """How far the sink is within the step that follows `resolved`.
+
+    now: the timestamp at which the step was planned; part: the number of its unfinished part, from 0; key: the first one of that part
+    which the sink lacks; files: how many the round has so far.
+    """
+
+    now: Timestamp
+    part: int = 0
+    key: bytes = b""
+    files: int = 0
 
 
 class ChangeFeed(msgspec.Struct, frozen=True, array_like=True):
@@ -60,6 +73,10 @@ class ChangeFeed(msgspec.Struct, frozen=True, array_like=True):
     """Whether a row that is too large for the sink is sent without its values.  Otherwise the feed fails."""
     resolved_key: str = ""
     """Key of the resolved timestamps in Kafka."""
+    progress: FeedProgress | None = None
+    """None between two steps.  Older versions drop it when they write the row, and so repeat the whole step."""
+    sends_tombstones: bool = False
+    """Whether a message without a value follows each delete in Kafka."""
 
     @property
     def kept_since(self) -> Timestamp:

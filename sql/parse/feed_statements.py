@@ -88,6 +88,7 @@ def _options(words: Words) -> dict[str, str]:
     while not options or words.take(","):
         option = words.word()
         words.take("=")
-        options[option] = str(words.integer()) if words.peek().isdecimal() else words.string()
+        truth = next((word for word in ("TRUE", "FALSE") if words.take(word)), None)
+        options[option] = truth or (str(words.integer()) if words.peek().isdecimal() else words.string())
     words.expect(")")
     return options

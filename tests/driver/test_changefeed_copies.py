@@ -194,7 +194,7 @@ def messages_in(brokers: str, topic: str, is_enough: Callable[[list[tuple[bytes 
     found: list[tuple[bytes | None, Any]] = []
 
     def read() -> object:
-        found.extend((each.key(), json.loads(each.value() or b"")) for each in consumer.consume(100, timeout=0.05) if not each.error())
+        found.extend((each.key(), json.loads(each.value() or b"null")) for each in consumer.consume(100, timeout=0.05) if not each.error())
         return is_enough(found)
 
     wait_for(read)

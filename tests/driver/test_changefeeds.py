@@ -166,7 +166,7 @@ def test_the_changes_of_a_row_stay_in_one_partition_of_kafka(connection: Connect
         found = [(partition, value["n"], value["_change"]) for partition, key, value in rows("k") if key == ["a", number]]
         assert [(n, change) for _, n, change in found] == [(0, "insert"), (1, "update"), (2, "update")]
         assert len({partition for partition, _, _ in found}) == 1
-    assert {(key == [], value["n"]) for _, key, value in rows("keyless")} == {(True, 1), (True, 2)}
+    assert len({tuple(key) for _, key, _ in rows("keyless")}) == 2
     # Every partition is told how far the feed is.
     last = max(value["_timestamp"] for _, _, value in rows("k"))
     wait_for(lambda: rows("k") and len({part for part, key, value in received["k"] if key is None and value["resolved"] >= last}) == 4)
@@ -200,6 +200,7 @@ def test_feeds_are_checked_when_they_are_created(connection: Connection) -> None
         ("s3:///x", "", "names no bucket"),
         ("/x", "WITH (large_rows 'key')", "only for changefeeds into http and kafka"),
         ("http://127.0.0.1:1/", "WITH (request_bytes '1')", 'invalid value for option "request_bytes"'),
+        ("kafka://127.0.0.1:1/t", "WITH (tombstones 'perhaps')", 'invalid value for option "tombstones"'),
         ("relative", "", "must be absolute"),
         ("kafka://h:9092/", "", "needs a broker and the topic's name"),
         ("kafka://h:9092/t?sasl.password=x", "", 'unrecognized option "sasl.password"'),

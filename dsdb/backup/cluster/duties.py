@@ -59,8 +59,8 @@ def _unused_schedule(old: BackupSchedule, place: str) -> BackupSchedule:
 
 
 def _unused_feed(old: ChangeFeed, place: str) -> ChangeFeed:
-    unknown = MIN_TIMESTAMP
-    return _replace(old, place=place, state=FeedState.PAUSED, node_id=0, beat=unknown, resolved=unknown, start=unknown, rows=0, why="")
+    paused = _replace(old, place=place, state=FeedState.PAUSED, node_id=0, beat=MIN_TIMESTAMP, why="")
+    return _replace(paused, resolved=MIN_TIMESTAMP, start=MIN_TIMESTAMP, progress=None, rows=0)
 
 
 class DutiesRestore:
@@ -73,6 +73,8 @@ class DutiesRestore:
 
     async def check_versions(self) -> None:
         """Raise FeatureNotSupportedError if some nodes would misread the rows of jobs."""
+        if any(feed.sends_tombstones for feed in self._saved.feeds):
+            await self._services.catalogs.check_versions("restored changefeeds with tombstones are", format=4)
         if self._saved.schedules or self._saved.feeds:
             await self._services.catalogs.check_versions("restored schedules and changefeeds are", format=3)
 

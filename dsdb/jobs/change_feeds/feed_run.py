@@ -3,21 +3,24 @@
     rounds since `resolved` (`rounds`) ─▶ sink ─ has everything ─▶ `resolved` is stored ─▶ pause ─▶ next step
 
 Invariants:
-- At least once, never a gap: a step that fails at any point is repeated from the stored `resolved`, the first one at the stored `start`.
+- At least once, never a gap: a step that fails is continued after the last piece that the sink has confirmed (`pieces`).
 - A failure of the sink or of the cluster only delays the feed.  It ends as `failed` if a repetition cannot help.  The row says why.
 """
 
+import itertools
 import logging
 import math
 from contextlib import aclosing
 
 import trio
 
-from dsdb.jobs.change_feeds.rounds import RefusedError, Round, SinkError, Step, first_step, next_step
+from dsdb.jobs.change_feeds.pieces import Cutter
+from dsdb.jobs.change_feeds.rounds import RefusedError, Rows, SinkError, Step, first_step, next_step
 from dsdb.jobs.change_feeds.sinks import Sink, sink_of
 from dsdb.jobs.job_loop import WHY_CHARS_MAX, Claim
-from dsdb.sql.catalog.change_feeds import ChangeFeed, FeedState
+from dsdb.sql.catalog.change_feeds import ChangeFeed, FeedProgress, FeedState
 from dsdb.sql.errors import InvalidParameterError, SqlError, UndefinedTableError
+from dsdb.sql.execute.changes.shared_directories import feeds_beside
 from dsdb.sql.execute.services import Services
 from dsdb.sql.hidden_passwords import without_passwords
 from dsdb.sql.ports import PortError
@@ -40,6 +43,13 @@ class FeedRun:
         self._services = services
         self._resolved = claim.row.resolved
         """The sink has everything up to here.  The row follows, with the next sign of life at the latest."""
+        self._progress = claim.row.progress
+        """The sink also has the next step up to here."""
+        self._rows = claim.row.rows
+        self._unconfirmed = 0
+        """Rows that the sink got since it last confirmed that it has all."""
+        self._failures = 0
+        """Since the last progress."""
         self._sink: Sink | None = None
 
     async def run(self) -> None:
@@ -54,7 +64,6 @@ class FeedRun:
             log.info("changefeed %s has ended here", self._claim.row.name)
 
     async def _send(self) -> None:
-        failures = 0
         while True:
             try:
                 is_behind = await self._step()
@@ -71,11 +80,10 @@ class FeedRun:
                 log.exception("changefeed %s", self._claim.row.name)
                 await self._note(f"internal error: {type(error).__name__}: {error}")
             else:
-                failures = 0
                 await trio.sleep(0 if is_behind else self._claim.row.interval_ms / 1000)
                 continue
-            failures += 1
-            await trio.sleep(min(RETRY_MIN_S * math.pow(2, min(failures, 10)), RETRY_MAX_S))
+            self._failures += 1
+            await trio.sleep(min(RETRY_MIN_S * math.pow(2, min(self._failures, 10)), RETRY_MAX_S))
 
     async def _step(self) -> bool:
         """Send the next rounds.  Return whether more is known to follow."""
@@ -84,37 +92,57 @@ class FeedRun:
         await self._claim.check(txn)
         now = await txn.read_timestamp()
         if self._resolved != MIN_TIMESTAMP:
-            return await self._deliver(await next_step(self._services, feed.table_id, self._resolved, now))
+            begun = self._progress or FeedProgress(now)
+            return await self._deliver(await next_step(self._services, feed.table_id, self._resolved, begun.now), begun) or begun.now < now
         if feed.start == MIN_TIMESTAMP:
             # Version 0.1.0 stored no start.  The time of the CREATE serves if its versions are still there.
             try:
                 if feed.kept_since < now:
-                    return await self._deliver(await first_step(self._services, feed.table_id, feed.kept_since))
+                    return await self._begin_at(feed.kept_since)
             except InvalidParameterError:
                 pass
             await self._claim.store(start=now)
-        return await self._deliver(await first_step(self._services, feed.table_id, self._claim.row.start))
+        return await self._begin_at(self._claim.row.start)
 
-    async def _deliver(self, step: Step) -> bool:
-        rows = sum([await self._send_round(each) for each in step.rounds])
-        self._resolved = step.until
-        self._claim.defer(resolved=step.until)
-        if rows or self._claim.row.why:
-            await self._claim.change(lambda feed: {"rows": feed.rows + rows, "why": ""})
+    async def _begin_at(self, start: Timestamp) -> bool:
+        begun = self._progress if self._progress is not None and self._progress.now == start else FeedProgress(start)
+        return await self._deliver(await first_step(self._services, self._claim.row.table_id, start), begun)
+
+    async def _deliver(self, step: Step, begun: FeedProgress) -> bool:
+        """Send what the sink lacks of a step.  Return whether more is known to follow."""
+        feed = self._claim.row
+        sink = self._sink = self._sink or sink_of(feed, is_shared=bool(await feeds_beside(feed, self._services.begin())))
+        numbers, self._unconfirmed = itertools.count(), 0
+        for work in step.rounds:
+            parts = [(number, rows) for rows, number in zip(work.rows, numbers) if number >= begun.part]
+            if parts:
+                await trio.to_thread.run_sync(sink.begin, work, begun.files if parts[0][0] == begun.part else 0)
+                for number, rows in parts:
+                    await self._send_part(sink, rows, begun if number == begun.part else FeedProgress(begun.now, number))
+                await trio.to_thread.run_sync(sink.end)
+                self._advance(self._resolved, FeedProgress(begun.now, parts[-1][0] + 1))
+        self._advance(step.until, None)
+        if self._rows != self._claim.row.rows or self._claim.row.why:
+            await self._claim.store()
         return step.is_behind
 
-    async def _send_round(self, work: Round) -> int:
-        """Send a round, and return the number of its rows."""
-        sink = self._sink = self._sink or sink_of(self._claim.row)
-        count = 0
-        await trio.to_thread.run_sync(sink.begin, work)
-        for rows in work.rows:
-            async with aclosing(rows()) as batches:  # type: ignore[type-var]
-                async for batch in batches:
-                    count += batch.num_rows
-                    await trio.to_thread.run_sync(sink.write, batch)
-        await trio.to_thread.run_sync(sink.end)
-        return count
+    async def _send_part(self, sink: Sink, rows: Rows, begun: FeedProgress) -> None:
+        cutter = Cutter(sink.piece_rows)
+        async with aclosing(rows(begun.key)) as batches:  # type: ignore[type-var]
+            async for batch in batches:
+                for piece in cutter.cut(batch):
+                    if isinstance(piece, bytes):
+                        files = await trio.to_thread.run_sync(sink.flush)
+                        self._advance(self._resolved, FeedProgress(begun.now, begun.part, piece, files))
+                    else:
+                        await trio.to_thread.run_sync(sink.write, piece)
+                        self._unconfirmed += piece.batch.num_rows
+
+    def _advance(self, resolved: Timestamp, progress: FeedProgress | None) -> None:
+        """Note how far the sink is, once it has confirmed all rows."""
+        self._rows, self._unconfirmed = self._rows + self._unconfirmed, 0
+        self._resolved, self._progress, self._failures = resolved, progress, 0
+        self._claim.defer(resolved=resolved, progress=progress, rows=self._rows, why="")
 
     async def _note(self, why: str, *, state: FeedState = FeedState.RUNNING, resolved: Timestamp | None = None) -> None:
         """Store why a step failed."""

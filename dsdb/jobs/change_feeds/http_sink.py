@@ -16,12 +16,12 @@ import ssl
 from typing import NamedTuple
 
 import msgspec
-import pyarrow as pa
 
 from dsdb.jobs.change_feeds.json_rows import JsonRows, json_rows, too_large
 from dsdb.jobs.change_feeds.rounds import NO_ROUND, Round, SinkError
 from dsdb.sql.catalog.change_feeds import ChangeFeed
 from dsdb.sql.execute.changes.http_place import http_place
+from dsdb.sql.execute.changes.table_changes import ChangedRows
 from dsdb.storage.timestamp import MAX_TIMESTAMP
 
 REQUEST_BYTES = 1_000_000
@@ -43,6 +43,8 @@ class _Row(NamedTuple):
 class HttpSink:
     """Posts JSON.  Raises InvalidParameterError for a bad URL."""
 
+    piece_rows = REQUEST_ROWS
+
     def __init__(self, feed: ChangeFeed) -> None:
         self._feed = feed
         self._place = http_place(feed.place)
@@ -50,19 +52,25 @@ class HttpSink:
         """Limit of a body.  It falls when the server refuses one as too large."""
         self._round = NO_ROUND
         self._waiting: list[_Row] = []
-        self._owes_resolved = False
+        self._owes_resolved = feed.progress is not None
         """Whether the server has rows that no resolved timestamp has followed."""
 
-    def begin(self, work: Round) -> None:
+    def begin(self, work: Round, files: int) -> None:
         """Begin a round."""
         self._round, self._waiting = work, []
 
-    def write(self, batch: pa.RecordBatch) -> None:
+    def write(self, changed: ChangedRows) -> None:
         """Send the requests that are full, and keep the last one."""
-        for rows in json_rows(batch, self._round):
+        for rows in json_rows(changed.batch, self._round):
             self._waiting += [_Row(line, rows, at) for at, line in enumerate(rows.lines)]
             while (count := self._next_count()) < len(self._waiting):
                 self._send(count, None)
+
+    def flush(self) -> int:
+        """Send the rows that wait."""
+        while self._waiting:
+            self._send(self._next_count(), None)
+        return 0
 
     def end(self) -> None:
         """Send the last rows.  A round without changes sends nothing, unless it resolves earlier rows."""

@@ -25,15 +25,23 @@ class _KeyWriter(JsonLinesWriter):
 class JsonRows:
     """Some rows.  lines: an object for each."""
 
-    def __init__(self, batch: pa.RecordBatch, work: Round) -> None:
+    def __init__(self, batch: pa.RecordBatch, work: Round, row_ids: pa.Array | None) -> None:
         self._batch = batch
+        self._row_ids = row_ids
         self._round = work
         self._key = [[column.name for column in work.columns].index(name) for name in work.key]
         self.lines = self._written(JsonLinesWriter, list(range(len(work.columns))), batch)
 
     def keys(self) -> list[bytes]:
-        """Return the primary key of each row as an array, which is empty in a table without one."""
+        """Return the primary key of each row as an array.  Without one it has the row's hidden number, if that was given."""
+        if self._row_ids is not None:
+            # As a string, because it may have more digits than readers of JSON keep.
+            return [b'["%d"]' % number for number in self._row_ids.to_pylist()]
         return self._written(_KeyWriter, self._key, self._batch) if self._key else [b"[]"] * len(self.lines)
+
+    def kinds(self) -> list[str]:
+        """Return `_change` of each row."""
+        return list(self._batch.column(self._batch.num_columns - 2).to_pylist())
 
     def without_values(self, at: int) -> bytes:
         """Return the object for a row that is too large: its key, `_change`, `_timestamp`, and its size in `_omitted_bytes`."""
@@ -47,10 +55,10 @@ class JsonRows:
         return out.getvalue().splitlines()
 
 
-def json_rows(batch: pa.RecordBatch, work: Round) -> Iterator[JsonRows]:
+def json_rows(batch: pa.RecordBatch, work: Round, row_ids: pa.Array | None = None) -> Iterator[JsonRows]:
     """Convert a batch, some rows at a time."""
     for begin in range(0, batch.num_rows, ROWS):
-        yield JsonRows(batch.slice(begin, ROWS), work)
+        yield JsonRows(batch.slice(begin, ROWS), work, None if row_ids is None else row_ids.slice(begin, ROWS))
 
 
 def too_large(key: bytes, size: int, limit: str, remedy: str) -> RefusedError:

@@ -64,7 +64,7 @@ class KafkaClient:
             raise RefusedError(f"Kafka's client refuses the options of the URL: {_text(error.args[0])}") from error
         self.message_bytes_max = int(place.settings.get("message.max.bytes", MESSAGE_BYTES))
 
-    def send(self, value: bytes, key: bytes | None = None, partition: int = -1) -> None:
+    def send(self, value: bytes | None, key: bytes | None = None, partition: int = -1) -> None:
         """Send a message in the background; by default, to the partition that the key chooses.  Raises SinkError."""
         from confluent_kafka import KafkaException
 

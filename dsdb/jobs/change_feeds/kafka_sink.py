@@ -4,7 +4,8 @@
     no key    value {"resolved": 471304160130105344}                               to every partition, after all changes up to then
 
 Invariants:
-- The key is the row's primary key, so one partition has all changes of a row.  Without a primary key, all rows have the key [].
+- The key is the row's primary key, so one partition has all changes of a row.  A table without one has a hidden number for each row.
+- With the option `tombstones`, the key without a value follows each delete, so that a compacted topic forgets the row.
 - Resolved timestamps have a key only if the feed names one, or if the topic refuses them without one.
 """
 
@@ -13,13 +14,13 @@ import time
 from collections.abc import Iterator
 
 import msgspec
-import pyarrow as pa
 
 from dsdb.jobs.change_feeds.json_rows import json_rows, too_large
 from dsdb.jobs.change_feeds.kafka_client import InvalidMessageError, KafkaClient, LargeMessageError
 from dsdb.jobs.change_feeds.rounds import NO_ROUND, Round
 from dsdb.sql.catalog.change_feeds import ChangeFeed
 from dsdb.sql.execute.changes.kafka_place import kafka_place
+from dsdb.sql.execute.changes.table_changes import ChangedRows, ChangeKind
 
 QUIET_S = 10.0
 """Time between two resolved timestamps while nothing changes."""
@@ -32,6 +33,8 @@ _REMEDY = "Raise the topic's max.message.bytes and the URL's message.max.bytes t
 
 class KafkaSink:
     """Keeps a client between rounds.  A round that follows a failed one opens another."""
+
+    piece_rows = 20_000
 
     def __init__(self, feed: ChangeFeed) -> None:
         self._feed = feed
@@ -47,30 +50,37 @@ class KafkaSink:
         """Whether this round has sent rows."""
         self._resolved_at = -QUIET_S
 
-    def begin(self, work: Round) -> None:
+    def begin(self, work: Round, files: int) -> None:
         """Begin a round."""
         if self._is_open:
             self.close()
         self._round, self._is_open, self._is_changed = work, True, False
         self._largest = (0, b"")
 
-    def write(self, batch: pa.RecordBatch) -> None:
+    def write(self, changed: ChangedRows) -> None:
         """Give rows to the client, which sends them in the background."""
         client = self._opened()
-        for rows in json_rows(batch, self._round):
-            for at, (key, value) in enumerate(zip(rows.keys(), rows.lines, strict=True)):
+        for rows in json_rows(changed.batch, self._round, changed.row_ids):
+            for at, (key, value, kind) in enumerate(zip(rows.keys(), rows.lines, rows.kinds(), strict=True)):
                 if self._feed.omits_large_rows and len(key) + len(value) + MESSAGE_OVERHEAD_BYTES > client.message_bytes_max:
                     value = rows.without_values(at)
                 self._largest = max(self._largest, (len(value), key))
                 with self._naming_large_row():
                     client.send(value, key)
+                    if self._feed.sends_tombstones and kind == ChangeKind.DELETE:
+                        client.send(None, key)
         self._is_changed = True
+
+    def flush(self) -> int:
+        """Wait until the brokers have the rows."""
+        with self._naming_large_row():
+            self._opened().flush()
+        return 0
 
     def end(self) -> None:
         """Wait until the brokers have the rows, then tell every partition so."""
         if self._is_changed or time.monotonic() - self._resolved_at >= QUIET_S:
-            with self._naming_large_row():
-                self._opened().flush()
+            self.flush()
             if self._round.is_resolved:
                 self._send_resolved()
         self._is_open = False

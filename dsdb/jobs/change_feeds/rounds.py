@@ -7,7 +7,7 @@
 
 Invariants:
 - A round reads with the descriptor that the table had at that time, so it needs no lease on the catalogue and never lacks a column.
-- The rounds follow from the stored `start` and `resolved` alone.  A repetition sends the same rows again, and perhaps later ones.
+- The rounds follow from their two timestamps alone, so a step that failed can be continued in its middle.
 """
 
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -22,13 +22,14 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.named_types import types_within
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import UndefinedTableError
-from dsdb.sql.execute.changes.table_changes import ChangeKind, TableChanges
+from dsdb.sql.execute.changes.table_changes import ChangedRows, ChangeKind, TableChanges
 from dsdb.sql.execute.changes.table_history import table_versions
 from dsdb.sql.execute.services import Services
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, before
 
-Rows = Callable[[], AsyncIterator[pa.RecordBatch]]
+Rows = Callable[[bytes], AsyncIterator[ChangedRows]]
+"""Yields rows from a key on."""
 
 
 class SinkError(Exception):
@@ -139,7 +140,7 @@ def _column_shape(column: ColumnDescriptor) -> tuple[object, ...]:
 
 
 def _changes(services: Services, table: TableDescriptor, after: Timestamp, until: Timestamp) -> Round:
-    changes = TableChanges(table)
+    changes = TableChanges(table, is_for_copy=True)
     return _round(changes, until, partial(changes.between, services.begin, after, until))
 
 

@@ -3,18 +3,25 @@
     DIRECTORY/00471304160130105344-00001.jsonl      timestamp of the round, number of the file in it
 
 Invariants:
-- `end` returns when the sink has everything: files are complete and synced, and the server has answered each request with 2xx.
+- `flush` and `end` return when the sink has everything: files are complete and synced, and the server has answered each request with 2xx.
 - Files in the order of their names have the changes of each row in their order, if repetitions are left out.
 
 All methods block, so they run in worker threads.
 """
 
+import re
+import zlib
 from collections.abc import Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import Any, Protocol
 
 import pyarrow as pa
 
+from dsdb.driver.errors import DatabaseError
+from dsdb.driver.files.folders import Folder
+from dsdb.driver.files.locations import url_parts
+from dsdb.driver.files.options import FileOptions
+from dsdb.driver.files.writing import PARTIAL, created, writer_of
 from dsdb.jobs.change_feeds.http_sink import HttpSink
 from dsdb.jobs.change_feeds.kafka_sink import KafkaSink
 from dsdb.jobs.change_feeds.rounds import NO_ROUND, RefusedError, Round, SinkError
@@ -22,6 +29,7 @@ from dsdb.protocol.messages import Column
 from dsdb.sql.catalog.change_feeds import ChangeFeed
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.execute.changes import feed_commands
+from dsdb.sql.execute.changes.table_changes import ChangedRows
 from dsdb.sql.rows.row_structs import as_texts
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.vector_arrays import as_lists
@@ -34,11 +42,17 @@ FILE_BYTES = 64 << 20
 class Sink(Protocol):
     """Takes the rows of one round after the other."""
 
-    def begin(self, work: Round) -> None:
-        """Begin a round.  What is left of an unfinished one is dropped."""
+    piece_rows: int
+    """Rows after which the feed notes its progress."""
 
-    def write(self, batch: pa.RecordBatch) -> None:
-        """Send rows, or keep them until `end`.  Raises SinkError."""
+    def begin(self, work: Round, files: int) -> None:
+        """Begin a round, or continue it after some files.  What is left of an unfinished one is dropped."""
+
+    def write(self, rows: ChangedRows) -> None:
+        """Send rows, or keep them until `flush` or `end`.  Raises SinkError."""
+
+    def flush(self) -> int:
+        """Return when the sink has the rows so far, with the number of the round's files.  Raises SinkError."""
 
     def end(self) -> None:
         """End the round.  Raises SinkError."""
@@ -47,12 +61,15 @@ class Sink(Protocol):
         """Drop an unfinished round."""
 
 
-def sink_of(feed: ChangeFeed) -> Sink:
-    """Return the sink of a changefeed.  Raises RefusedError for a bad URL, which version 0.1.0 may have stored."""
+def sink_of(feed: ChangeFeed, *, is_shared: bool) -> Sink:
+    """Return the sink of a changefeed.  is_shared: another one has the same place.
+
+    Raises RefusedError for a bad URL, which version 0.1.0 may have stored.
+    """
     try:
         if feed.format == feed_commands.HTTP:
             return HttpSink(feed)
-        return KafkaSink(feed) if feed.format == feed_commands.KAFKA else FileSink(feed)
+        return KafkaSink(feed) if feed.format == feed_commands.KAFKA else FileSink(feed, is_shared=is_shared)
     except InvalidParameterError as error:
         raise RefusedError(f"{error}.  Mend it with ALTER CHANGEFEED ... INTO.") from error
 
@@ -71,8 +88,13 @@ def _with_labels(batch: pa.RecordBatch, columns: Sequence[Column]) -> pa.RecordB
 class FileSink:
     """Writes files.  A round without changes writes none."""
 
-    def __init__(self, feed: ChangeFeed) -> None:
+    piece_rows = 250_000
+
+    def __init__(self, feed: ChangeFeed, *, is_shared: bool) -> None:
         self._feed = feed
+        self._suffix = f"-{zlib.crc32(feed.key):08x}.{feed.format}" if is_shared else f".{feed.format}"
+        """Of its files.  Two feeds may have rounds of the same timestamp, and must not replace each other's files."""
+        self._is_tidy = False
         self._round = NO_ROUND
         self._number = 0
         """Files of the round so far."""
@@ -82,13 +104,24 @@ class FileSink:
         """Of the columns in the current file."""
         self._size = 0
 
-    def begin(self, work: Round) -> None:
-        """Begin a round."""
+    def begin(self, work: Round, files: int) -> None:
+        """Begin a round.  Before the first one, remove the unfinished file of a node that was killed."""
         self.close()
-        self._round, self._number = work, 0
+        self._round, self._number = work, files
+        if not self._is_tidy:
+            with suppress(DatabaseError):  # a write will report it
+                self._tidy()
+                self._is_tidy = True
 
-    def write(self, batch: pa.RecordBatch) -> None:
+    def _tidy(self) -> None:
+        folder, own = Folder(self._feed.place), re.compile(rf"\d{{20}}-\d{{5,}}{re.escape(self._suffix + PARTIAL)}")
+        is_local = url_parts(self._feed.place) is None or self._feed.place.lower().startswith("file:")
+        for name in filter(own.fullmatch, folder.sizes() if is_local else ()):
+            folder.remove(name)
+
+    def write(self, rows: ChangedRows) -> None:
         """Write rows to the current file."""
+        batch = rows.batch
         try:
             written = batch if self._feed.format == "jsonl" else _with_labels(batch, self._round.columns)
             if written.schema.types != self._types:
@@ -103,6 +136,11 @@ class FileSink:
             self.close()
             raise SinkError(str(error)) from error
 
+    def flush(self) -> int:
+        """Complete the current file."""
+        self.end()
+        return self._number
+
     def end(self) -> None:
         """Complete the current file."""
         try:
@@ -112,15 +150,12 @@ class FileSink:
             raise SinkError(str(error)) from error
 
     def _open(self, schema: pa.Schema) -> None:
-        from dsdb.driver.files.folders import Folder
-        from dsdb.driver.files.options import FileOptions
-        from dsdb.driver.files.writing import created, writer_of
-
         self._number += 1
-        name = f"{self._round.until:020}-{self._number:05}.{self._feed.format}"
+        name = f"{self._round.until:020}-{self._number:05}{self._suffix}"
         folder = Folder(self._feed.place)
         folder.make()
-        out = self._file.enter_context(created(folder.file(name)))
+        # The feed repeats a failed piece itself, and can be paused meanwhile.
+        out = self._file.enter_context(created(folder.file(name, retries=False)))
         self._writer, self._types = writer_of(out, FileOptions(format=self._feed.format), self._round.columns, schema), schema.types
 
     def _close(self) -> None:
@@ -131,8 +166,6 @@ class FileSink:
 
     def close(self) -> None:
         """Remove the unfinished file."""
-        if self._writer is not None:
-            self._writer, self._size = None, 0
-            file, self._file = self._file, ExitStack()
-            error = SinkError("the round was not finished")
-            file.__exit__(SinkError, error, None)
+        self._writer, self._size = None, 0
+        file, self._file = self._file, ExitStack()
+        file.__exit__(SinkError, SinkError("the round was not finished"), None)

@@ -15,6 +15,7 @@ from dsdb.sql.errors import (
     FeatureNotSupportedError,
     InvalidParameterError,
     ObjectNotInStateError,
+    SqlError,
     UndefinedObjectError,
 )
 from dsdb.sql.execute.changes.http_place import http_place
@@ -24,7 +25,7 @@ from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.administration import check_superuser
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.feed_statements import AlterFeedStatement, CreateFeedStatement, DropFeedStatement, FeedStatement
-from dsdb.sql.types.sql_type import INTERVAL
+from dsdb.sql.types.sql_type import BOOL, INTERVAL
 from dsdb.sql.types.text_format import parse_text
 from dsdb.storage.timestamp import MAX_TIMESTAMP
 
@@ -39,7 +40,7 @@ _FORMATS: dict[str, tuple[str, ...]] = {"http": (HTTP, "json"), "https": (HTTP, 
 _FORMATS |= dict.fromkeys(("file", "s3", "gs", "gcs"), FILE_FORMATS)
 """Scheme of a URL → formats that it takes, the default first."""
 _OPTIONS = dict.fromkeys(("format", "interval"), tuple(_INTERVAL_MS))
-_OPTIONS |= {"request_bytes": (HTTP,), "large_rows": (HTTP, KAFKA), "resolved_key": (KAFKA,)}
+_OPTIONS |= {"request_bytes": (HTTP,), "large_rows": (HTTP, KAFKA), "resolved_key": (KAFKA,), "tombstones": (KAFKA,)}
 """Option → formats of the feeds that take it."""
 _REQUEST_BYTES = ClusterSetting(name="request_bytes", kind=SettingKind.BYTES, default=0, least=2**10, most=2**30, description="")
 _DAY_US = 86_400_000_000
@@ -103,6 +104,8 @@ async def _store(feed: ChangeFeed, before: ChangeFeed | None, execution: Executi
     """Write the row of a feed, and return warnings."""
     if feed.request_bytes or feed.omits_large_rows or feed.resolved_key:
         await execution.services.catalogs.check_versions("the options request_bytes, large_rows and resolved_key are", format=3)
+    if feed.sends_tombstones:
+        await execution.services.catalogs.check_versions("the option tombstones is", format=4)
     warnings = await directory_warnings(feed, before, execution) if feed.format in FILE_FORMATS else ()
     put_feed(execution.txn, feed)
     return warnings
@@ -145,7 +148,17 @@ def _configured(feed: ChangeFeed, place: str, options: Mapping[str, str]) -> Cha
         request_bytes=_request_bytes(options["request_bytes"]) if "request_bytes" in options else feed.request_bytes,
         omits_large_rows=large_rows == "key",
         resolved_key=options.get("resolved_key", feed.resolved_key),
+        sends_tombstones=_is_on("tombstones", options["tombstones"]) if "tombstones" in options else feed.sends_tombstones,
+        # Another sink gets the unfinished step from its beginning.
+        progress=feed.progress if (place, chosen) == (feed.place, feed.format) else None,
     )
+
+
+def _is_on(name: str, text: str) -> bool:
+    try:
+        return bool(parse_text(text, BOOL))
+    except SqlError:
+        raise InvalidParameterError(f'invalid value for option "{name}": "{text}"', hint="Give 'true' or 'false'.") from None
 
 
 def _formats_of(place: str) -> tuple[str, ...]:

@@ -40,7 +40,7 @@ class ChangeInputs:
         else:
             found = changes.between(services.begin, after, until, is_net=use.is_net)
         async with aclosing(found) as batches:  # type: ignore[type-var]
-            async for batch in batches:
+            async for batch, _, _ in batches:
                 for position, column in required:
                     if batch.column(position).null_count:
                         raise lacking_error(use.table, column)
