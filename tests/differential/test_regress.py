@@ -1,11 +1,11 @@
-"""`make regress` says what is missing, and lists internal errors."""
+"""`make regress` and `make isolation` say what is missing, and list faults."""
 
 import json
 from pathlib import Path
 
 import pytest
 
-from tests.differential import regress
+from tests.differential import isolation_specs, regress
 
 
 def test_a_missing_suite_is_named(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -38,3 +38,19 @@ def test_statements_on_partitions_are_not_counted_until_these_are_dropped(tmp_pa
     ]
     (tmp_path / "t.jsonl").write_text("\n".join(json.dumps({"sql": sql, "cls": kind, "pg_ok": ok}) for sql, kind, ok in script))
     assert regress.agreement(tmp_path, "t") == (1, 2)
+
+
+def test_a_missing_isolation_spec_is_named(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert isolation_specs.main(["--suite", str(tmp_path)]) == 2
+    assert f"{tmp_path} has no isolation.py" in capsys.readouterr().err
+    (tmp_path / "isolation").mkdir()
+    (tmp_path / "isolation" / "nowait.spec").touch()
+    (tmp_path / "isolation.py").touch()
+    assert isolation_specs.main(["--suite", str(tmp_path), "wait"]) == 2
+    assert "there is no spec wait; these exist: nowait" in capsys.readouterr().err
+
+
+def test_permutations_with_other_waits_are_no_faults(tmp_path: Path) -> None:
+    outcomes = [{"spec": "nowait", "number": number, "cls": kind} for number, kind in enumerate(("same", "waits", "hang"), 1)]
+    (tmp_path / "nowait.jsonl").write_text("\n".join(map(json.dumps, outcomes)))
+    assert isolation_specs.faults(tmp_path, ["nowait"]) == ["nowait, permutation 3: hang"]
