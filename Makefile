@@ -7,7 +7,7 @@ STAMP := $(VENV)/.installed
 # If set, every node process would compile all of dsdb at its start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo docs test test-long lint platforms oldest model sim sim-many mutants differential scripts lives regress applications bench everyday crash chaos failover ranges nodes limits ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
+.PHONY: setup demo docs test test-long lint platforms oldest model sim sim-many mutants differential scripts lives concurrent-lives regress isolation applications bench everyday crash chaos failover ranges nodes limits ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
 
 setup: $(STAMP)
 
@@ -171,10 +171,21 @@ $(VENV)/.installed-uv: $(STAMP)
 regress: $(STAMP)
 	$(BIN)/python -m tests.differential.regress $(SCRIPTS) $(if $(SUITE),--suite $(SUITE))
 
+# make isolation [SPECS="nowait timeouts"] [NODES=3] [CAP=20] [SUITE=../shared/conformance]: PostgreSQL's isolation specs, beside PostgreSQL
+isolation: $(STAMP)
+	$(BIN)/python -m tests.differential.isolation_specs $(SPECS) $(if $(NODES),--nodes $(NODES)) $(if $(CAP),--cap $(CAP)) \
+		$(if $(SUITE),--suite $(SUITE))
+
 # make lives [MINUTES=5] [SEED=1] [RELEASE=86c58855] [KEEP_GOING=1] [REPLAY=file]: generated lives of a database, beside PostgreSQL
 lives: $(STAMP)
 	$(BIN)/python -m tests.lives --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(RELEASE),--release $(RELEASE)) \
 		$(if $(KEEP_GOING),--keep-going) $(if $(REPLAY),--replay $(REPLAY))
+
+# make concurrent-lives [MINUTES=5] [SEED=1] [MODE=postgres|strict] [NODES=3] [RELEASE=b55d6884] [MIGRATIONS=12] [ROWS=5000] [ON_POSTGRES=1] [KEEP_GOING=1]
+concurrent-lives: $(STAMP)
+	$(BIN)/python -m tests.lives.concurrent --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(MODE),--mode $(MODE)) \
+		$(if $(NODES),--nodes $(NODES)) $(if $(RELEASE),--release $(RELEASE)) $(if $(MIGRATIONS),--migrations $(MIGRATIONS)) \
+		$(if $(ROWS),--rows $(ROWS)) $(if $(ON_POSTGRES),--on-postgres) $(if $(KEEP_GOING),--keep-going)
 
 # make mutants [NAMES="tombstones low"] [TABLE=FILE]
 mutants: $(STAMP)

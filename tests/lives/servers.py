@@ -36,13 +36,14 @@ _NODE_MODULE = "tests.differential.small_sizes"
 class Servers:
     """A cluster and a PostgreSQL."""
 
-    def __init__(self, directory: Path, postgres: str, python: tuple[str, ...]) -> None:
+    def __init__(self, directory: Path, postgres: str, python: tuple[str, ...], nodes: int, has_small_sizes: bool) -> None:
         self.directory = directory
+        self.nodes = nodes
         self.postgres = postgres
         """Its connection string."""
         self.python = python
         """The command that runs Python with the nodes' version of dsdb."""
-        self.launcher = (*python, "-m", _NODE_MODULE)
+        self.launcher = (*python, "-m", _NODE_MODULE if has_small_sizes else "dsdb.cli")
         self.is_spoilt = False
         """Whether the next life needs a new cluster."""
         self.cluster = self._start_cluster()
@@ -53,9 +54,9 @@ class Servers:
 
     def _start_cluster(self) -> ProcessCluster:
         shutil.rmtree(self.directory / "nodes", ignore_errors=True)
-        cluster = ProcessCluster(self.directory / "nodes", nodes=NODES, launcher=self.launcher)
+        cluster = ProcessCluster(self.directory / "nodes", nodes=self.nodes, launcher=self.launcher)
         try:
-            cluster.wait_replicated(NODES)
+            cluster.wait_replicated(3 if self.nodes >= 3 else 1)
             with dsdb.connect(cluster.url, autocommit=True) as connection:
                 # Without merges, the ranges of all earlier lives would remain.
                 connection.execute("SET CLUSTER SETTING merge_after = '10s'")
@@ -127,7 +128,7 @@ def _renew(connection: psycopg.Connection | Connection, own: str, force: str = "
 
 
 @contextlib.contextmanager
-def run_servers(release: str | None = None) -> Iterator[Servers]:
+def run_servers(release: str | None = None, *, nodes: int = NODES, has_small_sizes: bool = True) -> Iterator[Servers]:
     """Start the servers.  release: the commit whose code the nodes run, instead of this tree's.  Raises NoPostgresError."""
     with run_postgres() as postgres, tempfile.TemporaryDirectory(prefix="dsdb-lives-") as folder:
         python: tuple[str, ...] = (sys.executable,)
@@ -138,7 +139,7 @@ def run_servers(release: str | None = None) -> Iterator[Servers]:
             packed = subprocess.run(["git", "-C", str(ROOT), "archive", release, *paths], stdout=subprocess.PIPE, check=True)
             subprocess.run(["tar", "-x", "-C", str(source)], input=packed.stdout, check=True)
             python = ("env", "-C", str(source), f"PYTHONPATH={source}", sys.executable)
-        servers = Servers(Path(folder), postgres, python)
+        servers = Servers(Path(folder), postgres, python, nodes, has_small_sizes)
         try:
             yield servers
         finally:
