@@ -9,13 +9,11 @@ Not here: the memory of a query (`execute.engine`), the size of a transaction (`
 import msgspec
 
 TEXT_BYTES_MAX = 64 << 20
-"""Bytes of one statement text; only a bulk INSERT of literals can be so long."""
-PARSED_CHARS_MAX = 512 << 10
-"""Characters of any other text.  The parser needs some hundred bytes of memory for each."""
-TOKENS_MAX = 50_000
-"""Tokens of one text.  Parser and binder take some 50 µs for each."""
-STATEMENTS_MAX = 10_000
-"""Statements in one text."""
+"""Bytes of one text, which may have any number of statements."""
+TOKENS_MAX = 1_000_000
+"""Tokens of one statement, without the rows of long VALUES.  Parser and binder take some 50 µs for each."""
+BODY_CHARS_MAX = 512 << 10
+"""Characters of a body in PL/pgSQL."""
 PARAMETERS_MAX = 65_535
 """Parameters of one statement, as in PostgreSQL."""
 NESTING_MAX = 100
@@ -23,7 +21,7 @@ NESTING_MAX = 100
 CHAIN_MAX = 200
 """Binary and prefix operators of one expression, with those of the parentheses around it, but without AND and OR."""
 CONNECTOR_MAX = 2_000
-"""ANDs and ORs in one pair of parentheses."""
+"""ANDs and ORs of one condition, without those in its parentheses."""
 SET_OPERATION_MAX = 100
 """UNIONs, INTERSECTs and EXCEPTs in one query."""
 COLUMNS_MAX = 1_600
@@ -44,10 +42,9 @@ class Limit(msgspec.Struct, frozen=True):
 
 
 LIMITS = (
-    Limit("the text of one bulk `INSERT … VALUES` of literals", TEXT_BYTES_MAX, "bytes"),
-    Limit("any other text", PARSED_CHARS_MAX, "characters"),
-    Limit("a text: words, values and signs", TOKENS_MAX, ""),
-    Limit("a text: statements", STATEMENTS_MAX, ""),
+    Limit("a text, with any number of statements", TEXT_BYTES_MAX, "bytes"),
+    Limit("a statement: words, values and signs, without the rows of `VALUES`", TOKENS_MAX, ""),
+    Limit("a body in PL/pgSQL", BODY_CHARS_MAX, "characters"),
     Limit("a statement: parameters", PARAMETERS_MAX, ""),
     Limit("a statement: levels of nesting", NESTING_MAX, "", "54001"),
     Limit("an expression: operators in a row", CHAIN_MAX, "", "54001"),

@@ -40,6 +40,10 @@ ROW_TIMES = 3
 """A statement takes so many times the memory of the rows that it changes: also for the changed ones, and for those that it returns."""
 ITEM_BYTES = 100
 """Memory of an item of an array parameter: as a Python value, as Arrow, and in the engine."""
+TOKEN_BYTES = 1_500
+"""Memory for each token of a statement: of its parsed tree, its bound tree and its plan."""
+UNCOUNTED_TOKENS = 50_000
+"""So many tokens run whatever memory the session has left."""
 SAMPLED_ROWS = 50
 """Rows whose size is determined, of each part."""
 
@@ -210,11 +214,11 @@ class HeldRows(list[RowT]):
         self.extend(rows)
         if len(self) > UNCOUNTED_ROWS:
             self._holding = self._holding or Holding()
-            self._size += ROW_TIMES * _size_of_rows(rows)
+            self._size += ROW_TIMES * size_of_rows(rows)
             self._holding.cover_or_fail(self._size, self._what)
 
 
-def _size_of_rows(rows: Sequence[tuple[object, ...]]) -> int:
+def size_of_rows(rows: Sequence[tuple[object, ...]]) -> int:
     """Estimate the memory of rows."""
     sample = rows[:: len(rows) // SAMPLED_ROWS + 1]
     size = sum([sys.getsizeof(row) + sum(map(sys.getsizeof, row)) for row in sample])

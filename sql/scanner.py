@@ -19,6 +19,7 @@ Not here: keywords, numbers and operators (`dsdb.sql.parse.statement_tokens`).
 import enum
 import re
 from collections.abc import Callable, Iterator
+from functools import cache
 from typing import NamedTuple
 
 from dsdb.sql.errors import CharacterError, InvalidEscapeError, SqlError, SqlSyntaxError
@@ -105,6 +106,34 @@ def after_comments(text: str, at: int = 0) -> int:
         if not text.startswith(("--", "/*"), at) or (comment := _comment(text, at)).reopening:
             return at
         at = comment.end
+
+
+def find_unquoted(text: str, signs: str, start: int) -> int:
+    """Return the offset of the first of some signs from `start` on that is outside of parts, or the length of the text."""
+    skipped, at = _skipping(signs), start
+    while (at := _end_of(skipped, text, at)) < len(text) and text[at] not in signs:
+        part = _part_opened(text, at, start) if _OPENING.match(text, at) else None
+        at = at + 1 if part is None else part.end
+    return at
+
+
+@cache
+def _skipping(signs: str) -> re.Pattern[str]:
+    """Match text without some signs, and plain strings.  The match is short, because it holds the GIL."""
+    return re.compile(rf"""(?:[^'"$/\-{re.escape(signs)}]++|(?<![eE])'[^']*+'|"[^"]*+"|-(?!-)){{0,1000}}""")
+
+
+def statement_spans(text: str) -> Iterator[tuple[int, int]]:
+    """Yield the start and the end of each statement, without the comments before it and its semicolon."""
+    end = -1
+    while (start := after_comments(text, end + 1)) < len(text):
+        end = find_unquoted(text, ";", start)
+        while end < len(text) and _CREATE_ROUTINE.match(text, start) and is_in_body(text[start:end]):
+            end = find_unquoted(text, ";", end + 1)
+        if end > start:
+            yield start, end
+        if end == len(text):
+            return
 
 
 def replaced(text: str, replacement: Callable[[Part], str]) -> str:

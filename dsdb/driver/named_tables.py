@@ -138,11 +138,11 @@ def _tables_in(sql: str) -> list[str]:
     from sqlglot import exp
 
     from dsdb.sql.errors import SqlError
-    from dsdb.sql.parse.parser import ExplainStatement, parse_statements
+    from dsdb.sql.parse.parser import ExplainStatement, parse_general
     from dsdb.sql.parse.writes.parts import writes_in
 
     try:
-        statements = parse_statements(sql)
+        statements = parse_general(sql)
     except SqlError:
         return []
     if len(statements) != 1:

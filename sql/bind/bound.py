@@ -4,10 +4,11 @@
     Column (bare engine name)         ordinal
     Cast(Literal) or Null             constant: True, datum     (every constant, with its exact value)
     Parameter(n)                      parameter: n          (and literal: its slot, if it stands for a literal: `literal_parameters`)
+    Placeholder(Var)                  the parameter whose number a row of VALUES has in that column (`cells.shapes`)
     And Or Not EQ NEQ LT LTE GT GTE Is(Null) In Between Case Cast Coalesce      (operands of one type)
     Add, …, Anonymous(name)           call: the key of the overload in `dsdb.sql.functions`   (and routine: the call of a user's function)
     Subquery, Exists                  (bound by `queries`)
-    Var                               engine: True          (SQL for the engine, made by the planner)
+    Var                               engine: True          (SQL for the engine, made by the planner; else a column of `cells`)
 
 Invariants:
 - Every scalar node of a bound tree has a type.  Only a NULL or quoted literal whose type no context has determined has UNKNOWN.
@@ -76,6 +77,15 @@ def converted(node: exp.Expr, function: Callable[[Any], Datum] | None, type_: Sq
         return made
     value = constant_of(node) if function is None else function(constant_of(node))
     return constant(value, type_ if isinstance(type_, SqlType) else type_(value))
+
+
+def of_literals(operands: Sequence[exp.Expr], type_: SqlType, make: Callable[..., Datum]) -> exp.Expr | None:
+    """Compute a value from literals and constants, without pinning any.  Return None if there is no literal, or another operand."""
+    literals = list(filter(is_literal, operands))
+    if not literals or len(literals) + sum(map(has_value, operands)) < len(operands):
+        return None
+    made: exp.Expr = literals[0].meta["literal"].computed(operands, type_, make)
+    return made
 
 
 def constant_of(node: exp.Expr) -> Datum:
@@ -224,7 +234,7 @@ def decimal_type(value: Decimal) -> SqlType:
 
 
 def datum_type(value: Datum) -> SqlType:
-    """Return the type of a literal from `parse.bulk_values`.  A str or None is UNKNOWN."""
+    """Return the type of a literal's value.  A str or None is UNKNOWN."""
     if isinstance(value, bool):
         return BOOL
     if isinstance(value, int):

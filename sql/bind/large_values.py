@@ -51,6 +51,11 @@ def large_values_in_text() -> Iterator[None]:
         _tables.reset(token)
 
 
+def engine_tables() -> dict[str, pa.Table] | None:
+    """Return the tables of `large_values_as_tables`, for the caller to add one; None if all values belong in the text."""
+    return _tables.get()
+
+
 def move_to_table(number: int, value: Datum, type_: SqlType) -> str | None:
     """Put a parameter's value into a table.  Return the SQL that reads it, or None if the value belongs in the text."""
     tables, name = _tables.get(), _name(number)

@@ -22,7 +22,7 @@ from typing import Any, TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import datum_type, decimal_type, mark
+from dsdb.sql.bind.bound import constant_of, datum_type, decimal_type, has_value, mark
 from dsdb.sql.errors import SqlError
 from dsdb.sql.fingerprint import string_value
 from dsdb.sql.types.sql_type import NUMERIC, SqlType
@@ -32,6 +32,8 @@ KIND, DIGITS, VALUE = range(3)
 """What a plan needs to know of a literal: whether it is a string, INT, BIGINT or DECIMAL; also its number of digits or items; or all."""
 SLOT = "slot"
 """Key in the meta of a parsed literal that may become a parameter: its `Slot`."""
+STAND_IN = 10**40
+"""Numbers from here on hide the values of literals from the binder.  No type but DECIMAL holds them."""
 
 Step: TypeAlias = tuple[int | None, Callable[[Any], Datum]]
 """Appends to the values of a run what a function makes of the value at an index; without an index, of all values."""
@@ -101,7 +103,7 @@ class Slot:
     """One literal during a pass.  Its bound nodes have it in `meta["literal"]`."""
 
     def __init__(self, literals: LiteralParameters, index: int, parts: Sequence["Slot"] = ()) -> None:
-        """parts: the items, if this is an array of literals."""
+        """parts: the literals from which this value is computed."""
         self._parts = parts
         self._literals = literals
         self._index = index
@@ -157,11 +159,11 @@ class Slot:
         self._digit_uses += not decided.is_integer
         return self._node(self._checked(index, type_), decided)
 
-    def array_of(self, items: Sequence[exp.Expr], type_: SqlType, make: Callable[..., Datum]) -> exp.Expr:
-        """Make the node of an array from those of some literals.  make: returns it for their values."""
-        places = [self._place(item) for item in items]
-        index = self._step(None, lambda values: make(*[values[place] for place in places]))
-        return Slot(self._literals, index, [item.meta["literal"] for item in items])._node(index, type_)
+    def computed(self, operands: Sequence[exp.Expr], type_: SqlType, make: Callable[..., Datum]) -> exp.Expr:
+        """See `bound.of_literals`.  Raises UnfitLiteralError."""
+        sources = [(None, constant_of(each)) if has_value(each) else (self._place(each), None) for each in operands]
+        index = self._step(None, lambda values: make(*[value if place is None else values[place] for place, value in sources]))
+        return Slot(self._literals, index, [each.meta["literal"] for each in operands if not has_value(each)])._node(index, type_)
 
     def items_of(self, array: exp.Expr, element: SqlType) -> list[exp.Expr]:
         """Make the nodes of the items of an array.  Raises UnfitLiteralError if one is NULL."""

@@ -31,6 +31,7 @@ from dsdb.sql.bind.bound import (
     type_of,
     vector_function_of,
 )
+from dsdb.sql.bind.cells.parameter_table import engine_rows, parameter_table_of
 from dsdb.sql.bind.engine_casts import engine_cast, engine_type
 from dsdb.sql.bind.filtered_calls import filtered_call
 from dsdb.sql.bind.large_values import large_values_in_text, move_to_table
@@ -96,6 +97,8 @@ def engine_tree(tree: exp.Expr) -> exp.Expr:
     """
     if "type" in tree.meta and not isinstance(tree, exp.Query | exp.Subquery):
         return exp.Var(this=render(tree))
+    if (table := parameter_table_of(tree)) is not None:
+        return engine_rows(tree, table)
     if isinstance(tree, exp.Ordered):
         return exp.Var(this=f"{_sort_key(tree.this, engine_tree(tree.this).sql(dialect=_DUCKDB))} {_direction(tree)}")
     if isinstance(tree, exp.Distinct) and isinstance(tree.args.get("on"), exp.Tuple):
@@ -175,18 +178,6 @@ def _comparable_query(left: exp.Expr, query: exp.Expr, key: Callable[[str, SqlTy
     if NUMERIC not in (type_of(left), type_of(query)):
         return render(left), _query(query)
     return _comparison_key(render(left), type_of(left)), f"(SELECT {_comparison_key('v', type_of(query))} FROM {_query(query)} AS q(v))"
-
-
-def substitute_parameters(tree: exp.Expr, parameters: Sequence[Datum]) -> exp.Expr:
-    """Copy a bound tree and replace its parameters by constants.  parameters: the client's values, then those of STATEMENT_VALUES."""
-    copied = tree.copy()
-    # Change the nodes in place, because replacing a node takes time proportional to its siblings.
-    for node in copied.walk():
-        number = node.meta.get("parameter") if node._meta else None
-        if number is not None:
-            value = parameters[number - 1]
-            mark(node, type_of(node), nullable=value is None, constant=True, datum=value)
-    return copied
 
 
 def render(node: exp.Expr) -> str:

@@ -4,14 +4,18 @@ Invariants:
 - No function here changes a tree that it is given.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, has_value, vector_function_of
+from dsdb.sql.bind.bound import call_of, has_value, mark, type_of, vector_function_of
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.registry import Volatility
+from dsdb.storage.datum import Datum
+
+STATEMENT_PARAMETERS = "parameters of the statement"
+"""Key in the meta of VALUES after `substitute_parameters`: all their values, for a long one (`dsdb.sql.bind.cells`)."""
 
 
 def rewritten(node: exp.Expr, replace: Callable[[exp.Expr], exp.Expr | None]) -> exp.Expr:
@@ -39,6 +43,20 @@ def rewritten(node: exp.Expr, replace: Callable[[exp.Expr], exp.Expr | None]) ->
 def with_columns(node: exp.Expr, values: Mapping[str, exp.Expr]) -> exp.Expr:
     """Return a tree with expressions in place of some columns, by engine name."""
     return rewritten(node, lambda part: values[part.name].copy() if isinstance(part, exp.Column) and part.name in values else None)
+
+
+def substitute_parameters(tree: exp.Expr, parameters: Sequence[Datum]) -> exp.Expr:
+    """Copy a bound tree and replace its parameters by constants.  parameters: the client's values, then those of STATEMENT_VALUES."""
+    copied = tree.copy()
+    # Change the nodes in place, because replacing a node takes time proportional to its siblings.
+    for node in copied.walk():
+        number = node.meta.get("parameter") if node._meta else None
+        if number is not None:
+            value = parameters[number - 1]
+            mark(node, type_of(node), nullable=value is None, constant=True, datum=value)
+        elif isinstance(node, exp.Values):
+            node.meta[STATEMENT_PARAMETERS] = parameters
+    return copied
 
 
 def with_clauses(query: exp.Expr, **clauses: Any) -> exp.Expr:

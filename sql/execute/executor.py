@@ -126,6 +126,9 @@ class StatementExecutor:
             # The client will repeat the statement, and must not get its session locks twice.
             session.locks.undo_attempt()
             raise
+        except SqlError as error:
+            error.position = error.position and error.position + statement.offset
+            raise
         finally:
             locks = session.locks
             if locks.of_transaction and session.transaction is None:

@@ -66,6 +66,7 @@ from dsdb.sql.execute.roles.policies import plan_policy
 from dsdb.sql.execute.roles.session_roles import follow_roles
 from dsdb.sql.execute.roles.statements import plan_role
 from dsdb.sql.execute.routines.call_plans import CallPlan, DoPlan
+from dsdb.sql.execute.scripts import parse_script
 from dsdb.sql.execute.sequences.definitions import AlterSequencePlan, plan_create_sequence
 from dsdb.sql.execute.services import Plan
 from dsdb.sql.execute.session_state import SessionState
@@ -136,20 +137,21 @@ class StatementPlanner:
         """Parse a text into statements.  Raises SqlSyntaxError, ProgramLimitError, StatementTooComplexError, FeatureNotSupportedError."""
         return self._texts.get(text) or self._texts.keep(text, parse_text(text))
 
-    async def prepare_in_thread(self, text: str) -> tuple[ParsedStatement, ...]:
-        """Do the same as `prepare`, but parse a long text in a worker thread."""
-        found = self._texts.get(text)
-        if found is None:
-            parsed = parse_text(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(parse_text, text)
-            found = self._texts.keep(text, parsed)
-        return found
+    async def prepare_in_thread(self, text: str) -> Sequence[ParsedStatement]:
+        """Do the same as `prepare`, but parse a long text in a worker thread, and a script statement by statement."""
+        if len(text) > SCANNED_CHARS_MAX:
+            return await parse_script(text, self._texts.get, self._parse)
+        return self._texts.get(text) or await self._parse(text)
+
+    async def _parse(self, text: str) -> tuple[ParsedStatement, ...]:
+        return self._texts.keep(text, parse_text(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(parse_text, text))
 
     async def plan_in_thread(
         self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
     ) -> CachedPlan:
         """Plan a statement that has no `known_plan`, a long text in a worker thread.  Raises SqlErrors about the statement."""
         parsed = statement.text if statement.literals is None else statement.literals.source
-        if statement.rows is not None or len(parsed) <= SYNCHRONOUS_CHARS_MAX:
+        if len(parsed) <= SYNCHRONOUS_CHARS_MAX:
             return self._store_plan(statement, *_keyed_plan(session, statement, parameters, catalog))
         return self._store_plan(statement, *await run_in_thread(_keyed_plan, session, statement, parameters, catalog))
 

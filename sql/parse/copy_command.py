@@ -6,6 +6,7 @@
 Not here: the form that a node runs, whose rows are Arrow (`copy_statement`).
 """
 
+import re
 from collections.abc import Iterator
 from typing import TypeAlias
 
@@ -14,11 +15,13 @@ from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError
 from dsdb.sql.names import quoted_name
-from dsdb.sql.parse.statement_tokens import split_statements, tokenize_statements
+from dsdb.sql.parse.statement_tokens import tokenize_statements
 from dsdb.sql.parse.token_fixes import fix_literals
-from dsdb.sql.parse.word_reader import Words, keyword
+from dsdb.sql.parse.word_reader import Words
+from dsdb.sql.scanner import statement_spans
 from dsdb.sql.types.encodings import python_encoding
 
+_COPY = re.compile(r"copy(?![\w$])", re.IGNORECASE)
 _TEXTS = frozenset({"DELIMITER", "NULL", "QUOTE", "ESCAPE", "ENCODING"})
 _LISTS = frozenset({"FORCE_QUOTE", "FORCE_NULL", "FORCE_NOT_NULL"})
 _SWITCHES = {"TRUE": True, "ON": True, "1": True, "FALSE": False, "OFF": False, "0": False}
@@ -71,19 +74,21 @@ class CopyCommand(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def split_copies(text: str) -> list[CopyCommand | str] | None:
-    """Split a text into its statements, with each COPY parsed; None if no statement is a COPY.
+    """Split a text into its COPY statements, parsed, and the texts between them; None if no statement is a COPY.
 
-    Blanks stand for the text before a statement, so that the positions in errors are those in the whole text.
+    Blanks stand for the text before a part, so that the positions in errors are those in the whole text.
 
     Raises SqlSyntaxError, InvalidParameterError, FeatureNotSupportedError.
     """
-    groups = list(split_statements(fix_literals(tokenize_statements(text), text)))
-    if not any(keyword(group[0]) == "COPY" for group in groups):
-        return None
-    return [
-        _parse(group, text) if keyword(group[0]) == "COPY" else " " * group[0].start + text[group[0].start : group[-1].end + 1]
-        for group in groups
-    ]
+    parts: list[CopyCommand | str] = []
+    begin = 0
+    for start, end in statement_spans(text):
+        if _COPY.match(text, start):
+            own = " " * start + text[start:end]
+            parts += [" " * begin + text[begin:start], _parse(fix_literals(tokenize_statements(own), own), own)]
+            begin = end
+    parts.append(" " * begin + text[begin:])
+    return [part for part in parts if not isinstance(part, str) or next(statement_spans(part), None)] if begin else None
 
 
 def _parse(tokens: list[Token], text: str) -> CopyCommand:

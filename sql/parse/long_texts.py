@@ -6,7 +6,7 @@ interpreter can switch threads.
 
 Invariants:
 - The tokens equal those of the whole text, except that `line` is 1 and `col` is the offset in the text.
-- Pieces end only after a comma, AND, OR or THEN.
+- Pieces end after a comma, a parenthesis, a literal, AND, OR or THEN, unless the text has none of these for a very long way.
 """
 
 import re
@@ -18,12 +18,19 @@ from sqlglot.dialects.postgres import Postgres
 from sqlglot.errors import TokenError
 from sqlglot.tokenizer_core import Token, TokenType
 
+from dsdb.sql.parse.text_limits import check_token_count
+
+STAND_IN = "`"
+"""Takes the place of a literal or quoted name while sqlglot reads the text.  It is always a token by itself."""
 PIECE_CHARS = 4_096
 """Length of a piece, which the tokenizer reads in some milliseconds."""
+PIECE_CHARS_MAX = 16 * PIECE_CHARS
 
 _DIALECT = Dialect.get_or_raise("postgres")
-_PIECE_END = re.compile(r",|(?<![\w$])(?:AND|OR|THEN)(?=\s)", re.IGNORECASE)
+_PIECE_END = re.compile(rf"[,(){STAND_IN}]|(?<![\w$])(?:AND|OR|THEN)(?=\s)", re.IGNORECASE)
 """Matches the words after which a piece can end.  No multi-word keyword starts with these words."""
+_BLANK = re.compile(r"\s")
+_BLANKS = re.compile(r"\s*+")
 
 
 class _Tokenizer(Postgres.Tokenizer):
@@ -38,7 +45,7 @@ class _Tokenizer(Postgres.Tokenizer):
 
 
 def tokenize(text: str) -> list[Token]:
-    """Split a text without quotes and comments into tokens.  Raises TokenError."""
+    """Split a text without quotes and comments into tokens.  Raises TokenError, and as `check_token_count` does."""
     if "{#" in text:
         raise TokenError("sqlglot would skip what follows, as a comment of a template")
     tokenizer = _Tokenizer(_DIALECT)
@@ -47,12 +54,16 @@ def tokenize(text: str) -> list[Token]:
     tokens: list[Token] = []
     begin = 0
     while begin < len(text):
-        found = _PIECE_END.search(text, begin + PIECE_CHARS)
-        end = len(text) if found is None else found.end()
-        for token in tokenizer.tokenize(text[begin:end]):
+        last = min(begin + PIECE_CHARS_MAX, len(text))
+        found = _PIECE_END.search(text, begin + PIECE_CHARS, last) or (last < len(text) and _BLANK.search(text, last - PIECE_CHARS, last))
+        end = found.end() if found else last
+        for token in tokenizer.tokenize(text[begin:end].rstrip(" ")):
             start = token.start + begin
             tokens.append(Token(token.token_type, token.text, 1, start, start, token.end + begin))
-        begin = end
+        check_token_count(len(tokens))
+        # Long literals and the rows of VALUES have left blanks.
+        blanks = _BLANKS.match(text, end)
+        begin = blanks.end() if blanks else end
     return tokens
 
 

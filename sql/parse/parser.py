@@ -24,12 +24,11 @@ from sqlglot.dialects.dialect import Dialect
 from sqlglot.errors import ParseError, TokenError
 from sqlglot.tokenizer_core import Token, TokenType
 
-from dsdb.sql.errors import ProgramLimitError, SqlError, SqlSyntaxError
+from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError
 from dsdb.sql.fingerprint import Literals
 from dsdb.sql.limits import PARAMETERS_MAX
 from dsdb.sql.parse.alter_statements import AlterStatement, parse_alter
 from dsdb.sql.parse.analyze_statement import AnalyzeStatement, parse_analyze, parse_vacuum
-from dsdb.sql.parse.bulk_values import read_values
 from dsdb.sql.parse.cluster_statements import ClusterStatement, parse_cluster
 from dsdb.sql.parse.constraint_words import SetConstraints, without_default_words
 from dsdb.sql.parse.copy_statement import CopyStatement, parse_copy
@@ -56,6 +55,7 @@ from dsdb.sql.parse.operators.names import join_operators, mark_operators, name_
 from dsdb.sql.parse.operators.normal_forms import call_normal_tests, with_normal_forms
 from dsdb.sql.parse.operators.precedence import apply_precedence, join_negated_matches
 from dsdb.sql.parse.queries.recursion_clauses import attach_recursion_clauses, with_recursion_clauses
+from dsdb.sql.parse.queries.values_cells import attach_cells, read_cells, without_rows
 from dsdb.sql.parse.range_statements import ConfigureStatement, is_configure, parse_configure
 from dsdb.sql.parse.refusals import refuse_kind, refuse_verb, refused_form
 from dsdb.sql.parse.roles.grant_statements import RightsStatement, parse_rights
@@ -91,7 +91,7 @@ from dsdb.sql.parse.tables.key_order import take_key_order
 from dsdb.sql.parse.tables.lock_statement import LockStatement, parse_lock
 from dsdb.sql.parse.tables.storage_clauses import StorageClauses
 from dsdb.sql.parse.temporary_words import as_create_table, mark_temporary, take_temporary
-from dsdb.sql.parse.text_limits import check_parsed_text, check_text, check_tokens
+from dsdb.sql.parse.text_limits import check_text, check_tokens
 from dsdb.sql.parse.token_fixes import fix_literals, rewrite_typed_literals
 from dsdb.sql.parse.transaction_statements import (
     TRANSACTION_VERBS,
@@ -107,7 +107,6 @@ from dsdb.sql.parse.word_reader import DESCENDING, NAME_MARK, TableName, Words, 
 from dsdb.sql.parse.writes.forms import take_overriding, with_merge_forms
 from dsdb.sql.parse.writes.part_targets import parse_with_parts
 from dsdb.sql.parse.writes.parts import IS_OVERRIDING
-from dsdb.storage.datum import Datum
 
 
 class SplitAtStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -176,16 +175,19 @@ class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):
     """One statement.
 
     text: its part of the text that the client sent.  parameters: the highest parameter number.
-    rows: the rows of a bulk INSERT, as `bulk_values.ValuesText` describes them; the tree has its `stand_in` in their place.
+    cell_rows: the rows of long VALUES that the tree has as cells (`values_cells`).  tokens: how many the parser has read.
     as_of: the text after AS OF SYSTEM TIME, which the tree lacks.
     start: the offset of its text when it was parsed.  literals: if the tree is that of another text of its fingerprint (`text_cache`).
     key: identifies it in the cache of plans, if its text does not.
+    offset: of the parsed text in the client's, if that was a script (`scripts`); positions of errors lack it.
     """
 
     text: str
     tree: exp.Expr | OwnStatement
     parameters: int = 0
-    rows: list[tuple[Datum, ...]] | None = None
+    cell_rows: int = 0
+    tokens: int = 0
+    offset: int = 0
     as_of: str | None = None
     start: int = 0
     literals: Literals | None = None
@@ -243,26 +245,19 @@ def parse_statements(sql: str) -> list[ParsedStatement]:
     Raises: SqlSyntaxError, ProgramLimitError, StatementTooComplexError, FeatureNotSupportedError (for statements that only Postgres has).
     """
     check_text(sql)
-    bulk = read_values(sql) if len(sql) > _BULK_CHARS_MIN else None
-    if bulk is None:
-        try:
-            return parse_general(sql)
-        except ProgramLimitError:
-            # Only now, because a bulk INSERT takes no other casts than those to the types of its columns.
-            if (bulk := read_values(sql, is_typed=True)) is None:
-                raise
-    statements = parse_general(bulk.prefix + bulk.stand_in + bulk.suffix, shift_after=len(bulk.prefix), shift=len(sql))
-    text = sql if len(statements) == 1 else statements[0].text
-    return [msgspec.structs.replace(statements[0], rows=bulk.rows, text=text), *statements[1:]]
-
-
-_BULK_CHARS_MIN = 1_000
-"""Shortest text for the bulk parser.  The general parser reads shorter ones as fast."""
+    if lists := read_cells(sql):
+        first, *others = parse_general(without_rows(sql, lists))
+        if attach_cells(first.tree, lists):
+            text = sql[first.start : max(first.start + len(first.text), lists[-1].end)]
+            parameters, rows = max(first.parameters, *[each.parameters for each in lists]), sum(each.row_count for each in lists)
+            return [msgspec.structs.replace(first, text=text, parameters=parameters, cell_rows=rows), *others]
+    return parse_general(sql)
 
 
 def parse_stored(sql: str) -> ParsedStatement:
     """Parse the stored text of a statement, such as the query of a view.  Raises as `parse_statements` does."""
-    return parse_statements(with_stored_escapes(sql))[0]
+    check_text(sql)
+    return parse_general(with_stored_escapes(sql))[0]
 
 
 def parse_expression(sql: str) -> exp.Expr:
@@ -287,21 +282,11 @@ def parse_type(name: str) -> exp.DataType:
     return cast.to
 
 
-def parse_general(sql: str, *, shift_after: int | None = None, shift: int = 0) -> list[ParsedStatement]:
-    """Do the same as `parse_statements`, without the bulk parser."""
-    check_parsed_text(sql)
+def parse_general(sql: str) -> list[ParsedStatement]:
+    """Do the same as `parse_statements`, but parse the rows of long VALUES too."""
     tokens = fix_literals(tokenize_statements(sql), sql)
     check_tokens(tokens)
-    statements = []
-    try:
-        for group in split_statements(tokens):
-            statements.append(msgspec.structs.replace(_parse_tokens(group, sql), start=group[0].start))
-    except SqlError as error:
-        # The parsed text lacks the bulk rows.  Shift a position after them by their length.
-        if shift_after is not None and error.position is not None and error.position > shift_after:
-            error.position += shift - len(sql)
-        raise
-    return statements
+    return [msgspec.structs.replace(_parse_tokens(own, sql), start=own[0].start, tokens=len(own)) for own in split_statements(tokens)]
 
 
 def _parse_tokens(tokens: list[Token], sql: str) -> ParsedStatement:

@@ -15,24 +15,26 @@ from sqlglot.errors import TokenError
 from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import SqlSyntaxError
-from dsdb.sql.parse.long_texts import tokenize
+from dsdb.sql.parse.long_texts import STAND_IN, tokenize
+from dsdb.sql.parse.text_limits import check_token_count
 from dsdb.sql.parse.word_reader import keyword, keywords
 from dsdb.sql.scanner import Kind, Part, check_closed, replaced, value_of
 from dsdb.sql.types.sql_type import BIT
 from dsdb.sql.types.text_format import parse_text
 
-_STAND_IN = "`"
-"""Takes the place of a literal or quoted name while sqlglot reads the text.  It is always a token by itself."""
+_PARTS_BETWEEN_CHECKS = 10_000
 
 
 def tokenize_statements(sql: str) -> list[Token]:
-    """Split a text into tokens.  Raises SqlSyntaxError, and the errors of literals that have no value."""
+    """Split a text into tokens.  Raises SqlSyntaxError, the errors of literals that have no value, and of `check_token_count`."""
     parts: dict[int, Part] = {}
 
     def stand_in(part: Part) -> str:
         check_closed(part)
         parts[part.start] = part
-        return ("" if part.kind is Kind.COMMENT else _STAND_IN).ljust(part.end - part.start)
+        if len(parts) % _PARTS_BETWEEN_CHECKS == 0:
+            check_token_count(len(parts))
+        return ("" if part.kind is Kind.COMMENT else STAND_IN).ljust(part.end - part.start)
 
     try:
         tokens = tokenize(replaced(sql, stand_in))

@@ -16,16 +16,8 @@ from collections.abc import Sequence
 from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import CharacterError, NumericOutOfRangeError, ProgramLimitError, StatementTooComplexError
-from dsdb.sql.limits import (
-    CHAIN_MAX,
-    CONNECTOR_MAX,
-    NESTING_MAX,
-    PARSED_CHARS_MAX,
-    SET_OPERATION_MAX,
-    STATEMENTS_MAX,
-    TEXT_BYTES_MAX,
-    TOKENS_MAX,
-)
+from dsdb.sql.limits import CHAIN_MAX, CONNECTOR_MAX, NESTING_MAX, SET_OPERATION_MAX, TEXT_BYTES_MAX, TOKENS_MAX
+from dsdb.sql.memory_budget import TOKEN_BYTES, UNCOUNTED_TOKENS, Holding
 
 NUMBER_CHARS_MAX = 1_000
 """Longest number, in characters.  NUMERIC holds no more digits, and Python takes minutes to convert millions of them."""
@@ -107,27 +99,27 @@ def check_text(sql: str) -> None:
         raise ProgramLimitError(f"statement text is longer than {TEXT_BYTES_MAX} bytes", hint="send the rows in several statements")
 
 
-def check_parsed_text(sql: str) -> None:
-    """Check the length of a text for the general parser.
+def check_token_count(count: int) -> None:
+    """Check that a statement with so many tokens is allowed, and that the session has the memory for it.
 
-    Raises: ProgramLimitError.
+    Raises: ProgramLimitError, OutOfMemoryError.
     """
-    if len(sql) > PARSED_CHARS_MAX:
-        raise ProgramLimitError(
-            f"statement text of {len(sql)} characters is longer than {PARSED_CHARS_MAX}",
-            hint="only INSERT ... VALUES with plain literals may be longer; pass large values as parameters",
-        )
+    if count > TOKENS_MAX:
+        raise ProgramLimitError(f"statement has more than {TOKENS_MAX} tokens", hint="send it in several statements")
+    if count > UNCOUNTED_TOKENS:
+        holding = Holding()
+        holding.cover_or_fail((count - UNCOUNTED_TOKENS) * TOKEN_BYTES, "the long statement needs")
+        holding.close()
 
 
 def check_tokens(tokens: Sequence[Token]) -> None:
     """Check that the tree of a token list will not be too deep to walk.
 
-    Raises: ProgramLimitError, NumericOutOfRangeError, StatementTooComplexError (with the position of the first token over the limit).
+    Raises: NumericOutOfRangeError, StatementTooComplexError (with the position of the first token over the limit).
     """
-    # One frame per open parenthesis: [operators in the current item, ANDs and ORs in the frame, set operations in the frame].
+    # One frame per open parenthesis: [operators in the current item, ANDs and ORs in the current condition, set operations in the frame].
     frames: list[list[int]] = [[0, 0, 0]]
     path_weight = 0
-    statements = 1
     for token in tokens:
         kind = token.token_type
         frame = frames[-1]
@@ -140,7 +132,6 @@ def check_tokens(tokens: Sequence[Token]) -> None:
                 path_weight -= frames.pop()[0]
         elif kind is TokenType.SEMICOLON:
             frames, path_weight = [[0, 0, 0]], 0
-            statements += 1
         elif kind in _OPERATORS:
             frame[0] += 1
             path_weight += 1
@@ -149,21 +140,15 @@ def check_tokens(tokens: Sequence[Token]) -> None:
         elif kind in _CLAUSES:
             path_weight -= frame[0]
             frame[0] = 0
-            if kind in _CONNECTORS:
-                frame[1] += 1
-                if frame[1] > CONNECTOR_MAX:
-                    raise _too_complex(f"more than {CONNECTOR_MAX} conditions joined by AND and OR", token)
+            frame[1] = frame[1] + 1 if kind in _CONNECTORS else 0
+            if frame[1] > CONNECTOR_MAX:
+                raise _too_complex(f"more than {CONNECTOR_MAX} conditions joined by AND and OR", token)
         elif kind is TokenType.NUMBER:
             _check_number(token)
         elif kind in _SET_OPERATIONS:
             frame[2] += 1
             if frame[2] > SET_OPERATION_MAX:
                 raise _too_complex(f"more than {SET_OPERATION_MAX} set operations", token)
-    if statements > STATEMENTS_MAX + 1 or (statements > STATEMENTS_MAX and tokens[-1].token_type is not TokenType.SEMICOLON):
-        raise ProgramLimitError(f"a text of more than {STATEMENTS_MAX} statements", hint="send it in several texts")
-    # This check comes last, because the other errors are more specific.
-    if len(tokens) > TOKENS_MAX:
-        raise ProgramLimitError(f"statement has {len(tokens)} tokens, more than {TOKENS_MAX}", hint="send it in several statements")
 
 
 def _check_number(token: Token) -> None:

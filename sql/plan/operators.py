@@ -33,6 +33,7 @@ from dsdb.sql.plan.spans import KeyAccess
 from dsdb.sql.ports import LockStrength, RowWait
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import SqlType
+from dsdb.storage.datum import Datum
 
 
 class Estimate(NamedTuple):
@@ -94,9 +95,10 @@ class Subplan(msgspec.Struct, frozen=True, kw_only=True, eq=False):
 
 
 class Values(Operator, frozen=True, kw_only=True, eq=False):
-    """Rows of expressions.  A SELECT without FROM has one empty row."""
+    """Rows of expressions.  A SELECT without FROM has one empty row.  table: rows of values, in place of these."""
 
     rows: tuple[tuple[exp.Expr, ...], ...]
+    table: list[tuple[Datum, ...]] | None = None
 
 
 class Scan(Operator, frozen=True, kw_only=True, eq=False):
@@ -313,8 +315,10 @@ class Mutate(Unary, frozen=True, kw_only=True, eq=False):
     """Whether one of these writes to the same table."""
     calls_volatile: bool = False
     """Whether it calls a user's volatile function, which must see the rows that it has written so far."""
+    is_listed: bool = False
+    """Whether it is an INSERT of VALUES."""
     is_streamed: bool = False
-    """Whether it is an INSERT whose source does, so that it takes each row before the source makes the next."""
+    """Whether it is an INSERT whose source calls such a function, so that it takes each row before the source makes the next."""
 
 
 class Snapshot(Unary, frozen=True, kw_only=True, eq=False):

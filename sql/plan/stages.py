@@ -18,7 +18,8 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import conjunction, type_of
 from dsdb.sql.bind.engine_casts import engine_type
 from dsdb.sql.bind.large_values import large_values_as_tables
-from dsdb.sql.bind.render import engine_output, engine_tree, render, substitute_parameters
+from dsdb.sql.bind.render import engine_output, engine_tree, render
+from dsdb.sql.bind.rewriting import substitute_parameters
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError, NumericOutOfRangeError

@@ -37,6 +37,7 @@ REFUSED: dict[str, Callable[[Connection], Any]] = {
     "the prepared statements of the session need": lambda client: [
         client.execute(f"PREPARE p{number} AS SELECT length('{'x' * 60_000}')") for number in range(6)
     ],
+    "the long statement needs": lambda client: client.execute(f"SELECT 1 IN ({'1,' * 30_000}1)"),
     "a request needs": lambda client: client.execute("SELECT length(?)", ["x" * 700_000]),
 }
 

@@ -284,7 +284,7 @@ def test_random_messages_are_read_or_refused(data: bytes, kind: int) -> None:
 def test_copy_is_parsed_among_other_statements() -> None:
     begin, copy, query = split_copies('BEGIN; COPY s."T" (a, "B") FROM STDIN WITH (FORMAT csv, NULL \'-\', HEADER); SELECT 1') or ()
     assert isinstance(copy, CopyCommand)
-    assert (begin, str(query).strip()) == ("BEGIN", "SELECT 1")
+    assert (str(begin).strip("; "), str(query).strip("; ")) == ("BEGIN", "SELECT 1")
     assert copy.statement == 'COPY s."T" (a, "B") FROM STDIN'
     assert copy.format == CopyFormat(is_csv=True, delimiter=",", null="-", has_header=True)
     (copy,) = split_copies("copy (select ')', (1)) to stdout delimiter as E'\\t' csv header") or ()

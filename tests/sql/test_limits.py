@@ -21,17 +21,12 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.planning import StatementPlanner
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.parse.parser import parse_statements
-from dsdb.sql.parse.statement_tokens import tokenize_statements
-from dsdb.sql.parse.text_limits import check_text, check_tokens
+from dsdb.sql.parse.plpgsql.tokens import tokens_of
+from dsdb.sql.parse.text_limits import check_text, check_token_count
 from dsdb.sql.table.table_rows import TableRows
 from dsdb.sql.types.sql_type import TEXT
 
 DOCS = Path(__file__).parents[2] / "docs" / "sql.md"
-
-
-def tokens(text: str) -> None:
-    """Check a text against its limits without parsing it, because parsing so many statements takes seconds."""
-    check_tokens(tokenize_statements(text))
 
 
 def plan(text: str) -> None:
@@ -61,9 +56,8 @@ def row(size: int) -> None:
 
 TRIED: dict[int, Callable[[int], object]] = {
     limits.TEXT_BYTES_MAX: lambda size: check_text(" " * size),
-    limits.PARSED_CHARS_MAX: lambda size: parse_statements("SELECT '" + "x" * (size - 9) + "'"),
-    limits.TOKENS_MAX: lambda count: tokens("SELECT " + "1 " * (count - 1)),
-    limits.STATEMENTS_MAX: lambda count: tokens("COMMIT;" * count),
+    limits.TOKENS_MAX: check_token_count,
+    limits.BODY_CHARS_MAX: lambda size: list(tokens_of("'" + "x" * (size - 2) + "'")),
     limits.PARAMETERS_MAX: lambda count: parse_statements(f"SELECT ${count}"),
     limits.NESTING_MAX: lambda count: parse_statements("SELECT " + "(" * count + "1" + ")" * count),
     limits.CHAIN_MAX: lambda count: parse_statements("SELECT 1" + " + 1" * count),

@@ -2,8 +2,6 @@ import logging
 import time
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 from sqlglot import exp
 
 from dsdb.sql.errors import (
@@ -14,7 +12,6 @@ from dsdb.sql.errors import (
     SqlSyntaxError,
     StatementTooComplexError,
 )
-from dsdb.sql.parse.bulk_values import read_values
 from dsdb.sql.parse.object_statements import CreateDatabaseStatement, TruncateStatement
 from dsdb.sql.parse.parser import (
     ExplainStatement,
@@ -189,10 +186,10 @@ def test_errors_have_positions(sql: str, error: type[SqlError], position: int) -
         ("SELECT 1" + " UNION SELECT 1" * 5_000, StatementTooComplexError),
         ("SELECT " + "CASE WHEN a THEN " * 5_000, StatementTooComplexError),
         ("SELECT '" + "x" * (100 << 20) + "'", ProgramLimitError),
-        ("SELECT '" + "x" * (5 << 20) + "'", ProgramLimitError),
+        ("SELECT " + "1 " * (5 << 20), ProgramLimitError),
         ("EXPLAIN " * 5_000 + "SELECT 1", SqlSyntaxError),
     ],
-    ids=["nested", "chain", "and", "not", "union", "case", "100MB", "5MB", "explain"],
+    ids=["nested", "chain", "and", "not", "union", "case", "100MB", "tokens", "explain"],
 )
 def test_hostile_texts_are_refused_quickly(sql: str, error: type[SqlError]) -> None:
     before = time.process_time()
@@ -211,55 +208,12 @@ def test_texts_within_the_limits_are_parsed() -> None:
         assert len(parse_statements(sql)) == 1
 
 
-def test_bulk_values_use_the_fast_reader() -> None:
-    rows = ", ".join(f"({i}, 'it''s', NULL, -1.50, TRUE)" for i in range(1_000))
-    (statement,) = parse_statements(f'INSERT INTO "T" (a, b, c, d, e) VALUES {rows} ON CONFLICT DO NOTHING RETURNING a;')
-    assert statement.rows is not None
-    assert len(statement.rows) == 1_000
-    assert [repr(value) for value in statement.rows[7]] == ["7", '"it\'s"', "None", "Decimal('-1.50')", "True"]
-    assert isinstance(statement.tree, exp.Insert)
-    assert statement.tree.args["returning"] is not None
-
-
 def test_an_error_after_bulk_values_has_its_position() -> None:
     sql = "INSERT INTO t VALUES " + ", ".join(["(1, 'x')"] * 500) + " ON CONFLICT DO NOTHIN"
     with pytest.raises(SqlSyntaxError) as caught:
         parse_statements(sql)
     assert caught.value.position is not None
     assert sql[caught.value.position - 1 :].startswith("NOTHIN")
-
-
-@pytest.mark.parametrize(
-    "sql",
-    [
-        "INSERT INTO t VALUES (1 + 1)",
-        "INSERT INTO t VALUES (E'\\n')",
-        "INSERT INTO t VALUES ('a' 'b')",
-        "INSERT INTO t VALUES ('a'::text)",
-        "INSERT INTO t VALUES ($1)",
-        "INSERT INTO t VALUES (DEFAULT)",
-        "INSERT INTO t VALUES (1) , (2",
-        "INSERT INTO t SELECT 1",
-    ],
-)
-def test_the_fast_reader_does_not_read_expressions(sql: str) -> None:
-    assert read_values(sql) is None
-
-
-_LITERALS = st.one_of(
-    st.none(), st.booleans(), st.integers(-(2**70), 2**70), st.text(st.characters(blacklist_characters="\x00", codec="utf-8"), max_size=5)
-)
-
-
-@given(st.lists(st.lists(_LITERALS, min_size=1, max_size=4), min_size=1, max_size=5))
-def test_the_fast_reader_returns_the_written_values(rows: list[list[object]]) -> None:
-    def spell(value: object) -> str:
-        return "'" + value.replace("'", "''") + "'" if isinstance(value, str) else "NULL" if value is None else str(value)
-
-    text = "INSERT INTO t VALUES" + ",\n".join("(" + " ,".join(map(spell, row)) + ")" for row in rows)
-    read = read_values(text)
-    assert read is not None
-    assert [list(row) for row in read.rows] == rows
 
 
 def test_expressions_in_descriptors_are_parsed() -> None:
@@ -277,16 +231,15 @@ def test_numbered_parameters_need_no_blanks_around_them(text: str, parameters: i
 
 
 @pytest.mark.parametrize("number", ["9" * 5_000, "1e-999999999", "1E+999999999", "." + "9" * 5_000, "1e2000"])
-@pytest.mark.parametrize("text", ["SELECT {}", "INSERT INTO t VALUES ({})" + " " * 1_000])
-def test_numbers_too_large_for_any_type_are_refused_before_conversion(number: str, text: str) -> None:
+def test_numbers_too_large_for_any_type_are_refused_before_conversion(number: str) -> None:
     with pytest.raises(NumericOutOfRangeError):
-        parse_statements(text.format(number))
+        parse_statements(f"SELECT {number}")
 
 
-def test_millions_of_spaces_are_refused_quickly() -> None:
-    for text in (" " * 15_000_000, "INSERT" + " " * 15_000_000, "INSERT INTO t" + " " * 15_000_000):
-        with pytest.raises(ProgramLimitError):
-            parse_statements(text)
+def test_millions_of_spaces_are_skipped() -> None:
+    spaces = " " * 3_000_000
+    assert parse_statements(spaces) == []
+    assert parse_statements(f"INSERT INTO t{spaces}VALUES (1){spaces}")[0].tokens == 7
 
 
 @pytest.mark.parametrize("text", ["INSERT INTO t (VALUES (1), (2))", "INSERT INTO t (a) (VALUES (1), (2)) RETURNING a"])

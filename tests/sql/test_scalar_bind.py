@@ -3,7 +3,8 @@ from typing import Any
 import pytest
 
 from dsdb.sql.bind.bound import is_constant, type_of
-from dsdb.sql.bind.render import engine_sql, substitute_parameters
+from dsdb.sql.bind.render import engine_sql
+from dsdb.sql.bind.rewriting import substitute_parameters
 from dsdb.sql.bind.scalars.binder import BindContext, ScopeColumn
 from dsdb.sql.bind.scalars.coerce import ParameterTypes
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable

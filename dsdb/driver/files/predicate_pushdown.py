@@ -48,10 +48,10 @@ def tables_in(sql: str) -> "list[exp.Table]":
     from sqlglot import exp
 
     from dsdb.sql.errors import SqlError
-    from dsdb.sql.parse.parser import ExplainStatement, parse_statements
+    from dsdb.sql.parse.parser import ExplainStatement, parse_general
 
     try:
-        trees = [statement.tree for statement in parse_statements(sql)]
+        trees = [statement.tree for statement in parse_general(sql)]
     except SqlError:
         return []
     trees = [tree.statement.tree if isinstance(tree, ExplainStatement) else tree for tree in trees]

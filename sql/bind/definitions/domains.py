@@ -22,7 +22,7 @@ from dsdb.sql.errors import DatatypeMismatchError, DuplicateObjectError, SqlErro
 from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.objects.domain_statements import AddCheck, ChangeCheck, DomainAction, SetDefault, SetRequired
 from dsdb.sql.parse.objects.type_syntax import TypeText
-from dsdb.sql.parse.parser import parse_statements, parse_type
+from dsdb.sql.parse.parser import parse_general, parse_type
 from dsdb.sql.types.sql_type import SqlType
 
 _replace = msgspec.structs.replace
@@ -97,7 +97,7 @@ def _default(text: str, domain: DomainDescriptor, binder: StatementBinder) -> st
 def _stored(text: str, store: Callable[[exp.Expr], str]) -> str:
     """Parse an expression of a statement, and return its stored text."""
     try:
-        query = parse_statements(f"SELECT ({text})")[0].tree
+        query = parse_general(f"SELECT ({text})")[0].tree
         if not isinstance(query, exp.Select) or len(query.expressions) != 1 or isinstance(query.expressions[0], exp.Tuple):
             raise SqlSyntaxError('syntax error at or near ","')
         node = query.expressions[0]

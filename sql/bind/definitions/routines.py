@@ -39,7 +39,7 @@ from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.objects.object_names import ObjectName, take_object_name
 from dsdb.sql.parse.objects.routine_statements import CreateRoutineStatement
 from dsdb.sql.parse.objects.type_syntax import Argument, TypeText, single_words
-from dsdb.sql.parse.parser import parse_statements, parse_type
+from dsdb.sql.parse.parser import parse_general, parse_type
 from dsdb.sql.parse.statement_tokens import tokenize_statements
 from dsdb.sql.parse.word_reader import Words
 from dsdb.sql.types.sql_type import RowFields, SqlType, TypeName
@@ -191,7 +191,7 @@ def _default(text: str, argument: RoutineArgument, binder: StatementBinder) -> s
             raise DatatypeMismatchError(f"argument of DEFAULT must be type {argument.type}, not type {type_of(bound)}") from None
 
     try:
-        tree = parse_statements(f"SELECT ({text})")[0].tree
+        tree = parse_general(f"SELECT ({text})")[0].tree
         assert isinstance(tree, exp.Select), text
         node = tree.expressions[0]
         return text_to_store(with_sequence_ids(node).this if isinstance(node, exp.Paren) else node, bind, binder, has_effects=True)

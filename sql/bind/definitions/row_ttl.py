@@ -18,7 +18,7 @@ from dsdb.sql.catalog.options.storage_parameters import OF_ROW_TTL, is_on, with_
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.cron import read_cron
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlError, SqlSyntaxError, WrongObjectTypeError
-from dsdb.sql.parse.parser import parse_statements
+from dsdb.sql.parse.parser import parse_general
 from dsdb.sql.parse.tables.storage_clauses import StorageParameter
 
 WHOLE, EXPRESSION, CRON, PAUSE, BATCH = "ttl", "ttl_expiration_expression", "ttl_job_cron", "ttl_pause", "ttl_delete_batch_size"
@@ -72,7 +72,7 @@ def without_ttl(table: TableDescriptor, given: Sequence[StorageParameter]) -> Ta
 
 def _stored(text: str, table: TableDescriptor, binder: StatementBinder) -> str:
     try:
-        statements = parse_statements(f"SELECT {text}")
+        statements = parse_general(f"SELECT {text}")
         tree = statements[0].tree
         is_bare = isinstance(tree, exp.Select) and [name for name, part in tree.args.items() if part] == ["expressions"]
         if len(statements) > 1 or statements[0].as_of or not is_bare or not isinstance(tree, exp.Select) or len(tree.expressions) > 1:

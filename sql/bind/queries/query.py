@@ -17,6 +17,8 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import as_output, column, nullable_of, type_of
+from dsdb.sql.bind.cells.query import bind_cells
+from dsdb.sql.bind.cells.shapes import parsed_rows
 from dsdb.sql.bind.queries.order_and_limit import ordered, set_limits
 from dsdb.sql.bind.queries.recursion import check_recursion, in_order_of_references, is_endless, references
 from dsdb.sql.bind.queries.row_locks import lock_words
@@ -37,6 +39,7 @@ from dsdb.sql.errors import (
     SqlSyntaxError,
 )
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.queries.values_cells import CELLS
 from dsdb.sql.parse.writes.parts import WRITES
 from dsdb.sql.types.sql_type import NUMERIC, TEXT, UNKNOWN, SqlType, TypeName
 
@@ -240,10 +243,11 @@ def _operand(tree: exp.Query) -> exp.Expr:
 
 def _bind_values(state: QueryState, node: exp.Values, environment: Environment) -> BoundQuery:
     scope = QueryScope((), (), environment.parent, environment.ctes)
-    rows = [
-        [state.scalar(value, scope, Clause.VALUES) for value in (row.expressions if isinstance(row, exp.Tuple) else [row])]
-        for row in node.expressions
-    ]
+    cells = node.meta.get(CELLS)
+    if cells is not None and (found_query := bind_cells(state, cells, scope)) is not None:
+        return found_query
+    parsed = parsed_rows(cells) if cells else [row.expressions if isinstance(row, exp.Tuple) else [row] for row in node.expressions]
+    rows = [[state.scalar(value, scope, Clause.VALUES) for value in row] for row in parsed]
     if any(len(row) != len(rows[0]) for row in rows):
         raise SqlSyntaxError("VALUES lists must all be the same length", position=position_of(node))
     columns = []

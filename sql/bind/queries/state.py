@@ -137,6 +137,8 @@ class QueryState:
         """Whether that is a statement of a routine, which may lock rows."""
         self.computed: list[exp.Expr] | None = None
         """The values that are computed before the plan runs (`computed_values`); None if nobody would compute them."""
+        self.cell_nodes = 0
+        """The nodes that cells of long VALUES were bound to, which count as tokens."""
         self.view_depth = 0
         """Number of views around the query that is being bound."""
         self.view_count = 0

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, constant, constant_of, is_constant, is_literal, mark, type_of
+from dsdb.sql.bind.bound import call_of, constant, constant_of, is_constant, is_literal, mark, of_literals, type_of
 from dsdb.sql.bind.literal_parameters import Slot
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown
@@ -49,9 +49,8 @@ def array_of_items(items: list[exp.Expr], position: int | None, convert: Callabl
     made = make_call("ARRAY_OF_ARRAYS" if True in known else "ARRAY", items, position)
     make = OVERLOADS[made.meta["call"]].evaluate
     assert make is not None, made
-    if all(map(is_literal, made.expressions)):
-        slot: Slot = made.expressions[0].meta["literal"]
-        return slot.array_of(made.expressions, type_of(made), make)
+    if (computed := of_literals(made.expressions, type_of(made), make)) is not None:
+        return computed
     if sum(map(is_constant, made.expressions)) == len(items):  # pins all at once
         return constant(make(*map(constant_of, made.expressions)), type_of(made), position=position)
     return made

@@ -27,6 +27,8 @@ from dsdb.storage.datum import Datum
 
 COMPUTE = "compute"
 """Key in the meta of a call of a user's function that need not be awaited: a function of its arguments and the statement's parameters."""
+LOOKED_UP_BRANCHES_MIN = 8
+"""A CASE with fewer branches tests one after another."""
 
 
 def compile_scalar(bound: exp.Expr, columns: Mapping[str, int]) -> Callable[[Sequence[Datum], Sequence[Datum]], Datum]:
@@ -233,7 +235,50 @@ def _compile_in(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
     return evaluate
 
 
+def compile_branch_number(case: exp.Expr, columns: Mapping[str, int]) -> Evaluator | None:
+    """Compile the lookup of the branch that a CASE takes, or of their number for ELSE, if it compares one column with many values."""
+    if len(case.args["ifs"]) < LOOKED_UP_BRANCHES_MIN or not compares_one_column(case):
+        return None
+    conditions = [branch.this for branch in case.args["ifs"]]
+    first = conditions[0]
+    key = _pair_key(first.this, first.expression)
+    operand, items = _keyed(first.this, columns, key), [_keyed(each.expression, columns, key) for each in conditions]
+    is_constant = all(has_value(each.expression) for each in conditions)
+    found: tuple[Sequence[Any] | None, Mapping[Any, int]] = (None, {})
+
+    def evaluate(row: Sequence[Any], parameters: Sequence[Any]) -> int:
+        nonlocal found
+        given, numbers = found
+        if given is None or not (is_constant or given is parameters):
+            # The first of equal values wins.
+            numbers = {items[at]((), parameters): at for at in reversed(range(len(items)))} | {None: len(items)}
+            found = (() if is_constant else parameters, numbers)
+        return numbers.get(operand(row, parameters), len(items))
+
+    return evaluate
+
+
+def compares_one_column(case: exp.Expr) -> bool:
+    """Return whether all conditions of a CASE test one column for equality with a constant or a parameter."""
+    return all(_compares_alike(branch.this, case.args["ifs"][0].this) for branch in case.args["ifs"])
+
+
+def _compares_alike(condition: exp.Expr, first: exp.Expr) -> bool:
+    """Return whether two conditions test the same column, as the same type, for equality with a constant or a parameter."""
+    if not isinstance(condition, exp.EQ) or not (has_value(condition.expression) or isinstance(condition.expression, exp.Parameter)):
+        return False
+    one, other = condition.this, first.this
+    if _pair_key(one, condition.expression) is not _pair_key(other, first.expression):
+        return False
+    while isinstance(one, exp.Cast) and isinstance(other, exp.Cast) and type_of(one) == type_of(other):
+        one, other = one.this, other.this
+    return isinstance(one, exp.Column | exp.Var) and (type(one), one.name, type_of(one)) == (type(other), other.name, type_of(other))
+
+
 def _compile_case(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
+    if (number_of := compile_branch_number(node, columns)) is not None:
+        values = [_compile(value, columns) for value in (*(branch.args["true"] for branch in node.args["ifs"]), node.args["default"])]
+        return lambda row, parameters: values[number_of(row, parameters)](row, parameters)
     branches = [(_compile(branch.this, columns), _compile(branch.args["true"], columns)) for branch in node.args["ifs"]]
     default = _compile(node.args["default"], columns)
 
@@ -265,9 +310,16 @@ def _compile_cast(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
     return operand if function is None else strict_one(function, operand)
 
 
+def _compile_chosen_parameter(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
+    number_of = _compile(node.this, columns)
+    return lambda row, parameters: parameters[number_of(row, parameters) - 1]
+
+
 _COMPILERS: dict[type[exp.Expr], Callable[[exp.Expr, Mapping[str, int]], Evaluator]] = {
     exp.Column: lambda node, columns: column(columns[node.name]),
     exp.Parameter: lambda node, _: parameter(node.meta["parameter"] - 1),
+    exp.Var: lambda node, columns: column(columns[node.name]),
+    exp.Placeholder: _compile_chosen_parameter,
     exp.And: _compile_connector,
     exp.Or: _compile_connector,
     exp.Not: _compile_not,

@@ -43,7 +43,7 @@ from dsdb.sql.bind.scalars.coerce import (
     without_relabelling,
 )
 from dsdb.sql.bind.scalars.collations import common_collation, has_collation
-from dsdb.sql.bind.scalars.overloads import arguments_of, make_call
+from dsdb.sql.bind.scalars.overloads import fold_time, make_call
 from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.bind.scalars.row_conversions import check_comparable
 from dsdb.sql.bind.scalars.row_values import row_is_null
@@ -51,7 +51,6 @@ from dsdb.sql.errors import (
     DatatypeMismatchError,
     FeatureNotSupportedError,
     InvalidEscapeError,
-    SqlError,
     SqlSyntaxError,
     UndefinedFunctionError,
 )
@@ -466,21 +465,7 @@ def _bind_arithmetic(node: exp.Expr, binder: Binder) -> exp.Expr:
     left, right = binder.bind(node.this), binder.bind(node.args["expression"])
     if symbol == "||":
         left, right = _coerce_concat(left, right)
-    return _fold_time(make_call(symbol, [left, right], position_of(node), node=type(node)()))
-
-
-def _fold_time(node: exp.Expr) -> exp.Expr:
-    """Fold a date or timestamp computed from constants, such as DATE '1998-12-01' - INTERVAL '90' DAY, so that the planner knows it."""
-    arguments = arguments_of(node)
-    if type_of(node).name not in (TypeName.DATE, TypeName.TIMESTAMP) or not all(map(is_constant, arguments)):
-        return node
-    evaluate = OVERLOADS[node.meta["call"]].evaluate
-    assert evaluate is not None, node
-    values = [constant_of(argument) for argument in arguments]
-    try:
-        return node if None in values else constant(evaluate(*values), type_of(node))
-    except SqlError:
-        return node  # the error is raised if a row evaluates the expression
+    return fold_time(make_call(symbol, [left, right], position_of(node), node=type(node)()))
 
 
 def _coerce_concat(left: exp.Expr, right: exp.Expr) -> tuple[exp.Expr, exp.Expr]:

@@ -10,7 +10,7 @@ from typing import Any
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call, call_of, constant, constant_of, is_constant, nullable_of, session_number, type_of
+from dsdb.sql.bind.bound import call, call_of, constant, constant_of, is_constant, nullable_of, of_literals, session_number, type_of
 from dsdb.sql.bind.scalars.coerce import (
     adapted_parameters,
     coerce,
@@ -27,7 +27,7 @@ from dsdb.sql.bind.scalars.coerce import (
 from dsdb.sql.bind.scalars.collations import common_collation, has_collation
 from dsdb.sql.bind.scalars.session_formats import call_in_zone, is_formatted, session_zone
 from dsdb.sql.catalog.kinds.named_types import types_within
-from dsdb.sql.errors import AmbiguousFunctionError, DatatypeMismatchError, FeatureNotSupportedError, UndefinedFunctionError
+from dsdb.sql.errors import AmbiguousFunctionError, DatatypeMismatchError, FeatureNotSupportedError, SqlError, UndefinedFunctionError
 from dsdb.sql.functions import BY_NAME, NOT_CONSTANT, OVERLOADS, POSTGRES_FUNCTIONS, TYPE_CODES, Overload, choose
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.ranges.signatures import RANGE_CODES, family_of_call, type_in_family
@@ -204,6 +204,22 @@ def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None, *,
     if position is not None:
         result.meta["start"] = position - 1
     return result
+
+
+def fold_time(node: exp.Expr) -> exp.Expr:
+    """Fold a date or timestamp computed from constants, such as DATE '1998-12-01' - INTERVAL '90' DAY, so that the planner knows it."""
+    arguments = arguments_of(node)
+    if type_of(node).name not in (TypeName.DATE, TypeName.TIMESTAMP) or any(map(nullable_of, arguments)):
+        return node
+    evaluate = OVERLOADS[node.meta["call"]].evaluate
+    assert evaluate is not None, node
+    if (computed := of_literals(arguments, type_of(node), evaluate)) is not None or not all(map(is_constant, arguments)):
+        return computed or node
+    values = [constant_of(argument) for argument in arguments]
+    try:
+        return constant(evaluate(*values), type_of(node))
+    except SqlError:
+        return node  # the error is raised if a row evaluates the expression
 
 
 def without_longer_cast(node: exp.Expr) -> exp.Expr:

@@ -19,7 +19,7 @@ from typing import TypeAlias, TypeVar
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.literal_parameters import SLOT, VALUE, LiteralParameters, Step, UnfitLiteralError, read_literals, take_steps
+from dsdb.sql.bind.literal_parameters import SLOT, STAND_IN, VALUE, LiteralParameters, Step, UnfitLiteralError, read_literals, take_steps
 from dsdb.sql.bind.statements.text_cache import exact
 from dsdb.sql.catalog.dependencies import RecordingCatalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -31,8 +31,6 @@ from dsdb.storage.datum import Datum
 
 PASSES_MAX = 6
 """Passes of the binder over one statement.  Most forms take two at first, and one later."""
-_STAND_IN = 10**40
-"""Numbers from here on stand in for literals.  No scanned number is so long."""
 
 
 class SharedPlan(msgspec.Struct, frozen=True, kw_only=True):
@@ -110,7 +108,7 @@ def _bind_once(statement: ParsedStatement, needs: bytes, parameters: LiteralPara
     for index, node in nodes:
         node.meta[SLOT] = parameters.slots[index]
         if hides_values:
-            node.set("this", str(_STAND_IN + index))
+            node.set("this", str(STAND_IN + index))
     with closing(parameters):
         made = plan(msgspec.structs.replace(statement, tree=tree))
     for index in _indexed(nodes, made.dependencies.named_tables):

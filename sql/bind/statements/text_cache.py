@@ -6,7 +6,7 @@
 Invariants:
 - A statement with `literals` has the right text and kind.  Its tree has another text's literals, so only `exact` of it may be bound.
 - Texts share trees only if they differ in nothing but literals that the parser has passed on unread.
-- Schema changes and bulk INSERTs of several rows are not cached.
+- Schema changes and long VALUES of several rows without parameters are not cached.
 """
 
 from typing import NamedTuple
@@ -90,20 +90,20 @@ class TextCache:
 
 
 def is_cached(statement: ParsedStatement) -> bool:
-    """Tell whether a statement is worth keeping.  Schema changes and bulk INSERTs rarely repeat."""
-    return statement.rows is None and not catalog_change(statement)
+    """Tell whether a statement is worth keeping.  Schema changes and long VALUES of literals rarely repeat."""
+    return (not statement.cell_rows or statement.parameters > 0) and not catalog_change(statement)
 
 
 def parse_text(text: str) -> ParsedText:
     """Parse a text for the cache.  Raises as `parse_statements` does."""
     statements = tuple(parse_statements(text))
-    is_bulk = any(statement.rows is not None and len(statement.rows) > 1 for statement in statements)
+    is_bulk = any(statement.cell_rows > 1 for statement in statements)
     if is_bulk or len(text) > SCANNED_CHARS_MAX or any(map(catalog_change, statements)) or not 0 < len(scan(text)[1]) < LITERALS_MAX:
         return ParsedText(statements, None)
     try:
-        general = statements if all(statement.rows is None for statement in statements) else tuple(parse_general(text))
+        general = statements if not any(statement.cell_rows for statement in statements) else tuple(parse_general(text))
     except SqlError:
-        return ParsedText(statements, None)  # only the bulk parser reads it
+        return ParsedText(statements, None)  # the binder reports the error of a cell
     return ParsedText(statements, _template(text, general))
 
 

@@ -29,7 +29,6 @@ from dsdb.sql.bind.writes.triggers import BoundTriggers
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import DELETE
 from dsdb.sql.errors import SqlError
-from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.writer import IndexEntries, TableWriter
 
 MERGE = "merge"
@@ -102,8 +101,6 @@ class Write(msgspec.Struct, frozen=True, kw_only=True):
     conflict: Conflict | None = None
     given: tuple[int, ...] = ()
     """Of INSERT: the position in the table for each column of the source."""
-    literals: Sequence[Row] | None = None
-    """Of a bulk INSERT: the rows of its source, as the parser has read them."""
     bulk_binder: TableBinder | None = None
     """Of an INSERT of a query that has no step but those of `WholeRows`: binds these, when the rows turn out to be many."""
     triggers: BoundTriggers | None = None

@@ -1,4 +1,4 @@
-"""Binds INSERT.  Its source is VALUES, the rows of the bulk parser, or a query.
+"""Binds INSERT.  Its source is VALUES, parsed or as cells (`dsdb.sql.bind.cells`), or a query.
 
 The values of a single row are the scalars of the action itself, over a source of one empty row.
 
@@ -6,11 +6,13 @@ Not here: ON CONFLICT (`conflicts`).
 """
 
 from collections.abc import Sequence
+from functools import partial
 from typing import NamedTuple
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, constant, type_of
+from dsdb.sql.bind.bound import column
+from dsdb.sql.bind.cells.shapes import CellColumn, add_table, parsed_rows
 from dsdb.sql.bind.queries.query import cast_query
 from dsdb.sql.bind.queries.row_comparisons import EXACT_COLUMNS
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
@@ -29,10 +31,10 @@ from dsdb.sql.bind.writes.target_table import TableBinder
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.catalog.roles import Right
-from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError
+from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.queries.values_cells import CELLS, ValuesCells
 from dsdb.sql.parse.writes.parts import IS_OVERRIDING
-from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import TEXT
 
 
@@ -44,16 +46,16 @@ class _Source(NamedTuple):
     action: Action
 
 
-def bind_insert(state: QueryState, binder: TableBinder, node: exp.Expr, literals: Sequence[Row] | None, outer: Environment) -> BoundQuery:
-    """Bind an INSERT.  literals: its rows, if the bulk parser has read them.  Raises SqlErrors."""
+def bind_insert(state: QueryState, binder: TableBinder, node: exp.Expr, outer: Environment) -> BoundQuery:
+    """Bind an INSERT.  Raises SqlErrors."""
     refuse_clauses(node, "this", "expression", "conflict", "returning", "default", "with_")
     table, names = (node.this.this, node.this.expressions) if isinstance(node.this, exp.Schema) else (node.this, [])
     write = WriteBinder(state, binder, node, table, "insert into")
     listed, values = ColumnList(write, node, names), node.expression
     if node.args.get("default"):
         source = _of_values(listed, [[]], outer)
-    elif literals is not None:
-        source = _of_literals(listed, literals, values.expressions[0].expressions)
+    elif (cells := values.meta.get(CELLS)) is not None:
+        source = _of_values(listed, parsed_rows(cells), outer) if listed.has_parts else _of_cells(listed, cells, outer)
     elif isinstance(values, exp.Values) and not any(values.args.get(name) for name in ("with_", "order", "limit", "offset")):
         source = _of_values(listed, [row.expressions if isinstance(row, exp.Tuple) else [row] for row in values.expressions], outer)
     else:
@@ -69,7 +71,7 @@ def bind_insert(state: QueryState, binder: TableBinder, node: exp.Expr, literals
     action = write.checked(source.action, is_read=is_read)
     is_plain = not (is_read or action.new_checks or relation.named.is_view) and isinstance(source.tree, exp.Query)
     given, bulk_binder = tuple(source.positions), binder if is_plain else None
-    return write.query(INSERT, source.tree, [action], conflict=conflict, given=given, literals=literals, bulk_binder=bulk_binder)
+    return write.query(INSERT, source.tree, [action], conflict=conflict, given=given, bulk_binder=bulk_binder)
 
 
 class ColumnList:
@@ -179,22 +181,19 @@ def _of_values(listed: ColumnList, rows: Sequence[Sequence[exp.Expr]], outer: En
     return _Source(tree, positions, write.insertion(given, numbered))
 
 
-def _of_literals(listed: ColumnList, rows: Sequence[Row], stand_in: Sequence[exp.Expr]) -> _Source:
-    positions = listed.positions(len(rows[0]))
-    if len(set(map(len, rows))) > 1:
-        raise SqlSyntaxError("VALUES lists must all be the same length")
-    for at, node in zip(positions, stand_in):
-        if isinstance(node, exp.Null):
-            continue
-        # A literal with a cast to the type of its column has the same value without the cast.
-        found, cast = listed.given(at), type_of(listed.write.state.scalar(node, QueryScope((), ()), Clause.VALUES))
-        if cast != found.type.plain and not (cast == TEXT and found.type.is_text):
-            raise ProgramLimitError(
-                f'the INSERT is too long for values of type {cast} in column "{found.name}" of type {found.type}',
-                hint="Send fewer rows at a time, or cast the values to the type of their column.",
-            )
-    tree, given = _rows(listed.write, [[constant(None, listed.given(at).type) for at in positions]], positions)
-    return _Source(tree, positions, listed.write.insertion(given))
+def _of_cells(listed: ColumnList, cells: ValuesCells, outer: Environment) -> _Source:
+    write, scope = listed.write, QueryScope((), (), None, outer.ctes)
+    positions, columns = listed.positions(cells.width), write.table.columns
+
+    def bind(at: int, node: exp.Expr) -> exp.Expr:
+        return write.default(columns[at]) if is_default(node) else listed.value(node, at, scope)
+
+    bound = {at: CellColumn(write.state, cells, index, partial(bind, at)) for index, at in enumerate(positions)}
+    tree, given = _rows(write, [[each.value(columns[at].type) for at, each in bound.items()]], positions)
+    add_table(tree, bound.values(), cells)
+    defaults = {at: [row for node, rows in each.equal_cells if is_default(node) for row in rows] for at, each in bound.items()}
+    numbered = [write.numbered(at, frozenset(rows)) for at, rows in defaults.items() if rows and columns[at].identity is not None]
+    return _Source(tree, positions, write.insertion(given, numbered))
 
 
 def _of_query(listed: ColumnList, node: exp.Expr, outer: Environment) -> _Source:

@@ -19,19 +19,20 @@ from dsdb.sql.parse.word_reader import TableName
 
 
 def upsert_statement(name: TableName, target: Target, positions: Sequence[int]) -> ParsedStatement:
-    """Return a bulk INSERT of the columns at some positions, with a row in place of the client's.  Raises InvalidColumnReferenceError."""
+    """Return an INSERT of the columns at some positions, with two rows in place of the client's.  Raises InvalidColumnReferenceError."""
     _check_key(target, positions)
     names, key = [quoted_name(column.name) for column in target.table.columns], target.rows.key_positions
     changes = ", ".join([f"{names[at]} = excluded.{names[at]}" for at in positions if at not in key])
+    row = ", ".join(["NULL"] * len(positions))
     text = (
         f"INSERT INTO {'.'.join(map(quoted_name, name))} AS existing ({', '.join([names[at] for at in positions])}) "
-        f"OVERRIDING SYSTEM VALUE VALUES (NULL) ON CONFLICT ({', '.join([names[at] for at in key])}) "
+        f"OVERRIDING SYSTEM VALUE VALUES ({row}), ({row}) ON CONFLICT ({', '.join([names[at] for at in key])}) "
         + (f"DO UPDATE SET {changes}" if changes else "DO NOTHING")
     )
     tree = parse_general(text)[0].tree
     assert isinstance(tree, exp.Insert), tree
     tree.args["conflict"].meta[CHECKS_INSERTED_ONLY] = True
-    return ParsedStatement(text=text, tree=tree, rows=[(None,) * len(positions)])
+    return ParsedStatement(text=text, tree=tree)
 
 
 def _check_key(target: Target, positions: Sequence[int]) -> None:

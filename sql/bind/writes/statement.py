@@ -28,7 +28,7 @@ def bind_writing(statement: ParsedStatement, state: QueryState, binder: TableBin
             message = "WITH clause containing a data-modifying statement must be at the top level"
             raise FeatureNotSupportedError(message, position=position_of(node))
         if isinstance(node, exp.Insert):
-            return bind_insert(state, binder, node, statement.rows, outer)
+            return bind_insert(state, binder, node, outer)
         return (bind_merge if isinstance(node, exp.Merge) else bind_change)(state, binder, node, outer)
 
     state.bind_write, state.computed = bind_write, []

@@ -15,9 +15,9 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.large_values import large_values_as_tables
-from dsdb.sql.bind.render import engine_output, render, substitute_parameters
-from dsdb.sql.bind.rewriting import column_names, is_effect, is_volatile
-from dsdb.sql.bind.scalars.evaluate import is_fixed
+from dsdb.sql.bind.render import engine_output, render
+from dsdb.sql.bind.rewriting import column_names, is_effect, is_volatile, substitute_parameters
+from dsdb.sql.bind.scalars.evaluate import compares_one_column, is_fixed
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.engine.engine_errors import EngineFaultError
@@ -31,8 +31,11 @@ from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.column_changes import datum_rows
 from dsdb.sql.table.table_rows import Row, out_of_range
 from dsdb.sql.table.writer import RowFunction
+from dsdb.sql.worker_thread import run_in_thread_if_heavy
 from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.errors import ValueRangeError
+
+ENGINE_BRANCHES_MAX = 200
 
 
 class ColumnValues:
@@ -48,6 +51,8 @@ class ColumnValues:
         self._bare = {at: self._positions[node.name] for at, node in enumerate(scalars) if isinstance(node, exp.Column)}
         self._fixed = [at for at, node in enumerate(scalars) if is_immediate(node) and is_fixed(node)]
         self._pure = [at for at, node in enumerate(scalars) if at not in self._bare and at not in self._fixed and _is_pure(node)]
+        self._steps: dict[tuple[int, ...], Step] = {}
+        """By the numbers of their scalars."""
 
     async def of(self, batch: pa.RecordBatch, run: Run) -> list[pa.Array]:
         """Return an array for each scalar, in the Arrow form of its type.  Raises the errors of the expressions."""
@@ -85,7 +90,8 @@ class ColumnValues:
         return [column.combine_chunks() for column in (await run.execution.services.engine.run(sql, inputs, is_bounded=True)).columns]
 
     async def _by_rows(self, chosen: Sequence[int], batch: pa.RecordBatch, run: Run) -> list[pa.Array]:
-        scalars, step = [self._scalars[at] for at in chosen], self._step(chosen)
+        scalars = [self._scalars[at] for at in chosen]
+        step = self._steps[tuple(chosen)] = self._steps.get(tuple(chosen)) or await run_in_thread_if_heavy(self._step, chosen)
         read = {self._positions[name] for name in self._operands(scalars)}
         layouts = [layout_column(0, type_of(node)) for node in scalars]
         pieces: list[list[pa.Array]] = []
@@ -110,5 +116,10 @@ class ColumnValues:
 
 
 def _is_pure(node: exp.Expr) -> bool:
-    """Tell whether the engine may compute a scalar, as often and in whatever order it likes."""
+    """Tell whether the engine may compute a scalar, as often and in whatever order it likes.
+
+    It would test all branches of a long CASE for each row, where the evaluator looks up the right one.
+    """
+    if any(len(case.args["ifs"]) > ENGINE_BRANCHES_MAX for case in node.find_all(exp.Case) if compares_one_column(case)):
+        return False
     return not any(is_effect(part) or is_volatile(part) or subplan_of(part) is not None for part in node.walk())

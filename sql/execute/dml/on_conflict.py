@@ -189,7 +189,7 @@ async def _changed(update: CompiledAction, old: Row, excluded: Row, writes: RowW
 def _listed_keys(mutate: Mutate) -> list[list[RowFunction]]:
     """Compile the primary key of each row of VALUES; [] if parameters alone do not decide them."""
     write, source = mutate.write, mutate.source
-    if not isinstance(source, Values) or write.literals is not None:
+    if not isinstance(source, Values) or source.table is not None:
         return []
     key = [mutate.scalars[write.actions[0].values[position]] for position in write.target.rows.key_positions]
     keys = [[with_columns(part, dict(zip(source.columns, row))) for part in key] for row in source.rows[:UPSERTED_ROWS_LOCKED_MAX]]

@@ -13,41 +13,39 @@ Invariants:
 - Many rows stay in Arrow form, in a file if they exceed the memory limit.
 """
 
-from collections.abc import Callable, Sequence
-from typing import Any, TypeAlias
+from collections.abc import Sequence
+from typing import TypeAlias
 
 import pyarrow as pa
 import trio
 
-from dsdb.sql.bind.bound import datum_type
-from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.execute.dml import bulk_limits
-from dsdb.sql.execute.dml.whole_rows import assignment
 from dsdb.sql.execute.operators.engine import Trials
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.locks import unrecorded_run
 from dsdb.sql.execute.operators.next_values import with_numbers, without_numbers
-from dsdb.sql.execute.operators.run import Run, collect
+from dsdb.sql.execute.operators.run import ALL, Collected, Producer, Run
 from dsdb.sql.execute.query.engine_runs import gathered, run_stages, table_of
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import LOCKED_ROWS_MAX, Execution
-from dsdb.sql.plan.operators import Adaptive, EngineQuery, Locking, Mutate, Values
+from dsdb.sql.memory_budget import size_of_rows
+from dsdb.sql.plan.operators import Adaptive, EngineQuery, Locking, Mutate
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
-from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.writer import CHECKED_KEYS_MAX
-from dsdb.sql.types.sql_type import SqlType
-from dsdb.storage.datum import Datum
 
 FOUND_ROWS_LOCKED_MAX = 64
 """A serializable statement that finds more rows locks none at its first attempt."""
 SEARCHES_MAX = 20
 """Searches whose rows a weaker statement locks.  Each one after the first can meet only rows that others have changed since."""
 
+LISTED_TIMES = 50
+"""Rows of short literals take up to so many times the memory of their text."""
+
 SENT_ROWS = object()
-"""In `Run.shared`: the table that replaces the literals of a bulk INSERT."""
+"""In `Run.shared`: the table that replaces the VALUES of an INSERT."""
 
 Found: TypeAlias = Sequence[Row] | pa.Table
 
@@ -67,10 +65,8 @@ class SourceRows:
     async def read(self, run: Run) -> Found:
         """Return all rows.  Raises SqlErrors, PortError."""
         write, locking, txn = self._mutate.write, self._mutate.locking, run.execution.txn
-        if write.literals is not None:
-            if (sent := run.shared.get(SENT_ROWS)) is not None:
-                return sent
-            return await _converted(write.literals, [write.table.columns[position] for position in write.given])
+        if write.is_statement and (sent := run.shared.get(SENT_ROWS)) is not None:
+            return sent
         if locking is not Locking.BEFORE_RECORDING:
             found = await self._search(run)
             if locking is Locking.AFTER_EFFECTS:
@@ -87,8 +83,7 @@ class SourceRows:
     async def _search(self, run: Run) -> Found:
         if self._in_engine is None:
             assert self._by_rows is not None, "one of the executors runs it"
-            is_listed = isinstance(self._mutate.source, Values)
-            return await (collect(self._by_rows, run) if is_listed else gathered(self._by_rows, run, self.columns))
+            return await (_listed(self._by_rows, run) if self._mutate.is_listed else gathered(self._by_rows, run, self.columns))
         rows = None if self._trials is None else await self._trials.rows(run)
         if rows is not None and not self._adds_numbers:
             return rows
@@ -127,33 +122,25 @@ class SourceRows:
         return await execution.txn.read_timestamp() != read_ts
 
 
+async def _listed(produce: Producer, run: Run) -> list[Row]:
+    """Return the rows of VALUES.  Those of a text count as that text does, unless expressions make them much larger."""
+    found, allowed = Collected(ALL), LISTED_TIMES * len(run.execution.text)
+    uncounted: list[Row] = []
+
+    async def take(rows: Sequence[Row]) -> int:
+        nonlocal allowed
+        allowed -= size_of_rows(rows) if len(rows) > 1 else allowed + 1
+        if allowed < 0:
+            return await found.take(rows)
+        uncounted.extend(rows)
+        return ALL
+
+    await produce(run, take, ALL)
+    return uncounted + found.rows if uncounted else found.rows
+
+
 def _locked_rows_max(execution: Execution) -> int:
     """Return the most rows that a write locks.  Many locks cost more than the write, and only a weak transaction block cannot try first."""
     if execution.is_retry or execution.is_replay or (execution.is_weak and execution.is_in_block):
         return LOCKED_ROWS_MAX
     return bulk_limits.ROWS_ONE_BY_ONE_MAX if execution.is_weak else FOUND_ROWS_LOCKED_MAX
-
-
-async def _converted(literals: Sequence[Row], columns: Sequence[ColumnDescriptor]) -> list[Row]:
-    """Convert literals to the types of their columns, one column of a slice at a time."""
-    rows: list[Row] = []
-    for part in slices(literals, len(columns)):
-        rows += zip(*[_of_column(column, values) for column, values in zip(columns, zip(*part))])
-        await pause(part)
-    return rows
-
-
-def _of_column(column: ColumnDescriptor, values: Sequence[Datum]) -> list[Datum]:
-    converters: dict[type, Callable[[Any], Datum]] = {type(None): lambda value: None}
-    converted: list[Datum] = []
-    for value in values:
-        convert = converters.get(type(value))
-        if convert is None:
-            convert = converters[type(value)] = assignment(_literal_type(value), column)
-        converted.append(convert(value))
-    return converted
-
-
-def _literal_type(value: Datum) -> SqlType:
-    # Use the widest type for a Python type; the cast checks the range of each value.
-    return datum_type(2**40) if type(value) is int and abs(value) < 2**62 else datum_type(value)

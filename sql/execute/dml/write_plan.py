@@ -47,7 +47,7 @@ class WritePlan(QueryPlan):
         return Result(f"{self.command} {count}", columns=self.columns, rows=rows if self.columns else [()] * count, row_count=count)
 
     async def insert(self, rows: pa.Table, execution: Execution) -> int:
-        """Run a bulk INSERT with other rows, which have the types of their columns.  Return the number of written rows."""
+        """Run an INSERT of VALUES with other rows, which have the types of their columns.  Return the number of written rows."""
         if self._needs_values:
             await self.fetch_values(execution)
         tree, run = await self.tree(execution), begin_run(execution)

@@ -15,7 +15,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import IS_IN_POLICY, call_of, column, routine_of, type_of, vector_function_of
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.rewriting import is_effect, rewritten, written_at
-from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
+from dsdb.sql.bind.scalars.evaluate import compile_branch_number, compile_scalar, is_evaluable
 from dsdb.sql.bind.statements.binder import Compiled
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators.batching import call_in_step
@@ -82,6 +82,9 @@ def compile_awaited(node: exp.Expr, columns: Sequence[str], compile_: Compile) -
         return _call(node, list(map(part, node.expressions)), positions_of(columns).get(_RESULTS))
     if isinstance(node, exp.And | exp.Or):
         return _connector(list(map(part, node.flatten())), decisive=isinstance(node, exp.Or))
+    if isinstance(node, exp.Case) and (number_of := compile_branch_number(node, positions_of(columns))) is not None:
+        values = list(map(part, [*(branch.args["true"] for branch in node.args["ifs"]), node.args["default"]]))
+        return lambda row, run: values[number_of(row, run.values)](row, run)
     if isinstance(node, exp.Case):
         return _case([(part(branch.this), part(branch.args["true"])) for branch in node.args["ifs"]], part(node.args["default"]))
     if isinstance(node, exp.Coalesce):

@@ -5,6 +5,7 @@ Invariants:
 """
 
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Any, TypeAlias
 
 from sqlglot import exp
@@ -141,6 +142,8 @@ class SeenRows:
 
 def compile_values(values: Values, compile_: Compile) -> Producer:
     """Compile VALUES."""
+    if (table := values.table) is not None:
+        return partial(give, table)
     steps = [projecting(row, (), compile_) for row in values.rows]
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
 from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError
-from dsdb.sql.limits import PARSED_CHARS_MAX
+from dsdb.sql.limits import BODY_CHARS_MAX
 from dsdb.sql.parse.plpgsql.syntax import Name, Sql
 from dsdb.sql.scanner import check_closed, masked, parts_of, unquoted
 
@@ -53,8 +53,8 @@ class Token(NamedTuple):
 
 def tokens_of(text: str) -> Iterator[Token]:
     """Yield the tokens of a text.  Raises SqlSyntaxError, ProgramLimitError."""
-    if len(text) > PARSED_CHARS_MAX:
-        raise ProgramLimitError(f"the body of a function has at most {PARSED_CHARS_MAX} characters", hint="Split the function.")
+    if len(text) > BODY_CHARS_MAX:
+        raise ProgramLimitError(f"the body of a function has at most {BODY_CHARS_MAX} characters", hint="Split the function.")
     for part in parts_of(text):
         check_closed(part)
     line, counted = 1, 0

@@ -277,11 +277,6 @@ class Describer:
         node = self._on(write.command.capitalize(), write.table.name, write.names)
         node.facts |= {"Node Type": "ModifyTable", "Operation": write.command.capitalize()}
         node.children = [self.node(mutate.source, parameters)]
-        if write.literals is not None:
-            # The parser has read these rows, and the source stands for them.
-            counts = None if self._facts.counts is None else Counts(loops=1, rows=len(write.literals))
-            node.children = [self._on("Values Scan", "*VALUES*", ())]
-            node.children[0].estimate, node.children[0].counts = ops.Estimate(len(write.literals), 0.0), counts
         if (conflict := write.conflict) is not None:
             node.details["Conflict Resolution"] = "NOTHING" if conflict.update is None else "UPDATE"
             node.details |= {"Conflict Arbiter Indexes": [each.index.name for each in conflict.arbiters]} if conflict.arbiters else {}

@@ -10,6 +10,7 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.cells.parameter_table import parameter_table_of
 from dsdb.sql.bind.queries.expansion import calls_of
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.rewriting import is_volatile, with_clauses, with_columns
@@ -108,7 +109,15 @@ def _by_rows(node: exp.Expr, scope: Scope, request: Request) -> Operator:
         return plan_write(node, source, scope)
     if isinstance(node, exp.SetOperation):
         return _plan_set_operation(node, scope, request)
+    return _plan_values(node, scope, request)
+
+
+def _plan_values(node: exp.Expr, scope: Scope, request: Request) -> Operator:
     assert isinstance(node, exp.Values), node
+    if (table := parameter_table_of(node)) is not None:
+        source = Values(columns=table.columns, estimate=Estimate(len(table.rows), len(table.rows) / 10), rows=(), table=table.rows)
+        outputs = list(zip(node.alias_column_names, node.expressions[0].expressions))
+        return filtered(projected(source, outputs, scope), request.conditions, scope)
     rows = tuple([tuple([plan_scalar(value, (), scope) for value in row.expressions]) for row in node.expressions])
     estimate = with_scalars(Estimate(1.0, len(rows) / 10), [value for row in rows for value in row])._replace(rows=len(rows))
     return filtered(Values(columns=tuple(node.alias_column_names), estimate=estimate, rows=rows), request.conditions, scope)

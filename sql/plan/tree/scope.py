@@ -15,6 +15,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, column, mark, type_of
+from dsdb.sql.bind.cells.parameter_table import parameter_table_of
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.rewriting import column_names, from_items, is_effect, reads_session
 from dsdb.sql.bind.writes.bound_write import write_of
@@ -142,6 +143,8 @@ class Planning:
         elif isinstance(node, exp.Values):
             types = node.meta.get("column_types") or map(type_of, node.expressions[0].expressions)
             self.types.update(zip(node.alias_column_names, types))
+            if (table := parameter_table_of(node)) is not None:
+                self.parameter_count = max(self.parameter_count, table.parameter_count)
         elif reads_session(node) or (call_of(node) is not None and is_effect(node) and node.name != NEXT_VALUE):
             self.only_numbers = False
 

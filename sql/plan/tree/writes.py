@@ -40,7 +40,8 @@ def plan_write(node: exp.Expr, source: Operator, scope: Scope) -> Operator:
         has_siblings=scope.planning.write_count > 1,
         shares_table=scope.planning.written_tables.count(write.table.table_id) > 1,
         calls_volatile=_calls_volatile(node),
-        is_streamed=write.command == INSERT and write.literals is None and _calls_volatile(node.this),
+        is_listed=isinstance(node.this, exp.Values),
+        is_streamed=write.command == INSERT and _calls_volatile(node.this),
     )
 
 

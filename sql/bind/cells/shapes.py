@@ -1,0 +1,361 @@
+"""Binds the cells of a long VALUES once for each shape, over a table of parameters.
+
+    cells of a column     shape         the table's columns      the bound value
+    lower('A')            lower(…)      1  'A'                   CASE variant WHEN 1 THEN lower(first)
+    now()                 now()         2  NULL                               WHEN 2 THEN now()
+    lower('B')            lower(…)      1  'B'                                ELSE first END
+    'c'                   …             0  'c'
+
+A shape is the text of a cell without its literals and parameters.  Each column has its own shapes, so NULLs in many columns do not
+multiply them.  The literals that differ within a shape are bound as in a shared plan (`literal_parameters`).  If the binder needs their
+values, the cells are divided by these, at worst until each is bound alone.
+
+Invariants:
+- A row has the values that binding its own text would give.
+- Errors come from binding the exact text of a cell, and so have its position.
+- The binder sees no value of a literal that it binds for several cells: the tree has a unique stand-in for each.
+"""
+
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import closing, contextmanager
+from decimal import Decimal
+from functools import lru_cache
+from typing import Any, NamedTuple
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import Marks, constant, constant_of, decimal_type, declared_type, has_value, mark, nullable_of, type_of
+from dsdb.sql.bind.cells.parameter_table import PARAMETER_TABLE, ParameterTable
+from dsdb.sql.bind.literal_parameters import DIGITS, KIND, SLOT, STAND_IN, VALUE, LiteralParameters, Step, UnfitLiteralError, take_steps
+from dsdb.sql.bind.queries.state import QueryState
+from dsdb.sql.bind.rewriting import is_volatile, rewritten
+from dsdb.sql.errors import SqlError
+from dsdb.sql.fingerprint import joined
+from dsdb.sql.parse.parser import parse_general
+from dsdb.sql.parse.queries.values_cells import ValuesCells
+from dsdb.sql.parse.text_limits import check_token_count
+from dsdb.sql.scanner import unquoted
+from dsdb.sql.types.sql_type import BOOL, INT, SqlType
+from dsdb.storage.datum import INT64_MAX, Datum
+
+_LITERAL = re.compile(
+    r"""( '[^']*+(?:''[^']*+)*' | (?<![\w$.])(?: [eE]'[^'\\]*+(?:(?:''|\\.)[^'\\]*+)*' | \$[0-9]{1,9}+(?![\w$.])
+        | (?:[0-9]{1,400}+(?:\.[0-9]{0,400}+)?|\.[0-9]{1,400}+)(?:[eE][+-]?[0-9]{1,3}+)?(?![\w$.]) ))""",
+    re.VERBOSE | re.DOTALL,
+)
+"""Matches a string, a number or a parameter.  A match within a comment or a name does no harm, because the parser makes no node of it."""
+_OPENING = "VALUES ("
+_CACHED_CHARS_MAX = 300
+"""The trees of shapes up to this length are kept."""
+
+
+class _Parameter(int):
+    """The number of a client's parameter in a cell."""
+
+
+class _Cells(NamedTuple):
+    """Cells of one shape.  rows: the number of each; literals: for each place between the pieces, the text that each cell has there."""
+
+    pieces: tuple[str, ...]
+    rows: Sequence[int]
+    literals: Sequence[Sequence[str]]
+
+    def some(self, places: Sequence[int]) -> "_Cells":
+        """Return the cells at some places."""
+        return _Cells(self.pieces, [self.rows[at] for at in places], [[texts[at] for at in places] for texts in self.literals])
+
+    def divided(self, keys: Iterable[object]) -> "list[_Cells]":
+        """Return the groups of cells with equal keys."""
+        groups: dict[object, list[int]] = {}
+        for at, key in enumerate(keys):
+            groups.setdefault(key, []).append(at)
+        return [self] if len(groups) == 1 else list(map(self.some, groups.values()))
+
+
+class CellColumn:
+    """One column of VALUES, bound.  bind: binds a parsed cell, and casts it to the column's type."""
+
+    def __init__(self, state: QueryState, cells: ValuesCells, index: int, bind: Callable[[exp.Expr], exp.Expr]) -> None:
+        self._state, self._bind = state, bind
+        self._texts, self._starts = cells.texts[index :: cells.width], cells.starts[index :: cells.width]
+        self.table: dict[str, list[Datum]] = {}
+        """Its columns in the table of parameters, by engine name."""
+        self.bound: list[exp.Expr] = []
+        """A bound cell of each group."""
+        self.equal_cells: list[tuple[exp.Expr, Sequence[int]]] = []
+        """The parsed cells that were bound with their exact text, each with the numbers of its rows."""
+        self._names: list[str] = []
+        """Of the table's columns for literals, which all variants share."""
+        self._variants: list[exp.Expr] = []
+        """The expressions, numbered from 1.  Variant 0 is a value that the table has ready."""
+        self._variant_of_row: list[Datum] = [0] * cells.row_count
+        waiting = _shapes(self._texts)[::-1]
+        while waiting:
+            count = len(self.bound)
+            waiting += reversed(self._bind_cells(waiting.pop()))
+            state.cell_nodes += sum(1 for bound in self.bound[count:] for _ in bound.walk())
+            check_token_count(state.cell_nodes)
+
+    @property
+    def is_nullable(self) -> bool:
+        """Whether a cell can be NULL."""
+        return any(map(nullable_of, self.bound))
+
+    def value(self, type_: SqlType) -> exp.Expr:
+        """Return the column's value for a row of the table, which is complete after this call."""
+        if len(self._variants) == 1 and all(self._variant_of_row):
+            return self._variants[0]
+        ready = self._column(0, type_)
+        if not self._variants:
+            return ready
+        name = self._state.engine_name()
+        self.table[name] = self._variant_of_row
+        variant = mark(exp.Var(this=name), INT, nullable=False)
+        branches = [
+            exp.If(this=mark(exp.EQ(this=variant.copy(), expression=constant(number, INT)), BOOL), true=value)
+            for number, value in enumerate(self._variants, start=1)
+        ]
+        return mark(exp.Case(ifs=branches, default=ready), type_)
+
+    def _bind_cells(self, cells: _Cells) -> list[_Cells]:
+        """Bind cells of one shape.  Return the groups of them that must be bound apart."""
+        varying = [at for at, texts in enumerate(cells.literals) if any(text != texts[0] for text in texts)]
+        if not varying:
+            self._bind_equal(cells.rows)
+            return []
+        try:
+            values = [list(map(_value, cells.literals[at])) for at in varying]
+        except SqlError:
+            return _each_text(cells)
+        if len(groups := cells.divided(zip(*map(self._kinds, values), *_repeated_parameters(cells)))) > 1:
+            return groups
+        try:
+            return self._bind_varying(cells, varying, values)
+        except UnfitLiteralError:
+            # The first cell has an error, or a word such as 'now'.  There may be many of those, so each round halves the others.
+            count = len(cells.rows)
+            return [cells.some(places) for places in (range(1), range(1, count // 2), range(max(count // 2, 1), count)) if places]
+        except SqlError:
+            return _each_text(cells)
+
+    def _kinds(self, values: Sequence[Any]) -> list[object]:
+        """Return for each literal what decides its type."""
+        context = self._state.context
+
+        def kind(value: Any) -> object:
+            if type(value) is _Parameter:
+                return context.parameters.get(value), value in context.given
+            return value < 2**31 if type(value) is int else type(value)
+
+        return list(map(kind, values))
+
+    def _bind_equal(self, rows: Sequence[int]) -> None:
+        """Bind cells that have the same text."""
+        for at, row in enumerate(rows):
+            with _positions_from(self._starts[row]):
+                bound = self._bind(node := _parsed(self._texts[row]))
+            # A plan runs a sub-query once, so a volatile one cannot serve several rows.
+            served = [row] if bound.find(exp.Query) and any(map(is_volatile, bound.walk())) else rows[at:]
+            self.bound.append(bound)
+            self.equal_cells.append((node, served))
+            if has_value(bound):
+                self._fill(0, served, [constant_of(bound)] * len(served))
+            else:
+                self._add_variant(bound, served)
+            if len(served) == len(rows) - at:
+                return
+
+    def _bind_varying(self, cells: _Cells, varying: Sequence[int], values: Sequence[Sequence[Any]]) -> list[_Cells]:
+        """Bind cells whose literals at some places have other values of the same kinds.  Raises UnfitLiteralError, SqlErrors."""
+        types, firsts = self._state.context.parameters, [each[0] for each in values]
+        literals = LiteralParameters(self._state.context.parameter_count, list(firsts))
+        node = _with_slots(cells, varying, firsts, literals)
+        with closing(literals):
+            bound = self._bind(node)
+        named = {int(each.name) for each in node.find_all(exp.Parameter)}
+        needs = [
+            (KIND if first in named else VALUE) if type(first) is _Parameter else slot.need for first, slot in zip(firsts, literals.slots)
+        ]
+        if bound.find(exp.Query):
+            return _each_text(cells)  # the conditions of its tables lie outside the tree
+        keys = [
+            cells.literals[at] if need == VALUE else map(_digits, own, cells.literals[at])
+            for at, own, need in zip(varying, values, needs)
+            if need >= DIGITS
+        ]
+        if keys and len(groups := cells.divided(zip(*keys))) > 1:
+            return groups
+        rows, results, unfit = _converted(cells.rows, values, literals.steps)
+        for own in [each for each in values if type(each[0]) is _Parameter]:
+            for number in own:
+                types.decide(number, types.get(own[0]))
+        self.bound.append(bound)
+        self._add_over_table(bound, literals.count, rows, results)
+        return [cells.some(unfit)] if unfit else []
+
+    def _add_over_table(self, bound: exp.Expr, count: int, rows: Sequence[int], results: Sequence[Sequence[Any]]) -> None:
+        """Add a bound cell for some rows.  results: their values for each of the literals' parameters, which follow `count` others."""
+        if "literal" in bound.meta:
+            self._fill(0, rows, results[bound.meta["parameter"] - count - 1])
+            return
+        of_client = {each[0]: at for at, each in enumerate(results) if type(each[0]) is _Parameter}
+        places: dict[int, int] = {}
+
+        def replace(node: exp.Expr) -> exp.Expr | None:
+            number = node.meta.get("parameter", 0)
+            if "literal" in node.meta:
+                return self._column(places.setdefault(number - count - 1, len(places)), declared_type(node))
+            if number in of_client:
+                return mark(exp.Placeholder(this=self._column(places.setdefault(of_client[number], len(places)), INT)), type_of(node))
+            return None
+
+        self._add_variant(rewritten(bound, replace), rows)
+        for result, place in places.items():
+            self._fill(place, rows, results[result])
+
+    def _add_variant(self, bound: exp.Expr, rows: Sequence[int]) -> None:
+        self._variants.append(bound)
+        for row in rows:
+            self._variant_of_row[row] = len(self._variants)
+
+    def _name(self, place: int) -> str:
+        while len(self._names) <= place:
+            self._names.append(self._state.engine_name())
+            self.table[self._names[-1]] = [None] * len(self._texts)
+        return self._names[place]
+
+    def _column(self, place: int, type_: SqlType) -> exp.Expr:
+        return mark(exp.Var(this=self._name(place)), type_)
+
+    def _fill(self, place: int, rows: Sequence[int], values: Sequence[Datum]) -> None:
+        stored = self.table[self._name(place)]
+        if len(rows) == len(stored):
+            stored[:] = values
+            return
+        for row, value in zip(rows, values):
+            stored[row] = value
+
+
+def add_table(values: exp.Expr, columns: Iterable[CellColumn], cells: ValuesCells) -> None:
+    """Give the bound VALUES whose row has the `value` of each column its table of parameters."""
+    table = {name: own for each in columns for name, own in each.table.items()}
+    # `list` alone would hold the GIL for long.
+    rows: list[tuple[Datum, ...]] = [row for row in zip(*table.values())] if table else [()] * cells.row_count  # noqa: C416
+    values._meta = Marks(values.meta, **{PARAMETER_TABLE: ParameterTable(tuple(table), rows, cells.parameters)})
+
+
+def parsed_rows(cells: ValuesCells) -> list[list[exp.Expr]]:
+    """Parse all cells, for a caller that cannot bind them by their shapes.  Raises as `parse_statements` does."""
+    nodes, count = [], 0
+    for text, start in zip(cells.texts, cells.starts):
+        with _positions_from(start):
+            nodes.append(_parsed(text).copy())
+        for node in nodes[-1].walk():
+            count += 1
+            if node._meta and "start" in node.meta:
+                node.meta["start"] += start - len(_OPENING)
+        check_token_count(count)
+    return [nodes[at : at + cells.width] for at in range(0, len(nodes), cells.width)]
+
+
+@contextmanager
+def _positions_from(start: int) -> Iterator[None]:
+    """Turn the position of an error in a cell that begins at an offset into one in the statement."""
+    try:
+        yield
+    except SqlError as error:
+        error.position = error.position and start + max(error.position - len(_OPENING), 1)
+        raise
+
+
+def _shapes(texts: Sequence[str]) -> list[_Cells]:
+    """Group the cells of a column by their shapes."""
+    parts = list(map(_LITERAL.split, texts))
+    groups: dict[tuple[str, ...], list[int]] = {}
+    for row, own in enumerate(parts):
+        groups.setdefault(tuple(own[::2]), []).append(row)
+    return [
+        _Cells(pieces, rows, [[parts[row][at] for row in rows] for at in range(1, 2 * len(pieces) - 1, 2)])
+        for pieces, rows in groups.items()
+    ]
+
+
+def _each_text(cells: _Cells) -> list[_Cells]:
+    return cells.divided(zip(*cells.literals))
+
+
+def _value(text: str) -> Any:
+    """Return the value of a literal, as its constant would have it.  Raises SqlErrors about an escape."""
+    if text[0] == "'":
+        return text[1:-1].replace("''", "'")
+    if text.isdigit():
+        return number if (number := int(text)) <= INT64_MAX else Decimal(number)
+    if text[0] == "$":
+        return _Parameter(text[1:])
+    if text[-1] == "'":
+        return unquoted(text)
+    return Decimal(format(Decimal(text), "f") if "e" in text or "E" in text else text)
+
+
+def _digits(value: Datum, text: str) -> object:
+    """Return what decides the type of a DECIMAL; for other literals, what usually decides it.  The steps check those."""
+    return decimal_type(value) if isinstance(value, Decimal) else text.count(",") if text[1:2] == "{" else (len(text), text.find("."))
+
+
+def _repeated_parameters(cells: _Cells) -> list[list[object]]:
+    """Return keys that set the cells apart which name a parameter twice, because nodes are matched with places by their numbers."""
+    columns = [texts for texts in cells.literals if texts[0][0] == "$"]
+    return [[len(set(own)) < len(own) and own for own in zip(*columns)]] if len(columns) > 1 else []
+
+
+def _with_slots(cells: _Cells, varying: Sequence[int], firsts: Sequence[Any], literals: LiteralParameters) -> exp.Expr:
+    """Parse the first cell with a stand-in for each varying literal, and give their nodes the slots."""
+    texts, slots = [each[0] for each in cells.literals], {}
+    for at, first, slot in zip(varying, firsts, literals.slots):
+        if type(first) is not _Parameter:
+            slots[str(STAND_IN + at)] = slot
+            texts[at] = f"'{STAND_IN + at}'" if isinstance(first, str) else str(STAND_IN + at)
+    text = joined(cells.pieces, tuple(texts))
+    node = _parsed(text).copy()
+    for literal in node.find_all(exp.Literal):
+        # The parser has passed the literal on unread if its token is just the stand-in, without a prefix.
+        start = literal.meta.get("start", -1) - len(_OPENING) + literal.is_string
+        if literal.this in slots and start >= 0 and text.startswith(literal.this, start):
+            literal.meta[SLOT] = slots[literal.this]
+    return node
+
+
+def _converted(
+    rows: Sequence[int], values: Sequence[Sequence[Datum]], steps: Sequence[Step]
+) -> tuple[Sequence[int], Sequence[Sequence[Datum]], list[int]]:
+    """Take the steps for all cells.  Return the rows that fit, their values by parameter, and the places of the other cells."""
+    results = list(values)
+    try:
+        for index, function in steps:
+            results.append(list(map(function, zip(*results) if index is None else results[index])))
+    except (SqlError, UnfitLiteralError):
+        fitting, converted, unfit = [], [], []
+        for at, own in enumerate(zip(*values)):
+            try:
+                converted.append(take_steps(steps, list(own)))
+                fitting.append(rows[at])
+            except UnfitLiteralError:
+                unfit.append(at)
+        return fitting, list(zip(*converted)), unfit
+    return rows, results, []
+
+
+def _parsed(text: str) -> exp.Expr:
+    """Parse a cell.  The caller must not change the tree."""
+    return _parse_short(text) if len(text) <= _CACHED_CHARS_MAX else _parse(text)
+
+
+def _parse(text: str) -> exp.Expr:
+    tree = parse_general(f"{_OPENING}{text})")[0].tree
+    assert isinstance(tree, exp.Values), text
+    row: exp.Expr = tree.expressions[0]
+    return row.expressions[0] if isinstance(row, exp.Tuple) else row
+
+
+_parse_short = lru_cache(1_024)(_parse)
