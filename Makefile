@@ -7,7 +7,7 @@ STAMP := $(VENV)/.installed
 # If set, every node process would compile all of dsdb at its start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo docs test test-long lint platforms oldest model sim sim-many mutants differential scripts lives concurrent-lives regress isolation applications bench everyday crash chaos failover ranges nodes limits ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
+.PHONY: setup demo docs test test-long lint platforms oldest model sim sim-many mutants differential scripts lives concurrent-lives regress isolation applications bench everyday crash damage chaos failover ranges nodes limits ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
 
 setup: $(STAMP)
 
@@ -92,6 +92,11 @@ MINUTES ?= 5
 # make crash [MINUTES=5] [SEED=1] [ISOLATION=serializable|repeatable-read|read-committed|mixed]
 crash: $(STAMP)
 	$(BIN)/python -m tests.faults.crash_loop --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(ISOLATION),--isolation $(ISOLATION))
+
+# make damage [BITS=200] [SEED=1] [NODES=1,3] [BURST=64]: flip a bit in a file of a stopped node, and go on until the cluster serves
+damage: $(STAMP)
+	$(BIN)/python -m tests.faults.damage --bits $(or $(BITS),200) $(if $(SEED),--seed $(SEED)) $(if $(NODES),--nodes $(NODES)) \
+		$(if $(BURST),--burst $(BURST))
 
 # make chaos [MINUTES=5] [SEED=1] [NODES=3] [NETWORK=proxy] [ELASTIC=1] [TLS=1] [PICTURE=chaos.svg] [ISOLATION=mixed]
 chaos: $(STAMP)

@@ -13,6 +13,10 @@ class CorruptionError(StorageError):
     """Stored bytes are damaged: a checksum, a format or an invariant does not hold.  Reads raise this, and never return a short result."""
 
 
+class DamagedFileError(CorruptionError):
+    """A file of the engine is damaged.  If a write or an open raises this, the engine must be repaired or replaced."""
+
+
 class UnknownLayoutError(CorruptionError):
     """A row has a layout that the reader does not know.  The row is fine if its table has changed since the reader's version of it."""
 

@@ -30,6 +30,7 @@ MODULES = (
     "tests.cluster.broken_node",
     "tests.cluster.exchange_node",
     "tests.differential.small_sizes",
+    "tests.faults.compacting_node",
     "tests.node.few_files",
     "tests.node.killed_starts",
 )
@@ -194,6 +195,7 @@ def main() -> None:
     os.chdir(directory)
     os.environ.clear()
     os.environ.update(environment)
+    sys.orig_argv = [sys.executable, *arguments]
     if arguments[0] == "-m":
         sys.path[0] = directory
         sys.argv = arguments[1:]

@@ -1,10 +1,11 @@
 """`dsdb debug salvage`: saves what is readable of a damaged store whose node is stopped.
 
-copy the readable data into a new engine ─▶ tell what is lost ─▶ ask ─▶ exchange the engines, and keep the damaged one
+correct flipped bits ─▶ copy the readable data into a new engine ─▶ tell what is lost ─▶ ask ─▶ exchange the engines; keep the old one
 """
 
 import os
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -38,18 +39,21 @@ def salvage_command(
 ) -> None:
     """Save what is readable of a damaged store, whose node must be stopped.
 
-    This copies the store, so it needs as much free space.  It lists the rows that are lost, and changes nothing before you agree.  The
-    damaged files are kept.
+    This corrects single flipped bits in place.  Then it copies the store, so it needs as much free space.  It lists the rows that are lost,
+    and gives up none before you agree.  The damaged files are kept.
     """
+    from dsdb.node.damaged_store import is_marked
     from dsdb.node.store_directory import replace_engine
-    from dsdb.storage.errors import StorageError
+    from dsdb.storage.errors import DamagedFileError, StorageError
     from dsdb.store.maintenance.salvage import salvage
 
-    def fill(damaged: "Engine", new: "Engine") -> bool:
+    def fill(damaged: "Engine", new: "Engine", *, is_damaged: bool) -> bool:
         found = salvage(damaged, new, accept)
-        if not found.ranges and not found.gaps:
-            click.echo("All data of this store is readable: there is nothing to salvage.")
-            return False
+        if not found.ranges:
+            # A compaction also reads the damaged parts of files that no replica needs.
+            is_needed = is_damaged or found.gaps > 0
+            click.echo("No row is lost." if is_needed else "All data of this store is readable: there is nothing to salvage.")
+            return is_needed
         _show(found.ranges, new)
         if not yes and not click.confirm("Go on without what cannot be read?", default=False, err=True):
             raise click.ClickException("nothing was changed")
@@ -65,13 +69,37 @@ def salvage_command(
             for number in directories if process is None else [process]:
                 if len(directories) > 1:
                     click.echo(f"Process {number}:")
-                if (kept := replace_engine(directories[number], fill)) is not None:
+                is_damaged = _correct_bits(directories[number]) or is_marked(directories[number])
+                if (kept := replace_engine(directories[number], partial(fill, is_damaged=is_damaged))) is not None:
                     is_changed = True
                     click.echo(f"The store is salvaged, and its damaged files are in {kept}.")
+    except DamagedFileError as error:
+        advice = "Replace the node by one with an empty store and --join; without other nodes, RESTORE a backup into a new cluster"
+        raise click.ClickException(f"the store {store} cannot be salvaged: {error}. {advice}") from error
     except (StorageError, OSError) as error:
         raise click.ClickException(f"the store {store} cannot be salvaged: {error}") from error
     if is_changed:
         click.echo("Start the node, run `dsdb debug check`, and REINDEX the tables whose indexes differ.")
+
+
+def _correct_bits(directory: Path) -> bool:
+    """Correct flipped bits in the files of a store, and return whether a file has other damage.  Raises StorageError, OSError."""
+    from dsdb.node.damaged_store import remove_mark
+    from dsdb.node.store_directory import ENGINE
+    from dsdb.storage.engine.bit_errors import correct_files
+    from dsdb.storage.engine.rocksdb import lock_directory
+
+    if not (directory / ENGINE).exists():
+        return False
+    with lock_directory(directory / ENGINE):
+        found = list(correct_files(directory / ENGINE))
+        for file in found:
+            for offset in file.corrected:
+                click.echo(f"Corrected a flipped bit in {file.name} at byte {offset}.")
+        is_sound = all(file.is_sound for file in found)
+        if found and is_sound:
+            remove_mark(directory)
+    return not is_sound
 
 
 def _show(ranges: "Sequence[SalvagedRange]", engine: "Engine") -> None:

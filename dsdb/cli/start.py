@@ -3,6 +3,7 @@
 first signal: stop taking sessions, let statements finish, hand leases over, end; while the node still opens its store or joins, end at once
 second signal: end at once
 an event loop that stands still: end after --stall-limit, or soon after a signal (`dsdb.env.watchdog`)
+a damaged file of the store: start again in the same process, because only a start repairs it (`dsdb.node.damaged_store`)
 SIGHUP: with certificates, read their files again now; without them, as SIGTERM, since the terminal is gone
 
 Not here: options from a file and the environment, and the log (`deployment`); several nodes as one machine (`machine`).
@@ -33,13 +34,14 @@ from dsdb.cli.key_options import key_options, key_source
 from dsdb.cli.machine.layout import checked_count, process_count
 from dsdb.cli.machine.member import Member, end_with_supervisor
 from dsdb.cli.machine.messages import ProcessSettings, Serves
-from dsdb.cli.machine.supervisor import Supervisor
+from dsdb.cli.machine.supervisor import EXIT_DAMAGED, Supervisor
 from dsdb.coordinator.coordinator import DEAD_AFTER_S
 from dsdb.env import Address, memory_bytes, parse_address
 from dsdb.env.clock import LoopClock
 from dsdb.env.poller import install_poller
 from dsdb.env.watchdog import STALL_LIMIT_S, Watchdog
 from dsdb.node.cluster.founding import WAITS
+from dsdb.node.damaged_store import StoreDamagedError
 from dsdb.node.http.access import checked_origin
 from dsdb.node.node import Node
 from dsdb.node.node_config import DEFAULT_HTTP_PORT, DEFAULT_PORT, QUERY_BYTES, NodeConfig, PythonConfig, StartError
@@ -64,9 +66,15 @@ FAILED_STOP_S = 1.0
 ENDING_SIGNALS = ("SIGTERM", "SIGINT", "SIGQUIT", "SIGXCPU")
 """Signals that stop the node."""
 
+REPAIRS_MAX = 5
+"""Times that a process starts again to repair its store.  A disk that damages more files must be replaced."""
+_REPAIRS = "_DSDB_REPAIRS"
+"""The environment variable that counts them."""
+
 log = logging.getLogger("dsdb")
 _last_duties = contextlib.ExitStack()
 """What the process does when it ends, after it has closed its log."""
+_is_told_to_stop = threading.Event()
 _failing = threading.Lock()
 """Held by the thread that ends the process after an error, so that the error is told once."""
 
@@ -323,7 +331,7 @@ def run_node(settings: ProcessSettings, member: Member | None = None) -> NoRetur
     try:
         trio.run(_serve, config, Watchdog(limit_s=settings.stall_limit_s, end=_end_stalled), member, clock=LoopClock())
     except BaseException as error:  # the root of the process: log every error
-        _fail(error)
+        _fail(error, is_alone=member is None)
     _leave(0)
 
 
@@ -353,15 +361,20 @@ def _hide(store: EncryptedStore) -> None:
             click.echo(f"dsdb: some files in {store.files} stay readable until the next clean stop or restart of the machine", err=True)
 
 
-def _fail(error: BaseException) -> NoReturn:
-    """End the process after an error."""
+def _fail(error: BaseException, *, is_alone: bool = False) -> NoReturn:
+    """End the process after an error.  is_alone: it runs a node, and no supervisor of dsdb would start it again."""
     with _failing:
-        _leave(_told(error))
+        code, repairs = _told(error), int(os.environ.get(_REPAIRS, 0))
+        if code == EXIT_DAMAGED and is_alone and repairs < REPAIRS_MAX and not _is_told_to_stop.is_set():
+            tell("the node starts again", err=True, is_logged=False)
+            _close(code)
+            os.execve(sys.executable, sys.orig_argv, {**os.environ, _REPAIRS: str(repairs + 1)})
+        _leave(code)
 
 
-def _fail_soon(error: Exception) -> None:
+def _fail_soon(error: Exception, *, is_alone: bool) -> None:
     """End the process after an error if the node has not stopped within FAILED_STOP_S."""
-    timer = threading.Timer(FAILED_STOP_S, _fail, [error])
+    timer = threading.Timer(FAILED_STOP_S, _fail, [error], {"is_alone": is_alone})
     timer.daemon = True
     timer.start()
 
@@ -381,7 +394,7 @@ def _told(error: BaseException) -> int:
     if isinstance(first, StartError):
         log.error("%s", first)
         tell(str(first), err=True)
-        return 1
+        return EXIT_DAMAGED if isinstance(first, StoreDamagedError) else 1
     if isinstance(first, KeyboardInterrupt):
         return 128 + signal.SIGINT
     if (trouble := _disk_trouble(error)) is not None:
@@ -411,11 +424,15 @@ def _disk_trouble(error: BaseException) -> str | None:
 
 def _leave(code: int) -> NoReturn:
     """End the process without the interpreter's clean-up, in which the engine's bindings would report every object left."""
+    _close(code)
+    os._exit(code)
+
+
+def _close(code: int) -> None:
     close_log(code)
     _last_duties.close()
     sys.stdout.flush()
     sys.stderr.flush()
-    os._exit(code)
 
 
 def _leave_after(seconds: float) -> None:
@@ -434,7 +451,7 @@ async def _serve(config: NodeConfig, watchdog: Watchdog, member: Member | None) 
             poller.answers_nodes_first = True
     if config.join and (member is None or config.listed_as is not None):
         tell(f"asks {', '.join(map(str, config.join))} for the cluster (--join)", is_logged=False)
-    node.on_store_failure = _fail_soon
+    node.on_store_failure = partial(_fail_soon, is_alone=member is None)
     node.on_waiting = lambda: tell(WAITS)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(watchdog.run)
@@ -498,6 +515,7 @@ async def _obey_signals(
             if count and member is not None:
                 continue
             count += 1
+            _is_told_to_stop.set()
             log.info("%s: the node is to stop%s", signal.Signals(number).name, " at once" if count > 1 else "")
             if count > 1 or node.parts is None:
                 _leave_after(QUICK_STOP_S)

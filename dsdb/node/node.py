@@ -25,6 +25,7 @@ from dsdb.kv.requests import TransferLeaseRequest
 from dsdb.node.cluster.founding import WAITS, WaitingNode
 from dsdb.node.cluster.joining import MEET, JoinReply
 from dsdb.node.cluster.machine_reports import MachineReports
+from dsdb.node.damaged_store import decommission_replaced, mark_if_damaged, write_cluster_file
 from dsdb.node.foreground import Foreground
 from dsdb.node.node_config import DRAIN_S, NodeConfig, StartError
 from dsdb.node.opening import OpenStore, open_store
@@ -124,6 +125,10 @@ class Node:
             )
             try:
                 await self._serve(opened, listener, task_status)
+            except Exception as error:  # the root of the node
+                if (damaged := mark_if_damaged(self._config.store, error)) is None:
+                    raise
+                raise damaged from error
             finally:
                 self._disk.close()
                 self._worker.close()
@@ -197,6 +202,8 @@ class Node:
         )
         parts.store.folding.worker = self._folder
         serve_methods(parts)
+        if self._config.store is not None:
+            parts.directory.on_change = partial(write_cluster_file, self._config.store, parts.identity, parts.directory)
         self.parts = parts
         self.node_id = parts.identity.node_id
         try:
@@ -205,6 +212,8 @@ class Node:
                 ACCOUNT.set(Account(parts.sessions.memory))
                 await parts.start(nursery, partial(self._run_store, parts.store))
                 parts.tasks.start_soon(nursery, "latency of statements", Foreground(parts).run)
+                if opened.replaces is not None:
+                    parts.tasks.start_job(nursery, "replaced node", decommission_replaced, parts.administration, opened.replaces)
                 # After `dsdb init` all nodes start at once, and would only wait for each other's answers.
                 if not (self._config.waits_for_init and (opened.is_founder or opened.nodes)):
                     await self._check_join(parts)
@@ -245,7 +254,7 @@ class Node:
         try:
             await store.run(task_status=task_status)
         except Exception as error:  # the root of a task
-            self.on_store_failure(error)
+            self.on_store_failure(mark_if_damaged(self._config.store, error) or error)
             raise
 
     def _open_http(self) -> "HttpServer | None":

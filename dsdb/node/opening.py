@@ -4,7 +4,7 @@ directory ── has an identity? ─ yes ─▶ restart (with --join, `node` ch
                              └─ no ── --join? ─ yes ─▶ request ids from the cluster, write them
                                              └─ no ──▶ found a cluster
 
-With --wait-for-init, `cluster.founding` decides between the last two.
+With --wait-for-init, `cluster.founding` decides between the last two.  A store with a damaged file is repaired first (`damaged_store`).
 """
 
 import logging
@@ -27,14 +27,15 @@ from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import NodeId, StoreId
 from dsdb.node.cluster.founding import peers_of_stranger
 from dsdb.node.cluster.joining import JoinReply, ask_to_join
-from dsdb.node.cluster.node_directory import NodeEntry
+from dsdb.node.cluster.node_directory import Directory, NodeEntry
+from dsdb.node.damaged_store import ask_to_rejoin, open_repaired
 from dsdb.node.node_config import NodeConfig, StartError
-from dsdb.node.store_directory import ENGINE, count_processes, full_disk_at_start, make_engine, open_engine
+from dsdb.node.store_directory import ENGINE, count_processes, exchange_engine, full_disk_at_start, make_engine, open_engine
 from dsdb.sql.catalog.catalog_format import FIRST_FORMAT
 from dsdb.storage.engine import Engine
 from dsdb.storage.engine.log_replay import replay_command
 from dsdb.storage.engine.memory import MemoryEngine
-from dsdb.storage.errors import EncryptionError, StorageError, StoreLockedError
+from dsdb.storage.errors import DamagedFileError, EncryptionError, StorageError, StoreLockedError
 from dsdb.store.identity import StoreIdentity, read_identity
 from dsdb.store.store import Store
 
@@ -53,6 +54,8 @@ class OpenStore(NamedTuple):
     is_founder: bool
     since: float
     """When the store was opened, by `Clock.now`.  Earlier processes of this store had ended by then."""
+    replaces: NodeId | None = None
+    """The node whose damaged store this one has just replaced."""
 
 
 async def open_store(
@@ -74,8 +77,13 @@ async def open_store(
     if engine is None and config.store is not None and config.http is not None and config.processes == 1:
         await _replay_long_log(config.store)
     with _as_start_errors(config):
-        if engine is None:
-            engine = MemoryEngine() if config.store is None else open_engine(config.store)
+        try:
+            if engine is None:
+                engine = MemoryEngine() if config.store is None else await open_repaired(config.store)
+        except DamagedFileError as damage:
+            assert config.store is not None
+            replaced, ids = await ask_to_rejoin(config.store, damage, network, clock, config.join_timeout_s)
+            return _replace_store(config.store, replaced, ids, clock)
     since = clock.now()
     try:
         with _as_start_errors(config):
@@ -91,10 +99,7 @@ async def open_store(
         if reply is None:
             identity = StoreIdentity(cluster_id=new_cluster_id(), node_id=NodeId(1), store_id=StoreId(1), created_ms=clock.wall_ms())
         else:
-            # The store takes the cluster's format when the node reads the catalogue, so a node that joins during an upgrade can go back.
-            identity = StoreIdentity(
-                cluster_id=reply.cluster_id, node_id=reply.node_id, store_id=reply.store_id, format=FIRST_FORMAT, created_ms=clock.wall_ms()
-            )
+            identity = _identity_of(reply, clock)
         with _as_start_errors(config):
             engine = _founded(config, engine, identity, is_first=reply is None)
     except BaseException:
@@ -106,6 +111,30 @@ async def open_store(
         return OpenStore(engine, identity, (), None, is_founder=True, since=since)
     log.info("joined cluster %s as node %d", identity.cluster_id, identity.node_id)
     return OpenStore(engine, identity, reply.nodes, reply.system_range, is_founder=False, since=clock.now())
+
+
+def _identity_of(reply: JoinReply, clock: Clock) -> StoreIdentity:
+    # The store takes the cluster's format when the node reads the catalogue, so a node that joins during an upgrade can go back.
+    return StoreIdentity(
+        cluster_id=reply.cluster_id, node_id=reply.node_id, store_id=reply.store_id, format=FIRST_FORMAT, created_ms=clock.wall_ms()
+    )
+
+
+def _replace_store(store: Path, replaced: NodeId, reply: JoinReply, clock: Clock) -> OpenStore:
+    """Put an empty store with new ids in the place of a damaged one.  Raises StorageError, OSError."""
+    identity = _identity_of(reply, clock)
+
+    def fill(new: Engine) -> bool:
+        # The node may have no --join, so the store must know the others from its first moment.
+        Directory(new).merge(reply.nodes)
+        Store.create(new, identity, first=False)
+        return True
+
+    kept = exchange_engine(store, fill)
+    log.warning("node %d replaces node %d.  Delete its damaged files in %s once it is decommissioned", reply.node_id, replaced, kept)
+    engine = open_engine(store)
+    assert engine is not None
+    return OpenStore(engine, identity, reply.nodes, reply.system_range, is_founder=False, since=clock.now(), replaces=replaced)
 
 
 async def _replay_long_log(store: Path) -> None:

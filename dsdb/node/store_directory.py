@@ -107,18 +107,31 @@ def replace_engine(directory: Path, fill: Callable[[Engine, Engine], bool]) -> P
     old = open_engine(directory)
     if old is None:
         raise StoreFormatError("the directory holds no store")
+
+    def copy(new: Engine) -> bool:
+        # The old engine keeps other processes out while it is read.
+        is_wanted = fill(old, new)
+        _close_damaged(old)
+        return is_wanted
+
+    try:
+        return exchange_engine(directory, copy)
+    finally:
+        _close_damaged(old)
+
+
+def exchange_engine(directory: Path, fill: Callable[[Engine], bool]) -> Path | None:
+    """Put a new engine in the place of a closed one, atomically.  Arguments, result and errors are those of `replace_engine`."""
     new, salvaged = directory / _NEW, directory / _SALVAGED
     with ExitStack() as stack:
-        stack.callback(_close_damaged, old)
         stack.enter_context(_locked(directory))
         stack.callback(shutil.rmtree, new, ignore_errors=True)
         for left_over in (new, salvaged):
             shutil.rmtree(left_over, ignore_errors=True)
         new.mkdir(mode=0o700)
         with closing(RocksEngine.open(new, create=True)) as engine:
-            if not fill(old, engine):
+            if not fill(engine):
                 return None
-        _close_damaged(old)
         kept = next(path for number in count(1) if not (path := directory / f"damaged-{number}").exists())
         for source, target in ((new, salvaged), (directory / ENGINE, kept), (salvaged, directory / ENGINE)):
             source.rename(target)

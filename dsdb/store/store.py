@@ -32,7 +32,7 @@ from dsdb.kv.requests import ChangeReplicasRequest, DescribeRequest, Reply, Requ
 from dsdb.raft.messages import InstallSnapshot, ReplicaId
 from dsdb.raft.ready import Ready, Role, RoleChange
 from dsdb.storage.engine.port import Engine, WriteBatch
-from dsdb.storage.errors import CorruptionError, StorageError
+from dsdb.storage.errors import CorruptionError, DamagedFileError, StorageError
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
@@ -319,7 +319,7 @@ class Store(LoopEvents):
         self._repairing.announce(replica)
         if replica.is_leader:
             # Its followers would follow it for as long as this store lives.
-            self._fatal = CorruptionError(replica.damage)
+            self._fatal = error if isinstance(error, DamagedFileError) else CorruptionError(replica.damage)
 
     # ---- Events of the Raft loop ----
 

@@ -12,7 +12,7 @@ from functools import cache
 import numpy as np
 import numpy.typing as npt
 
-_POLYNOMIAL = 0x82F63B78
+POLYNOMIAL = 0x82F63B78
 """The Castagnoli polynomial, reflected."""
 _ROW_BYTES = 256
 _ONES = 0xFFFFFFFF
@@ -24,7 +24,7 @@ _Sums = npt.NDArray[np.uint32]
 def _make_table() -> _Sums:
     table = np.arange(256, dtype=np.uint32)
     for _ in range(8):
-        table = np.where(table & 1, (table >> 1) ^ np.uint32(_POLYNOMIAL), table >> 1).astype(np.uint32)
+        table = np.where(table & 1, (table >> 1) ^ np.uint32(POLYNOMIAL), table >> 1).astype(np.uint32)
     return table
 
 

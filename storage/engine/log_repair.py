@@ -14,7 +14,7 @@ Invariants:
 - The remaining log is a prefix of all writes.
 - Stores of the first release have no note.  Their log is left unchanged.
 
-Source: RocksDB's wiki, "Write Ahead Log File Format"; db/log_format.h.
+Not here: the format of the log (`log_fragments`).
 """
 
 import logging
@@ -26,7 +26,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from dsdb.storage.engine.crc32c import crc32c
-from dsdb.storage.errors import CorruptionError
+from dsdb.storage.engine.log_fragments import BLOCK_BYTES, HEADER, KIND_AT, correct_fragments, masked
+from dsdb.storage.errors import DamagedFileError
 
 log = logging.getLogger("dsdb.storage")
 
@@ -38,13 +39,9 @@ _sync_data = getattr(os, "fdatasync", os.fsync)
 _NOTE = struct.Struct("<QI")
 """Sequence number and checksum."""
 
-_BLOCK_BYTES = 32 << 10
-_HEADER = struct.Struct("<IHB")
-"""Header of a fragment: checksum, length, kind."""
 _BATCH = struct.Struct("<QI")
 """Header of a write batch: the sequence number of its first change, and the number of changes."""
 _FULL, _FIRST, _MIDDLE, _LAST = 1, 2, 3, 4
-_RECYCLED = range(5, 9)
 _NOTICES = (9, 10)
 """Kinds of fragments about the log itself, which are not part of a batch."""
 _IGNORED_FROM = 128
@@ -97,8 +94,8 @@ class _Records(NamedTuple):
     """Offset of their end: the end of the file, or the place where it is broken."""
 
 
-def _read_records(content: bytes, synced: int) -> _Records | None:
-    """Find the intact records of a log file; None for a recycled log, which dsdb never writes.
+def _read_records(content: bytes, synced: int) -> _Records:
+    """Find the intact records of a log file.
 
     Checksums are checked only after the sequence number `synced`.
     """
@@ -110,17 +107,15 @@ def _read_records(content: bytes, synced: int) -> _Records | None:
     unchecked: list[tuple[int, int, int, int | None]] = []
     """Fragments to check: offset, length, and the end and last sequence number of the records before."""
     while at < len(content):
-        left = _BLOCK_BYTES - at % _BLOCK_BYTES
-        if left < _HEADER.size:
+        left = BLOCK_BYTES - at % BLOCK_BYTES
+        if left < HEADER.size:
             at += left
             continue
-        if at + _HEADER.size > len(content):
+        if at + HEADER.size > len(content):
             break
-        _, length, kind = _HEADER.unpack_from(content, at)
-        following = at + _HEADER.size + length
-        if kind in _RECYCLED:
-            return None
-        if following > len(content) or _HEADER.size + length > left:
+        _, length, kind = HEADER.unpack_from(content, at)
+        following = at + HEADER.size + length
+        if following > len(content) or HEADER.size + length > left:
             break
         if kind in _NOTICES or kind >= _IGNORED_FROM:
             at = following
@@ -129,7 +124,7 @@ def _read_records(content: bytes, synced: int) -> _Records | None:
         if kind not in (_FULL, _FIRST, _MIDDLE, _LAST) or (kind in (_FULL, _FIRST)) == is_within:
             break
         if len(head) < _BATCH.size or not is_within:
-            head = (head if is_within else b"") + content[at + _HEADER.size : min(following, at + _HEADER.size + _BATCH.size)]
+            head = (head if is_within else b"") + content[at + HEADER.size : min(following, at + HEADER.size + _BATCH.size)]
         if last is None or last >= synced or len(head) < _BATCH.size or sum(_BATCH.unpack_from(head)) > synced:
             unchecked.append((at, length, end, last))
         at = following
@@ -140,10 +135,9 @@ def _read_records(content: bytes, synced: int) -> _Records | None:
             sequence, count = _BATCH.unpack_from(head)
             first = sequence if first is None else first
             last, end = sequence + max(count, 1) - 1, at
-    sums = crc32c([content[at + 6 : at + _HEADER.size + length] for at, length, _, _ in unchecked])
+    sums = crc32c([content[at + KIND_AT : at + HEADER.size + length] for at, length, _, _ in unchecked])
     for (at, _, end_before, last_before), found in zip(unchecked, sums):
-        masked = (((found >> 15) | (found << 17)) + 0xA282EAD8) & 0xFFFFFFFF
-        if masked != _HEADER.unpack_from(content, at)[0]:
+        if masked(found) != HEADER.unpack_from(content, at)[0]:
             return _Records(first if last_before is not None else None, last_before, end_before)
     return _Records(first, last, end)
 
@@ -151,7 +145,7 @@ def _read_records(content: bytes, synced: int) -> _Records | None:
 def repair_log(directory: Path) -> int:
     """Cut the log of a closed store where it is broken.  Returns the sequence number up to which it was synced, 0 if unknown.
 
-    Raises CorruptionError if the log is broken before the last sync.
+    Raises DamagedFileError if the log is broken before the last sync.
     """
     synced = read_note(directory)
     if synced is not None:
@@ -164,10 +158,7 @@ def _repair(directory: Path, synced: int) -> None:
     found: list[tuple[Path, int, _Records]] = []
     for path in paths:
         content = path.read_bytes()
-        records = _read_records(content, synced)
-        if records is None:
-            return
-        found.append((path, len(content), records))
+        found.append((path, len(content), _read_records(content, synced)))
     reached: int | None = None
     for number, (path, size, records) in enumerate(found):
         later = next((one.first for _, _, one in found[number + 1 :] if one.first is not None), None)
@@ -181,10 +172,19 @@ def _repair(directory: Path, synced: int) -> None:
             # The broken end was abandoned by an earlier start or on a full disk.  The next file continues without a gap.
             _cut(path, records.end, [])
             continue
-        if (reached is not None and reached < synced) or (later is not None and later <= synced):
-            raise CorruptionError(f"the log {path} is broken at byte {records.end}, which was synced: acknowledged writes are lost")
+        is_synced = 0 < _first_sequence(path) <= synced if reached is None else reached < synced
+        if is_synced or (later is not None and later <= synced):
+            raise DamagedFileError(f"the log {path} is broken at byte {records.end}, which was synced: acknowledged writes are lost")
         _cut(path, records.end, [one for one, _, _ in found[number + 1 :]])
         return
+
+
+def _first_sequence(path: Path) -> int:
+    """Return the sequence number that the broken first record of a log file names; 0 if it has none."""
+    with path.open("rb") as file:
+        block = bytearray(file.read(BLOCK_BYTES))
+    correct_fragments(block)
+    return int(_BATCH.unpack_from(block, HEADER.size)[0]) if len(block) >= HEADER.size + _BATCH.size else 0
 
 
 def _cut(path: Path, end: int, dropped: list[Path]) -> None:

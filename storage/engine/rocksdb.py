@@ -37,7 +37,7 @@ from dsdb.storage.engine.batch import Change, RecordedBatch
 from dsdb.storage.engine.free_space import FreeSpaceCheck
 from dsdb.storage.engine.log_repair import SyncNote, repair_log
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, Family, KeysAndValues, TableFile, WriteBatch, WriteObserver
-from dsdb.storage.engine.rocksdb_files import STATISTICS, directory_bytes, table_files
+from dsdb.storage.engine.rocksdb_files import STATISTICS, check_manifest, directory_bytes, remove_saved_options, table_files
 from dsdb.storage.engine.rocksdb_options import DELTA_PREFIX_BYTES, FULL_COMPACTION, OPEN_FILES_MAX, database_options, family_options
 from dsdb.storage.engine.rocksdb_reads import (
     SAME_PREFIX,
@@ -50,7 +50,7 @@ from dsdb.storage.engine.rocksdb_reads import (
     seek_back,
 )
 from dsdb.storage.errors import (
-    CorruptionError,
+    DamagedFileError,
     DiskError,
     DiskFullError,
     OpenFilesError,
@@ -79,7 +79,7 @@ def classify(error: Exception) -> StorageError:
     if type(error) is not Exception:
         raise error
     if text.startswith("Corruption"):
-        return CorruptionError(text)
+        return DamagedFileError(text)
     if "Write stall" in text:
         return WriteStallError(text)
     if "No space left on device" in text or text.startswith("IO error: No space"):
@@ -104,7 +104,7 @@ def _inode(directory: Path) -> tuple[int, int]:
 
 
 @contextlib.contextmanager
-def _lock_directory(directory: Path) -> Iterator[None]:
+def lock_directory(directory: Path) -> Iterator[None]:
     """Lock a store's directory against other processes.  Raises StoreLockedError if the store is open.
 
     This takes RocksDB's own file lock.  A process loses such a lock when it closes any handle of the file, so a store that is open in this
@@ -356,7 +356,7 @@ class RocksEngine:
         """Open the store in a directory, or create one there.
 
         Raises StoreFormatError if the directory has a store already (`create`), has none, or holds something else.  Raises StoreLockedError
-        and CorruptionError.
+        and DamagedFileError.
         """
         is_there = (directory / "CURRENT").exists()
         if create and is_there:
@@ -369,12 +369,14 @@ class RocksEngine:
         synced = 0
         try:
             if not create:
-                found = set(Rdict.list_cf(str(directory)))
-                expected = {"default", *(family.value for family in _FAMILIES)}
-                if found != expected:
-                    raise StoreFormatError(f"{directory} holds the families {sorted(found)}, expected {sorted(expected)}")
-                with _lock_directory(directory):
+                with lock_directory(directory):
+                    check_manifest(directory)
+                    found = set(Rdict.list_cf(str(directory)))
+                    expected = {"default", *(family.value for family in _FAMILIES)}
+                    if found != expected:
+                        raise StoreFormatError(f"{directory} holds the families {sorted(found)}, expected {sorted(expected)}")
                     synced = repair_log(directory)
+                    remove_saved_options(directory)
             database = Rdict(
                 str(directory),
                 database_options(create=create, write_buffer_bytes=write_buffer_bytes, open_files_max=open_files_max),
@@ -382,7 +384,7 @@ class RocksEngine:
             )
             if database.latest_sequence_number() < synced:
                 database.close()
-                raise CorruptionError(f"the log in {directory} ends before the end of what was synced: acknowledged writes are lost")
+                raise DamagedFileError(f"the log in {directory} ends before the end of what was synced: acknowledged writes are lost")
             engine = cls(database, directory)
             _open_engines[_inode(directory)] = engine
             return engine
@@ -508,7 +510,7 @@ class RocksEngine:
             database.flush_wal(True)
         except Exception as error:  # rocksdict raises bare Exception
             # After a failed sync the content of the disk is unknown, whatever the reason was.
-            raise DiskError(str(error)) from None
+            raise (DamagedFileError if str(error).startswith("Corruption") else DiskError)(str(error)) from None
         self._synced.write(sequence)
 
     def flush(self) -> None:

@@ -1,4 +1,4 @@
-"""Measures RocksDB's files and buffers."""
+"""Measures RocksDB's files and buffers, and checks those files whose damage RocksDB would miss or misname."""
 
 import os
 import re
@@ -7,7 +7,9 @@ from pathlib import Path
 
 from rocksdict import Rdict
 
+from dsdb.storage.engine.log_fragments import correct_fragments
 from dsdb.storage.engine.port import TableFile
+from dsdb.storage.errors import DamagedFileError
 
 STATISTICS = {
     "sst_bytes": "rocksdb.total-sst-files-size",
@@ -42,3 +44,20 @@ def directory_bytes(directory: Path) -> int:
             with suppress(FileNotFoundError):
                 total += entry.stat().st_size
     return total
+
+
+def check_manifest(directory: Path) -> None:
+    """Check the list of files of a closed engine.  Raises DamagedFileError, OSError."""
+    manifests = {f"{path.name}\n".encode(): path for path in directory.glob("MANIFEST-*")}
+    manifest = manifests.get((directory / "CURRENT").read_bytes())
+    if manifest is None:
+        raise DamagedFileError(f"{directory / 'CURRENT'} names no MANIFEST that exists")
+    # RocksDB takes a record with a wrong length for an unfinished one.  It would skip the rest, and delete the files that this names.
+    if correct_fragments(bytearray(manifest.read_bytes())):
+        raise DamagedFileError(f"{manifest} has a flipped bit")
+
+
+def remove_saved_options(directory: Path) -> None:
+    """Remove the options that each open saves.  They have no checksum, and rocksdict reads them although dsdb sets every option."""
+    for path in [*directory.glob("OPTIONS-*"), directory / "rocksdict-config.json"]:
+        path.unlink(missing_ok=True)

@@ -45,6 +45,8 @@ ACCEPT_PAUSE_S = 0.1
 """Pause after failing to accept a connection."""
 EXIT_REFUSED, EXIT_CRASHED = 1, 70
 """Exit codes: a node must not run, which a restart would not change; a process was killed."""
+EXIT_DAMAGED = 75
+"""A node has met a damaged file of its store, which its next start repairs (EX_TEMPFAIL)."""
 
 
 class Supervisor:
@@ -113,7 +115,7 @@ class Supervisor:
             self._crash = _end_of(failed)
             crashes = [at for at in (*crashes, trio.current_time()) if trio.current_time() - at < CRASHES_S]
             has_served = all(member.serves is not None for member in self._members)
-            if code == EXIT_REFUSED or not has_served or self._stops_asked:
+            if code == EXIT_REFUSED or not (has_served or code == EXIT_DAMAGED) or self._stops_asked:
                 outcome = "the machine stops"
             elif self._config.store is None:
                 outcome = "the machine stops, because its data was in memory"

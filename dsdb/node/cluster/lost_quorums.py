@@ -81,6 +81,20 @@ def find_missing(states: Sequence[RecoveryState], lost: Sequence[LostRange]) -> 
         desc, holders = _newest(found), {one.replica.node_id for one in found}
         if range_id in listed or any(one.is_led for one in found) or desc.has_quorum(holders.__contains__):
             known.append(desc.span)
+    return _uncovered(known)
+
+
+def has_sound_quorums(states: Sequence[RecoveryState]) -> bool:
+    """Say whether all keys lie in ranges of which the answering nodes have a quorum, and a replica without damage."""
+    known = []
+    for found in _by_range(states).values():
+        desc, holders = _newest(found), {one.replica.node_id for one in found}
+        if desc.has_quorum(holders.__contains__) and not all(one.damage for one in found):
+            known.append(desc.span)
+    return not _uncovered(known)
+
+
+def _uncovered(known: Sequence[Span]) -> list[Span]:
     missing, end = [], KEY_MIN
     for span in [*sorted(known), Span(KEY_MAX, KEY_MAX)]:
         if span.start > end:

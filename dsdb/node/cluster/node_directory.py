@@ -7,7 +7,7 @@ Invariants:
 - The directory only serves to reach nodes.  Raft and store liveness decide which nodes are live and which replicas they have.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 
 import msgspec
@@ -60,6 +60,8 @@ class Directory:
         stored = engine.get(Family.META, _GIVEN_UP_KEY)
         self.given_up: frozenset[NodeId] = frozenset(_DECODE_IDS(stored) if stored else ())
         """Nodes that `dsdb debug recover` gave up.  They must never come back, because ranges have continued without them."""
+        self.on_change: Callable[[], None] = lambda: None
+        """Called after entries were added or replaced."""
 
     def entries(self) -> tuple[NodeEntry, ...]:
         """Return all nodes, by id."""
@@ -132,4 +134,6 @@ class Directory:
             with suppress(DiskFullError, WriteStallError):
                 self._engine.write(batch)
                 self._is_unwritten = False
+        if news:
+            self.on_change()
         return news

@@ -20,7 +20,7 @@ from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.directory_entry import decode_entry
 from dsdb.storage.engine.port import Engine, Family, Reader, WriteBatch
 from dsdb.storage.engine.readable_rows import Gap, readable_rows
-from dsdb.storage.errors import CorruptionError, StoreFormatError, WriteStallError
+from dsdb.storage.errors import CorruptionError, DamagedFileError, StoreFormatError, WriteStallError
 from dsdb.storage.keys import KEY_MAX, KEY_MIN, Span, key_after
 from dsdb.storage.versions import SUFFIX_BYTES
 from dsdb.store.identity import read_identity
@@ -82,10 +82,7 @@ def _copy(damaged: Reader, new: Engine, family: Family) -> Iterator[Gap]:
                 batch.put(family, key, value)
             _write(new, batch)
         elif family in (Family.META, Family.RAFT):
-            raise CorruptionError(
-                "the state of its replicas or their Raft logs are damaged. "
-                "Replace the node by one with an empty store and --join; without other nodes, RESTORE a backup into a new cluster"
-            )
+            raise DamagedFileError("the state of its replicas or their Raft logs are damaged")
         else:
             yield found
 
