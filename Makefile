@@ -21,6 +21,10 @@ $(VENV)/.installed-clients: $(STAMP) tests/clients/install.py
 	$(BIN)/python -m tests.clients.install
 	touch $@
 
+$(VENV)/.installed-long: $(VENV)/.installed-clients
+	$(BIN)/python -m tests.clients.install --long
+	touch $@
+
 demo: $(STAMP)
 	$(BIN)/dsdb demo
 
@@ -40,7 +44,7 @@ test: $(STAMP) $(VENV)/.installed-clients
 	$(BIN)/python -m pytest --numprocesses $(or $(WORKERS),3) $(call TIME_LIMIT,300) -m "not long"
 
 # make test-long [WORKERS=3]: the tests that make test leaves out
-test-long: $(STAMP) $(VENV)/.installed-clients
+test-long: $(STAMP) $(VENV)/.installed-long
 	$(BIN)/python -m pytest --numprocesses $(or $(WORKERS),3) $(call TIME_LIMIT,1800) -m long
 
 lint: $(STAMP)

@@ -1,8 +1,9 @@
-"""Installs the clients of PostgreSQL that are no Python packages, as far as this machine lets it.
+"""Installs the programs that tests use and that are no Python packages, as far as this machine lets it.
 
-python -m tests.clients.install
+python -m tests.clients.install [--long]        --long: also those that only the long tests use
 
-Debian's packages need root, and npm's go to the virtual environment.  Tests skip clients that are missing.
+Debian's packages need root, and npm's go to the virtual environment.  Tests skip what is missing.  They start their own servers, so the
+services of newly installed packages are stopped and disabled.
 """
 
 import os
@@ -21,16 +22,29 @@ _DEBIAN = {
     "default-jdk-headless": lambda: shutil.which("javac"),
     "libpostgresql-jdbc-java": JDBC.exists,
     "npm": lambda: shutil.which("npm"),
+    "pgbouncer": Path("/usr/sbin/pgbouncer").exists,
+    "haproxy": Path("/usr/sbin/haproxy").exists,
 }
 """Packages, and how to tell that each is there."""
+_DEBIAN_LONG = {
+    "chromium": lambda: shutil.which("chromium"),
+    "libnss3-tools": lambda: shutil.which("certutil"),
+    "iproute2": lambda: shutil.which("ip"),
+    "e2fsprogs": lambda: shutil.which("mkfs.ext4"),
+}
+_SERVICES = ("postgresql", "pgbouncer", "haproxy")
 
 
 def main() -> None:
     """Install what is missing."""
-    missing = [name for name, is_there in _DEBIAN.items() if not is_there()]
+    wanted = _DEBIAN | (_DEBIAN_LONG if "--long" in sys.argv[1:] else {})
+    missing = [name for name, is_there in wanted.items() if not is_there()]
     if missing and os.geteuid() == 0 and shutil.which("apt-get"):
         _run("apt-get", "update", "-qq")
         _run("apt-get", "install", "-qq", "--yes", "--no-install-recommends", *missing)
+        for service in [name for name in _SERVICES if name in missing]:
+            _run("invoke-rc.d", "--quiet", service, "stop")
+            _run("update-rc.d", service, "disable")
     if shutil.which("npm") and not (NODE_MODULES / "pg-cursor").exists():
         _run("npm", "install", "--silent", "--no-audit", "--no-fund", "--prefix", str(NODE_MODULES.parent), "pg", "pg-cursor")
 
@@ -39,10 +53,10 @@ def _run(*command: str) -> None:
     environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
     try:
         done = subprocess.run(command, env=environment, stdout=subprocess.DEVNULL, timeout=INSTALL_S, check=False).returncode == 0
-    except subprocess.TimeoutExpired:
+    except (subprocess.TimeoutExpired, FileNotFoundError):
         done = False
     if not done:
-        sys.stderr.write(f"not installed: {' '.join(command)}; its tests are skipped\n")
+        sys.stderr.write(f"failed: {' '.join(command)}; tests skip the programs that are missing\n")
 
 
 if __name__ == "__main__":

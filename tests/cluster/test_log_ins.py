@@ -263,6 +263,7 @@ def test_the_console_takes_passwords_and_tokens(node: Secure) -> None:
     assert "Max-Age=0" in ask("log-in", {"user": "", "password": ""})[2]
 
 
+@pytest.mark.long
 @needs_browser
 @pytest.mark.skipif(shutil.which("certutil") is None, reason="there is no certutil: install it with `apt-get install libnss3-tools`")
 def test_a_browser_logs_in(node: Secure, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
