@@ -1,8 +1,8 @@
 """`make upgrade`: three nodes of a released version are replaced by nodes of this one, under load.
 
-    python -m tests.released.rolling_upgrade [--release COMMIT] [--python PATH]
+    python -m tests.released.rolling_upgrade [--release COMMIT] [--python PATH] [--load SECONDS]
 
-    released ×3 ─▶ one is new ─▶ leases on it ─▶ leases on a released one ─▶ released again ─▶ one after the other is new ─▶ CREATE INDEX
+    released ×3 ─▶ one is new ─▶ leases on it ─▶ leases on a released one ─▶ released again ─▶ one after the other is new ─▶ version raised
 
 Before each step it waits for `dsdb node upgrade-check`.  Clients with the drivers of both versions (`upgrade_clients`) must lose no
 acknowledged row, find the right sums, and succeed at every operation after a few retries.  The slowest operations are shown.
@@ -25,11 +25,10 @@ import msgspec
 
 import dsdb
 from dsdb.cli.processes import LAUNCHER, NodeProcess
+from dsdb.storage import formats
 from tests.released.test_released import RELEASES
 
 ROOT = Path(__file__).parents[2]
-LOAD_S = 5.0
-"""Load after each step."""
 PATIENCE_S = 120.0
 SLOW_S = 1.0
 TABLES = (
@@ -51,13 +50,22 @@ SHARED_SCHEMA = (
     "ALTER TABLE {0}.orders ALTER n TYPE BIGINT",
 )
 """Objects that one version creates and the other one uses.  The first release has none of these kinds."""
+MIGRATION = (
+    "SELECT pg_advisory_xact_lock(7)",
+    "LOCK TABLE {0}.orders",
+    "ALTER TABLE {0}.orders ADD note TEXT",
+    "UPDATE {0}.orders SET note = word",
+    "CREATE INDEX ON {0}.orders (note)",
+    "NOTIFY migrated",
+)
+"""A transaction with features that came with the third release.  It must not wait for the end of an upgrade from there."""
 
 
 class Upgrade:
     """The cluster, and the steps taken."""
 
-    def __init__(self, directory: Path, released: tuple[str, ...]) -> None:
-        self.released = released
+    def __init__(self, directory: Path, released: tuple[str, ...], load_s: float) -> None:
+        self.directory, self.released, self.load_s = directory, released, load_s
         self.nodes: list[NodeProcess] = []
         self.steps: list[tuple[float, str]] = []
         for number in (1, 2, 3):
@@ -92,13 +100,13 @@ class Upgrade:
         node.terminate()
         node.launcher = launcher
         node.start()
-        time.sleep(LOAD_S)
+        time.sleep(self.load_s)
 
     def move_leases(self, node: NodeProcess) -> None:
         """Let a node lead all ranges."""
         self.note(f"node {node.node_id} leads all ranges")
         self.run(f"ALTER CLUSTER CONFIGURE PLACEMENT (lease_preference = 'zone=z{node.node_id}')")
-        time.sleep(2 * LOAD_S)
+        time.sleep(2 * self.load_s)
 
     def share_schema(self, schema: str, creator: NodeProcess, user: NodeProcess) -> None:
         """Create objects through one node, and use them through another.  Raises AssertionError."""
@@ -112,13 +120,26 @@ class Upgrade:
             rows = [row for found in threads.map(lambda node: self.run(take, node), [creator, user] * 10) for row in found]
         assert [len(set(values)) for values in zip(*rows)] == [1000, 1000], "a value was returned twice"
 
-    def take_steps(self, *, has_schemas: bool) -> None:
-        """Replace all nodes.  has_schemas: whether the released version knows the objects of SHARED_SCHEMA."""
+    def migrate(self, schema: str, changer: NodeProcess, user: NodeProcess) -> None:
+        """Change a table and back it up through one node, and read both through another.  Raises AssertionError."""
+        self.note(f"node {changer.node_id} changes and backs up schema {schema}, and node {user.node_id} reads both")
+        with dsdb.connect(f"dsdb://{changer.address}") as connection:
+            connection.run(lambda _: [connection.execute(text.format(schema)) for text in MIGRATION])
+        assert self.run(f"SELECT note FROM {schema}.orders", user) == [("a",)]
+        self.run(f"BACKUP TABLE {schema}.orders INTO '{self.directory / schema}'", changer)
+        assert {row[-1] for row in self.run(f"CHECK BACKUP '{self.directory / schema}'", user)} == {None}
+
+    def take_steps(self, release: str) -> None:
+        """Replace all nodes of a release."""
         first, second, third = self.nodes
+        has_schemas = release != RELEASES[0]
         self.restart(first, LAUNCHER)
         if has_schemas:
             self.share_schema("by_new", first, second)
             self.share_schema("by_released", second, first)
+        if release not in RELEASES[:2]:
+            self.migrate("by_new", first, second)
+            self.migrate("by_released", second, first)
         self.move_leases(first)
         self.move_leases(second)
         self.restart(first, self.released)
@@ -127,6 +148,7 @@ class Upgrade:
         self.wait_ready()
         self.note("all nodes are new")
         self.run("CREATE INDEX ON entries (at)")
+        self.run(f"SET CLUSTER SETTING version = {formats.CLUSTER}")
         for schema in ("by_new", "by_released") if has_schemas else ():
             self.run(f"ALTER TYPE {schema}.state RENAME VALUE 'open' TO 'due'")
             self.run(f"INSERT INTO {schema}.orders (word) VALUES ('b')")
@@ -182,7 +204,8 @@ def judge(upgrade: Upgrade, reports: dict[str, Report]) -> bool:
 @click.command()
 @click.option("--release", default=RELEASES[-1], show_default=True, help="The commit to start from.")
 @click.option("--python", default=None, help="An interpreter with that version; by default this one runs its source.")
-def main(release: str, python: str | None) -> None:
+@click.option("--load", default=5.0, show_default=True, help="Seconds of load after each step.")
+def main(release: str, python: str | None, load: float) -> None:
     """Upgrade a cluster under load, and check what its clients see."""
     directory = Path(tempfile.mkdtemp(prefix="dsdb-upgrade-"))
     interpreter: tuple[str, ...] = (python or "",)
@@ -191,13 +214,13 @@ def main(release: str, python: str | None) -> None:
         packed = subprocess.run(["git", "-C", str(ROOT), "archive", release, "dsdb", "sql", "storage"], stdout=subprocess.PIPE, check=True)
         subprocess.run(["tar", "-x", "-C", str(directory / "source")], input=packed.stdout, check=True)
         interpreter = ("env", "-C", str(directory), f"PYTHONPATH={directory / 'source'}", sys.executable)
-    upgrade = Upgrade(directory, (*interpreter, "-m", "dsdb.cli"))
+    upgrade = Upgrade(directory, (*interpreter, "-m", "dsdb.cli"), load)
     try:
         for text in TABLES:
             upgrade.run(text)
         upgrade.note("all nodes are released ones")
         with clients(upgrade.url, {"released": interpreter, "new": (sys.executable,)}) as reports:
-            upgrade.take_steps(has_schemas=release != RELEASES[0])
+            upgrade.take_steps(release)
         is_well = judge(upgrade, reports)
     finally:
         for node in upgrade.nodes:
