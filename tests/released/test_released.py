@@ -55,6 +55,7 @@ def name_of(path: Path) -> str:
     return path.relative_to(HERE).as_posix()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("program", PROGRAMS, ids=name_of)
 def test_program_runs(program: Path, url: str, tmp_path: Path) -> None:
     text = program.read_text()
