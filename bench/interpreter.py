@@ -7,6 +7,7 @@ It needs only the standard library, and runs on older versions of Python too: `m
 from __future__ import annotations
 
 import math
+import os
 import statistics
 import subprocess
 import sys
@@ -69,7 +70,7 @@ def _measure(python: Path) -> float:
 def find() -> list[tuple[float, Path]]:
     """Return the suitable interpreters of this machine with their times, the fastest first."""
     found = {Path(sys.executable).resolve()}
-    for place in PLACES:
+    for place in (*PLACES, *os.get_exec_path()):
         root, _, pattern = str(Path(place).expanduser()).partition("*")
         for folder in Path(root).glob("*" + pattern) if pattern else [Path(root)]:
             found |= {python.resolve() for minor in range(OLDEST[1], NEWEST[1] + 1) for python in folder.glob(f"python3.{minor}")}
@@ -89,7 +90,7 @@ def compare(pythons: list[Path]) -> list[tuple[float, Path]]:
 def choose(found: list[tuple[float, Path]]) -> Path:
     """Return the oldest version among those that are nearly the fastest: differences of a few per cent are chance."""
     near = [python for taken, python in found if taken <= NEARLY * found[0][0]]
-    return min(near, key=lambda python: int(python.name.rpartition(".")[2]))
+    return min(near, key=lambda python: python.name)
 
 
 def main() -> None:
@@ -99,7 +100,10 @@ def main() -> None:
         return
     found = find()
     if not found:
-        sys.exit(f"dsdb needs Python {OLDEST[0]}.{OLDEST[1]} to {NEWEST[0]}.{NEWEST[1]} with venv and ensurepip (Debian: python3-venv)")
+        sys.exit(
+            f"dsdb needs Python {OLDEST[0]}.{OLDEST[1]} to {NEWEST[0]}.{NEWEST[1]} with venv and ensurepip (Debian: python3-venv)"
+            f", and found none.  This is Python {sys.version.split()[0]}.  Install one, and put it on PATH or say make PYTHON=/path/to/python."
+        )
     if "--best" in sys.argv:
         print(choose(found))
         return

@@ -1,5 +1,6 @@
 """`make setup` takes the fastest Python; an older version wins if they are nearly as fast."""
 
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -28,3 +29,18 @@ def test_unsuitable_programs_are_left_out(tmp_path: Path, monkeypatch: pytest.Mo
     monkeypatch.setattr(interpreter, "PLACES", (str(tmp_path),))
     monkeypatch.setattr(interpreter, "TURNS", 1)
     assert broken not in [python for _, python in interpreter.find()]
+
+
+def test_a_supported_python_is_found_on_the_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, code in (("python3.12", 0), ("python3", 1)):
+        (tmp_path / name).write_text(f"#!/bin/sh\necho 1\nexit {code}\n")
+        (tmp_path / name).chmod(0o755)
+    monkeypatch.setattr(interpreter.sys, "executable", str(tmp_path / "python3"))
+    monkeypatch.setattr(interpreter, "PLACES", ())
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert interpreter.choose(interpreter.find()) == tmp_path / "python3.12"
+
+
+def test_pip_refuses_the_versions_that_make_leaves_out() -> None:
+    project = tomllib.loads((Path(__file__).parents[2] / "pyproject.toml").read_text())["project"]
+    assert project["requires-python"] == f">=3.{interpreter.OLDEST[1]},<3.{interpreter.NEWEST[1] + 1}"
