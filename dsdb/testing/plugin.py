@@ -2,8 +2,11 @@
 
 Invariants:
 - pytest loads this module wherever dsdb is installed.  Nothing more is imported or started until a test asks for a fixture.
+- It also loads in pytest 6, which lacks names such as `pytest.Config`.  So only annotations use them, and these are never evaluated.
 - Each pytest process has its own server, so the workers of pytest-xdist share nothing.
 """
+
+from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterator, Sequence
@@ -74,7 +77,7 @@ def _started(start: Callable[..., T], config: pytest.Config) -> T:
 
 
 @pytest.fixture(scope="session")
-def dsdb_server(pytestconfig: pytest.Config) -> Iterator["Server"]:
+def dsdb_server(pytestconfig: pytest.Config) -> Iterator[Server]:
     """A dsdb node in memory, shared by the tests of this process."""
     from dsdb.testing.server import Server
 
@@ -83,13 +86,13 @@ def dsdb_server(pytestconfig: pytest.Config) -> Iterator["Server"]:
 
 
 @pytest.fixture(scope="session")
-def dsdb_template(dsdb_server: "Server") -> "Database":
+def dsdb_template(dsdb_server: Server) -> Database:
     """The database that `dsdb_database` copies, by default an empty one.  Override it to give every test your schema."""
     return dsdb_server.empty_template
 
 
 @pytest.fixture
-def dsdb_database(dsdb_server: "Server", dsdb_template: object) -> Iterator["Database"]:
+def dsdb_database(dsdb_server: Server, dsdb_template: object) -> Iterator[Database]:
     """A new database for this test, empty or a copy of `dsdb_template`.  Its `url` begins with postgresql://."""
     from dsdb.testing.database import Database
 
@@ -101,7 +104,7 @@ def dsdb_database(dsdb_server: "Server", dsdb_template: object) -> Iterator["Dat
 
 
 @pytest.fixture
-def dsdb_cluster(pytestconfig: pytest.Config, tmp_path_factory: pytest.TempPathFactory) -> Iterator["Cluster"]:
+def dsdb_cluster(pytestconfig: pytest.Config, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """A new cluster of three dsdb nodes for this test, which may kill, restart, freeze and isolate them."""
     from dsdb.testing.cluster import Cluster
 

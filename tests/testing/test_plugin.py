@@ -2,11 +2,13 @@
 
 import os
 import re
+import runpy
 import signal
 import socket
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -83,6 +85,12 @@ def check_passed(done: "subprocess.CompletedProcess[str]", count: int) -> None:
 
 def test_the_plugin_changes_nothing_until_it_is_used(tmp_path: Path) -> None:
     check_passed(run_pytest(tmp_path, {"test_unused.py": UNUSED}), 2)
+
+
+def test_the_plugin_needs_only_names_that_pytest_6_has(monkeypatch: pytest.MonkeyPatch) -> None:
+    old = SimpleNamespace(**{name: getattr(pytest, name) for name in ("fixture", "hookimpl", "fail", "UsageError")})
+    monkeypatch.setitem(sys.modules, "pytest", old)
+    assert "dsdb_database" in runpy.run_path(str(ROOT / "dsdb/testing/plugin.py"))
 
 
 @pytest.mark.long
