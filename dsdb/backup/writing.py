@@ -11,7 +11,6 @@ Invariants:
 - While it runs, its timestamp protects old versions of rows like that of an open transaction.  If they are gone, it fails.
 """
 
-import os
 from collections.abc import Iterable, Sequence
 from contextlib import AbstractAsyncContextManager, aclosing, nullcontext, suppress
 from typing import NamedTuple
@@ -39,6 +38,7 @@ from dsdb.backup.manifest import (
 )
 from dsdb.backup.table_files import TableFileWriter
 from dsdb.backup.threads import in_thread
+from dsdb.env.control_groups import usable_cores
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
@@ -69,7 +69,7 @@ from dsdb.storage.timestamp import Timestamp, from_milliseconds
 
 PIECE_BYTES = 64 << 20
 """Ranges with about so many bytes together become one file."""
-FILES_AT_A_TIME = max(1, min(4, (os.cpu_count() or 1) // 2))
+FILES_AT_A_TIME = max(1, min(4, usable_cores() // 2))
 """So that a backup leaves half of the processors to others."""
 GATHER_BYTES = 8 << 20
 """Arrow data that goes to a file at a time."""

@@ -1,24 +1,18 @@
-"""The memory available to this process: the machine's, or less if a control group (a container) limits it.  Also its use."""
+"""The memory available to this process: the machine's, or less if a control group limits it.  Also its use."""
 
 import os
 import sys
-from collections.abc import Sequence
 from pathlib import Path
 
-GROUP_FILES = (Path("/sys/fs/cgroup/memory.max"), Path("/sys/fs/cgroup/memory/memory.limit_in_bytes"))
-"""The limit's file in control groups of version 2 and version 1."""
+from dsdb.env.control_groups import ROOT, memory_limit_bytes
+
 PAGES_FILE = Path("/proc/self/statm")
 
 
-def memory_bytes(group_files: Sequence[Path] = GROUP_FILES) -> int:
-    """Return the bytes of memory that this process may use."""
+def memory_bytes(root: Path = ROOT) -> int:
+    """Return the bytes of memory that this process may use.  root: the directory with `proc` and `sys`."""
     found = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-    for path in group_files:
-        try:
-            found = min(found, int(path.read_text()))
-        except (OSError, ValueError):
-            continue  # no such file, or the word "max"
-    return found
+    return min(found, memory_limit_bytes(root) or found)
 
 
 def resident_bytes() -> int | None:

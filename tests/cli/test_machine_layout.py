@@ -97,14 +97,6 @@ def test_a_bad_number_is_refused(text: str) -> None:
         layout.checked_count(text)
 
 
-def test_a_container_limits_the_cores(tmp_path: Path) -> None:
-    limit = tmp_path / "cpu.max"
-    unlimited = layout.usable_cores(limit)
-    for text, cores in (("max 100000", unlimited), ("150000 100000", 1), ("10000 100000", 1)):
-        limit.write_text(text)
-        assert layout.usable_cores(limit) == cores
-
-
 def test_a_member_gets_its_settings_unchanged() -> None:
     node = NodeConfig(store=Path("a\n\udcff"), certs_dir=Path("certs"), dead_after_s=float("inf"), python=PythonConfig())
     settings = ProcessSettings(node=members(node, 2)[0], stall_limit_s=0.0, log_level="info", log_format="json", log_stderr=True)

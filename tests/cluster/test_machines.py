@@ -21,8 +21,8 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 import dsdb
-from dsdb.cli.machine.layout import usable_cores
 from dsdb.cli.processes import LAUNCHER, NodeProcess
+from dsdb.env.control_groups import usable_cores
 from dsdb.tls.authority import Authority, Validity
 from tests.cluster.cut_cluster import wait_until
 

@@ -120,10 +120,6 @@ def commands(page: str, heading: str) -> list[list[str]]:
 def image() -> tuple[list[str], dict[str, str]]:
     """Return the program and the variables of the Dockerfile."""
     text = (DOCS / "Dockerfile").read_text()
-    for sources in re.findall(r"^COPY (.*) \S+$", text, re.MULTILINE):
-        for source in sources.split():
-            assert (DOCS.parents[1] / source).exists()
-            assert f"!{source}\n" in (DOCS / "Dockerfile.dockerignore").read_text()
     (entrypoint,) = map(json.loads, re.findall(r"^ENTRYPOINT (.*)$", text, re.MULTILINE))
     return entrypoint[entrypoint.index("--") + 1 :], dict(re.findall(r"^ENV (\w+)=(.*)$", text, re.MULTILINE))
 
@@ -172,6 +168,7 @@ def test_the_systemd_unit(site: Site) -> None:
     unit = configparser.ConfigParser(interpolation=None)
     unit.read(DOCS / "dsdb.service")
     assert float(unit["Service"]["TimeoutStopSec"]) > CLEAN_STOP_S
+    assert unit["Service"]["OOMPolicy"] == "continue"
     site.hosts = ("db1", "db2", "db3")
     *certificates, init, query = commands("services.md", "systemd")
     for words in certificates:

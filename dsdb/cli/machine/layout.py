@@ -20,6 +20,7 @@ import msgspec
 from dsdb.coordinator.placement import Locality
 from dsdb.coordinator.view import MACHINE, PROCESS
 from dsdb.env import Address, memory_bytes
+from dsdb.env.control_groups import usable_cores
 from dsdb.node.node_config import NodeConfig, StartError
 from dsdb.node.store_directory import PROCESSES, count_processes, has_engine, store_of, sync_directory
 
@@ -30,8 +31,6 @@ QUERY_BYTES_MIN = 64 << 20
 AUTO_BYTES = 1 << 30
 """`auto` starts at most one process for so much of the machine's memory."""
 PORT_MAX = 65_535
-CPU_LIMIT_FILE = Path("/sys/fs/cgroup/cpu.max")
-"""A container's share of the processors: its time and the period, or "max"."""
 _NAME_FILE = "machine"
 
 
@@ -40,16 +39,6 @@ def checked_count(text: str) -> str:
     if text != "auto" and not (text.isdecimal() and 1 <= int(text) <= PROCESSES_MAX):
         raise ValueError(f"expected auto or a number from 1 to {PROCESSES_MAX}, not {text!r}")
     return text
-
-
-def usable_cores(limit_file: Path = CPU_LIMIT_FILE) -> int:
-    """Return the number of cores that this process may keep busy."""
-    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-    try:
-        quota, period = map(int, limit_file.read_text().split())
-    except (OSError, ValueError):
-        return cores
-    return max(min(cores, quota // period), 1)
 
 
 def process_count(config: NodeConfig, wanted: str | None) -> int:
