@@ -101,8 +101,8 @@ def main() -> None:
     found = find()
     if not found:
         sys.exit(
-            f"dsdb needs Python {OLDEST[0]}.{OLDEST[1]} to {NEWEST[0]}.{NEWEST[1]} with venv and ensurepip (Debian: python3-venv)"
-            f", and found none.  This is Python {sys.version.split()[0]}.  Install one, and put it on PATH or say make PYTHON=/path/to/python."
+            f"dsdb needs Python {OLDEST[0]}.{OLDEST[1]} to {NEWEST[0]}.{NEWEST[1]} with venv and ensurepip (Debian: python3-venv). "
+            f"None was found; this is {sys.version.split()[0]}. Put one on PATH, or run make with PYTHON=/path/to/python."
         )
     if "--best" in sys.argv:
         print(choose(found))
