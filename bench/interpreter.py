@@ -12,6 +12,7 @@ import statistics
 import subprocess
 import sys
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 OLDEST, NEWEST = (3, 11), (3, 14)
@@ -69,12 +70,17 @@ def _measure(python: Path) -> float:
 
 def find() -> list[tuple[float, Path]]:
     """Return the suitable interpreters of this machine with their times, the fastest first."""
+    # PATH comes second, because it may have slow scripts that only start the same interpreters.
+    return compare(_suitable_in(PLACES) or _suitable_in(os.get_exec_path()))
+
+
+def _suitable_in(places: Sequence[str]) -> list[Path]:
     found = {Path(sys.executable).resolve()}
-    for place in (*PLACES, *os.get_exec_path()):
+    for place in places:
         root, _, pattern = str(Path(place).expanduser()).partition("*")
         for folder in Path(root).glob("*" + pattern) if pattern else [Path(root)]:
             found |= {python.resolve() for minor in range(OLDEST[1], NEWEST[1] + 1) for python in folder.glob(f"python3.{minor}")}
-    return compare([python for python in found if _is_suitable(python)])
+    return [python for python in found if _is_suitable(python)]
 
 
 def compare(pythons: list[Path]) -> list[tuple[float, Path]]:
