@@ -40,7 +40,7 @@ COLUMNS = {
     r"pg_stat_activity\.(client_port|backend_xmin)": _NOT_COUNTED,
     r"pg_stat_activity\.(pid|\w+_start|state_change)": "of another process and moment",
     r"pg_(cursors|prepared_statements)\.statement": "the query, without DECLARE or PREPARE",
-    r"pg_authid\.rolpassword|pg_shadow\.passwd": "nobody sees a password, not even as a verifier",
+    r"pg_authid\.rolpassword|pg_shadow\.passwd": "each verifier has its own salt",
     r"pg_(mat)?views\.definition|views\.view_definition": _TEXT,
 }
 """Patterns of `table.column`."""

@@ -125,12 +125,13 @@ def test_roles_go_in_and_out(servers: Servers) -> None:
         return [line for line in tools.run("pg_dumpall", "--globals-only", "-d", server).splitlines() if " cy" in line]
 
     made = """
-        CREATE ROLE cy LOGIN CREATEDB NOINHERIT CONNECTION LIMIT 3 VALID UNTIL '2040-01-01'; GRANT pgdump_ann TO cy WITH ADMIN OPTION;
+        CREATE ROLE cy LOGIN CREATEDB NOINHERIT CONNECTION LIMIT 3 VALID UNTIL '2040-01-01' PASSWORD 'correct horse';
+        GRANT pgdump_ann TO cy WITH ADMIN OPTION;
         ALTER ROLE cy SET search_path = archive, public; ALTER ROLE cy SET statement_timeout = '5s'; COMMENT ON ROLE cy IS 'a user';"""
     servers.versions[0].load(servers.postgres, made)
     for tools in servers.versions:
         script = of_cy(tools, servers.postgres)
-        tools.load(servers.nodes[0], "\n".join(["DROP ROLE IF EXISTS cy;", *script, "ALTER ROLE cy PASSWORD 'correct horse';"]))
+        tools.load(servers.nodes[0], "\n".join(["DROP ROLE IF EXISTS cy;", *script]))
         assert of_cy(tools, servers.nodes[1]) == script
 
 

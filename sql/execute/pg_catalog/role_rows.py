@@ -21,8 +21,8 @@ def _roles(shown: Shown) -> Iterator[tuple[int, RoleDescriptor]]:
         yield USER_OID, msgspec.structs.replace(ROOT, name=shown.user)
 
 
-def role_rows(shown: Shown, _: Wanted) -> Rows:
-    """Yield pg_roles.  Nobody sees a password, not even as a verifier."""
+def identity_rows(shown: Shown, _: Wanted) -> Rows:
+    """Yield pg_authid, with the verifiers of passwords.  The binder lets only superusers read it."""
     for oid, role in _roles(shown):
         yield {
             "oid": oid,
@@ -35,20 +35,20 @@ def role_rows(shown: Shown, _: Wanted) -> Rows:
             "rolreplication": False,
             "rolbypassrls": role.bypasses_policies,
             "rolconnlimit": role.connections_max,
-            "rolpassword": _HIDDEN_PASSWORD,
+            "rolpassword": role.password,
             "rolvaliduntil": role.valid_until,
             "rolconfig": setting_texts(role.settings),
         }
 
 
-def identity_rows(shown: Shown, wanted: Wanted) -> Rows:
-    """Yield pg_authid.  Its passwords are NULL, because pg_dumpall would make the asterisks the password of each role."""
-    for row in role_rows(shown, wanted):
-        yield row | {"rolpassword": None}
+def role_rows(shown: Shown, wanted: Wanted) -> Rows:
+    """Yield pg_roles, which everybody may read."""
+    for row in identity_rows(shown, wanted):
+        yield row | {"rolpassword": _HIDDEN_PASSWORD}
 
 
-def user_rows(shown: Shown, _: Wanted) -> Rows:
-    """Yield pg_user and pg_shadow."""
+def shadow_rows(shown: Shown, _: Wanted) -> Rows:
+    """Yield pg_shadow, with the verifiers of passwords.  The binder lets only superusers read it."""
     for oid, role in _roles(shown):
         if role.can_login:
             yield {
@@ -58,10 +58,16 @@ def user_rows(shown: Shown, _: Wanted) -> Rows:
                 "usesuper": role.is_superuser,
                 "userepl": False,
                 "usebypassrls": role.bypasses_policies,
-                "passwd": _HIDDEN_PASSWORD,
+                "passwd": role.password,
                 "valuntil": role.valid_until,
                 "useconfig": setting_texts(role.settings),
             }
+
+
+def user_rows(shown: Shown, wanted: Wanted) -> Rows:
+    """Yield pg_user, which everybody may read."""
+    for row in shadow_rows(shown, wanted):
+        yield row | {"passwd": _HIDDEN_PASSWORD}
 
 
 def group_rows(shown: Shown, _: Wanted) -> Rows:

@@ -80,7 +80,7 @@ _TABLES: Mapping[str, Callable[[Shown, Wanted], Rows]] = {
     "pg_sequence": relation_rows.sequence_rows,
     "pg_db_role_setting": setting_rows.stored_setting_rows,
     "pg_settings": setting_rows.setting_rows,
-    "pg_shadow": role_rows.user_rows,
+    "pg_shadow": role_rows.shadow_rows,
     "pg_shdepend": dependency_rows.role_dependency_rows,
     "pg_shdescription": comment_rows.shared_description_rows,
     "pg_stat_all_indexes": listed_rows.index_statistics_rows,

@@ -119,13 +119,18 @@ ALTER SCHEMA public OWNER TO ann;
 0A000 schema public belongs to the owner of the database
 hint: Use ALTER DATABASE ... OWNER TO.
 
-# pg_dumpall would make asterisks the password.
+# pg_dumpall copies the verifier of a password.
 
-SELECT rolpassword FROM pg_authid WHERE rolname = 'ann';
+ALTER ROLE ann LOGIN PASSWORD 'correct horse';
 ---
-rolpassword
-NULL
-SELECT 1
+ALTER ROLE
+
+SELECT rolname, left(rolpassword, 14) AS verifier, rolpassword = passwd AS same FROM pg_authid JOIN pg_shadow ON usename = rolname ORDER BY 1;
+---
+rolname | verifier | same
+ann | SCRAM-SHA-256$ | t
+root | NULL | NULL
+SELECT 2
 
 # Snapshots.
 
