@@ -32,6 +32,7 @@ nav:
   - Deployment:
       - Starting nodes: deployment/README.md
       - systemd, Docker, Kubernetes: deployment/services.md
+      - Hosts, HAProxy, PgBouncer: deployment/proxies.md
       - All cores: deployment/cores.md
   - Operations:
       - Running a cluster: operations.md

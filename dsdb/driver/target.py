@@ -54,7 +54,7 @@ class Target(msgspec.Struct, frozen=True, kw_only=True):
     hosts: (host, port) in the order of the URL; empty for an embedded database.  directory: None for a database in memory.
     load_balance: see `hosts`.  weights: one for each host, for load_balance=weighted.  options: settings of the session.
     sslrootcert, sslcert, sslkey: paths of certificate files.  Empty ones are looked for in certs_dir.  password: empty for one from
-    elsewhere (`passwords`).  owner_token: of the embedded node, once it runs.
+    elsewhere (`passwords`).  owner_token: of the embedded node, once it runs.  requires_quorum: as in `Hello`; `hosts` sets it.
     """
 
     hosts: tuple[tuple[str, int], ...] = ()
@@ -73,6 +73,7 @@ class Target(msgspec.Struct, frozen=True, kw_only=True):
     certs_dir: str | None = None
     password: str = Password()
     owner_token: str = Password()
+    requires_quorum: bool = False
 
     @property
     def is_embedded(self) -> bool:

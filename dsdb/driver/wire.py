@@ -221,6 +221,7 @@ class Wire:
             takes_notifications=True,
             last_type=int(max(TypeName)),
             owner_token=str(target.owner_token),
+            requires_quorum=target.requires_quorum,
         )
         self._socket.sendall(SQL_MAGIC + encode_message(hello))
         message = self.receive()

@@ -65,6 +65,7 @@ from dsdb.node.node_config import NodeConfig
 from dsdb.node.node_locks import NodeLocks
 from dsdb.node.opening import OpenStore, new_spill_directory
 from dsdb.node.python_workers import python_workers
+from dsdb.node.quorum_check import QuorumCheck
 from dsdb.node.roles import NodeRoles
 from dsdb.node.sequences import NodeSequences
 from dsdb.node.statistics_service import NodeStatistics
@@ -430,6 +431,7 @@ class NodeParts:
             self.executor, node_id=self.identity.node_id, server_version=version, limits=limits, roles=roles, audit=self.audit
         )
         self.sessions.log_ins.owner_token = self._config.owner_token
+        self.sessions.check_quorum = QuorumCheck(self.cluster_settings, self.leases, self.router.lost_quorum).check
         self.sessions.cancel_elsewhere = self.activity.cancel_by_key
 
     async def start(self, nursery: trio.Nursery, run_store: Work) -> None:

@@ -82,6 +82,7 @@ class Hello(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=1):
     takes_notifications: the client knows the messages Listening and Notification.  Otherwise the node refuses LISTEN.
     last_type: the greatest number of a type that the client knows.  It gets values of later types as text.  Released drivers send none,
     and also get rows as text.  owner_token: proves to an embedded node that the client is its own process.
+    requires_quorum: a node that is cut off from the cluster shall refuse with 57P03, because the client has other hosts to try.
     """
 
     user: str
@@ -91,6 +92,7 @@ class Hello(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=1):
     takes_notifications: bool = False
     last_type: int = RELEASED_LAST_TYPE
     owner_token: str = ""
+    requires_quorum: bool = False
 
 
 class Execute(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=2):

@@ -53,7 +53,8 @@ class Client(msgspec.Struct, frozen=True, kw_only=True):
     """What a connection shows of its client.
 
     user: of its certificate, the only one that it may log in as; None for any; needs_password: it has shown no certificate to a node that
-    has one; binding: hash of the node's certificate; host: the client's address, without its port; ends: as in `SessionState`.
+    has one; binding: hash of the node's certificate; host: the client's address, without its port; ends: as in `SessionState`;
+    requires_quorum: it wants no session at a node that is cut off from the cluster.
     """
 
     user: str | None = None
@@ -61,6 +62,7 @@ class Client(msgspec.Struct, frozen=True, kw_only=True):
     binding: bytes | None = None
     host: str = ""
     ends: tuple[tuple[str, int], ...] = ()
+    requires_quorum: bool = False
 
 
 ANYBODY = Client()
@@ -114,7 +116,7 @@ class LogIns:
         if client.needs_password:
             role = await self._check_password(catalog, user, client, prove)
         elif catalog is None:
-            return ROOT  # the catalogue cannot be read now: let the client find out why
+            return ROOT
         else:
             role = acting_role(catalog, user)
         if not role.can_login:
@@ -124,7 +126,7 @@ class LogIns:
     async def check_database(self, name: str, role: RoleDescriptor) -> CatalogSnapshot | None:
         """Refuse a database that does not exist, or that a role may not use.  Raises SqlErrors.
 
-        Return the catalogue, for the settings of both; None in an outage.  Then the client gets its session, to find out what is wrong.
+        Return the catalogue, for the settings of both; None if there is no source.
         """
         catalog = None if self.source is None else self.source.roles()
         if catalog is None:

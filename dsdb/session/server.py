@@ -35,7 +35,7 @@ from dsdb.session.statement_statistics import StatementStatistics
 from dsdb.session.web_client import APPLICATION
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.cluster_ports import PIDS_OF_NODE, OpenTransactionInfo, SessionInfo, SlowStatementInfo, StatementInfo, process_id
-from dsdb.sql.errors import ShutdownError, SqlError, TooManyConnectionsError
+from dsdb.sql.errors import CannotConnectNowError, SqlError, TooManyConnectionsError
 from dsdb.sql.execute.locks.session_locks import SessionLocks
 from dsdb.sql.execute.services import AuditSink
 from dsdb.sql.execute.session_state import SessionState
@@ -74,6 +74,8 @@ class SessionServer:
         """The cluster's defaults for the settings of new sessions."""
         self.cancel_elsewhere: Callable[[int, int], Awaitable[None]] | None = None
         """Passes a process id and a secret on to the session's node: behind a load balancer, a CancelRequest may reach any."""
+        self.check_quorum: Callable[[bool], Awaitable[None]] | None = None
+        """Waits until the node can serve a new session, or raises CannotConnectNowError.  Takes `Client.requires_quorum`."""
         self.slow_statements = SlowStatements()
         self.statement_statistics = StatementStatistics()
         self.outcomes = StatementOutcomes()
@@ -261,9 +263,12 @@ class SessionServer:
         """Log a user in, and open a session.
 
         prove: exchanges the proofs of a password.  Raises InvalidAuthorizationError, InvalidPasswordError, InvalidCatalogNameError,
-        InsufficientPrivilegeError, CannotConnectNowError, ShutdownError, TooManyConnectionsError, the errors of SET, and those of `prove`.
+        InsufficientPrivilegeError, CannotConnectNowError, TooManyConnectionsError, the errors of SET, and those of `prove`.
         """
-        outcome = "ok"
+        # Before the password, as in PostgreSQL: pg_isready and load balancers give none.
+        self._check_accepting()
+        if self.check_quorum is not None:
+            await self.check_quorum(client.requires_quorum)
         try:
             role = await self.log_ins.check(user, client, prove)
             catalog = await self.log_ins.check_database(database, role)
@@ -275,11 +280,16 @@ class SessionServer:
                 self.remove(session)
                 raise
         except SqlError as error:
-            outcome = error.sqlstate
+            self._note_log_in(user, database, client, settings.get("application_name", ""), error.sqlstate)
             raise
-        finally:
-            self._note_log_in(user, database, client, settings.get("application_name", ""), outcome)
+        self._note_log_in(user, database, client, settings.get("application_name", ""), "ok")
         return session
+
+    def _check_accepting(self) -> None:
+        """Raise CannotConnectNowError if the node stops or drains.  It is the only error after which libpq tries the next host."""
+        reason = "the node is stopping" if self._is_draining else self._refusal
+        if reason is not None:
+            raise CannotConnectNowError(reason, hint="Connect to another node of the cluster.")
 
     def _note_log_in(self, user: str, database: str, client: Client, application: str, outcome: str) -> None:
         """Tell the audit log, except of the console, which logs in again for each of its queries."""
@@ -290,10 +300,7 @@ class SessionServer:
         self, user: str, database: str, role: RoleDescriptor, catalog: CatalogSnapshot | None, settings: Mapping[str, str]
     ) -> Session:
         """Open a session, whose memory account the calling task has from now on."""
-        if self._is_draining:
-            raise ShutdownError("the node is stopping", hint="Connect to another node of the cluster.")
-        if self._refusal is not None:
-            raise ShutdownError(self._refusal, hint="Connect to another node of the cluster.")
+        self._check_accepting()
         if len(self._sessions) >= self.limits.sessions_max:
             raise TooManyConnectionsError(
                 f"the node serves {len(self._sessions)} sessions, its maximum", hint="Close sessions, or connect to another node."

@@ -41,7 +41,7 @@ WHOLE_PAGES = (
     *("guides/django.md", "guides/sqlalchemy.md", "guides/data-frames.md"),
 )
 """Pages whose examples build on each other."""
-RUN_ELSEWHERE = ("deployment/README.md", "deployment/cores.md", "deployment/services.md", "guides/pytest.md")
+RUN_ELSEWHERE = ("deployment/README.md", "deployment/cores.md", "deployment/services.md", "deployment/proxies.md", "guides/pytest.md")
 """Pages whose examples `tests/deployment`, `tests/cluster` and `tests/testing` run."""
 PROGRAMS = ("python", "psql", "pg_dump", "pg_dumpall", "pg_restore")
 """Commands that a shell runs."""

@@ -70,7 +70,7 @@ def test_a_client_that_asks_for_encryption_goes_on_without_it() -> None:
         ]
         late = gateway.connect()
         body = struct.pack(">i", 196608) + text("user", "u", "nonsense", "1") + b"\0"
-        assert await late.ask(struct.pack(">i", len(body) + 4) + body) == ["E 42704"]
+        assert await late.ask(struct.pack(">i", len(body) + 4) + body) == ["R", "E 42704"]
         await late.stream.aclose()
         await trio.testing.wait_all_tasks_blocked()
         assert gateway.server.statistics().sessions == 1

@@ -603,7 +603,7 @@ def test_draining_lets_running_statements_finish() -> None:
             late = gateway.connect()
             await late.stream.send_all(SQL_MAGIC)
             await late.say(HELLO)
-            assert (await late.hear()).sqlstate == "57P01"
+            assert (await late.hear()).sqlstate == "57P03"
             await late.stream.aclose()
         assert gateway.server.statistics().sessions == 0
 

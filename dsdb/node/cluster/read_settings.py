@@ -4,7 +4,8 @@
 
 Invariants:
 - A change takes effect within about READ_S at every node that reaches the system range.  Until then the old value holds.
-- The node that makes a change applies it at once, and a node that starts reads the settings at once.
+- The node that makes a change applies it at once, and a node that starts reads them before it opens a session (`quorum_check`).
+- Values never go back: the result of a read is dropped if a later read or change has been applied meanwhile.
 - Unknown names stay stored, because a newer node may have written them.
 """
 
@@ -64,22 +65,30 @@ class ClusterSettings:
         self._audit = audit
         self._applied = NEW_CLUSTER_VALUES
         """The parts begin with these values."""
-        self._wakeup = trio.Event()
+        self._begun = 0
+        """Counts reads when they begin, and changes when they have committed."""
+        self._newest = 0
+        """The number of the read or change whose values hold."""
+
+    @property
+    def are_read(self) -> bool:
+        """Whether the node has applied the cluster's values since it started."""
+        return self._newest > 0
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Read and apply settings until cancelled."""
         task_status.started()
         while True:
             try:
-                values = await self._read()
-                # After a change at this node meanwhile, these may be the old values.
-                if not self._wakeup.is_set():
-                    self._use(values)
-            except KvError as error:
+                await self.refresh()
+            except RangeUnavailableError as error:
                 log.info("the cluster's settings were not read: %s", error)
-            with trio.move_on_after(READ_S):
-                await self._wakeup.wait()
-            self._wakeup = trio.Event()
+            await trio.sleep(READ_S)
+
+    async def refresh(self) -> None:
+        """Read the settings, and apply them.  Raises RangeUnavailableError."""
+        number = self._next_number()
+        self._use(await self.read(), number)
 
     async def read(self) -> dict[str, float]:
         """Return the stored settings by name.  Raises RangeUnavailableError."""
@@ -106,15 +115,21 @@ class ClusterSettings:
                 continue
             break
         log.info("cluster setting %s is %s", name, "its default" if value is None else value)
-        self._use(values)
-        self._wakeup.set()
+        self._use(values, self._next_number())
 
     async def _read(self) -> dict[str, float]:
         reply = await self._router.send(KEY_MIN, lambda _: ScanRequest(SYSTEM_RANGE, point_span(SETTINGS_KEY), None, 1, 1 << 20))
         assert isinstance(reply, ScanReply), reply
         return decode_settings(reply.values[0] if reply.values else None)
 
-    def _use(self, values: dict[str, float]) -> None:
+    def _next_number(self) -> int:
+        self._begun += 1
+        return self._begun
+
+    def _use(self, values: dict[str, float], number: int) -> None:
+        if number < self._newest:
+            return
+        self._newest = number
         if values != self._applied:
             self._apply(values)
             self._applied = values

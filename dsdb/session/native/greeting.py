@@ -2,6 +2,7 @@
 
 from collections import deque
 
+import msgspec
 import trio
 
 from dsdb.protocol.errors import ProtocolError
@@ -56,7 +57,7 @@ class _Greeting:
         hello = await self._next()
         assert type(hello) is Hello, hello
         self._first = hello.scram
-        admission = self._admission
+        admission, client = self._admission, msgspec.structs.replace(client, requires_quorum=hello.requires_quorum)
         session = await admission.open(user=hello.user, database=hello.database, settings=hello.options, client=client, prove=self._prove)
         session.state.is_of_owner = admission.log_ins.is_owner(hello.owner_token)
         if hello.takes_notifications:

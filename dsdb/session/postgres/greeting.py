@@ -3,12 +3,15 @@ ReadyForQuery.
 
 Invariants:
 - A CancelRequest needs the secret of the session.  It gets no answer.
+- As in PostgreSQL, AuthenticationOk precedes the errors about a role, a database or a setting.  HAProxy's check names no database, and
+  takes this message for health.  57P03 and 53300 come first, because they say that the node takes no session.
 """
 
 import re
 import secrets
 from collections.abc import Mapping
 
+import msgspec
 import trio
 
 from dsdb.protocol.errors import ProtocolError
@@ -32,18 +35,24 @@ from dsdb.protocol.postgres.messages import (
 from dsdb.session.link import read_some, send_last
 from dsdb.session.log_ins import Client
 from dsdb.session.postgres.connection import PostgresConnection
-from dsdb.session.session import Admission
+from dsdb.session.session import Admission, Session
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
     InvalidAuthorizationError,
+    InvalidParameterError,
     ProtocolViolationError,
     SqlError,
     SqlSyntaxError,
 )
 from dsdb.sql.scram import BOUND, PLAIN, ServerExchange
+from dsdb.sql.types.builtin.boolean import BOOLEANS
 
 _LENGTH_BYTES = 4
 _NO_SETTINGS = frozenset({"user", "database", "options", "replication"})
+_REQUIRE_QUORUM = "dsdb.require_quorum"
+"""The setting by which an operator gets a session at a node that is cut off."""
+_NO_SESSIONS = frozenset({"57P03", "53300"})
+"""SQLSTATEs by which a node says that it takes no session now."""
 _OPTION_WORD = re.compile(r"(?:\\.?|[^\s\\])+", re.ASCII | re.DOTALL)
 """A word of `options`: blanks end it unless a backslash precedes them.  Quotes have no meaning."""
 _ESCAPED = re.compile(r"\\(.?)", re.DOTALL)
@@ -89,19 +98,36 @@ async def _open(stream: trio.abc.Stream, data: bytes, admission: Admission, clie
     if first.parameters.get("replication", "false").lower() not in ("false", "off", "no", "0"):
         raise FeatureNotSupportedError("replication connections are not supported")
     database = first.parameters.get("database") or name
-    session = await admission.open(
-        user=name,
-        database=database,
-        settings=_settings(first.parameters),
-        client=client,
-        prove=lambda exchange: _prove(stream, data, admission, exchange),
-    )
+    session = await _log_in(stream, data, admission, client, user=name, database=database, settings=_settings(first.parameters))
     session.cancel_secret = secrets.randbits(32)
     reader = MessageReader(message_bytes_max=admission.limits.request_bytes_max, droppable=bytes(DROPPABLE.keys()))
     connection = PostgresConnection(stream, session, admission.limits, reader=reader)
     greeting = [AUTHENTICATION_OK, connection.all_settings(), backend_key(session.state.pid, session.cancel_secret)]
     connection.begin(b"".join(greeting), b"" if client.needs_password else data)
     return connection
+
+
+async def _log_in(
+    stream: trio.abc.Stream, data: bytes, admission: Admission, client: Client, *, user: str, database: str, settings: dict[str, str]
+) -> Session:
+    """Open the session.  data: bytes after the Startup.  Raises as `Admission.open` does."""
+    requires_quorum = BOOLEANS.get(settings.pop(_REQUIRE_QUORUM, "on").lower())
+    if requires_quorum is None:
+        raise InvalidParameterError(f'parameter "{_REQUIRE_QUORUM}" requires a Boolean value')
+    client = msgspec.structs.replace(client, requires_quorum=requires_quorum)
+    is_authenticated = not client.needs_password and client.user in (None, user)
+
+    async def prove(exchange: ServerExchange) -> None:
+        nonlocal is_authenticated
+        await _prove(stream, data, admission, exchange)
+        is_authenticated = True
+
+    try:
+        return await admission.open(user=user, database=database, settings=settings, client=client, prove=prove)
+    except SqlError as error:
+        if is_authenticated and error.sqlstate not in _NO_SESSIONS:
+            await stream.send_all(AUTHENTICATION_OK)
+        raise
 
 
 async def _prove(stream: trio.abc.Stream, data: bytes, admission: Admission, exchange: ServerExchange) -> None:

@@ -7,8 +7,8 @@ from dsdb.sql.types.sql_type import Cast, CastContext, SqlType, TypeDefinition, 
 from dsdb.sql.types.time_fields import BLANKS
 from dsdb.storage.datum import Datum, Kind
 
-_BOOLEANS = dict.fromkeys(("t", "tr", "tru", "true", "y", "ye", "yes", "on", "1"), True)
-_BOOLEANS |= dict.fromkeys(("f", "fa", "fal", "fals", "false", "n", "no", "of", "off", "0"), False)
+BOOLEANS = dict.fromkeys(("t", "tr", "tru", "true", "y", "ye", "yes", "on", "1"), True)
+BOOLEANS |= dict.fromkeys(("f", "fa", "fal", "fals", "false", "n", "no", "of", "off", "0"), False)
 
 
 class _Boolean(TypeDefinition):
@@ -16,7 +16,7 @@ class _Boolean(TypeDefinition):
     engine = "BOOLEAN"
 
     def parse(self, text: str, type_: SqlType) -> bool:
-        value = _BOOLEANS.get(text.strip(BLANKS).lower())
+        value = BOOLEANS.get(text.strip(BLANKS).lower())
         if value is None:
             raise invalid_text(text, type_)
         return value

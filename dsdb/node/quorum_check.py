@@ -1,0 +1,60 @@
+"""Checks before a log-in that the node can serve the session, so that a client with several hosts moves on from one that cannot.
+
+    log-in ─▶ read the cluster settings from the system range ─▶ wait for the node's first catalogue ─▶ session
+                └─ no answer ─▶ 57P03
+
+Only the leaseholder of the system range answers the read, so an answer proves that this node reaches a quorum.
+
+Invariants:
+- No session opens before the node has read the cluster settings and the catalogue, which hold the session's defaults.  Without the
+  catalogue no statement could run.
+- After that, a client that does not require a quorum gets its session without a check.  So an operator can look at a cut-off node.
+- A client waits through a fail-over.  It is refused early only if the node cannot connect to a quorum.
+"""
+
+from collections.abc import Callable
+
+import trio
+
+from dsdb.node.cluster.read_settings import ClusterSettings
+from dsdb.sql.catalog.leases import CatalogLeases
+from dsdb.sql.errors import NODES_DOWN_HINT, CannotConnectNowError
+from dsdb.sql.ports import PortError
+
+TRIES_S = (0.5, 0.5, 1.0, 1.0, 1.0, 4.0)
+"""Time limits of the tries.  Together they stay below the ten seconds of a handshake."""
+POLL_S = 0.01
+"""Time between two looks for the first catalogue."""
+_OPERATOR_HINT = "To look at this node anyway, use `dsdb sql`, or connect with options='-c dsdb.require_quorum=off'."
+
+
+class QuorumCheck:
+    """Decides whether a log-in may begin.  lost_quorum: names the nodes that the system range lacks for a quorum, or returns None."""
+
+    def __init__(self, settings: ClusterSettings, leases: CatalogLeases, lost_quorum: Callable[[], str | None]) -> None:
+        self._settings = settings
+        self._leases = leases
+        self._lost_quorum = lost_quorum
+
+    async def check(self, requires_quorum: bool) -> None:
+        """Return when the node can open a session.  Raises CannotConnectNowError."""
+        if not requires_quorum and self._has_defaults:
+            return
+        for limit_s in TRIES_S:
+            with trio.move_on_after(limit_s):
+                try:
+                    await self._settings.refresh()
+                except PortError:
+                    await trio.sleep_forever()  # the next try begins when this one's time is over
+                while self._leases.newest is None:  # noqa: ASYNC110 (only while the node starts)
+                    await trio.sleep(POLL_S)
+                return
+            if requires_quorum and self._lost_quorum() is not None:
+                break
+        reason = self._lost_quorum() or f"the system range has not answered for {sum(TRIES_S):g} seconds"
+        hint = f"Connect to another node of the cluster. {_OPERATOR_HINT}" if self._has_defaults else NODES_DOWN_HINT
+        raise CannotConnectNowError(f"the node cannot serve statements: {reason}", hint=hint)
+
+    @property
+    def _has_defaults(self) -> bool:
+        return self._settings.are_read and self._leases.newest is not None
