@@ -254,7 +254,7 @@ class Watches:
                 next(actor)
 
 
-def first_broken(model: type[Leases] | type[Watches], off: frozenset[str], seeds: range) -> str | None:
+def first_broken(model: type, off: frozenset[str], seeds: range) -> str | None:
     """Return the first violation among some histories, with its seed."""
     for seed in seeds:
         try:
