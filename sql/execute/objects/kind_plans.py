@@ -23,6 +23,7 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
     UndefinedTableError,
 )
+from dsdb.sql.execute.objects.database_users import DatabaseRemovalPlan
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit, check_is_online
 from dsdb.sql.execute.objects.kinds.catalog_object import CatalogObject, check_schema_right
 from dsdb.sql.execute.objects.kinds.containers import PublicSchema
@@ -94,7 +95,8 @@ def plan_alter(statement: AlterObject, binder: StatementBinder) -> DdlPlan:
 
         return edit
 
-    return DdlPlan(statement.tag, start)
+    renames_database = statement.name.kind == "DATABASE" and statement.new_name is not None
+    return (DatabaseRemovalPlan if renames_database else DdlPlan)(statement.tag, start)
 
 
 def move(moved: CatalogObject, schema_name: str, editor: CatalogEditor, access: Access) -> None:

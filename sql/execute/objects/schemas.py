@@ -3,7 +3,6 @@
 Not here: copying a template (`dsdb.backup.cloning`).
 """
 
-from collections.abc import Callable
 from functools import partial
 
 import msgspec
@@ -18,13 +17,12 @@ from dsdb.sql.errors import (
     InvalidCatalogNameError,
     WrongObjectTypeError,
 )
+from dsdb.sql.execute.objects.database_users import DatabaseRemovalPlan
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.objects.kinds.containers import check_schema_name, check_unused, is_schema
-from dsdb.sql.execute.result import Notice, Result
-from dsdb.sql.execute.roles.administration import end_sessions_of
+from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.grants import PRESENT_USER
 from dsdb.sql.execute.roles.owners import new_owner_id
-from dsdb.sql.execute.roles.ownership import checked
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.parse.object_statements import (
@@ -101,24 +99,7 @@ def plan_drop_database(statement: DropDatabaseStatement) -> DdlPlan:
 
         return edit
 
-    return _ForcedDropPlan(name, start) if statement.is_forced else DdlPlan("DROP DATABASE", start)
-
-
-class _ForcedDropPlan(DdlPlan):
-    """DROP DATABASE that first ends the database's sessions on all nodes."""
-
-    def __init__(self, name: str, edit: Callable[[Execution], Edit]) -> None:
-        super().__init__("DROP DATABASE", edit)
-        self._name = name
-
-    async def run(self, execution: Execution) -> Result:
-        """End the sessions, and drop the database."""
-        # A trial comes first, so that a statement that is refused ends no session.
-        trial = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
-        await checked(self._edit(execution), execution.session)(trial)
-        if trial.changes:
-            await end_sessions_of(execution, self._name)
-        return await super().run(execution)
+    return DatabaseRemovalPlan("DROP DATABASE", start, is_forced=statement.is_forced)
 
 
 def plan_create_schema(statement: CreateSchemaStatement) -> DdlPlan:
