@@ -81,7 +81,7 @@ class SchemaChanges:
             job = await self._take_over(job_id)
             if job is None:
                 return
-            await OnlineChange(job, self._services, is_own=False, committed=_nothing).run()
+            await OnlineChange(job, self._services, client=None, committed=_nothing).run()
         except EXPECTED as error:
             log.info("job %d: %s", job_id, error)
         finally:

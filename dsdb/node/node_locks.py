@@ -10,17 +10,30 @@ from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.jobs import AbandonedLocks, IdleWatches
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId
+from dsdb.node.cluster.node_directory import Directory
 from dsdb.oracle import OracleClient
-from dsdb.rpc import Method, MethodKind, NotSent, Peers
-from dsdb.sql.execute.locks.lock_rows import Target, TargetKind
-from dsdb.sql.execute.locks.own_claims import OwnClaim
+from dsdb.rpc import Method, MethodKind, NotSent, Peers, RpcError
+from dsdb.sql.execute.locks.keeper import Blocking
+from dsdb.sql.execute.locks.lock_rows import SessionLock, Target
 from dsdb.sql.execute.locks.session_locks import SessionLocks
+from dsdb.sql.execute.locks.writers import session_locks
 from dsdb.sql.execute.services import Services
 from dsdb.store import Store
 from dsdb.store.concurrency.wait_graph import Blockers, session_party
 
 LOCKS_GRANTED: Method[Sequence[Target], None] = Method(70, "locks granted", MethodKind.ONEWAY, tuple[Target, ...], None)
 """Tells a node the queues in which its claims were granted."""
+SESSION_LOCKS: Method[Sequence[int] | None, Sequence[SessionLock]] = Method(
+    71, "session locks", MethodKind.CALL, tuple[int, ...] | None, tuple[SessionLock, ...]
+)
+"""Asks a node for `writers.session_locks`."""
+ANSWER_S = 2.0
+"""Time limit for its answer."""
+
+
+async def serve_session_locks(services: Services, table_ids: Sequence[int] | None) -> Sequence[SessionLock]:
+    """Return the table locks of this node's sessions."""
+    return session_locks(services, table_ids)
 
 
 class NodeLocks:
@@ -30,13 +43,16 @@ class NodeLocks:
         self,
         services: Services,
         peers: Peers,
+        directory: Directory,
         store: Store,
         oracle: OracleClient,
         sessions: Callable[[], Iterable[SessionLocks]],
         clock: Clock,
         tasks: BackgroundTasks,
     ) -> None:
+        self._services = services
         self._peers = peers
+        self._directory = directory
         self._graph = store.waits
         self._oracle = oracle
         self._keeper = services.locks
@@ -56,13 +72,27 @@ class NodeLocks:
         with suppress(NotSent):
             self._peers.send(NodeId(node_id), LOCKS_GRANTED, targets)
 
+    async def session_locks(self, table_ids: Sequence[int] | None) -> list[SessionLock]:
+        """Ask this node, and all that it is connected to."""
+        others = [entry.node_id for entry in self._directory.entries() if entry.node_id != self._services.catalogs.node_id]
+        answers: dict[NodeId, Sequence[SessionLock]] = {}
+
+        async def ask(node_id: NodeId) -> None:
+            with suppress(RpcError):
+                answers[node_id] = await self._peers.call(node_id, SESSION_LOCKS, table_ids, timeout_s=ANSWER_S)
+
+        async with trio.open_nursery() as nursery:
+            for node_id in filter(self._peers.is_connected, others):
+                nursery.start_soon(ask, node_id)
+        return [*session_locks(self._services, table_ids), *[each for node_id in sorted(answers) for each in answers[node_id]]]
+
     def waiting(
-        self, claim: OwnClaim, interrupt: Callable[[], None], refresh: Callable[[], Awaitable[None]]
+        self, pid: int, event: str, look: Callable[[], Blocking], interrupt: Callable[[], None], refresh: Callable[[], Awaitable[None]]
     ) -> AbstractContextManager[None]:
         """Keep a wait in the graph.  It is as young as any, so the wait that closes a cycle is usually its victim."""
 
-        def look() -> Blockers:
-            return Blockers(tuple(map(session_party, claim.blockers)), claim.only_queues)
+        def blockers() -> Blockers:
+            pids, is_soft = look()
+            return Blockers(tuple(map(session_party, pids)), is_soft)
 
-        event = "relation" if claim.lock.target.kind is TargetKind.TABLE else "advisory"
-        return self._graph.waiting(session_party(claim.holder.pid), self._oracle.latest, event, look, interrupt, refresh)
+        return self._graph.waiting(session_party(pid), self._oracle.latest, event, blockers, interrupt, refresh)

@@ -440,7 +440,7 @@ class NodeParts:
         await self.tasks.start(nursery, "connections to nodes", self.peers.run)
         await self._meet_before_start()
         await nursery.start(run_store)  # if one of its vital tasks fails, it raises and ends the node
-        locks = NodeLocks(self.services, self.peers, self.store, self.oracle, self.sessions.locks, self._clock, self.tasks)
+        locks = NodeLocks(self.services, self.peers, self.directory, self.store, self.oracle, self.sessions.locks, self._clock, self.tasks)
         for name, run in (
             ("timestamps issued", self.issuer.run),
             ("sequences", self.sequences.run),

@@ -56,6 +56,8 @@ class Fence(msgspec.Struct, frozen=True, array_like=True):
     table_id: int
     owner: bytes
     until: Timestamp
+    admits_readers: bool = False
+    """Whether queries may pass, because the owner will put up a full fence before it commits."""
 
 
 class TableWatch(msgspec.Struct, frozen=True, array_like=True):

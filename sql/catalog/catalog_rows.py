@@ -123,15 +123,12 @@ async def load_catalog(txn: Transaction, known: Catalog | None = None) -> Catalo
     )
 
 
-async def read_watches(txn: Transaction) -> list[TableWatch]:
-    """Read all watches."""
-    return await _load(txn, "watch")
-
-
-async def read_watch(txn: Transaction, table_id: int) -> TableWatch | None:
-    """Read the watch of a table; None if it has none."""
-    [stored] = await txn.get([system_key("watch", table_id)])
-    return None if stored is None else _decoded(_DECODERS["watch"], stored, "watch")
+async def read_watches(txn: Transaction, table_ids: Sequence[int] | None = None) -> list[TableWatch]:
+    """Read the watches of some tables, or all."""
+    if table_ids is None:
+        return await _load(txn, "watch")
+    found = await txn.get([system_key("watch", table_id) for table_id in table_ids])
+    return [_decoded(_DECODERS["watch"], stored, "watch") for stored in found if stored is not None]
 
 
 async def read_table(txn: Transaction, table_id: int) -> TableDescriptor | None:

@@ -13,14 +13,24 @@ A change that cannot be cut, or that belongs to a transaction, is made behind a 
 
 Invariants:
 - `can_coexist`: statements of both versions, running at the same time, read right rows and leave right rows, entries and constraints.
-- `can_outlive`: a transaction that used the old version may commit under the new one, however long ago it began.
+- `can_outlive`: a transaction that used the old version may commit under the new one, however long ago it began.  Its writes are those
+  that its statements would make now: each name leads to the same id, and each rule is the same, whatever its name is (rule 50).
 - `can_repeat`: its statements, run again under the new version, write to the same table, and their values mean the same.
 """
 
-from collections.abc import Collection
+from collections.abc import Iterable
+
+from msgspec.structs import replace
 
 from dsdb.sql.catalog.code.triggers import fire_alike
-from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, IndexDescriptor, IndexState, TableDescriptor
+from dsdb.sql.catalog.descriptors import (
+    CheckDescriptor,
+    ColumnDescriptor,
+    ForeignKeyDescriptor,
+    IndexDescriptor,
+    IndexState,
+    TableDescriptor,
+)
 from dsdb.sql.catalog.kinds.named_types import types_within
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.types.sql_type import SqlType
@@ -35,8 +45,18 @@ def can_coexist(old: TableDescriptor, new: TableDescriptor) -> bool:
         and _columns_coexist(old, new)
         and all(_index_coexists(old, new, index_id) for index_id in {index.index_id for index in (*old.indexes, *new.indexes)})
         and all(check.is_valid <= any(is_same_check(known, check, old, new) for known in old.checks) for check in new.checks)
-        and all(key.is_valid <= any(key.name == known.name for known in old.foreign_keys) for key in new.foreign_keys)
+        and enforces(old, [key for key in new.foreign_keys if key.is_valid])
     )
+
+
+def enforces(table: TableDescriptor | None, keys: Iterable[ForeignKeyDescriptor]) -> bool:
+    """Tell whether a version of a table has foreign keys with the same columns, parents and actions as some keys."""
+    known = () if table is None else {_rule_of(key) for key in table.foreign_keys}
+    return all(_rule_of(key) in known for key in keys)
+
+
+def _rule_of(key: ForeignKeyDescriptor) -> ForeignKeyDescriptor:
+    return replace(key, name="", comment=None, is_valid=True, is_deferrable=False, is_deferred=False)
 
 
 def _knows_layout(table: TableDescriptor, other: TableDescriptor) -> bool:
@@ -136,33 +156,41 @@ def is_same_type(one: SqlType, other: SqlType) -> bool:
     return one.base == other.base or (one.labels is not None and other.labels is not None and one.labels.type_id == other.labels.type_id)
 
 
-def _is_absence_right(column: ColumnDescriptor, names: Collection[str]) -> bool:
-    """Tell whether rows without a column are right.  names: of the columns that they have; one of them may have been converted to it."""
-    if column.initial is not None:
-        return True
-    is_computed = column.default is not None or column.identity is not None or column.generated is not None
-    return column.nullable and not is_computed and column.name not in names
-
-
 def _writes_outlive(used: TableDescriptor, present: TableDescriptor) -> bool:
     """Tell whether rows that were written for one version satisfy a later one."""
-    if not fire_alike(used.triggers, present.triggers) or used.key_firing is not present.key_firing:
+    if not fire_alike(used.triggers, present.triggers) or used.key_firing is not present.key_firing or not _keeps_names(used, present):
         return False
     for index in present.indexes:
         needed = min(index.state, IndexState.ENFORCED if index.refuses_duplicates else IndexState.WRITE_ONLY)
         if needed >= IndexState.WRITE_ONLY and _state_of(used.index(index.index_id)) < needed:
             return False
     before = {column.column_id: column for column in used.columns}
-    names = {column.name for column in used.columns}
-    for column in present.columns:
-        known = before.get(column.column_id)
-        is_right = _is_absence_right(column, names) if known is None else is_same_type(known.type, column.type)
-        if not is_right or (known is not None and known.nullable > column.nullable):
-            return False
-        if known is not None and known.generated != column.generated and not _has_renamed(used, present):
-            return False
-    if not all(any(is_same_check(known, check, used, present) for known in used.checks) for check in present.checks):
-        return False
-    if not {key.name for key in used.foreign_keys}.issuperset(key.name for key in present.foreign_keys):
-        return False
-    return set(present.referenced_by) <= set(used.referenced_by)
+    conditions = {(check.expression, check.not_null) for check in used.checks}
+    return (
+        all(_values_outlive(before.get(column.column_id), column) for column in present.columns)
+        and all((check.expression, check.not_null) in conditions for check in present.checks)
+        and enforces(used, present.foreign_keys)
+        and set(present.referenced_by) <= set(used.referenced_by)
+    )
+
+
+def _keeps_names(used: TableDescriptor, present: TableDescriptor) -> bool:
+    """Tell whether the names of a table and its columns lead to the same ids.  Otherwise a migration may have moved the values elsewhere.
+
+    A converted column may have replaced another, if the writer has stored its values too.
+    """
+    ids = {column.name: column.column_id for column in present.columns if not column.hidden}
+    converted = {column.column_id for column in used.columns if column.conversion is not None}
+    return (used.schema_id, used.name) == (present.schema_id, present.name) and all(
+        column.hidden or ids.get(column.name) == column.column_id or ids.get(column.name) in converted for column in used.columns
+    )
+
+
+def _values_outlive(known: ColumnDescriptor | None, column: ColumnDescriptor) -> bool:
+    """Tell whether values that were written for one version of a column, or left out, are right for a later one."""
+    if known is None:
+        is_computed = column.default is not None or column.identity is not None or column.generated is not None
+        return column.initial is not None or (column.nullable and not is_computed and column.conversion is None)
+    has_same_default = known.hidden or (known.default, known.identity) == (column.default, column.identity)
+    is_same = is_same_type(known.type, column.type) and known.generated == column.generated
+    return is_same and has_same_default and known.nullable <= column.nullable

@@ -11,7 +11,7 @@ Invariants:
 Not here: publishing a draft (`leases`), and DDL statements (`execute.ddl`).
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 
 import msgspec
 
@@ -20,8 +20,7 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import write_changes
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
-from dsdb.sql.catalog.code.triggers import fire_alike
-from dsdb.sql.catalog.compatibility import can_coexist, can_outlive
+from dsdb.sql.catalog.compatibility import can_coexist, can_outlive, enforces
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.kinds.named_types import types_within
@@ -87,8 +86,8 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
                 # Others may delete rows of a parent without a look at its new children.
                 if not can_coexist(old, new) or not set(new.referenced_by) <= set(old.referenced_by):
                     found.append(old)
-                elif not is_alone and not fire_alike(old.triggers, new.triggers):
-                    # It may have copied the rows that a new trigger keeps up to date, so no later write may miss the trigger.
+                elif not is_alone and not can_outlive(old, new, has_written=True):
+                    # It may have copied the rows, so no later write may use the old name or miss a new trigger.
                     found.append(old)
             elif not is_alone:
                 found.append(old)
@@ -97,11 +96,7 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
     def onto(self, catalog: Catalog) -> "CatalogDraft":
         """Apply the changes to another catalogue.  Raises SerializationError if other transactions have changed the same descriptors."""
         # Tables first: a table of the same name has brought sequences of the same names, and the error should name the table.
-        for (kind, number), (old, new) in sorted(self.changes.items(), key=lambda change: change[0][0] != "table"):
-            if catalog.descriptor(kind, number) != old:
-                raise changed_by_others(old or new, catalog)
-            if new is not None and (old is None or _place_of(old) != _place_of(new)):
-                _check_free(new, catalog, self)
+        self.check_unchanged(sorted(self.changes, key=lambda key: key[0] != "table"), catalog)
         applied = catalog.changed(self.changes)
         for old, new in self.changes.values():
             if isinstance(old, SchemaDescriptor) and new is None:
@@ -117,6 +112,15 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
         _check_domains(self.changes, applied)
         _check_configurations(self.changes, self.catalog, catalog, applied)
         return msgspec.structs.replace(self, catalog=applied)
+
+    def check_unchanged(self, keys: Iterable[tuple[str, int]], catalog: Catalog) -> None:
+        """Check that another catalogue has the descriptors that some changes replace, and not their names.  Raises SerializationError."""
+        for key in keys:
+            old, new = self.changes[key]
+            if catalog.descriptor(*key) != old:
+                raise changed_by_others(old or new, catalog)
+            if new is not None and takes_name(old, new):
+                _check_free(new, catalog, self)
 
     def write(self, txn: Transaction, catalog: Catalog) -> int:
         """Write the changes to the transaction that has read `catalog`, after `onto` has accepted it.  Return the next version."""
@@ -142,9 +146,13 @@ def check_used(tables: Collection[int], written: Collection[int], base: Catalog,
         if used is None:
             continue  # created in a draft
         fence = present.fences.get(table_id)
-        is_closed = fence is not None and fence.owner != owner
+        is_closed = fence is not None and fence.owner != owner and (table_id in written or not fence.admits_readers)
         if is_closed or now is None or not can_outlive(used, now, has_written=table_id in written):
             raise OutdatedTableError(changed_by_others(used, present).message, hint=_AGAIN)
+        # A child may have got a further foreign key to the table, which the table's own descriptor does not show.
+        for child in present.children(now) if table_id in written else ():
+            if not enforces(base.table_by_id(child.table_id), [key for key in child.foreign_keys if key.parent_id == table_id]):
+                raise OutdatedTableError(changed_by_others(child, present).message, hint=_AGAIN)
 
 
 def changed_by_others(descriptor: AnyDescriptor | None, present: Catalog) -> SerializationError:
@@ -167,8 +175,9 @@ def changed_by_others(descriptor: AnyDescriptor | None, present: Catalog) -> Ser
     return SerializationError(f"could not serialize access: {what} was {verb} by another transaction", hint=_AGAIN)
 
 
-def _place_of(descriptor: AnyDescriptor) -> tuple[int, str]:
-    return getattr(descriptor, "schema_id", 0), descriptor.name
+def takes_name(old: AnyDescriptor | None, new: AnyDescriptor) -> bool:
+    """Tell whether a change creates, renames or moves an object."""
+    return old is None or (getattr(old, "schema_id", 0), old.name) != (getattr(new, "schema_id", 0), new.name)
 
 
 def _check_empty(schema: SchemaDescriptor, left: Catalog) -> None:
@@ -267,4 +276,4 @@ def _check_free(new: AnyDescriptor, catalog: Catalog, draft: CatalogDraft) -> No
         raise SerializationError(f'could not serialize access: "{new.name}" was created by another transaction', hint=_AGAIN)
 
 
-__all__ = ["CatalogDraft", "OutdatedTableError", "changed_by_others", "check_used", "empty_draft"]
+__all__ = ["CatalogDraft", "OutdatedTableError", "changed_by_others", "check_used", "empty_draft", "takes_name"]

@@ -48,7 +48,7 @@ from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, from_milliseconds
 
 LEASE_DURATION_MS = 10_000
-"""Duration of a lease, and so the time for which a dead node, or a running statement, can delay a schema change."""
+"""Duration of a lease, and so the time for which a dead node can delay a schema change."""
 NOTIFY_SECONDS = 1.0
 """How long a change waits for answers to its requests to renew.  After that it waits for leases to expire."""
 ATTEMPTS_MAX = 20
@@ -113,6 +113,8 @@ class CatalogLeases:
         self._on_catalog = on_catalog
         self.before_lease: Callable[[Catalog], Awaitable[None]] | None = None
         """Is awaited with the newest version before each renewal is stored.  It begins before any statement uses that version."""
+        self.has_writers: Callable[[], bool] = lambda: False
+        """Tells whether open transactions have written.  The lease then stays, so that a schema change cannot overlook their locks."""
         self._duration = from_milliseconds(duration_ms)
         self._duration_s = duration_ms / 1000
         self._current: Catalog | None = None
@@ -255,7 +257,7 @@ class CatalogLeases:
         while True:
             await trio.sleep(pause_s)
             lags = self._row is not None and self._current is not None and self._row.version < self._current.version
-            if not self._is_used and not self._users and not lags:
+            if not self._is_used and not self._users and not lags and not self.has_writers():
                 continue
             try:
                 await self.renew()
@@ -421,11 +423,11 @@ class CatalogLeases:
         if await read_version(self._begin()) != version:
             raise TransactionRetryError("the catalogue was changed meanwhile")
 
-    async def fence(self, tables: Sequence[TableDescriptor], owner: bytes) -> Timestamp:
+    async def fence(self, tables: Sequence[TableDescriptor], owner: bytes, *, admits_readers: bool = False) -> Timestamp:
         """Close tables to all transactions except the owner's, until their next version.  A repetition extends the time limit.
 
-        Return the time limit.  Raises SerializationError if statements still use them after FENCE_WAIT_S, CannotConnectNowError,
-        UnknownOutcomeError.
+        admits_readers: as of `Fence`; a repetition never opens a table to them again.  Return the time limit.
+        Raises SerializationError if statements still use them after FENCE_WAIT_S, CannotConnectNowError, UnknownOutcomeError.
         """
         until = Timestamp(await self._fresh_timestamp() + from_milliseconds(FENCE_MS))
 
@@ -434,7 +436,7 @@ class CatalogLeases:
                 present = editor.catalog.fences.get(table.table_id)
                 if editor.catalog.table_by_id(table.table_id) != table or (present is not None and present.owner != owner):
                     raise changed_by_others(table, editor.catalog)
-                editor.set_fence(Fence(table.table_id, owner, until))
+                editor.set_fence(Fence(table.table_id, owner, until, admits_readers and (present is None or present.admits_readers)))
 
         with trio.move_on_after(FENCE_WAIT_S):
             await self.change(edit, committed=_nothing)

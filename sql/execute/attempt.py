@@ -1,12 +1,15 @@
 """One attempt at a statement: plan it for a version of the catalogue, run it in a transaction, and check the catalogue's lease."""
 
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext
 
 from dsdb.sql.bind.scalars.session_formats import enter_formats, leave_formats
+from dsdb.sql.bind.statements.effects import is_always_serializable, only_validates
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.audited import note_failure, note_statement
 from dsdb.sql.execute.dml.statement_end import run_queue
+from dsdb.sql.execute.locks.changes import lock_named
 from dsdb.sql.execute.locks.tables import take_implicit
 from dsdb.sql.execute.next_runs import NextRuns, may_run_together
 from dsdb.sql.execute.pg_catalog.reader import StatementReader
@@ -19,9 +22,10 @@ from dsdb.sql.execute.services import BlockNeededError, Execution, Plan
 from dsdb.sql.execute.setting_changes import MissingRoleError
 from dsdb.sql.execute.transactions.as_of import check_rows_stayed, is_of_past
 from dsdb.sql.functions.arrays.search import forget_hashed_arrays
+from dsdb.sql.lock_modes import LockMode
 from dsdb.sql.memory_budget import hold_items
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.ports import DeadlineExceededError, TransactionRetryError
+from dsdb.sql.ports import DeadlineExceededError, Isolation, TransactionRetryError
 from dsdb.sql.worker_thread import are_heavy, mark_statement, run_in_thread
 from dsdb.storage.arrays import ShapedArray
 from dsdb.storage.errors import UnknownLayoutError
@@ -52,10 +56,10 @@ async def run_attempt(
         execution.tables, execution.plan = cached.tables, cached.plan
         if planner.needing_blocks and not execution.is_in_block and not session.reads_past and cached.plan in planner.needing_blocks:
             raise BlockNeededError
-        if not session.reads_past:
-            session.locks.of_transaction.update(cached.locks)
-        if catalog.fences or session.reads_past or execution.services.watches.by_table:
+        if catalog.fences or session.reads_past or execution.services.watches.by_table or cached.changed:
             await enter_tables(cached, execution)
+        else:
+            session.locks.of_transaction.update(cached.locks)
         if execution.holds_catalog and isinstance(cached.plan, QueryPlan):  # other plans look tables up while they run
             execution.services.movable[execution] = cached.dependencies
         is_heavy, last = cached.is_long or are_heavy(list(map(value_of_parameter, parameters))), session.statement_values()
@@ -99,6 +103,17 @@ async def run_attempt(
     return cached, result if is_plain else _for_client(result, execution, catalog)
 
 
+def checked_reads(statement: ParsedStatement, execution: Execution) -> AbstractContextManager[None]:
+    """Return the context for a statement in a block, in which the commit checks its reads if it is a schema change.
+
+    Under READ COMMITTED, VALIDATE CONSTRAINT needs no check: it reads the newest rows, and all later writes obey the constraint.
+    """
+    if not execution.is_weak or not is_always_serializable(statement):
+        return nullcontext()
+    txn = execution.txn
+    return nullcontext() if txn.isolation is Isolation.READ_COMMITTED and only_validates(statement.tree) else txn.checked()
+
+
 async def finish_statement(cached: CachedPlan, execution: Execution) -> None:
     """Do the work that follows the plan of a statement, also of a nested one."""
     if execution.queue is not None:
@@ -110,17 +125,29 @@ async def finish_statement(cached: CachedPlan, execution: Execution) -> None:
 
 
 async def enter_tables(cached: CachedPlan, execution: Execution) -> None:
-    """Wait for the table locks of a statement, and check that it may use its tables."""
-    check_unfenced(cached.tables, execution.catalog, execution.txn)
+    """Take the table locks of a statement, and check that it may use its tables."""
+    _check_open(cached, execution, execution.catalog)
+    locks = execution.session.locks
     if not execution.session.reads_past:
-        await take_implicit(execution.session, execution.services, execution)
+        if cached.changed:
+            await lock_named(cached.changed, execution)
+        count = len(locks.of_transaction)
+        locks.of_transaction.update(cached.locks)
+        await take_implicit(execution.session, execution.services, execution, unused_from=count)
     elif cached.tables:
         await check_rows_stayed(cached.tables, execution, cached.dependencies.read_columns)
 
 
+def _check_open(cached: CachedPlan, execution: Execution, catalog: Catalog) -> None:
+    """Raise FencedTableError if a statement must wait for a fence."""
+    if catalog.fences:
+        only_reads = not cached.plan.is_writing and all(lock.mode is LockMode.ACCESS_SHARE for lock in cached.locks)
+        check_unfenced(cached.tables, catalog, execution.txn, only_reads=only_reads)
+
+
 async def _check_tables_again(cached: CachedPlan, execution: Execution, catalog: Catalog) -> None:
-    """Check after a statement that it has all its locks.  Actions of foreign keys may have changed further tables."""
-    check_unfenced(cached.tables, catalog, execution.txn)
+    """Check after a statement that it has all its locks.  Foreign keys may have led it to further tables."""
+    _check_open(cached, execution, catalog)
     if cached.plan.is_writing:
         await take_implicit(execution.session, execution.services, execution)
     execution.session.locks.check()

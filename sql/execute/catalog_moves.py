@@ -1,23 +1,26 @@
-"""Moves running statements on to each new version of the catalogue that does not concern them, so that schema changes need not wait.
+"""Moves running statements on to each new version of the catalogue, so that schema changes need not wait for them.
 
     the node reads V+1 ─▶ each query and write that holds V ─┬─ all that it uses is the same   it holds V+1 instead, and goes on
-                                                             └─ otherwise                      it keeps V, and the change waits for it
+                                                             └─ otherwise                      it keeps V for GRACE_S; then its lease ends
                        ─▶ the node stores its lease, which names the oldest version that is held
 
 A statement keeps its plan and looks names up in its first version.  A plan has the tables of its views, and all that its foreign keys can
 reach.  Only functions and triggers find further tables and sequences while it runs; if it has moved past a change of one, it starts again.
-Other nodes see nothing but a lease that moves on sooner.
+A statement whose lease has ended starts again when it next checks the lease.  Other nodes see nothing but a lease that moves on sooner.
 
 Invariants:
-- Each table that a statement uses has the same descriptor, fence and watch in the version that it holds as in its first one.  So do the
+- Each table that a statement uses has the same descriptor and fence in the version whose lease it has as in its first one.  So do the
   types, sequences, routines and roles of its plan.  A write thus never commits under a descriptor that is more than one version old.
+- A statement moves past a new watch only with the locks that the watch asks for.
+- The lease of a statement never ends early once its commit has a deadline.
 - A statement moves by one version at a time, and only under an unbroken lease.  So it has missed no change that ended before it began.
 - A transaction keeps the version that was in use at its read timestamp.
 
-Not here: how long a change waits for a statement that stays behind (`catalog.leases`).
+Not here: how a schema change waits for running writes before it begins (`locks.writers`).
 """
 
 from collections.abc import Iterable
+from copy import copy
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.dependencies import RecordingCatalog
@@ -25,15 +28,36 @@ from dsdb.sql.execute.services import Execution, LeftVersion, Moves, Services
 from dsdb.sql.ports import DeadlineExceededError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 
+GRACE_S = 0.5
+"""How long a statement may keep an old version.  Meanwhile all schema changes of the cluster wait for it."""
+
 
 async def adopt(services: Services, newest: Catalog) -> None:
     """Prepare the node's statements and transactions for its lease on the newest catalogue.  Never raises."""
-    for execution, dependencies in services.movable.items():
-        if execution.holds_catalog and _is_next(newest, execution.leased):
-            shown = execution.session.temporary.shown_in(newest)
-            if not _is_concerned(execution, dependencies, shown):
-                _move(execution, shown)
+    _move_all(services, newest)
     await services.watches.adopt(newest)
+    if newest.watches:
+        _move_all(services, newest)
+
+
+def _move_all(services: Services, newest: Catalog) -> None:
+    now = services.clock()
+    for execution, dependencies in services.movable.items():
+        held, session = execution.leased, execution.session
+        if not execution.holds_catalog or held.version == newest.version:
+            continue
+        if _is_next(newest, held) and not session.locks.missing(newest.watches):
+            shown = session.temporary.shown_in(newest)
+            if not _is_concerned(execution, dependencies, shown):
+                execution.grace_until = None
+                _move(execution, shown)
+                continue
+        if execution.grace_until is None:
+            execution.grace_until = now + GRACE_S
+        if now >= execution.grace_until and not (execution.is_waiting or execution.is_committing or session.inputs.is_spent):
+            expired = copy(newest)
+            expired.lease_expiration = min(held.lease_expiration, Timestamp(newest.known_from - 1))
+            _move(execution, expired)
 
 
 def _is_next(newest: Catalog, held: Catalog) -> bool:
@@ -47,11 +71,9 @@ def _is_concerned(execution: Execution, dependencies: RecordingCatalog, newest: 
 
 
 def _has_changed(tables: Iterable[int], first: Catalog, later: Catalog) -> bool:
-    """Tell whether one of some tables has another descriptor, or a new fence or watch."""
+    """Tell whether one of some tables has another descriptor, or a new fence."""
     return any(
-        first.table_by_id(table_id) != later.table_by_id(table_id)
-        or later.fences.get(table_id) not in (None, first.fences.get(table_id))
-        or later.watches.get(table_id) not in (None, first.watches.get(table_id))
+        first.table_by_id(table_id) != later.table_by_id(table_id) or later.fences.get(table_id) not in (None, first.fences.get(table_id))
         for table_id in tables
     )
 

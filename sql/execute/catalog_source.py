@@ -19,6 +19,8 @@ class CatalogSource(Protocol):
     node_id: int
     before_lease: Callable[[Catalog], Awaitable[None]] | None
     """Is awaited with the newest version before the node's lease on it is stored."""
+    has_writers: Callable[[], bool]
+    """Tells whether the lease must stay although no statement runs."""
 
     @property
     def newest(self) -> Catalog | None:
@@ -73,7 +75,7 @@ class CatalogSource(Protocol):
     ) -> None:
         """Commit a transaction together with its schema changes.  `committed` is called after the commit."""
 
-    async def fence(self, tables: Sequence[TableDescriptor], owner: bytes) -> Timestamp:
+    async def fence(self, tables: Sequence[TableDescriptor], owner: bytes, *, admits_readers: bool = False) -> Timestamp:
         """Close tables to all transactions except the owner's, until their next version.  A repetition extends the time limit."""
 
     async def lift_fences(self, owner: bytes) -> None:

@@ -325,7 +325,7 @@ async def _commit_writes(execution: Execution) -> None:
         await execution.services.catalogs.renew()
     if not execution.holds_catalog and execution.written:
         await _hold_catalog_again(execution)
-    locks = execution.session.locks
+    locks, execution.is_committing = execution.session.locks, True
     while True:
         catalog = execution.leased
         deadline = await locks.deadline_under(catalog, catalog.lease_expiration) if locks.claims else catalog.lease_expiration

@@ -27,6 +27,8 @@ class CachedPlan(SharedPlan, frozen=True, kw_only=True):
     tables: Set[int]
     locks: dict[Lock, None]
     """The implicit locks on its tables."""
+    changed: Sequence[Lock] = ()
+    """Of a schema change: those of these locks that are on the tables which it changes."""
     converters: tuple[Callable[[Any], Datum] | None, ...]
     converts: bool
     size: int

@@ -23,6 +23,7 @@ from dsdb.sql.bind.routines.procedure_call import ProcedureCall
 from dsdb.sql.bind.scalars.session_formats import formats_of, in_formats, text_parser
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.bound_statement import BoundStatement, Declare, Explain, Prepare, PreparedStatement, bind_statement
+from dsdb.sql.bind.statements.effects import catalog_change
 from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.bind.statements.shared_plans import make_shared_plan, shared_plan
 from dsdb.sql.bind.statements.table_modes import table_modes
@@ -73,6 +74,7 @@ from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.setting_changes import SetPlan
 from dsdb.sql.execute.show.show import ShowPlan, SplitPlan
 from dsdb.sql.fingerprint import SCANNED_CHARS_MAX
+from dsdb.sql.lock_modes import LockMode
 from dsdb.sql.memory_budget import hold_items
 from dsdb.sql.parse.alter_statements import AlterStatement
 from dsdb.sql.parse.analyze_statement import AnalyzeStatement
@@ -251,12 +253,14 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
         session.forget_statement()
         recording.release_others()
     tables, is_long = recording.named_tables, len(statement.text) > SCANNED_CHARS_MAX
+    locks = {table_lock(table, mode, is_implicit=True): None for table, mode in modes}
     return CachedPlan(
         version=catalog.version,
         plan=plan,
         dependencies=recording,
         tables={table.table_id for table in tables},
-        locks={table_lock(table, mode, is_implicit=True): None for table, mode in modes},
+        locks=locks,
+        changed=() if catalog_change(statement) is None else [lock for lock in locks if lock.mode > LockMode.ROW_EXCLUSIVE],
         converters=converters,
         converts=any(convert is not None for convert in converters),
         size=2 * TREE_BYTES_PER_CHAR * len(statement.text) + COLUMN_BYTES * sum(len(table.columns) for table in tables),

@@ -65,17 +65,18 @@ class FencedTableError(Exception):
         self.table_id = table_id
 
 
-def fenced_table(tables: Set[int], catalog: Catalog, txn: Transaction) -> int | None:
-    """Return one of these tables that another transaction has fenced; None if there is none."""
+def fenced_table(tables: Set[int], catalog: Catalog, txn: Transaction, *, only_reads: bool = False) -> int | None:
+    """Return one of these tables that another transaction has fenced; None if there is none.  only_reads: it is for a plain query."""
     if not catalog.fences:
         return None
     owner = txn.describe().attempt
-    return next((table_id for table_id, fence in catalog.fences.items() if table_id in tables and fence.owner != owner), None)
+    fences = [fence for fence in catalog.fences.values() if fence.owner != owner and not (only_reads and fence.admits_readers)]
+    return next((fence.table_id for fence in fences if fence.table_id in tables), None)
 
 
-def check_unfenced(tables: Set[int], catalog: Catalog, txn: Transaction) -> None:
+def check_unfenced(tables: Set[int], catalog: Catalog, txn: Transaction, *, only_reads: bool = False) -> None:
     """Raise FencedTableError if another transaction has fenced one of these tables."""
-    fenced = fenced_table(tables, catalog, txn)
+    fenced = fenced_table(tables, catalog, txn, only_reads=only_reads)
     if fenced is not None:
         raise FencedTableError(fenced)
 

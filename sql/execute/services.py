@@ -166,6 +166,7 @@ class Services:
         self.locks = LockKeeper(catalogs.node_id, begin, clock)
         """Advisory locks and table locks."""
         self.watches = Watches(self.locks)
+        catalogs.has_writers = self.watches.has_writers
         self.movable: dict[Execution, RecordingCatalog] = {}
         """The running queries and writes, with the dependencies of their plans (`catalog_moves`)."""
         self.journal_memory = MemoryBudget(JOURNALS_BYTES_MAX)
@@ -258,6 +259,10 @@ class Execution(msgspec.Struct, eq=False):
     """Of the client's statement, once it holds a later version instead of its first one."""
     is_waiting: bool = False
     """Of the client's statement: whether it has released its version for the time of a wait."""
+    grace_until: float | None = None
+    """Of the client's statement: until when it may keep a version that is no longer the newest."""
+    is_committing: bool = False
+    """Outside a block: whether its commit may be under way."""
     draft: CatalogDraft | None = None
     """Schema changes of the open transaction, including those of this statement."""
     own_sequences: OwnSequences | None = None

@@ -206,7 +206,7 @@ def test_a_change_whose_node_stops_goes_on_at_another_one() -> None:
         services = two.database.services
         await two.database.catalogs.renew()
         [job] = await schema_jobs(services.begin())
-        await OnlineChange(job, services, is_own=False, committed=lambda: None).run()
+        await OnlineChange(job, services, client=None, committed=lambda: None).run()
         assert "i" in [row[1] for row in await two.run("SHOW INDEXES FROM t")]
         assert await two.run("SHOW CONSISTENCY FROM INDEXES") == []
 

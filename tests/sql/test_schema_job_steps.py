@@ -37,7 +37,7 @@ async def job_of(client: Client) -> SchemaJob:
 
 async def take_over(client: Client) -> None:
     await client.database.catalogs.renew()
-    await OnlineChange(await job_of(client), client.database.services, is_own=False, committed=lambda: None).run()
+    await OnlineChange(await job_of(client), client.database.services, client=None, committed=lambda: None).run()
 
 
 async def abandon(change: str, one: Client, two: Client) -> None:

@@ -146,4 +146,4 @@ def test_a_transaction_survives_what_does_not_concern_it() -> None:
     assert can_outlive(write_only, public, has_written=True)
     assert not can_outlive(delete_only, write_only, has_written=True), "its new rows would have no entries"
     assert not can_outlive(public, lead(public, table)[-1], has_written=False), "nobody maintains the index that it read"
-    assert can_outlive(table, replace(table, name="u", version=2), has_written=True)
+    assert not can_outlive(table, replace(table, name="u", version=2), has_written=True), "a migration may have copied the rows"

@@ -21,6 +21,7 @@ from dsdb.sql.bind.queries.from_clause import SHOWS_HIDDEN, hidden_name
 from dsdb.sql.bind.stored.showing import display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
+from dsdb.sql.cluster_ports import process_id
 from dsdb.sql.errors import CannotConnectNowError, InsufficientPrivilegeError, SqlError
 from dsdb.sql.execute.executor import StatementExecutor
 from dsdb.sql.execute.result import Parameter, Result, as_batches
@@ -128,6 +129,8 @@ class _Walk:
         self._executor = executor
         self._count = count
         self._session = SessionState(database=target.database, user=target.owner)
+        # With a process id, its commits wait for table locks.
+        self._session.locks.pid = process_id(services.catalogs.node_id, 0)
         self._pace = services.pacer.pace()
         self._rows = target.batch_rows
         """Rows in the next span."""

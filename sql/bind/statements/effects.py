@@ -32,6 +32,7 @@ from dsdb.sql.parse.roles.policy_statements import (
 from dsdb.sql.parse.roles.role_statements import AlterRoleStatement, CreateRoleStatement, DropRoleStatement, GrantRoleStatement
 from dsdb.sql.parse.sequence_statements import AlterSequenceStatement, CreateSequenceStatement
 from dsdb.sql.parse.table_statements import CommentStatement, DropIndexStatement, ReindexStatement
+from dsdb.sql.parse.tables.alter_actions import ValidateConstraint
 from dsdb.sql.parse.tables.lock_statement import LockStatement
 from dsdb.sql.parse.temporary_words import temporary_of
 from dsdb.sql.parse.transfer.backup_statements import BackupStatement, RestoreStatement, RestoreStep
@@ -139,12 +140,22 @@ def runs_in_block(statement: ParsedStatement) -> bool:
 
 
 def is_always_serializable(statement: ParsedStatement) -> bool:
-    """Tell whether the commit must check all that a statement reads, at any level: schema changes and imports validate by their reads."""
+    """Tell whether the commit must check all that a statement reads, at any level: schema changes and imports validate by their reads.
+
+    Those that only store the rows of a query do not.
+    """
     tree = statement.tree
     if type(tree) in ROW_STATEMENTS or (isinstance(tree, exp.Create) and isinstance(tree.expression, exp.Query | exp.Values)):
         return False
+    if isinstance(tree, RefreshStatement | CreateViewStatement):
+        return False
     is_import = isinstance(tree, ImportStatement) or (isinstance(tree, CopyStatement) and tree.part_of is not None)
     return is_import or catalog_change(statement) is not None
+
+
+def only_validates(tree: object) -> bool:
+    """Tell whether a statement is ALTER TABLE with no other action than VALIDATE CONSTRAINT."""
+    return isinstance(tree, AlterStatement) and all(isinstance(action, ValidateConstraint) for action in tree.actions)
 
 
 def _performed(statement: ParsedStatement) -> ParsedStatement:

@@ -1,4 +1,4 @@
-"""The modes in which a statement uses tables, as PostgreSQL would lock them.  They matter only beside LOCK TABLE."""
+"""The modes in which a statement uses tables, as PostgreSQL would lock them.  They matter beside LOCK TABLE and schema changes."""
 
 from collections.abc import Iterable, Iterator
 from typing import TypeAlias
@@ -9,9 +9,10 @@ from dsdb.sql.bind.definitions.create_table import CreateTable
 from dsdb.sql.bind.definitions.indexes import CreateIndex
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.statements.bound_statement import BoundStatement, Declare, Explain
+from dsdb.sql.bind.statements.effects import only_validates
 from dsdb.sql.bind.writes.bound_write import write_of
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.policies import DELETE
+from dsdb.sql.catalog.policies import DELETE, UPDATE
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.lock_modes import LockMode
@@ -61,6 +62,10 @@ def _stronger(bound: BoundStatement | None, names: Names) -> Iterator[TableMode]
                 yield table, LockMode.ACCESS_EXCLUSIVE
                 children = map(names.catalog.table_by_id, table.referenced_by)
                 rest += [child for child in children if child is not None and child.table_id not in seen]
+        case CopyStatement() | ImportStatement():
+            if (target := _table_of(bound.table, names)) is not None:
+                yield target, LockMode.ROW_EXCLUSIVE
+                yield from _parents(target, names)
         case _:
             mode, named = _of_command(bound)
             yield from [(each, mode) for name in named if (each := _table_of(name, names)) is not None]
@@ -73,15 +78,23 @@ def _of_query(query: WholeQuery, names: Names) -> Iterator[TableMode]:
             continue
         write = write_of(node)
         yield write.table, LockMode.ROW_EXCLUSIVE
-        for key in write.table.foreign_keys if write.command != DELETE else ():
-            if (parent := names.catalog.table_by_id(key.parent_id)) is not None:
-                yield parent, LockMode.ROW_SHARE
+        if write.command != DELETE:
+            assigned = {write.table.columns[position].column_id for action in write.actions for position in action.positions}
+            yield from _parents(write.table, names, assigned if write.command == UPDATE else None)
+
+
+def _parents(table: TableDescriptor, names: Names, column_ids: set[int] | None = None) -> Iterator[TableMode]:
+    """Yield the tables that a table's foreign keys refer to.  column_ids: only the keys with one of these columns."""
+    for key in table.foreign_keys:
+        parent = names.catalog.table_by_id(key.parent_id)
+        if parent is not None and (column_ids is None or not column_ids.isdisjoint(key.columns)):
+            yield parent, LockMode.ROW_SHARE
 
 
 def _of_command(bound: BoundStatement | None) -> tuple[LockMode, Iterable[TableName]]:
     match bound:
-        case CopyStatement() | ImportStatement():
-            return LockMode.ROW_EXCLUSIVE, [bound.table]
+        case AlterStatement() if only_validates(bound):
+            return LockMode.SHARE_UPDATE_EXCLUSIVE, [bound.name]
         case AnalyzeStatement():
             return LockMode.SHARE_UPDATE_EXCLUSIVE, [name for name, _ in bound.tables]
         case CommentStatement(kind="TABLE" | "COLUMN" | "VIEW"):

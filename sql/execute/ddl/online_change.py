@@ -8,6 +8,7 @@ Invariants:
 - The catalogue says how far the change has come.  So any node can continue it, and two that do so at the same time do no harm.
 - A failure that may pass, as when a range has no leader, only repeats the work.  A change that fails otherwise, also by a bug, is
   undone whole.  Once no work is left, it cannot be cancelled any more.
+- In `postgres` mode, the client's statement has the table's lock during each step that would fail an open writer (`locks.changes`).
 - While the node lives, the job's row gets a heartbeat every BEAT_S (`dsdb.jobs.schema_changes` takes over silent jobs).
 
 Not here: which steps a change has (`catalog.transition`), their work (`table_work`), and changes without steps (`whole_change`).
@@ -15,7 +16,7 @@ Not here: which steps a change has (`catalog.transition`), their work (`table_wo
 
 import logging
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 import msgspec
@@ -24,7 +25,7 @@ import trio
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.compatibility import can_coexist
+from dsdb.sql.catalog.compatibility import can_coexist, can_outlive
 from dsdb.sql.catalog.descriptors import JobStatement, PendingChange, TableDescriptor
 from dsdb.sql.catalog.jobs.schema_jobs import STATEMENT_CHARS_MAX, JobState, SchemaJob, encode_job, put_job, schema_job
 from dsdb.sql.catalog.key_types import check_key_types
@@ -44,8 +45,9 @@ from dsdb.sql.errors import (
 from dsdb.sql.execute.ddl.table_work import TableWork
 from dsdb.sql.execute.ddl.whole_change import WholeChange, reopen
 from dsdb.sql.execute.ddl.work_parts import ChangeGoneError, OnlineParts
+from dsdb.sql.execute.locks.changes import JobLocks
 from dsdb.sql.execute.port_failures import to_sql_error
-from dsdb.sql.execute.services import Services
+from dsdb.sql.execute.services import Execution, Services
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.setting_values import RoleIds
 from dsdb.sql.ports import PortError
@@ -123,13 +125,14 @@ class _Position(msgspec.Struct, frozen=True):
 class OnlineChange:
     """Runs one job on this node."""
 
-    def __init__(self, job: SchemaJob, services: Services, *, is_own: bool, committed: Callable[[], None]) -> None:
-        """is_own: the statement that began it waits; committed: is called when the change can no longer be undone."""
+    def __init__(self, job: SchemaJob, services: Services, *, client: Execution | None, committed: Callable[[], None]) -> None:
+        """client: the statement that began it, if that waits; committed: is called when the change can no longer be undone."""
         self._job = job
         self._services = services
         self._catalogs = services.catalogs
-        self._is_own = is_own
-        self._has_row = not is_own
+        self._locks = None if client is None else JobLocks(client)
+        self._is_own = client is not None
+        self._has_row = client is None
         """Whether the job's row stays after its end.  A statement that ends before its first heartbeat leaves none."""
         self._committed = committed
         self._failure: SqlError | None = _cancelled_by_job() if job.is_cancelled else None
@@ -206,11 +209,8 @@ class OnlineChange:
             self._working = trio.CancelScope()
             try:
                 with self._working:
-                    for work in position.work:
-                        await self._do(work, position.table)
-                        self._done.add(work)
                     if position.work:
-                        await self._look_for_cancel()
+                        await self._do_all(position.work, position.table)
             except ChangeGoneError:
                 self._done.clear()
             except SqlError as error:
@@ -305,6 +305,18 @@ class OnlineChange:
         return JobState.CANCELLED if sqlstate == QueryCanceledError.sqlstate else JobState.FAILED
 
     # ---- Work ----
+
+    async def _do_all(self, works: Sequence[Work], table: TableDescriptor) -> None:
+        """Do the work before the next step beside the table's writers.  Then keep them out, if the steps that follow would fail them."""
+        pending = table.pending[0]
+        if self._locks is not None and pending.whole is None:
+            self._locks.release()
+        for work in works:
+            await self._do(work, table)
+        if self._locks is not None and not pending.is_reverting and _fails_writers(table, pending):
+            await self._locks.take()
+        self._done.update(works)
+        await self._look_for_cancel()
 
     async def _do(self, work: Work, table: TableDescriptor) -> None:
         """Do some work of the next step.  Raises SqlErrors, ChangeGoneError."""
@@ -431,6 +443,15 @@ def _next_step(table: TableDescriptor, pending: PendingChange) -> Step | None:
     if pending.whole is not None:
         return None if pending.is_reverting else Step((Work(WorkKind.RUN_STATEMENT, pending.job_id),), table, is_last=True)
     return next_step(table, decode_target(pending.first if pending.is_reverting else pending.target))
+
+
+def _fails_writers(table: TableDescriptor, pending: PendingChange) -> bool:
+    """Tell whether the steps from a version up to the next work make writes under that version invalid."""
+    step, later = None if pending.whole is not None else _next_step(table, pending), table
+    while step is not None and (later is table or not step.work):
+        later = step.table
+        step = _next_step(later, pending)
+    return not can_outlive(table, later, has_written=True)
 
 
 def _cancelled_by_job() -> SqlError:

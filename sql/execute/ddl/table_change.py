@@ -17,7 +17,7 @@ import msgspec
 from dsdb.sql.bind.definitions.expressions import needs_session
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.jobs.schema_jobs import SchemaJob
@@ -29,9 +29,10 @@ from dsdb.sql.execute.ddl.table_work import TableWork
 from dsdb.sql.execute.ddl.unfinished_changes import BusyTableError, deadline_of, edit_idle, wait_for_change, wait_idle
 from dsdb.sql.execute.ddl.whole_change import statement_of
 from dsdb.sql.execute.ddl.work_parts import BlockParts
+from dsdb.sql.execute.locks.changes import add_to_draft, check_locked, commit_change
 from dsdb.sql.execute.objects.composites.row_changes import follow_table_change, is_row_type_used
 from dsdb.sql.execute.result import Notice, Result
-from dsdb.sql.execute.roles.ownership import check_changes, checked
+from dsdb.sql.execute.roles.ownership import check_changes
 from dsdb.sql.execute.services import BlockNeededError, Execution, Services
 from dsdb.sql.table.table_rows import rows_of
 
@@ -41,15 +42,15 @@ FORMAT_OF_JOB_STATEMENTS = 3
 class TableChange(msgspec.Struct, frozen=True):
     """A change of one table.  old, new: its versions, the same if there is nothing to do; new has the version number of old.
 
-    reduced: the version at which a block begins its work, if not `old`: it lacks what is dropped, and has the new types.  is_whole: a job
-    is to run the statement in one transaction, and `new` only counts the indexes that it will create.
+    reduced: the version at which a block begins its work, if not `old`: it lacks what is dropped, and has the new types.  altered: the
+    result, if a job is to run the statement in one transaction; `new` then only counts the indexes that it will create.
     """
 
     old: TableDescriptor
     new: TableDescriptor
     notices: tuple[Notice, ...] = ()
     reduced: TableDescriptor | None = None
-    is_whole: bool = False
+    altered: TableDescriptor | None = None
 
 
 TableEdit: TypeAlias = Callable[[CatalogEditor], Awaitable[TableChange | tuple[Notice, ...]]]
@@ -96,8 +97,11 @@ class TableChangePlan:
         editor.replace_table(change.old, msgspec.structs.replace(versions[-1], version=change.old.version + 1))
         check_changes(editor, execution.session)
         follow_table_change(change.old, versions[-1], editor, execution.session)
-        execution.note_edited(editor)
+        await add_to_draft(editor, execution)
         binder = self._binder.for_catalog(execution.catalog)
+        if works:
+            # The work may take long, and must not delay other schema changes.
+            await execution.check_and_release_catalog()
         for table, work in works:
             self.is_writing = True
             await TableWork(table, binder, execution.services, BlockParts(execution)).do(work)
@@ -115,6 +119,8 @@ class TableChangePlan:
             change = await edit_idle(self._edit, editor)
             if isinstance(change, TableChange) and is_row_type_used(change.old, change.new, editor.catalog):
                 raise BlockNeededError
+            if isinstance(change, TableChange) and (change.altered or change.new) != change.old:
+                await check_locked({**editor.changes, key_of(change.old): (change.old, change.altered or change.new)}, execution)
             if isinstance(change, TableChange) and self._is_whole(change, editor.catalog):
                 await _check_job_is_possible(execution, editor.catalog)
                 editor.clear()
@@ -134,7 +140,7 @@ class TableChangePlan:
         give_up_at = deadline_of(execution)
         while True:
             try:
-                await services.catalogs.change(checked(begin, session), committed=committed)
+                await commit_change(begin, execution, committed)
                 break
             except BusyTableError as error:
                 await wait_for_change(error.table, execution, give_up_at)
@@ -143,12 +149,12 @@ class TableChangePlan:
                     raise
                 break  # the job has begun, so it must be led to its end; it sees the cancellation itself
         if begun is not None:
-            await OnlineChange(begun, services, is_own=True, committed=session.note_commit).run()
+            await OnlineChange(begun, services, client=execution, committed=session.note_commit).run()
         return Result(self._tag, notices=notices)
 
     def _is_whole(self, change: TableChange, catalog: Catalog) -> bool:
         old, new = change.old, change.new
-        return change.is_whole or (has_work(old, new) and needs_session(old, new, self._binder.for_catalog(catalog)))
+        return change.altered is not None or (has_work(old, new) and needs_session(old, new, self._binder.for_catalog(catalog)))
 
 
 async def _check_job_is_possible(execution: Execution, catalog: Catalog) -> None:

@@ -14,7 +14,7 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.errors import LockNotAvailableError, SqlError
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.ports import TransactionRetryError
+from dsdb.sql.ports import DeadlineExceededError
 
 WAIT_S = 60.0
 """How long a statement waits, unless lock_timeout is set."""
@@ -82,12 +82,12 @@ def busy_table(editor: CatalogEditor) -> TableDescriptor | None:
 async def wait_idle(table: TableDescriptor, execution: Execution) -> None:
     """Wait, within a block, until no other change of a table is unfinished.
 
-    Raises LockNotAvailableError; TransactionRetryError after a wait, because the transaction uses an older version of the table.
+    Raises LockNotAvailableError; DeadlineExceededError after a wait, because the transaction uses an older version of the table.
     """
     if table.pending:
         execution.release_catalog()  # otherwise the change would wait for this statement
         await wait_for_change(table, execution, deadline_of(execution))
-        raise TransactionRetryError(f'table "{table.name}" was changed meanwhile')
+        raise DeadlineExceededError(f'table "{table.name}" was changed meanwhile')
 
 
 def deadline_of(execution: Execution) -> float:

@@ -74,6 +74,7 @@ async def enforce_foreign_keys(queue: StatementQueue, deferred: ChangedKeys, exe
     while changed:
         new, lost, changed.added, changed.removed = changed.added, changed.removed, {}, {}
         new_rows, lost_rows, changed.added_rows, changed.removed_rows = changed.added_rows, changed.removed_rows, [], {}
+        _note_locks([*[reference.parent for reference, _ in (*new, *new_rows)], *[reference.child for reference in lost]], execution)
         for reference, rows in new_rows:
             if execution.session.defers(reference.foreign_key):
                 await note_added(reference, rows, new)
@@ -99,6 +100,12 @@ async def enforce_foreign_keys(queue: StatementQueue, deferred: ChangedKeys, exe
     for reference, rows in added_rows:
         await note_added(reference, await _without_parents(reference, rows, execution), added)
     await _check_present(added, execution)
+
+
+def _note_locks(tables: Sequence[TableDescriptor], execution: Execution) -> None:
+    """Note the locks on tables that the checks read.  The statement takes them at its end."""
+    for table in {table.table_id: table for table in tables}.values():
+        execution.session.locks.of_transaction[table_lock(table, LockMode.ROW_SHARE, is_implicit=True)] = None
 
 
 async def _after_join(reference: Reference, removed: Sequence[RemovedRows], execution: Execution) -> Sequence[RemovedRows]:

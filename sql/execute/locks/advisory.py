@@ -23,9 +23,9 @@ def _lock_of(execution: Execution, keys: tuple[int, ...], mode: LockMode) -> Loc
 
 async def _lock(execution: Execution, *keys: int, mode: LockMode, is_of_session: bool) -> str:
     lock, session = _lock_of(execution, keys, mode), execution.session
-    claim = await ask_for(lock, session, execution.services)
+    [claim] = await ask_for([lock], session, execution.services)
     if not claim.is_granted:
-        await execution.wait_for_claim(wait_granted(claim, session, execution.services))
+        await execution.wait_for_claim(wait_granted([claim], session, execution.services))
     session.locks.hold(lock, is_of_session=is_of_session)
     return ""
 
@@ -33,7 +33,7 @@ async def _lock(execution: Execution, *keys: int, mode: LockMode, is_of_session:
 async def _try_lock(execution: Execution, *keys: int, mode: LockMode, is_of_session: bool) -> bool:
     lock, locks = _lock_of(execution, keys, mode), execution.session.locks
     was_newer = locks.is_newer_than_reads
-    claim = await ask_for(lock, execution.session, execution.services, may_wait=False)
+    [claim] = await ask_for([lock], execution.session, execution.services, may_wait=False)
     if claim.is_granted:
         locks.hold(lock, is_of_session=is_of_session)
     else:

@@ -19,13 +19,24 @@ import logging
 import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
-from typing import Protocol
+from typing import Protocol, TypeAlias
 
 import msgspec
 import trio
 
 from dsdb.sql.errors import OutOfMemoryError, SqlError
-from dsdb.sql.execute.locks.lock_rows import LeaseId, Lock, LockLease, Queue, Target, decode_lease, decode_queue, put_lease, put_queue
+from dsdb.sql.execute.locks.lock_rows import (
+    LeaseId,
+    Lock,
+    LockLease,
+    Queue,
+    SessionLock,
+    Target,
+    decode_lease,
+    decode_queue,
+    put_lease,
+    put_queue,
+)
 from dsdb.sql.execute.locks.own_claims import Holder, OwnClaim, note_stored, reconciled
 from dsdb.sql.ports import AmbiguousCommitError, PortError, RangeUnavailableError, RowLockedError, Transaction, TransactionRetryError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, from_milliseconds
@@ -49,6 +60,9 @@ ROW_WAIT_S = 1.0
 """Longest wait for the row lock on a queue.  A node that has died with it must not keep this one from renewing its lease."""
 _PAUSE_S = 0.005
 
+Blocking: TypeAlias = tuple[Sequence[int], bool]
+"""The process ids for which a session waits, and whether these only stand before it in a queue."""
+
 
 class LockSignals(Protocol):
     """The keeper's ways to other nodes (implemented by `dsdb.node.node_locks`)."""
@@ -56,10 +70,13 @@ class LockSignals(Protocol):
     def wake(self, node_id: int, targets: Sequence[Target]) -> None:
         """Make another node call `look_at`.  The message may be lost."""
 
+    async def session_locks(self, table_ids: Sequence[int] | None) -> list[SessionLock]:
+        """Ask all nodes for the locks of their sessions on some tables; with None, for the waits.  Leave out nodes that do not answer."""
+
     def waiting(
-        self, claim: OwnClaim, interrupt: Callable[[], None], refresh: Callable[[], Awaitable[None]]
+        self, pid: int, event: str, look: Callable[[], Blocking], interrupt: Callable[[], None], refresh: Callable[[], Awaitable[None]]
     ) -> AbstractContextManager[None]:
-        """Show a wait to the search for deadlocks.  interrupt: is called if it is a victim; refresh: brings its blockers up to date."""
+        """Show a wait to the search for deadlocks.  interrupt: is called if it is a victim; refresh: brings `look` up to date."""
 
 
 class _Lease(msgspec.Struct, eq=False):

@@ -10,6 +10,7 @@ Invariants:
 - A target without claims has no row.
 """
 
+import hashlib
 from collections.abc import Sequence
 from enum import IntEnum
 from typing import NamedTuple, TypeAlias
@@ -21,6 +22,9 @@ from dsdb.sql.lock_modes import LockMode
 from dsdb.sql.ports import Transaction
 from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import Timestamp
+
+OBJECTS = 0
+"""The id of no database.  Its advisory keys stand for the objects and names of the catalogue, so that released nodes read their queues."""
 
 
 class TargetKind(IntEnum):
@@ -43,9 +47,14 @@ class Target(NamedTuple):
         """Key of its queue."""
         return system_key("lock", *self)
 
+    @property
+    def shown_kind(self) -> str:
+        """Its `locktype` in pg_locks, and the `wait_event` of a session that waits for it."""
+        return "relation" if self.kind is TargetKind.TABLE else "object" if self.database_id == OBJECTS else "advisory"
+
 
 class Lock(NamedTuple):
-    """A target and a mode.  is_implicit: a statement takes it by using a table, and not by LOCK TABLE."""
+    """A target and a mode.  is_implicit: a statement takes it by using a table, and not by LOCK TABLE or `changes`."""
 
     target: Target
     mode: LockMode
@@ -55,6 +64,31 @@ class Lock(NamedTuple):
 def table_lock(table: TableDescriptor, mode: LockMode, *, is_implicit: bool = False) -> Lock:
     """Return the lock on a table."""
     return Lock(Target(table.database_id, TargetKind.TABLE, table.table_id), mode, is_implicit)
+
+
+def object_lock(object_id: int, mode: LockMode) -> Lock:
+    """Return the lock on the definition of an object.  Only schema changes take it."""
+    return Lock(Target(OBJECTS, TargetKind.ONE_KEY, object_id), mode)
+
+
+def name_lock(*name: int | str) -> Lock:
+    """Return the lock on a name in the catalogue, given with its name space."""
+    number = int.from_bytes(hashlib.blake2b(repr(name).encode(), digest_size=8).digest())
+    return Lock(Target(OBJECTS, TargetKind.TWO_KEYS, number), LockMode.EXCLUSIVE)
+
+
+class SessionLock(msgspec.Struct, frozen=True, array_like=True):
+    """A table lock in the memory of its session's node, which need not be stored.
+
+    transaction: counts the session's transactions; statement_began: of a running write that holds the catalogue, else 0; is_granted: False
+    if the session waits for the table's writers outside its queue.
+    """
+
+    pid: int
+    lock: Lock
+    transaction: int
+    statement_began: int = 0
+    is_granted: bool = True
 
 
 class LeaseId(NamedTuple):
@@ -93,7 +127,7 @@ class Claim(msgspec.Struct, frozen=True, array_like=True):
         return self.session == other.session and self.lease_id == other.lease_id
 
     def conflicts_with(self, other: "Claim") -> bool:
-        """Tell whether two claims cannot both be granted.  Implicit ones can, as statements do not wait for each other without LOCK."""
+        """Tell whether two claims cannot both be granted.  Implicit ones can, as only explicit locks make statements wait."""
         is_excused = (self.is_implicit and other.is_implicit) or self.is_of_same_session(other)
         return not is_excused and self.mode.is_among(other.mode.conflicts)
 

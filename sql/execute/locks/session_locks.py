@@ -10,15 +10,16 @@ Invariants:
 - A session that may have lost a lock runs no further statement, and commits nothing.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
+from itertools import islice
 
 import trio
 
 from dsdb.sql.catalog.catalog import Catalog, TableWatch
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.locks.keeper import LockKeeper
-from dsdb.sql.execute.locks.lock_rows import Lock
+from dsdb.sql.execute.locks.lock_rows import Lock, TargetKind
 from dsdb.sql.execute.locks.own_claims import OwnClaim
 from dsdb.sql.lock_modes import LockMode
 from dsdb.sql.ports import PortError, TransactionRetryError
@@ -49,6 +50,10 @@ class SessionLocks:
         """Stops the running statement, and disconnects the client."""
         self.of_transaction: dict[Lock, None] = {}
         """Locks until the end of the transaction, in the order in which it took them.  Implicit ones have claims only if watched."""
+        self.transactions = 0
+        """How often it has released all of these."""
+        self.awaited: Sequence[Lock] = ()
+        """Locks whose holders it waits for outside their queues (`writers`)."""
         self.claims: dict[Lock, OwnClaim] = {}
         self.is_unsettled = False
         """Whether the running statement must `settle`."""
@@ -95,8 +100,28 @@ class SessionLocks:
 
     def _has(self, lock: Lock) -> bool:
         """Tell whether an implicit lock is granted, or an explicit one that keeps out all that it would."""
-        stronger = [Lock(lock.target, mode) for mode in LockMode if not lock.mode.conflicts & ~mode.conflicts]
-        return any(each in self.claims and self.claims[each].is_granted for each in (lock, *stronger))
+        return any(each in self.claims and self.claims[each].is_granted for each in (lock, *_at_least(lock)))
+
+    def is_queued(self, lock: Lock) -> bool:
+        """Tell whether a lock has a claim that is not granted."""
+        return lock in self.claims and not self.claims[lock].is_granted
+
+    def lacking(self, locks: Iterable[Lock]) -> list[Lock]:
+        """Return the explicit locks that the transaction has neither in their own modes nor in stronger ones."""
+        return [lock for lock in dict.fromkeys(locks) if not any(each in self.of_transaction for each in _at_least(lock))]
+
+    def locked_tables(self, count: int | None = None) -> set[int]:
+        """Return the ids of the tables on which the transaction has more than a reader's lock.  count: only by its first locks."""
+        locks = [lock for lock in islice(self.of_transaction, count) if lock.mode is not LockMode.ACCESS_SHARE]
+        return {lock.target.number for lock in locks if lock.target.kind is TargetKind.TABLE}
+
+    def give_back(self, locks: Iterable[Lock]) -> None:
+        """Release locks of the transaction, in the background.  It must have taken them after its last savepoint."""
+        for lock in locks:
+            self.of_transaction.pop(lock, None)
+            self.withdraw(lock)
+        if self._keeper is not None:
+            self._keeper.store_soon()
 
     def withdraw(self, lock: Lock) -> None:
         """Give up a claim for which the session no longer waits."""
@@ -131,6 +156,7 @@ class SessionLocks:
 
     def keep_first(self, count: int) -> None:
         """Release the transaction's locks except the first ones, at its end or at a rollback to a savepoint."""
+        self.transactions += not count
         if not count and not self.claims:
             self.of_transaction.clear()
         while len(self.of_transaction) > count:
@@ -141,9 +167,9 @@ class SessionLocks:
     def _doubt(self, lock: Lock) -> None:
         self._doubtful[lock], self.is_unsettled = None, True
 
-    def release_unneeded(self, *, besides: Lock | None = None) -> None:
+    def release_unneeded(self, *, besides: Collection[Lock] = ()) -> None:
         """Release the claims that the session no longer needs, in the background."""
-        for lock in [lock for lock in self._doubtful if lock != besides]:
+        for lock in [lock for lock in self._doubtful if lock not in besides]:
             del self._doubtful[lock]
             if lock in self.claims and lock not in self._counts and lock not in self.of_transaction:
                 assert self._keeper is not None, "it has made the claim"
@@ -210,6 +236,11 @@ class SessionLocks:
     def note_unknown_outcome(self) -> None:
         """Record that the last commit may still take effect."""
         self._unknown_until = self._deadline
+
+
+def _at_least(lock: Lock) -> list[Lock]:
+    """Return the explicit locks that keep out all that a lock would."""
+    return [Lock(lock.target, mode) for mode in LockMode if not lock.mode.conflicts & ~mode.conflicts]
 
 
 def _lost() -> LockLostError:

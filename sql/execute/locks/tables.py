@@ -1,14 +1,15 @@
-"""LOCK TABLE, and the implicit locks by which other statements wait for it.  `watches` says when they take them."""
+"""LOCK TABLE, explicit locks in general, and the implicit locks by which other statements wait for them (see `watches`)."""
 
-from collections.abc import Callable, Iterable, Iterator
+import math
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 
 import trio
 
 from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.catalog.catalog import TableWatch
+from dsdb.sql.catalog.catalog import Catalog, TableWatch
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.catalog_rows import read_watch
+from dsdb.sql.catalog.catalog_rows import read_watches
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import changed_by_others
 from dsdb.sql.catalog.options.storage_parameters import SECURITY_INVOKER, is_on
@@ -23,7 +24,7 @@ from dsdb.sql.errors import (
     UnknownOutcomeError,
     WrongObjectTypeError,
 )
-from dsdb.sql.execute.locks.lock_rows import Lock, table_lock
+from dsdb.sql.execute.locks.lock_rows import Lock, Target, TargetKind, table_lock
 from dsdb.sql.execute.locks.waits import ask_for, lock_timeout_s, timed_out, wait_granted
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution, Services
@@ -34,7 +35,7 @@ from dsdb.sql.parse.word_reader import TableName
 from dsdb.sql.ports import DeadlineExceededError
 
 NOWAIT_S = 5.0
-"""How long NOWAIT waits for a new watch, which running statements on its table delay as they delay a schema change."""
+"""How long NOWAIT waits for a new watch, which a dead node delays as it delays a schema change."""
 ATTEMPTS_MAX = 20
 """Times that a watch may change before the claim of a LOCK TABLE is stored."""
 AHEAD_FACTOR, AHEAD_MAX = 16, 400
@@ -42,6 +43,10 @@ AHEAD_FACTOR, AHEAD_MAX = 16, 400
 _CHANGING = Right.UPDATE | Right.DELETE | Right.TRUNCATE
 _RIGHTS = {LockMode.ACCESS_SHARE: Right.SELECT, LockMode.ROW_EXCLUSIVE: Right.INSERT | _CHANGING}
 """A mode needs one of these rights on the whole table; other modes need one of `_CHANGING`."""
+
+
+class TableChangedError(DeadlineExceededError):
+    """A statement must bind its names anew, because another transaction has committed a schema change."""
 
 
 class LockPlan:
@@ -65,7 +70,7 @@ class LockPlan:
             tables |= {table.table_id: table for table in self._tables_of(name, execution)}
         execution.release_catalog()
         for table in tables.values():
-            if table.schema_id != execution.catalog.temporary_schema_id and not _is_created(table, execution):
+            if not is_private(table, execution):
                 await self._lock(table, execution)
                 await _check_still_there(table, execution, may_repeat=is_first)
         return Result("LOCK TABLE")
@@ -98,32 +103,49 @@ class LockPlan:
             rest += [(each, reader) for each in below if each is not None and not each.is_materialized]
 
     async def _lock(self, table: TableDescriptor, execution: Execution) -> None:
-        session, services, may_wait = execution.session, execution.services, self._statement.may_wait
-        lock = table_lock(table, self._statement.mode)
-        if lock in session.locks.of_transaction:
-            return
-        for _ in range(ATTEMPTS_MAX):
-            with trio.move_on_after(lock_timeout_s(session) if may_wait else NOWAIT_S) as scope:
-                watch = await _watch(lock, services, partial(_likely_next, lock, execution))
-            if scope.cancelled_caught:
-                raise timed_out() if may_wait else _not_available(table)
-            claim = await ask_for(lock, session, services, may_wait=may_wait)
-            if not claim.is_granted and not may_wait:
-                break
-            if await read_watch(services.begin(), table.table_id) == watch:
-                if not claim.is_granted:
-                    await wait_granted(claim, session, services)
-                session.locks.hold(lock, is_of_session=False)
-                return
-            # Nodes may store implicit locks only now, behind this claim.
-            session.locks.withdraw(lock)
-            await services.catalogs.renew()
-        raise _not_available(table)
+        lock, may_wait = table_lock(table, self._statement.mode), self._statement.may_wait
+        if lock not in execution.session.locks.of_transaction:
+            likely_next = partial(_likely_next, lock, execution)
+            if not await take_explicit([lock], execution, patience_s=math.inf if may_wait else 0, likely_next=likely_next):
+                raise LockNotAvailableError(f'could not obtain lock on relation "{table.name}"')
 
 
-def _is_created(table: TableDescriptor, execution: Execution) -> bool:
-    """Tell whether the open transaction has created a table, which nobody else sees yet."""
-    return execution.draft is not None and execution.draft.changes.get(("table", table.table_id), (table,))[0] is None
+async def take_explicit(
+    locks: Sequence[Lock], execution: Execution, *, patience_s: float = math.inf, likely_next: Callable[[], Iterable[int]] = tuple
+) -> bool:
+    """Take some locks together, until the end of the transaction.  The statement must not hold the catalogue.
+
+    patience_s: how long to stay in their queues; likely_next: see `_watches`.  Return False, without any of them, if that was too short.
+    Raises as `ask_for` and `wait_granted` do.
+    """
+    session, services, may_wait = execution.session, execution.services, patience_s > 0
+    for _ in range(ATTEMPTS_MAX):
+        with trio.move_on_after(lock_timeout_s(session) if may_wait else NOWAIT_S) as scope:
+            watches = await _watches(locks, services, likely_next)
+        if scope.cancelled_caught:
+            if may_wait:
+                raise timed_out()
+            return False
+        claims = await ask_for(locks, session, services, may_wait=may_wait)
+        is_watched = not watches or set(watches) <= set(await read_watches(services.begin(), [watch.table_id for watch in watches]))
+        if is_watched and may_wait and not all(claim.is_granted for claim in claims):
+            with trio.move_on_after(patience_s):
+                await wait_granted(claims, session, services)
+        if is_watched and all(claim.is_granted and claim.lock in session.locks.claims for claim in claims):
+            session.locks.of_transaction.update(dict.fromkeys(locks))
+            return True
+        session.locks.give_back(locks)
+        if is_watched:
+            return False
+        # Nodes may store implicit locks only now, behind these claims.
+        await services.catalogs.renew()
+    raise CannotConnectNowError("the table cannot be locked now: its watch was removed again and again")
+
+
+def is_private(table: TableDescriptor, execution: Execution) -> bool:
+    """Tell whether no other session sees a table, because it is temporary or the open transaction has created it."""
+    is_created = execution.draft is not None and execution.draft.changes.get(("table", table.table_id), (table,))[0] is None
+    return is_created or table.schema_id == execution.catalog.temporary_schema_id
 
 
 def _likely_next(lock: Lock, execution: Execution) -> list[int]:
@@ -138,36 +160,43 @@ def _likely_next(lock: Lock, execution: Execution) -> list[int]:
     return sorted(later)[: min(AHEAD_FACTOR * held, AHEAD_MAX)]
 
 
-async def _watch(lock: Lock, services: Services, likely_next: Callable[[], Iterable[int]]) -> TableWatch:
-    """Return a watch for the modes that conflict with a lock, once all nodes use it.  A new one is published with those of likely_next."""
-    table_id, modes = lock.target.number, lock.mode.conflicts
+async def _watches(locks: Sequence[Lock], services: Services, likely_next: Callable[[], Iterable[int]]) -> list[TableWatch]:
+    """Return watches for the modes that conflict with explicit table locks, once all nodes use them.
 
-    async def edit(editor: CatalogEditor) -> TableWatch:
-        found = editor.catalog.watches.get(table_id)
-        if found is None or modes & ~found.modes:
-            found = TableWatch(lock.target.database_id, table_id, modes | (0 if found is None else found.modes), editor.catalog.version + 1)
-            editor.watches[table_id] = found
-            for other in likely_next():
-                if other not in editor.catalog.watches and editor.catalog.table_by_id(other) is not None:
-                    editor.watches[other] = TableWatch(found.database_id, other, modes, found.version)
-        return found
+    New ones are published together, and with those of the tables that likely_next returns.
+    """
+    wanted: dict[Target, int] = {}
+    for lock in locks:
+        if lock.target.kind is TargetKind.TABLE and not lock.is_implicit:
+            wanted[lock.target] = wanted.get(lock.target, 0) | lock.mode.conflicts
 
-    watch = services.watches.by_table.get(table_id)
-    if watch is None or modes & ~watch.modes:
+    def sufficient(present: Mapping[int, TableWatch]) -> list[TableWatch]:
+        return [watch for target, modes in wanted.items() if (watch := present.get(target.number)) and not modes & ~watch.modes]
+
+    async def edit(editor: CatalogEditor) -> list[TableWatch]:
+        present, version = dict(editor.catalog.watches), editor.catalog.version + 1
+        for (database_id, _, table_id), modes in wanted.items():
+            known = present[table_id].modes if table_id in present else 0
+            if modes & ~known:
+                others = [other for other in likely_next() if other not in present and editor.catalog.table_by_id(other) is not None]
+                for each in (table_id, *others):
+                    present[each] = editor.watches[each] = TableWatch(database_id, each, modes | known, version)
+        return sufficient(present)
+
+    watches = sufficient(services.watches.by_table)
+    if len(watches) < len(wanted):
         await services.catalogs.check_versions("LOCK TABLE is", format=3)
         try:
-            watch = await services.catalogs.change(edit, committed=lambda: None)
+            watches = await services.catalogs.change(edit, committed=lambda: None)
         except UnknownOutcomeError as error:
             raise CannotConnectNowError("the table cannot be locked now: the catalogue cannot be reached") from error
-    await services.catalogs.wait_in_use(watch.version)
-    return watch
+    await services.catalogs.wait_in_use(max([watch.version for watch in watches], default=0))
+    return watches
 
 
 async def _check_still_there(table: TableDescriptor, execution: Execution, *, may_repeat: bool) -> None:
     """Check that nobody has dropped or renamed a table during the wait.  Raises DeadlineExceededError, SerializationError."""
-    catalogs = execution.services.catalogs
-    await catalogs.renew_if_old()
-    catalogs.release(present := await catalogs.acquire())
+    present = await present_catalog(execution)
     found = present.table_by_id(table.table_id)
     if may_repeat and (found is None or (found.schema_id, found.name) != (table.schema_id, table.name)):
         raise DeadlineExceededError("the table was changed while the statement waited for it")
@@ -175,17 +204,39 @@ async def _check_still_there(table: TableDescriptor, execution: Execution, *, ma
         raise changed_by_others(table, present)
 
 
-def _not_available(table: TableDescriptor) -> LockNotAvailableError:
-    return LockNotAvailableError(f'could not obtain lock on relation "{table.name}"')
+async def present_catalog(execution: Execution) -> Catalog:
+    """Return the catalogue with the commits of the last holders of the session's locks, without holding it."""
+    catalogs = execution.services.catalogs
+    await catalogs.renew_if_old()
+    catalogs.release(present := await catalogs.acquire())
+    return execution.session.temporary.shown_in(present)
 
 
-async def take_implicit(session: SessionState, services: Services, execution: Execution | None = None) -> None:
+async def check_same_tables(table_ids: Iterable[int], execution: Execution) -> None:
+    """Raise TableChangedError if some tables have changed since a statement that does not hold the catalogue took it."""
+    transaction, present = execution.session.transaction, await present_catalog(execution)
+    base = execution.root.held if transaction is None or transaction.catalog is None else transaction.catalog
+    if base.version != present.version and any(base.table_by_id(each) != present.table_by_id(each) for each in table_ids):
+        raise TableChangedError("another transaction has changed a table of the statement")
+
+
+async def take_implicit(session: SessionState, services: Services, execution: Execution | None = None, *, unused_from: int = -1) -> None:
     """Take the implicit locks that the session's transaction has noted, as far as their tables are watched.
 
-    execution: the running statement, which releases its catalogue while it waits.  Raises as `ask_for` and `wait_granted` do.
+    execution: the running statement, which releases its catalogue while it waits.  unused_from: if not negative, the number of locks
+    before those that the statement has not used yet.  It does not hold these while it waits for one of them, which avoids deadlocks with
+    migrations of several tables.  Raises DeadlineExceededError, and as `ask_for` and `wait_granted` do.
     """
-    while missing := session.locks.missing(services.watches.by_table):
-        claim = await ask_for(missing[0], session, services)
-        if not claim.is_granted:
-            waiting = wait_granted(claim, session, services)
-            await (waiting if execution is None else execution.wait_for_claim(waiting))
+    locks = session.locks
+    while missing := locks.missing(services.watches.by_table):
+        claims = await ask_for(missing, session, services)
+        blocked = next((claim for claim in claims if not claim.is_granted), None)
+        if blocked is None:
+            continue
+        unused = [lock for lock in list(locks.of_transaction)[unused_from:] if lock != blocked.lock] if unused_from >= 0 else []
+        locks.give_back(unused)
+        waiting = wait_granted([claim for claim in claims if claim.lock in locks.claims], session, services)
+        await (waiting if execution is None else execution.wait_for_claim(waiting))
+        locks.of_transaction.update(dict.fromkeys(unused))
+        if execution is not None and not execution.holds_catalog:
+            await check_same_tables([lock.target.number for lock in (*missing, *unused)], execution)

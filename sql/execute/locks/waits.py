@@ -1,6 +1,7 @@
 """Takes a lock for a statement, and waits for it: until it is granted, lock_timeout ends, or it is the victim of a deadlock."""
 
 import math
+from collections.abc import Sequence
 from contextlib import nullcontext
 from functools import partial
 
@@ -8,8 +9,8 @@ import trio
 
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.errors import CannotConnectNowError, LockNotAvailableError
-from dsdb.sql.execute.locks.keeper import LockKeeper
-from dsdb.sql.execute.locks.lock_rows import Lock, TargetKind
+from dsdb.sql.execute.locks.keeper import Blocking, LockKeeper
+from dsdb.sql.execute.locks.lock_rows import OBJECTS, Lock, TargetKind
 from dsdb.sql.execute.locks.own_claims import OwnClaim
 from dsdb.sql.execute.port_failures import DeadlockDetectedError
 from dsdb.sql.execute.services import Services
@@ -17,8 +18,8 @@ from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.lock_modes import LockMode
 
 
-async def ask_for(lock: Lock, session: SessionState, services: Services, *, may_wait: bool = True) -> OwnClaim:
-    """Return the session's claim for a lock, once it is granted, refused, or in its queue.
+async def ask_for(wanted: Sequence[Lock], session: SessionState, services: Services, *, may_wait: bool = True) -> list[OwnClaim]:
+    """Return the session's claims for some locks, once each is granted, refused, or in its queue.
 
     Raises FeatureNotSupportedError beside older nodes, OutOfMemoryError, LockLostError, CannotConnectNowError, PortError.
     """
@@ -27,64 +28,73 @@ async def ask_for(lock: Lock, session: SessionState, services: Services, *, may_
     if not keeper.has_lease:
         # An older leader of the system range would never remove the locks of a dead node.
         await services.catalogs.check_versions("advisory locks and LOCK TABLE are", format=3)
-    claim = locks.claim(lock, keeper, may_wait=may_wait)
-    if not claim.is_granted:
+    claims = [locks.claim(lock, keeper, may_wait=may_wait) for lock in wanted]
+    if new := [claim.lock for claim in claims if not claim.is_granted]:
         # ACCESS SHARE is what a read takes anyway, so it keeps the snapshot.  pg_dump relies on that.
-        locks.is_newer_than_reads |= not lock.is_implicit and lock.mode is not LockMode.ACCESS_SHARE
+        locks.is_newer_than_reads |= any(not lock.is_implicit and lock.mode is not LockMode.ACCESS_SHARE for lock in new)
         try:
             await keeper.store()
         except BaseException:
-            locks.withdraw(lock)
+            for lock in new:
+                locks.withdraw(lock)
             raise
-    _check(claim, session)
-    return claim
+    _check(claims, session)
+    return claims
 
 
-async def wait_granted(claim: OwnClaim, session: SessionState, services: Services) -> None:
-    """Wait for a claim, and withdraw it if the wait fails.
+async def wait_granted(claims: Sequence[OwnClaim], session: SessionState, services: Services) -> None:
+    """Wait for some claims.  If the wait fails, withdraw those that are not granted.
 
     Raises LockNotAvailableError, DeadlockDetectedError, LockLostError, CannotConnectNowError, PortError.
     """
-    session.locks.release_unneeded(besides=claim.lock)
+    session.locks.release_unneeded(besides={claim.lock for claim in claims})
     try:
         with trio.move_on_after(lock_timeout_s(session)):
-            while not claim.decided.is_set():
-                await _wait_in_graph(claim, services.locks)
+            for claim in claims:
+                while not claim.decided.is_set():
+                    await _wait_in_graph(claim, services.locks)
     finally:
-        if not claim.is_granted:
-            session.locks.withdraw(claim.lock)
-    _check(claim, session)
-    if not claim.is_granted:
+        for claim in claims:
+            if not claim.is_granted:
+                session.locks.withdraw(claim.lock)
+    _check(claims, session)
+    if not all(claim.is_granted for claim in claims):
         raise timed_out()
 
 
 async def _wait_in_graph(claim: OwnClaim, keeper: LockKeeper) -> None:
     """Wait until a claim is decided, or until it has passed the claims before it to end a deadlock."""
-    refresh, passes = partial(keeper.refresh, claim.lock.target), False
+    refresh, passes, pid = partial(keeper.refresh, claim.lock.target), False, claim.holder.pid
+
+    def look() -> Blocking:
+        return claim.blockers, claim.only_queues
 
     def interrupt() -> None:
         nonlocal passes
         passes = claim.only_queues
         scope.cancel()
 
-    with trio.CancelScope() as scope, nullcontext() if keeper.signals is None else keeper.signals.waiting(claim, interrupt, refresh):
+    signals, event = keeper.signals, claim.lock.target.shown_kind
+    with trio.CancelScope() as scope, nullcontext() if signals is None else signals.waiting(pid, event, look, interrupt, refresh):
         await claim.decided.wait()
     if claim.decided.is_set():
         return
     if not passes:
-        raise _deadlock(claim)
+        raise deadlock(pid, claim.lock, claim.blockers)
     claim.may_pass = True
     await refresh()
 
 
-def _deadlock(claim: OwnClaim) -> DeadlockDetectedError:
-    (database_id, kind, number), mode = claim.lock.target, claim.lock.mode.shown
+def deadlock(pid: int, lock: Lock, blockers: Sequence[int]) -> DeadlockDetectedError:
+    """Return the error for a session whose wait for a lock has closed a cycle."""
+    database_id, kind, number = lock.target
     if kind is TargetKind.TABLE:
         target = f"relation {object_oid(number)} of database {object_oid(database_id)}"
+    elif database_id == OBJECTS:
+        target = f"object {object_oid(number)}" if kind is TargetKind.ONE_KEY else "a name that another transaction has taken"
     else:
         target = f"advisory lock [{object_oid(database_id)},{number >> 32},{number % 2**32},{kind.value}]"
-    blockers = ", ".join(map(str, claim.blockers))
-    detail = f"Process {claim.holder.pid} waits for {mode} on {target}; blocked by process {blockers}."
+    detail = f"Process {pid} waits for {lock.mode.shown} on {target}; blocked by process {', '.join(map(str, blockers))}."
     return DeadlockDetectedError("deadlock detected", detail=detail)
 
 
@@ -98,7 +108,7 @@ def timed_out() -> LockNotAvailableError:
     return LockNotAvailableError("canceling statement due to lock timeout")
 
 
-def _check(claim: OwnClaim, session: SessionState) -> None:
+def _check(claims: Sequence[OwnClaim], session: SessionState) -> None:
     session.locks.check()
-    if claim.is_lost:
+    if any(claim.is_lost for claim in claims):
         raise CannotConnectNowError("the lock cannot be taken now: this node has not reached the system range for too long")

@@ -1,4 +1,6 @@
-"""Watches: marks in the catalogue on tables that LOCK TABLE uses.  Only there do other statements store their implicit locks (rule 44).
+"""Watches: marks in the catalogue on tables with explicit locks.  Only there do other statements store their implicit locks (rule 44).
+
+LOCK TABLE takes explicit locks, and so does a schema change in `postgres` mode.
 
     LOCK TABLE   put up a watch ▸ each node stores the implicit locks of its open transactions, then leases the new version ▸ claim
     statement    note its locks in the session ▸ is the table watched for this mode? ▸ claim, and wait
@@ -19,6 +21,7 @@ from dsdb.sql.catalog.catalog import Catalog, TableWatch
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.locks.keeper import LockKeeper
 from dsdb.sql.execute.locks.session_locks import SessionLocks
+from dsdb.sql.lock_modes import LockMode
 from dsdb.sql.ports import PortError
 
 STORE_S = 2.0
@@ -34,6 +37,10 @@ class Watches:
         """Those of the node's newest catalogue."""
         self.sessions: Callable[[], Iterable[SessionLocks]] = tuple
         """Returns the locks of the node's sessions."""
+
+    def has_writers(self) -> bool:
+        """Tell whether a transaction of this node has more than a reader's lock."""
+        return any(lock.mode is not LockMode.ACCESS_SHARE for locks in self.sessions() for lock in locks.of_transaction)
 
     async def adopt(self, catalog: Catalog) -> None:
         """Use the watches of the newest catalogue, and store the locks that open transactions have on their tables.  Never raises.

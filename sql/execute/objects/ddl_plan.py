@@ -18,6 +18,7 @@ from dsdb.sql.catalog.compatibility import can_coexist
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.temporary import has_temporary
 from dsdb.sql.execute.ddl.unfinished_changes import busy_table, wait_idle
+from dsdb.sql.execute.locks.changes import add_to_draft, commit_change
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.ownership import checked
 from dsdb.sql.execute.services import BlockNeededError, Execution
@@ -48,10 +49,9 @@ class DdlPlan:
             busy = busy_table(editor)
             if busy is not None:
                 await wait_idle(busy, execution)
-            execution.note_edited(editor)
+            await add_to_draft(editor, execution)
         else:
-            execution.release_catalog()
-            notices = await catalogs.change(checked(edit, execution.session), committed=execution.session.note_commit)
+            notices = await commit_change(edit, execution, execution.session.note_commit)
         return Result(self._tag, notices=notices)
 
     async def _check_is_shared(self, execution: Execution) -> None:

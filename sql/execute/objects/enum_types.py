@@ -23,13 +23,14 @@ from dsdb.sql.errors import (
     DuplicateObjectError,
     WrongObjectTypeError,
 )
+from dsdb.sql.execute.locks.changes import commit_change
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.objects.kinds.graph import find_object, place_of
 from dsdb.sql.execute.objects.kinds.relations import tables_of
 from dsdb.sql.execute.objects.kinds.user_types import Enum, check_type_is_free
 from dsdb.sql.execute.objects.type_copies import renew_types
 from dsdb.sql.execute.result import Notice, Result
-from dsdb.sql.execute.roles.ownership import checked, first_grants
+from dsdb.sql.execute.roles.ownership import first_grants
 from dsdb.sql.execute.roles.type_owners import FORMAT_OF_TYPE_OWNERS, check_may_place_type
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.object_statements import AddLabel, AlterTypeStatement, CreateTypeStatement
@@ -68,8 +69,7 @@ class AlterTypePlan(DdlPlan):
     async def run(self, execution: Execution) -> Result:
         """Change the type in one or two versions of the catalogue.  The draft of a transaction is published behind a fence instead."""
         if self._announce is not None and not execution.is_in_block and execution.catalog.temporary_schema_id is None:
-            execution.release_catalog()
-            await execution.services.catalogs.change(checked(self._announce, execution.session), committed=execution.session.note_commit)
+            await commit_change(self._announce, execution, execution.session.note_commit)
         return await super().run(execution)
 
 

@@ -19,6 +19,7 @@ from dsdb.sql.bind.writes.target_table import Target, bind_writer
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.execute.copy.ingest import write_new
 from dsdb.sql.execute.dml.whole_rows import WholeRows
+from dsdb.sql.execute.locks.changes import add_to_draft
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.objects.new_place import add_own_sequences, names_for_new, new_place
 from dsdb.sql.execute.query.query_plan import QueryPlan
@@ -92,7 +93,7 @@ class CreateTableAsPlan:
         found = await self._query.snapshot_table(execution) if create.has_data else None
         await _create_table(create, self._binder, execution)(editor)
         check_changes(editor, execution.session)
-        execution.note_edited(editor)
+        await add_to_draft(editor, execution)
         if found is None:
             return Result("CREATE TABLE AS")
         table = execution.catalog.table(place or self._binder.database.database_id, create.name[-1])

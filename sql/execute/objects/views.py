@@ -31,6 +31,7 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.execute.ddl.alter.rewrite import BlockNeededError, with_new_indexes
+from dsdb.sql.execute.locks.changes import add_to_draft
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
 from dsdb.sql.execute.objects.new_place import add_own_sequences, names_for_new, new_place
 from dsdb.sql.execute.objects.new_tables import fill_table
@@ -163,7 +164,7 @@ class CreateMaterializedPlan:
         )
         editor.add_table(table)
         check_changes(editor, execution.session)
-        execution.note_edited(editor)
+        await add_to_draft(editor, execution)
         if found is None or self._query is None:
             return Result(tag)
         count = await fill_table(table_id, found, self._query, binder, execution)
@@ -216,7 +217,7 @@ class RefreshPlan:
         editor = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
         editor.replace_table(view, _replace(with_new_indexes(view), version=view.version + 1, is_populated=found is not None))
         check_changes(editor, execution.session)
-        execution.note_edited(editor)
+        await add_to_draft(editor, execution)
         if found is not None:
             with restricted_to(view.owner_id, execution):
                 await fill_table(view.table_id, found, query, binder, execution)

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from dsdb.sql.catalog.descriptors import IMPLICIT_DATABASE
 from dsdb.sql.catalog.object_ids import object_oid, role_oid
 from dsdb.sql.cluster_ports import SessionInfo, StatementInfo, process_id
-from dsdb.sql.execute.locks.lock_rows import TargetKind, read_queues
+from dsdb.sql.execute.locks.lock_rows import OBJECTS, Target, TargetKind, read_queues
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields
 from dsdb.sql.execute.pg_catalog.shown import USER_OID, Shown, Wanted
 from dsdb.sql.execute.result import Notice
@@ -199,13 +199,21 @@ async def lock_rows(shown: Shown, _: Wanted) -> list[Fields]:
 
 
 async def _claim_rows(shown: Shown) -> list[Fields]:
-    """Return the rows of pg_locks for advisory locks and table locks."""
-    rows: list[Fields] = []
-    for (database_id, kind, number), queue in (await read_queues(shown.execution.services.begin())).items():
-        place: Fields = {"locktype": "relation", "database": object_oid(database_id), "fastpath": False}
-        if kind is TargetKind.TABLE:
-            place["relation"] = object_oid(number)
-        else:
-            place |= {"locktype": "advisory", "classid": number >> 32, "objid": number % 2**32, "objsubid": kind.value}
-        rows += [place | {"pid": claim.pid, "mode": claim.mode.shown, "granted": claim.is_granted} for claim in queue]
-    return rows
+    """Return the rows of pg_locks for stored claims, and for schema changes that wait outside a queue, with the locks on their tables."""
+    services = shown.execution.services
+    queues = await read_queues(services.begin())
+    found = [(target, claim.pid, claim.mode, claim.is_granted) for target, queue in queues.items() for claim in queue]
+    if services.locks.signals is not None and (waits := await services.locks.signals.session_locks(None)):
+        held = await services.locks.signals.session_locks([wait.lock.target.number for wait in waits])
+        unstored = [(each.lock.target, each.pid, each.lock.mode, each.is_granted) for each in (*held, *waits)]
+        found = list(dict.fromkeys([*found, *unstored]))
+    return [_place_of(target) | {"pid": pid, "mode": mode.shown, "granted": is_granted} for target, pid, mode, is_granted in found]
+
+
+def _place_of(target: Target) -> Fields:
+    database_id, kind, number = target
+    place: Fields = {"locktype": target.shown_kind, "fastpath": False}
+    if database_id == OBJECTS:
+        return place | {"objid": object_oid(number) if kind is TargetKind.ONE_KEY else None}
+    key: Fields = {"classid": number >> 32, "objid": number % 2**32, "objsubid": kind.value}
+    return place | {"database": object_oid(database_id)} | ({"relation": object_oid(number)} if kind is TargetKind.TABLE else key)

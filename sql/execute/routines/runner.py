@@ -12,22 +12,23 @@ Invariants:
 """
 
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import aclosing, nullcontext
+from contextlib import aclosing
 from copy import copy
 
 import pyarrow as pa
 
 from dsdb.sql.bind.routines.nested import KnownScalar, NestedStatement
 from dsdb.sql.bind.scalars.session_formats import enter_formats, leave_formats
-from dsdb.sql.bind.statements.effects import catalog_change, check_reads_only, is_always_serializable, may_use_rows, must_be_alone
+from dsdb.sql.bind.statements.effects import catalog_change, check_reads_only, may_use_rows, must_be_alone
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.errors import ActiveTransactionError, FeatureNotSupportedError, ReadOnlyTransactionError, SqlError
 from dsdb.sql.errors.routine_calls import TableInUseError
-from dsdb.sql.execute.attempt import enter_tables, finish_statement
+from dsdb.sql.execute.attempt import checked_reads, enter_tables, finish_statement
 from dsdb.sql.execute.audited import note_failure, note_statement
 from dsdb.sql.execute.catalog_moves import check_found
 from dsdb.sql.execute.cursors.cursor import Cursor, RowKeys
 from dsdb.sql.execute.cursors.locked_rows import locked_rows
+from dsdb.sql.execute.locks.tables import TableChangedError, check_same_tables
 from dsdb.sql.execute.notifications.statements import ChannelPlan
 from dsdb.sql.execute.pg_catalog.reader import StatementReader
 from dsdb.sql.execute.plan_cache import CachedPlan
@@ -40,7 +41,7 @@ from dsdb.sql.execute.result import Parameter, Result, as_batches, type_of_param
 from dsdb.sql.execute.routines.call_plans import CallPlan, DoPlan
 from dsdb.sql.execute.routines.frame import WORK_MAX, Frame, no_query
 from dsdb.sql.execute.routines.nesting import Nesting
-from dsdb.sql.execute.routines.pauses import commits_with_catalog, leave_catalog, yield_now
+from dsdb.sql.execute.routines.pauses import commits_with_catalog, follow_catalog, leave_catalog, yield_now
 from dsdb.sql.execute.routines.restricted import check_unrestricted
 from dsdb.sql.execute.routines.subtransactions import InnerSavepoint
 from dsdb.sql.execute.services import BlockNeededError, Execution, Plan
@@ -181,7 +182,7 @@ class NestedStatements:
             await _prepare_transaction(statement, cached, frame)
             if not frame.is_volatile or root.txn.isolation is not Isolation.READ_COMMITTED or isinstance(cached.plan, CallPlan | DoPlan):
                 return await _run_once(statement, cached, parameters, frame, run)
-            return await _run_at_own_snapshot(statement, cached, parameters, frame, run)
+            return await _run_at_own_snapshot(statement, cached, parameters, frame, run, self._planner)
         except RowLockedError as error:
             raise to_sql_error(error, root.catalog, execution.access) from error
         except SqlError as error:
@@ -277,28 +278,46 @@ async def _prepare_transaction(statement: ParsedStatement, cached: CachedPlan, f
 
 
 async def _run_at_own_snapshot(
-    statement: ParsedStatement, cached: CachedPlan, parameters: Sequence[Parameter], frame: Frame, run: _RunPlan | None
+    statement: ParsedStatement,
+    cached: CachedPlan,
+    parameters: Sequence[Parameter],
+    frame: Frame,
+    run: _RunPlan | None,
+    planner: StatementPlanner,
 ) -> tuple[Result, pa.Table | None]:
-    """Under READ COMMITTED: run a statement at a new snapshot, and again if a row changes under it."""
+    """Under READ COMMITTED: run a statement at a new snapshot, and again if a row or one of its tables changes under it."""
     root = frame.execution.root
-    if not root.is_in_block and cached.tables and not root.session.reads_past:
+    session, catalogs = root.session, root.services.catalogs
+    if not root.is_in_block and cached.tables and not session.reads_past:
         # Only a block checks its catalogue again after reads at later timestamps.
         raise BlockNeededError
     frame.nesting.has_newer_reads = True
     savepoint, notices, runs = InnerSavepoint(frame.execution), len(root.notices), 0
-    locks = root.session.locks.changes
+    locks, tables = session.locks.changes, len(session.locks.of_transaction)
+
+    def is_behind() -> bool:
+        return bool(cached.tables) and root.is_in_block and (catalogs.is_old or (catalogs.newest or root.held).version != root.held.version)
+
     try:
         while True:
             runs += 1
             try:
+                if is_behind():
+                    await check_same_tables(cached.tables, root)
                 with root.whole_txn.nested_statement():
-                    return await _run_once(statement, cached, parameters, frame, run)
-            except StatementRetryError:
+                    found = await _run_once(statement, cached, parameters, frame, run)
+                if is_behind():
+                    await check_same_tables(cached.tables, root)
+                return found
+            except (StatementRetryError, TableChangedError) as error:
                 # Only a new run of the outermost statement can undo locks of the session.
-                if runs == RUNS_MAX or locks != root.session.locks.changes:
+                if runs == RUNS_MAX or locks != session.locks.changes:
                     raise
                 await savepoint.roll_back(keeps_locks=True)
                 del root.notices[notices:]
+                if isinstance(error, TableChangedError):
+                    await follow_catalog(frame.execution, tables)
+                    cached = await planner.plan_in_thread(session, statement, parameters, root.catalog)
     finally:
         savepoint.release()
 
@@ -315,13 +334,11 @@ async def _run_once(
     check_found(root, cached.tables)
     nesting.tables |= cached.tables
     nesting.is_writing |= plan.is_writing
-    if not session.reads_past:
-        session.locks.of_transaction.update(cached.locks)
     await enter_tables(cached, execution)
     reader, session.caller.reader = session.caller.reader, StatementReader(execution)
     formats = enter_formats(session.settings.formats)
     try:
-        with execution.txn.checked() if execution.is_weak and is_always_serializable(statement) else nullcontext():
+        with checked_reads(statement, execution):
             result = await (plan.run(execution) if run is None else run(plan, execution))
             found = None if result.batches is None else await table_of(result, execution)
             await finish_statement(cached, execution)

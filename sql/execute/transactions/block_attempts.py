@@ -8,19 +8,17 @@ Not here: what follows a failed attempt (`replay`).
 """
 
 from collections.abc import Sequence
-from contextlib import nullcontext
+from contextlib import suppress
 from functools import partial
 
-from dsdb.sql.bind.statements.effects import is_always_serializable, may_use_rows
+from dsdb.sql.bind.statements.effects import may_use_rows
 from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.draft import check_used
 from dsdb.sql.catalog.temporary import shared_tables
-from dsdb.sql.errors import (
-    SqlError,
-)
-from dsdb.sql.execute.attempt import run_attempt
+from dsdb.sql.errors import SerializationError, SqlError, UniqueViolationError
+from dsdb.sql.execute.attempt import checked_reads, run_attempt
 from dsdb.sql.execute.catalog_moves import version_at
 from dsdb.sql.execute.locks.advisory import ADVISORY_FUNCTIONS
 from dsdb.sql.execute.planning import StatementPlanner
@@ -32,8 +30,13 @@ from dsdb.sql.execute.transactions.open_transaction import OpenTransaction
 from dsdb.sql.execute.transactions.statement_snapshots import run_at_own_snapshot
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
-from dsdb.sql.ports import (
-    Isolation,
+from dsdb.sql.ports import Isolation, KeyExistsError, TransactionRetryError
+
+_OF_MISSING_OBJECTS = frozenset({"42P01", "42703", "42704", "42883", "3F000"})
+"""SQLSTATEs for a table, column, type or other object, function, or schema that does not exist."""
+_OLD_CATALOG_HINT = (
+    "The schema has changed since this transaction first read. Run it again; at READ COMMITTED with isolation_mode = 'postgres', "
+    "each statement sees the present schema."
 )
 
 
@@ -75,7 +78,6 @@ class BlockAttempts:
         is_held: bool,
     ) -> tuple[Plan, Result]:
         """is_held: the catalogue is the present one, without the transaction's draft, and this releases it."""
-        txn = transaction.txn
         if transaction.calls.results:
             transaction.calls.restart(ADVISORY_FUNCTIONS)
         execution = self.new_execution(session, transaction, catalog, is_held=is_held)
@@ -90,12 +92,16 @@ class BlockAttempts:
                 raise
         finish = partial(_keep_catalog, transaction) if is_held else None
         try:
-            with txn.checked() if execution.is_weak and is_always_serializable(statement) else nullcontext():
+            with checked_reads(statement, execution):
                 cached, result = await run_attempt(self._planner, execution, statement, parameters, transaction.now, finish)
-        except SqlError:
+        except (SqlError, KeyExistsError) as error:
             # A routine may have given the transaction its catalogue, and a savepoint lets it go on.
-            execution.draft = None
+            draft, execution.draft = execution.draft, None
             _follow_moves(transaction, execution)
+            if draft is not None and isinstance(error, UniqueViolationError | KeyExistsError):
+                # The key may be that of another change of the same table, whose new indexes have the same ids.
+                await self._services.catalogs.renew()
+                draft.check_unchanged(draft.changes, session.temporary.shown_in(await self.present_catalog()))
             raise
         if result.batches is not None:
             result.batches = waiting = self._services.waiting(result.batches, result.columns)
@@ -125,10 +131,12 @@ class BlockAttempts:
         plan, nesting, has_newer_reads = execution.plan, execution.nesting, execution.has_locked and not is_held
         assert plan is not None, "it has run"
         is_query = not plan.is_writing and not execution.has_locked and execution.draft is transaction.draft
-        if not is_query or transaction.txn.isolation is not Isolation.READ_COMMITTED or nesting is not None:
-            transaction.used |= shared_tables(execution.tables, execution.catalog)
+        if transaction.txn.isolation is not Isolation.READ_COMMITTED:
+            transaction.used |= shared_tables(execution.used_tables, execution.catalog)
+        elif not is_query or nesting is not None:
+            # The commit checks no plain read.
+            transaction.used |= shared_tables(execution.session.locks.locked_tables() | execution.written, execution.catalog)
         if nesting is not None:
-            transaction.used |= shared_tables(nesting.tables, execution.catalog)
             transaction.has_written |= nesting.is_writing
             has_newer_reads |= nesting.has_left_catalog and (execution.has_locked or nesting.has_newer_reads)
         if execution.written:
@@ -139,6 +147,26 @@ class BlockAttempts:
             await self._check_catalog_after_locks(execution.session, transaction, transaction.catalog)
         transaction.has_rows |= plan.is_reading or plan.is_writing
         transaction.has_written |= plan.is_writing
+
+    async def find_newer_names(self, session: SessionState, transaction: OpenTransaction, error: SqlError) -> bool:
+        """After an error about a missing object, move a serializable transaction to a newer catalogue if its reads are still true.
+
+        Return whether it has moved.  If it cannot, give the error a hint.
+        """
+        txn, base = transaction.txn, transaction.catalog
+        if error.sqlstate not in _OF_MISSING_OBJECTS or base is None or txn.isolation is Isolation.READ_COMMITTED:
+            return False
+        present = await self.present_catalog()
+        if transaction.is_historical or present.version == transaction.version:
+            return False
+        if txn.isolation is Isolation.SERIALIZABLE and not transaction.snapshots and error.context is None and not session.inputs.is_spent:
+            with suppress(TransactionRetryError, SerializationError):
+                check_used(transaction.used, transaction.written, base, present)
+                await txn.advance()
+                await self._check_catalog_after_locks(session, transaction, base)
+                return True
+        error.hint = error.hint or _OLD_CATALOG_HINT
+        return False
 
     async def _read_after_locks(self, session: SessionState, transaction: OpenTransaction) -> Catalog:
         """Move the reads above the commits of the last holders of the session's locks.  Return the catalogue to use from now on."""

@@ -3,7 +3,7 @@
     fence ▸ the transaction runs, the fence is extended ▸ COMMIT removes it with the old version of the table
                                                        └─ an error ▸ the tables are open again
 
-Other statements wait.  If this node dies, they go on after the fence's time limit.
+Queries go on until the COMMIT begins; other statements wait.  If this node dies, they go on after the fence's time limit.
 """
 
 from collections.abc import AsyncIterator, Sequence
@@ -24,7 +24,7 @@ _OPEN_S = 5.0
 
 @asynccontextmanager
 async def closed_tables(tables: Sequence[TableDescriptor], owner: bytes, catalogs: CatalogSource) -> AsyncIterator[None]:
-    """Close tables to all transactions except the owner's while the body runs.  They may have changed since.
+    """Close tables to the writes of all transactions except the owner's while the body runs.  They may have changed since.
 
     Raises what `CatalogSource.fence` raises.
     """
@@ -37,7 +37,7 @@ async def closed_tables(tables: Sequence[TableDescriptor], owner: bytes, catalog
     present = [found for table in tables if (found := catalog.table_by_id(table.table_id)) is not None]
     failed: SqlError | None = None
     try:
-        await catalogs.fence(present, owner)
+        await catalogs.fence(present, owner, admits_readers=True)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_extend, present, owner, catalogs)
             try:
@@ -58,6 +58,6 @@ async def _extend(tables: Sequence[TableDescriptor], owner: bytes, catalogs: Cat
     while True:
         await trio.sleep(EXTEND_S)
         try:
-            await catalogs.fence(tables, owner)
+            await catalogs.fence(tables, owner, admits_readers=True)
         except SqlError:
             continue  # COMMIT finds out whether others have used the tables meanwhile

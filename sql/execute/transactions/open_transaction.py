@@ -67,6 +67,9 @@ class Savepoint(msgspec.Struct, frozen=True, kw_only=True):
     """Number of cursors that the session had opened before the savepoint."""
     locks: int
     """Number of the transaction's advisory locks and table locks before the savepoint."""
+    used: frozenset[int]
+    written: frozenset[int]
+    """As of `OpenTransaction`.  Under READ COMMITTED a rollback restores them, because it releases the locks on later tables."""
 
 
 class OpenTransaction(msgspec.Struct, eq=False):
@@ -101,7 +104,7 @@ class OpenTransaction(msgspec.Struct, eq=False):
     draft: CatalogDraft | None = None
     """Its schema changes; None before the first."""
     used: set[int] = set()
-    """Ids of the tables in its statements; under READ COMMITTED, in those that write or lock."""
+    """Ids of the tables in its statements; under READ COMMITTED, of those that it has written, or locked rows or checked keys in."""
     written: set[int] = set()
     """Ids of the tables whose rows it has changed."""
     writers: dict[int, str] = {}
@@ -236,6 +239,8 @@ class OpenTransaction(msgspec.Struct, eq=False):
             constraint_modes=self.constraint_modes,
             cursors=cursors,
             locks=locks,
+            used=frozenset(self.used),
+            written=frozenset(self.written),
         )
 
     def release(self, name: str) -> None:
@@ -259,6 +264,8 @@ class OpenTransaction(msgspec.Struct, eq=False):
             draft = draft.onto(self.catalog)
         del self.savepoints[position + 1 :]
         self.undo(savepoint)
+        if self.txn.isolation is Isolation.READ_COMMITTED:
+            self.used, self.written = set(savepoint.used), set(savepoint.written)
         self.journal.mark(Verb.ROLLBACK_TO, position)
         self.status, self.draft = TransactionStatus.ACTIVE, draft
         return savepoint

@@ -257,9 +257,10 @@ class SessionTransactions:
                 if isinstance(error, OutdatedTableError):
                     raise
                 raise await error_of_block(error, session.settings, transaction, catalog, self._services) from error
-            except BaseException:
+            except BaseException as error:
                 transaction.txn.rollback_to(mark)
-                raise
+                if not isinstance(error, SqlError) or not await self._attempter.find_newer_names(session, transaction, error):
+                    raise
 
     async def _acquire_catalog(self) -> Catalog:
         catalogs = self._services.catalogs

@@ -28,6 +28,7 @@ from dsdb.sql.errors import CheckViolationError, NotNullViolationError, SqlError
 from dsdb.sql.execute.copy.ingest import write_new
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.dml.whole_rows import WholeRows
+from dsdb.sql.execute.locks.changes import add_to_draft
 from dsdb.sql.execute.objects.composites.row_changes import follow_table_change
 from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.roles.ownership import check_changes
@@ -73,7 +74,7 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     editor.replace_table(old, _replace(new, version=old.version + 1))
     check_changes(editor, execution.session)
     follow_table_change(old, new, editor, execution.session)
-    execution.note_edited(editor)
+    await add_to_draft(editor, execution)
     table = execution.catalog.table_by_id(old.table_id)
     assert table is not None, "replaced above"
     binder = binder.for_catalog(execution.catalog).as_root()

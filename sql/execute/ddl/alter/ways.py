@@ -32,7 +32,7 @@ def change_outside_block(alteration: Alteration) -> TableChange:
             return TableChange(first, target, notices)
     if is_rewritten_in_block(alteration) or has_work(alteration.reduced, alteration.table):
         last = with_new_indexes(alteration.table) if is_rewritten_in_block(alteration) else alteration.table
-        return TableChange(first, msgspec.structs.replace(first, next_index_id=last.next_index_id), notices, is_whole=True)
+        return TableChange(first, msgspec.structs.replace(first, next_index_id=last.next_index_id), notices, altered=last)
     raise BlockNeededError
 
 
