@@ -251,6 +251,84 @@ def test_cells_keep_their_types(desk: Desk) -> None:
     assert found == [(datetime.date(2024, 1, 31), datetime.datetime(2024, 1, 31), 7.5, True, "01067")]
 
 
+@pytest.mark.parametrize("cells", [["2.50", "2.5"], ["3E2", "7"], [1, "2"], ["1234567890123456"], ["TRUE", "false"]])
+def test_text_cells_stay_texts_unless_numbers_are_asked_for(desk: Desk, cells: list[Any]) -> None:
+    path = desk.file("x.xlsx", workbook(a=[["2024", "v"], *[[7, cell] for cell in cells]]))
+    assert desk.rows(f"SELECT * FROM read_xlsx('{path}')") == [(7, str(cell)) for cell in cells]
+    if cells[0] != "TRUE":
+        assert ["is a text cell" in notice for notice in desk.connection.notices] == [True]
+        assert desk.rows(f"SELECT v::float8 FROM read_xlsx('{path}', decimal = '.')") == [(float(cell),) for cell in cells]
+
+
+def test_formats_and_hidden_parts_of_a_workbook_count(desk: Desk) -> None:
+    book, path = openpyxl.Workbook(), desk.folder / "x.xlsx"
+    book.active.append(["lookup"])
+    sheet = book.create_sheet("Data")
+    book["Sheet"].sheet_state, book.active = "hidden", sheet
+    for row in (["code", "part", "note"], [1234567, 12, "#DIV/0!"], [7, 13, "x"], [8, 14]):
+        sheet.append(row)
+    sheet["A2"].number_format, sheet["B2"].number_format = r"000\-00\-0000", "@"
+    sheet.row_dimensions[3].hidden = sheet.column_dimensions["B"].hidden = True
+    sheet.merge_cells("C3:C4")
+    book.save(path)
+    assert desk.rows(f"SELECT * FROM read_xlsx('{path}')") == [("001234567", "12", "#DIV/0!"), ("7", "13", "x"), ("8", "14", None)]
+    for words in ('"Sheet" is hidden', "first is row 3", "first is number 2", "as in C3:C4", "cell C2: the error #DIV/0!"):
+        assert sum(words in notice for notice in desk.connection.notices) == 1, words
+    assert desk.rows(f"SELECT * FROM read_xlsx('{path}', sheet = 'sheet', header = false)") == [("lookup",)]
+
+
+@pytest.mark.parametrize(
+    ("first", "last", "is_same"),
+    [
+        *[("1.1", "1.10", True), ("1", "1.0", True), ("300", "3E2", True), ("0", "-0", True), ("0.5", ".5", True), ("-3", "-3.00", True)],
+        *[("1.1", "1.20", False), ("12", " 12", False), ("nan", "NaN", False), ("0.12345678901234567891", "0.1234567890123456789", False)],
+    ],
+)
+def test_texts_that_become_one_number_are_named(desk: Desk, first: str, last: str, is_same: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(text_files, "BLOCK_BYTES", 300)
+    path = desk.file("x.csv", f"k,v\n0,{first}\n" + "".join(f"{n},{n}\n" for n in range(1_000, 1_200)) + f"0,{last}\n")
+    desk.rows(f"SELECT * FROM read_csv('{path}')")
+    words = f"line 203, column \"v\": '{last}' becomes the same number as '{first}'"
+    assert [words in notice for notice in desk.connection.notices] == [True] * is_same
+    assert (words in desk.run("import", "spelled", path, "--create").output) == is_same
+    desk.connection.execute("DROP TABLE spelled")
+
+
+@pytest.mark.parametrize(
+    ("text", "options"),
+    [
+        ("id,name\n1,Ann,\n2,Bo,\n", ""),
+        ("id;name\n1;Ann;;\r\n2;Bo;;", ""),
+        ("id|name|\n1|Ann\n2|Bo\n", ""),
+        ("id\tname\n1\tAnn\t\n2\tBo\t\n", ""),
+        ("1|Ann|\n2|Bo|\n", "--no-header"),
+        ("a,b,\n1,Ann,\n2,Bo,\n", "--columns=id,name"),
+    ],
+)
+def test_lines_may_end_with_the_delimiter(desk: Desk, text: str, options: str) -> None:
+    path = desk.file("x.csv", text)
+    assert (desk.run("import", "t", path, *options.split()).exit_code, desk.rows()) == (0, ROWS)
+    if not options:
+        assert desk.rows(f"SELECT * FROM read_csv('{path}')") == ROWS
+
+
+def test_whole_floats_fit_integers(desk: Desk) -> None:
+    frame = pd.DataFrame({"id": [4, None, -7], "name": ["4.0", "b", "c"]})
+    frame.to_json(desk.folder / "x.jsonl", orient="records", lines=True)
+    frame.to_csv(desk.folder / "x.csv", index=False)
+    for name in ("x.jsonl", "x.csv"):
+        desk.connection.execute("DELETE FROM t")
+        desk.connection.execute(f"COPY t FROM '{desk.folder / name}' (HEADER)")
+        assert desk.rows() == [(-7, "c"), (4, "4.0"), (None, "b")]
+    desk.connection.execute("CREATE TABLE wide (n BIGINT, list INT[])")
+    desk.connection.execute(f"""COPY wide FROM '{desk.file("y.jsonl", '{"n": 1.5e3, "list": [1.0, null, 20.00]}')}'""")
+    assert desk.rows("TABLE wide") == [(1500, [1, None, 20])]
+    bad = ['{"n": 4.5}', '{"n": 1e-2}', '{"n": 9007199254740992.0}', '{"list": [1.05]}', '{"list": [1.5.0]}', "n\n1.000", "n\n3E2"]
+    for text in bad:
+        with pytest.raises(dsdb.DataError):
+            desk.connection.execute(f"COPY wide FROM '{desk.file('z.jsonl' if '{' in text else 'z.csv', text)}' (HEADER)")
+
+
 def test_an_export_for_spreadsheets_has_no_formula_and_loses_no_digit(desk: Desk) -> None:
     query = (
         "SELECT '=SUM(1,2)' AS \"=a\", 1.50 AS n, 1234567890123456789 AS long, DATE '2024-01-31' AS d, DATE '1850-01-01' AS old, "

@@ -54,6 +54,8 @@ SAVED = {
     "empty lines": (PLAIN.replace("\n", "\n   \n").encode() + b"\n\n", ""),
     "rows of commas": (PLAIN.encode() + b",,,\n,,,\n", ""),
     "commas at the ends": (PLAIN.replace("\n", ",\n").encode(), ""),
+    "commas at the ends of data": (PLAIN.replace("3\n", "3,\n").replace("30\n", "30,\n").encode(), ""),
+    "comma at the end of the header": (PLAIN.replace("ordered", "ordered,").encode(), ""),
     "spaces behind commas": (PLAIN.replace(",", ", ").encode(), ""),
     "capitals in the header": (PLAIN.replace("item", "ITEM ").encode(), ""),
     "another order": ("ordered,price,item,id\n2024-02-03,1234.50,Café crème,1\n2024-11-30,0.75,Tea,2\n".encode(), ""),
@@ -103,6 +105,7 @@ REFUSED = {
     ),
     "a field too many": (PLAIN.replace("30\n", "30,é\n").encode("windows-1252"), 'line 2, column "item": no UTF-8'),
     "another column": (PLAIN.replace("item", "thing").encode(), r'column "thing", which table "orders" does not have'),
+    "a comma at the end of one row": (PLAIN.replace("30\n", "30,\n").encode(), "line 3: 5 fields where 4 are expected"),
     "a value beside the table": (PLAIN.replace("\n", ",\n").replace("30,", "30,new").encode(), "line 3: a value in column 5"),
 }
 

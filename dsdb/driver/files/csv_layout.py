@@ -34,6 +34,7 @@ class CsvLayout(msgspec.Struct, frozen=True, kw_only=True):
 
     names: names in the header, () if there is none.  line: line number of the header.  width: number of columns.
     begin: number of bytes before the first row of data.
+    surplus: how many more fields each row of data has, which are empty; negative if the header has empty ones that the rows lack.
     """
 
     form: CsvForm
@@ -41,6 +42,7 @@ class CsvLayout(msgspec.Struct, frozen=True, kw_only=True):
     width: int
     begin: int
     line: int = 1
+    surplus: int = 0
 
 
 def layout_of(name: str, data: bytes, options: FileOptions, known: Sequence[str] = (), width: int = 0) -> CsvLayout:
@@ -61,15 +63,18 @@ def layout_of(name: str, data: bytes, options: FileOptions, known: Sequence[str]
     if not rows:
         return _without_rows(name, data, begin, form, 0 if options.header else width)
     if not options.header:
-        return CsvLayout(form=form, names=(), width=width or len(rows[0].fields), begin=begin)
+        surplus = _surplus(rows, width) if width and options.format == "csv" else 0
+        return CsvLayout(form=form, names=(), width=width or len(rows[0].fields), begin=begin, surplus=surplus)
     if _is_padded(rows):
         form = msgspec.structs.replace(form, is_padded=True)
         rows = first_rows(data, begin, form)
         if not rows:
             return _without_rows(name, data, begin, form, 0)
+    surplus = _surplus_below(rows) if options.format == "csv" else 0
     if not (options.ignores_extra and {one.lower() for one in known} & {one.lower() for one in rows[0].names}):
-        _check_header(name, rows, known)
-    return CsvLayout(form=form, names=tuple(rows[0].names), width=len(rows[0].fields), begin=rows[0].end, line=rows[0].line)
+        _check_header(name, _cut(rows) if surplus else rows, known)
+    header = rows[0]
+    return CsvLayout(form=form, names=tuple(header.names), width=len(header.fields), begin=header.end, line=header.line, surplus=surplus)
 
 
 def _without_rows(name: str, data: bytes, begin: int, form: CsvForm, width: int) -> CsvLayout:
@@ -116,6 +121,29 @@ def first_rows(data: bytes, begin: int, form: CsvForm) -> list[Row]:
     return rows
 
 
+def _surplus(rows: Sequence[Row], width: int) -> int:
+    """Return the number of empty fields with which all rows end beyond a width.
+
+    If only some rows have them, these more likely have a stray delimiter, which has shifted their values.
+    """
+    widths = {len(row.fields) for row in rows}
+    has_values = any(field.is_quoted or field.text.strip() for row in rows for field in row.fields[width:])
+    return 0 if len(widths) != 1 or has_values else max(widths.pop() - width, 0)
+
+
+def _surplus_below(rows: Sequence[Row]) -> int:
+    """Return `CsvLayout.surplus` of rows that begin with the header."""
+    header, *data = rows
+    widths = {len(row.fields) for row in data}
+    return _surplus(data, len(header.fields)) or (-_surplus([header], widths.pop()) if len(widths) == 1 else 0)
+
+
+def _cut(rows: Sequence[Row]) -> list[Row]:
+    """Return rows with the width of the narrowest."""
+    width = min(len(row.fields) for row in rows)
+    return [msgspec.structs.replace(row, fields=row.fields[:width]) for row in rows]
+
+
 def _is_padded(rows: Sequence[Row]) -> bool:
     """Return whether a space follows each delimiter, except before quoted and empty fields."""
     others = {field.text[:1] for row in rows for field in row.fields[1:] if not field.is_quoted}
@@ -144,8 +172,10 @@ def _delimiter(name: str, data: bytes, begin: int, form: CsvForm, options: FileO
         names = [one.lower() for one in rows[0].names]
         if options.header and folded.issuperset(names):
             return delimiter
+        if options.header and _surplus_below(rows) and len(_cut(rows)[0].fields) > 1:
+            rows = _cut(rows)
         [(common, count)] = Counter(len(row.fields) for row in rows).most_common(1)
-        if common > 1 and count == len(rows) and width in (0, common):
+        if common > 1 and count == len(rows) and (width in (0, common) or _surplus(rows, width)):
             fitting.append(delimiter)
         if common > 1 and count > rows_best:
             best, rows_best = delimiter, count

@@ -5,6 +5,7 @@ DATE_FORMAT 'DD/MM/YYYY'    5/12/2023    ─▶  2023-12-05
 """
 
 import re
+from decimal import Decimal
 from typing import TYPE_CHECKING
 
 from dsdb.driver.files.options import FileOptions
@@ -18,6 +19,7 @@ _GROUPS = "'\u2019 \u00a0\u2009\u202f"
 _WORD = r"^\s*[+-]?(?i:nan|inf|infinity)\s*$"
 _TWICE = re.compile(r"\s*(\d{1,2})([./-])(\d{1,2})\2(\d{4}|\d\d)(?!\d)")
 _LOCAL_NUMBER = re.compile(r"\s*[+-]?\d[\d.,'\u2019\s]*,[\d.,'\u2019\s]*\s*")
+_EXPONENT = re.compile(r"-?\d+(?:\.\d+)?[eE][+-]?\d{1,2}", re.ASCII)
 _SIGN = "[./-]"
 _ISO = r"^\d{4}-\d\d-\d\d"
 _TWO_DIGITS = ((rf"^\s*(\d)({_SIGN})", r"0\1\2"), (rf"^(\d\d{_SIGN})(\d)({_SIGN})", r"\10\2\3"))
@@ -56,6 +58,29 @@ def numbers(texts: "pa.Array", decimal: str) -> "pa.Array":
     )
     plain = pc.replace_substring(pc.replace_substring_regex(texts, group, ""), decimal, ".")
     return pc.if_else(is_number, plain, pc.binary_join_element_wise("?", texts, ""))
+
+
+def whole_numbers(texts: "pa.Array", options: FileOptions, *, are_lists: bool) -> "pa.Array":
+    """Spell floats such as 4.0 as integers, because pandas writes a column with gaps so.  Others stay, so that SQL refuses them.
+
+    A float of more than 15 digits may have lost its last ones.  1.000 may be a thousand, unless JSON or DECIMAL says otherwise.
+    """
+    import pyarrow as pa
+    import pyarrow.compute as pc
+
+    is_json = options.format == "jsonl"
+    if are_lists:
+        return pc.replace_substring_regex(texts, r"\b(\d{1,15})\.0+(\s*[,\]])", r"\1\2") if is_json else texts
+    zeros = "0+" if is_json or options.decimal is not None else "00?"
+    texts = pc.replace_substring_regex(texts, rf"^(\s*[+-]?\d{{1,15}})\.{zeros}\s*$", r"\1")
+    if not is_json or not pc.any(pc.match_substring(texts, "e", ignore_case=True)).as_py():
+        return texts
+    return pa.array([text and _without_exponent(text) for text in texts.to_pylist()], pa.string())
+
+
+def _without_exponent(text: str) -> str:
+    number = Decimal(text) if _EXPONENT.fullmatch(text) else None
+    return str(int(number)) if number is not None and abs(number) < 10**15 and number == int(number) else text
 
 
 def dates(texts: "pa.Array", order: str) -> "pa.Array":

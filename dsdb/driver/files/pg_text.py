@@ -47,7 +47,7 @@ class PgTextPieces:
                 if not buffer.is_whole:
                     buffer.fill()
                 if buffer.data[len(b"\\.") :].strip():
-                    piece.warning = f"line {buffer.line}: \\. ends the rows, so the lines below it are left out"
+                    piece.warnings.append(f"line {buffer.line}: \\. ends the rows, so the lines below it are left out")
                 yield piece
                 return
             if size:

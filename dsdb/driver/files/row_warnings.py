@@ -1,4 +1,4 @@
-"""Warnings about text files: rows that may not be data, such as totals, and columns that stay TEXT although they look like another type.
+"""Warnings about text files: rows that may not be data, such as totals, and columns whose inferred type may surprise.
 
 Invariants:
 - A warning never changes or drops a row, because such rows may also be real data.
@@ -8,13 +8,18 @@ import re
 from bisect import bisect_left
 from typing import TYPE_CHECKING
 
+from dsdb.driver.files.local_formats import to_sql_format
+from dsdb.driver.files.options import FileOptions
 from dsdb.driver.files.text_pieces import Piece, Record
+from dsdb.driver.files.text_values import WantedColumn, parse_column
 from dsdb.driver.files.type_inference import time_type
 from dsdb.sql.types.sql_type import TEXT, SqlType
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
+SPELLINGS_MAX = 100_000
+"""Different texts of a column with which all later ones are compared."""
 _TOTAL = re.compile(
     r"(?:grand |sub-?)?totals?|sum|average|summe|gesamt(?:summe)?|insgesamt|somme|suma|totale|totaal|итого|всего|合计|总计|合計|總計|합계",
     re.IGNORECASE,
@@ -66,15 +71,15 @@ def text_doubt(array: "pa.Array", piece: Piece, name: str, before: SqlType) -> s
         texts = array.cast(pa.string())
     except pa.ArrowInvalid:
         return None
-    found = _reason(texts, before, is_marked=name in piece.texts)
+    found = _reason(texts, before, piece.marked_as if name in piece.texts else None)
     if found is None:
         return None
     row, reason = found
     return f'line {_record(piece, row).line}, column "{name}": {texts[row].as_py()[:80]!r} {reason}, so the column is TEXT'
 
 
-def _reason(texts: "pa.Array", before: SqlType, *, is_marked: bool) -> tuple[int, str] | None:
-    """Return the row that makes a column text, and why.  is_marked: the file has JSON strings there, so digits in them are no numbers."""
+def _reason(texts: "pa.Array", before: SqlType, marked_as: str | None) -> tuple[int, str] | None:
+    """Return the row that makes a column text, and why.  marked_as: how the file marks some values as text, so that they are no numbers."""
     import pyarrow.compute as pc
 
     def matching(pattern: str) -> "pa.Array":
@@ -83,8 +88,8 @@ def _reason(texts: "pa.Array", before: SqlType, *, is_marked: bool) -> tuple[int
     def first(chosen: "pa.Array", value: bool) -> int:
         return int(pc.index(chosen, value).as_py())
 
-    if is_marked and first(matching(_NUMBER), False) < 0:
-        return first(texts.is_valid(), True), "or a value below it is a JSON string"
+    if marked_as and first(matching(_NUMBER), False) < 0:
+        return first(texts.is_valid(), True), f"or a value below it is {marked_as}"
     for form, shown, reason in _REASONS:
         if first(matching(form), False) < 0 and (row := first(matching(shown), True)) >= 0:
             return row, reason
@@ -102,9 +107,42 @@ def _reason(texts: "pa.Array", before: SqlType, *, is_marked: bool) -> tuple[int
         others = texts.filter(pc.invert(is_alike))
         alike = len(texts) - texts.null_count - len(others)
         is_usual = alike > len(others) or (alike >= _ALIKE_MIN and len(others.unique()) == 1)
-        if len(others) and (is_usual or (alike and (before != TEXT or (is_marked and form == _DOCUMENT)))):
+        if len(others) and (is_usual or (alike and (before != TEXT or (marked_as and form == _DOCUMENT)))):
             return first(is_alike, False), f"is no {kind}"
     return None if before == TEXT else (first(texts.is_valid(), True), f"or a value below it is no {before}")
+
+
+class Spellings:
+    """Finds two texts of a column that become the same number, such as the versions 1.1 and 1.10."""
+
+    def __init__(self, column: WantedColumn, options: FileOptions) -> None:
+        self._column = column
+        self._options = options
+        self._seen: pa.Table | None = None
+        """Different texts so far, with their values."""
+
+    def doubt(self, piece: Piece) -> str | None:
+        """Return a warning if a piece has a number that is spelled otherwise in it, or in an earlier one."""
+        import pyarrow as pa
+        import pyarrow.compute as pc
+
+        name, written = self._column.name, piece.columns[self._column.name].drop_null().unique()
+        texts = pc.utf8_trim_whitespace(to_sql_format(written.cast(pa.string()), self._column.type, self._options))
+        table = pa.table({"written": written, "text": texts, "value": parse_column(written, self._column, self._options)[0]})
+        table = table.filter(pc.match_substring_regex(texts, r"\d"))
+        if self._seen is not None:
+            table = pa.concat_tables([self._seen, table.filter(pc.invert(pc.is_in(table["text"], self._seen["text"])))])
+        self._seen = table[:SPELLINGS_MAX].combine_chunks()
+        if len(table["value"].unique()) == len(table["text"].unique()):
+            return None
+        first: dict[object, tuple[bytes, str]] = {}
+        for original, text, value in zip(*table.to_pydict().values()):
+            earlier, earlier_text = first.setdefault(value, (original, text))
+            if earlier_text != text:
+                line = _record(piece, pc.index(piece.columns[name], original).as_py()).line
+                remedy = "if they differ, load the file into a table with a TEXT column"
+                return f'line {line}, column "{name}": {original.decode()!r} becomes the same number as {earlier.decode()!r}; {remedy}'
+        return None
 
 
 def _record(piece: Piece, row: int) -> Record:

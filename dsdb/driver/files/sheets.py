@@ -4,7 +4,9 @@
     writing    a cell for each value, of a type that holds it exactly; otherwise a text
 
 Invariants:
-- A workbook with several filled sheets is read only if SHEET names one.
+- A workbook with several visible, filled sheets is read only if SHEET names one.
+- A text cell is never taken for a number or a boolean, unless a table or DECIMAL asks for one.
+- Hidden rows and columns are read, and hidden sheets are not, each with a warning.
 - A formula counts with the result that was saved with it.  One without a result is an error.
 - A written text is a text cell, so no spreadsheet computes it.
 """
@@ -39,9 +41,29 @@ _FIRST_DAY = "1900-03-01"
 """Excel counts earlier days wrongly."""
 _LITERALS = re.compile(r'"[^"]*"|\[[^]]*]|\\.')
 """Parts of a number format that show nothing of the value."""
+_PADDED = re.compile(r"0[0 ()/-]*")
+"""A number format for codes, without its literals, such as 00000 or 000-00-0000."""
+_TEXT_FORMAT = "@"
+_LONG_NUMBER_FORMAT = "0.###############"
+"""Marks the text cells that dsdb writes for numbers which no number cell holds."""
+_LIKE_A_VALUE = re.compile(r"\s*(?:[+-]?[\d.]+(?:e[+-]?\d+)?|true|false)\s*", re.IGNORECASE)
+"""Not NaN and infinity, which a workbook holds only as texts."""
+_HIDDEN = rb"""\s[^>]*?\bhidden=["'](?:1|true)["']"""
+_UNSEEN = (
+    (rb"row(?=%b)" % _HIDDEN, b"r", "hidden rows are read like the others, the first is row"),
+    (rb"col(?=%b)" % _HIDDEN, b"min", "hidden columns are read like the others, the first is number"),
+    (rb"mergeCell(?=\s)", b"ref", "merged cells have their value only in the first one, as in"),
+)
+"""What a sheet shows otherwise than it is read: the element in its XML, the attribute with its place, and the warning."""
 _ESCAPED = re.compile(r"_x([0-9A-Fa-f]{4})_")
 _TO_ESCAPE = re.compile(r"[\x00-\x08\x0b-\x1f\ufffe\uffff]|_(?=x[0-9A-Fa-f]{4}_)")
 _PLAIN_TIME = re.compile(r"\d{4}-\d\d-\d\d(?: \d\d:\d\d:\d\d(?:\.\d{1,3})?)?")
+
+
+class _MarkedText(str):
+    """The value of a text cell that looks like a number or a boolean."""
+
+    __slots__ = ()
 
 
 class SheetText:
@@ -50,6 +72,10 @@ class SheetText:
     def __init__(self, file: Location, options: FileOptions) -> None:
         self._file = file
         self._options = options
+        self.text_places: set[int] = set()
+        """The fields, from 0, in which some row so far has a text that looks like a number or a boolean."""
+        self.warnings: list[str] = []
+        self._has_error = False
         self._lines = self._csv_lines()
         self._formulas: Iterator[tuple[int, Any]] | None = None
         """The sheet read a second time, with formulas instead of results.  It is opened at the first cell without a value."""
@@ -65,7 +91,9 @@ class SheetText:
         return b"".join(lines)
 
     def _csv_lines(self) -> Iterator[str]:
-        title = self._title()
+        sheet = self._sheet()
+        title = sheet.title
+        self.warnings += [f'sheet "{title}": {warning}' for warning in _unseen_in(sheet)]
         rows = ([self._text(cell, title) for cell in row] for row in self._rows(title, has_results=True))
         for _ in itertools.islice(rows, self._options.skip):
             yield "\n"
@@ -79,7 +107,7 @@ class SheetText:
         sample = [first, *itertools.islice(rows, _SAMPLE_ROWS)]
         filled = [place for row in sample for place, text in enumerate(row) if text is not None]
         begin, end = min(filled), max(filled) + 1
-        for row in itertools.chain(sample, rows):
+        for number, row in enumerate(itertools.chain(sample, rows)):
             places = [place for place, text in enumerate(row) if text is not None]
             if not places:
                 # Sheets often end with rows that have only a format.
@@ -87,6 +115,8 @@ class SheetText:
                 continue
             # A row with a value beside the table gets too many fields, so that it is refused.
             fields = (row + [None] * end)[min(begin, places[0]) : max(end, places[-1] + 1)]
+            if number or not self._options.header:
+                self.text_places.update([place for place, text in enumerate(fields) if isinstance(text, _MarkedText)])
             yield "\n" * blank + ",".join(map(self._field, fields)) + "\n"
             blank = 0
 
@@ -105,23 +135,28 @@ class SheetText:
 
         return openpyxl.load_workbook(seekable(self._file), read_only=True, data_only=has_results, keep_links=False)
 
-    def _title(self) -> str:
-        """Return the title of the sheet to read."""
+    def _sheet(self) -> Any:
+        """Return the sheet to read."""
         workbook, wanted = self._workbook(has_results=False), self._options.sheet
         titles: list[str] = [sheet.title for sheet in workbook.worksheets]
         if wanted is not None:
             found = [title for title in titles if title == wanted] or [title for title in titles if title.lower() == wanted.lower()]
             if not found:
                 raise ProgrammingError(f'{self._file.name} has no sheet "{wanted}"', hint=f"It has {', '.join(titles)}.")
-            return found[0]
+            return workbook[found[0]]
         filled = [
             title
             for title in titles
             if any(cell.value is not None for row in self._rows(title, has_results=False, workbook=workbook) for cell in row)
         ]
+        visible = [title for title in filled if workbook[title].sheet_state == "visible"]
+        if len(visible) == 1:
+            self.warnings += [f'sheet "{title}" is hidden, and is read only if SHEET names it' for title in filled if title not in visible]
+            return workbook[visible[0]]
         if len(filled) > 1:
             raise ProgrammingError(f"{self._file.name} has several sheets: {', '.join(filled)}", hint="Name one by SHEET (--sheet).")
-        return (filled or titles)[0]
+        self.warnings += [f'sheet "{title}" is hidden, and is read because no other has values' for title in filled]
+        return workbook[(filled or titles)[0]]
 
     def _text(self, cell: Any, title: str) -> str | None:
         """Return the value of a cell in SQL's format."""
@@ -131,20 +166,33 @@ class SheetText:
                 self._require_no_formula(cell, title)
             return None
         if isinstance(value, str):
-            return _ESCAPED.sub(lambda match: chr(int(match[1], 16)), value) or None
+            if cell.data_type == "e" and not self._has_error:
+                self._has_error = True
+                self.warnings.append(f"cell {cell.coordinate}: the error {value} is read as a text, like any others below it")
+            text = _ESCAPED.sub(lambda match: chr(int(match[1], 16)), value)
+            is_marked = _LIKE_A_VALUE.fullmatch(text) and cell.number_format != _LONG_NUMBER_FORMAT
+            return self._marked(text) if is_marked else text or None
         if isinstance(value, bool):
             return "true" if value else "false"
         if isinstance(value, int | float):
             is_whole = abs(value) < 10**DIGITS_MAX and value == int(value)
             text = str(int(value)) if is_whole else repr(value).replace(".", self._options.decimal or ".")
+            shown = cell.number_format
+            if shown == _TEXT_FORMAT:
+                return self._marked(text)
             # Postal codes are often numbers with a format such as 00000.
-            return text.zfill(len(cell.number_format)) if text.isdigit() and not cell.number_format.strip("0") else text
+            padded = _PADDED.fullmatch(_LITERALS.sub("", shown).partition(";")[0]) if text.isdigit() and "0" in shown else None
+            return text if padded is None else text.zfill(padded[0].count("0"))
         if isinstance(value, datetime.timedelta):
             seconds = abs(value) // datetime.timedelta(seconds=1)
             fraction = f".{abs(value).microseconds:06}" if value.microseconds else ""
             return f"{'-' * (value.days < 0)}{seconds // 3600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}{fraction}"
         is_day = isinstance(value, datetime.datetime) and value.time() == datetime.time()
         return str(value.date() if is_day and not re.search("[hs]", _LITERALS.sub("", cell.number_format), re.IGNORECASE) else value)
+
+    def _marked(self, text: str) -> str:
+        """Mark a value as text, unless DECIMAL says that texts hold numbers."""
+        return _MarkedText(text) if self._options.decimal is None else text
 
     def _require_no_formula(self, cell: Any, title: str) -> None:
         if self._formulas is None:
@@ -154,6 +202,22 @@ class SheetText:
         if self._formula_row[1][cell.column - 1].data_type == "f":
             what = f"{self._file.name}, cell {cell.coordinate}: a formula was saved without its result"
             raise DataError(what, sqlstate="22000", hint="Open the workbook in a spreadsheet program, and save it.")
+
+
+def _unseen_in(sheet: Any) -> list[str]:
+    """Return warnings about hidden rows and columns, and merged cells.  openpyxl tells them only of sheets that it holds in memory."""
+    found: dict[str, str] = {}
+    with sheet._get_source() as source:
+        rest = b""
+        while more := source.read(1 << 20):
+            data = rest + more
+            end = data.rfind(b">") + 1
+            data, rest = data[:end], data[end:]
+            for element, attribute, what in _UNSEEN if b"hidden" in data or b"mergeCell" in data else ():
+                match = re.search(rb"""<(?:\w+:)?%b(?:[^>]*?\s%b=["']([\w:]+))?""" % (element, attribute), data)
+                if match is not None:
+                    found.setdefault(what, (match[1] or b"?").decode())
+    return [f"{what} {place}" for what, place in found.items()]
 
 
 @contextmanager
@@ -214,6 +278,10 @@ class SheetWriter:
         text = format_text(value, sql_type)
         if sql_type.is_numeric and _is_exact(text):
             return int(text) if sql_type.is_integer else float(text)
+        if sql_type.is_numeric:
+            cell = self._text_cell(text, name)
+            cell.number_format = _LONG_NUMBER_FORMAT
+            return cell
         if sql_type.name in (TypeName.DATE, TypeName.TIMESTAMP) and _PLAIN_TIME.fullmatch(text) and text >= _FIRST_DAY:
             return (datetime.date if sql_type.name is TypeName.DATE else datetime.datetime).fromisoformat(text)
         return self._text_cell(text, name)

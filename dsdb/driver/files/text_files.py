@@ -36,8 +36,8 @@ class TextFile:
         0 for any.  Raises DataError, ProgrammingError, OperationalError.
         """
         self.file = file
-        source = SheetText(file, options) if options.format == "xlsx" else text_of(file)
-        stream = Utf8Stream(file.name, source, options.encoding, block_bytes=BLOCK_BYTES)
+        self._sheet = SheetText(file, options) if options.format == "xlsx" else None
+        stream = Utf8Stream(file.name, self._sheet or text_of(file), options.encoding, block_bytes=BLOCK_BYTES)
         self._unnamed: tuple[str, ...] = ()
         self._may_group = False
         if options.format == "jsonl":
@@ -52,6 +52,8 @@ class TextFile:
         # Semicolons as delimiters suggest that commas are decimal separators.
         self._may_group = options.finds_delimiter and options.decimal is None and layout.form.delimiter == b";"
         self._name_columns(layout, columns)
+        places = range(len(self.names) + 1, layout.width + layout.surplus + 1)
+        self._unnamed = tuple(f"\0{place}" for place in places) if self.names else ()
         if not self.names and (data[layout.begin :].strip() or stream.has_more):
             hint = "Give SKIP (--skip): the number of lines above the header.  HEADER false (--no-header) if there is none."
             raise DataError(f"{file.name}, line {layout.line}: the header names no column", sqlstate="22P04", hint=hint)
@@ -65,16 +67,15 @@ class TextFile:
         """Name the columns: as given, as in the header, or f0, f1 and so on."""
         name, names = self.file.name, layout.names
         check_column_names(f"{name}, line {layout.line}", [one for one in names if one])
+        named = len(names)
+        while named and not names[named - 1]:
+            named -= 1
         if columns:
-            if names and len(names) != len(columns):
+            if names and len(columns) not in (named, len(names)):
                 what = f"the header is {', '.join(names)}, and not {', '.join(columns)}"
                 raise DataError(f"{name}, line {layout.line}: {what}", sqlstate="22P04")
             self.names = tuple(columns)
             return
-        named = len(names)
-        while named and not names[named - 1]:
-            named -= 1
-        self._unnamed = tuple(f"\0{place}" for place in range(named + 1, len(names) + 1))
         # A header may have an empty name, as pandas writes it for the index of a data frame.
         self.names = tuple(one or f"column{place}" for place, one in enumerate(names[:named], start=1))
         if not names:
@@ -107,6 +108,10 @@ class TextFile:
                 column = piece.columns.pop(name)
                 for row in _with_values(column):
                     piece.faults[row] = Fault(None, f"a value in column {name[1:]}, which has no name in the header")
+            if self._sheet is not None:
+                piece.texts = frozenset(name for place, name in enumerate(self.names) if place in self._sheet.text_places)
+                piece.marked_as = "a text cell, which is read as a number only with DECIMAL (--decimal)"
+                piece.warnings, self._sheet.warnings = self._sheet.warnings, []
             yield self._with_folders(piece, wanted)
 
     def _with_folders(self, piece: Piece, wanted: Sequence[str] | None) -> Piece:

@@ -52,8 +52,8 @@ class Piece(msgspec.Struct, kw_only=True):
 
     columns: arrays of texts as bytes, by name.  records: returns the original text of the rows.  faults: bad rows, by number.
     misfits: number of rows with a wrong number of fields, which are not in the arrays.  width: the right number.
-    texts: columns with a value that is marked as text.  may_group: numbers may have points as thousands separators.
-    warning: for the user, about the file.
+    texts: columns with a value that is marked as text; marked_as: how.  may_group: numbers may have points as thousands separators.
+    warnings: for the user, about the file.
     """
 
     columns: "dict[str, pa.Array]"
@@ -63,8 +63,9 @@ class Piece(msgspec.Struct, kw_only=True):
     misfits: int = 0
     width: int = 1
     texts: frozenset[str] = frozenset()
+    marked_as: str = "a JSON string"
     may_group: bool = False
-    warning: str | None = None
+    warnings: list[str] = []
 
 
 class Buffer:

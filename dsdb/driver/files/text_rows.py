@@ -20,7 +20,7 @@ from dsdb.driver.files.batch_pieces import cut
 from dsdb.driver.files.local_formats import dates, grouped, numbers
 from dsdb.driver.files.locations import Location
 from dsdb.driver.files.options import FileOptions
-from dsdb.driver.files.row_warnings import last_row_doubt, text_doubt
+from dsdb.driver.files.row_warnings import Spellings, last_row_doubt, text_doubt
 from dsdb.driver.files.text_files import TextFile, check_column_names
 from dsdb.driver.files.text_pieces import Fault, Piece
 from dsdb.driver.files.text_values import NOT_NULL, WantedColumn, parse_column
@@ -97,6 +97,8 @@ class TextSource:
         self.rows_sent = 0
         self.warnings: list[str] = []
         self.columns = tuple((column.name, column.type) for column in columns)
+        self.types: dict[str, ColumnType] = {}
+        """The inference of the columns' types, if no table gave them."""
         self._files = files
         self._options = options
         self._wanted = columns
@@ -132,8 +134,7 @@ class TextSource:
             doubt = None
             self._empty_rows = self._first_empty_line = 0
             for batch, piece, kept in self._of_file(file):
-                if piece.warning is not None:
-                    self.warnings.append(f"{file.name}, {piece.warning}")
+                self.warnings += [f"{file.name}, {warning}" for warning in piece.warnings]
                 yield from cut(batch)
                 self.rows_sent += batch.num_rows
                 has_last = kept is None or piece.rows - 1 in kept[-1:]
@@ -144,6 +145,22 @@ class TextSource:
                 count = self._empty_rows
                 what = "a row without values is" if count == 1 else f"{count} rows without values, from here on, are"
                 self.warnings.append(f"{file.name}, line {self._first_empty_line}: {what} left out")
+        self._warn_of_spellings()
+
+    def _warn_of_spellings(self) -> None:
+        """Warn of inferred columns in which different texts have become one number.  Only columns of mixed forms are read again."""
+        options = self._options
+        has_texts = options.format in ("csv", "text") or (options.format == "xlsx" and options.decimal is not None)
+        mixed = [column for column in self._wanted if has_texts and column.name in self.types and self.types[column.name].mixes_spellings]
+        left = {column.name: Spellings(column, options) for column in mixed}
+        for file in self._files:
+            for piece in TextFile(file, options).pieces([name for name, _ in self.columns]) if left else ():
+                for name in list(left):
+                    if (doubt := left[name].doubt(piece)) is not None:
+                        self.warnings.append(f"{file.name}, {doubt}")
+                        del left[name]
+                if not left:
+                    return
 
     def place_of(self, row: int) -> BadRow | None:
         """Return the place of a sent row, counted from 1; None if some rows were rejected, because then the numbers do not match."""
@@ -261,12 +278,13 @@ class GuessedSource(TextSource):
 
     def __init__(self, files: Sequence[Location], options: FileOptions) -> None:
         """Read the first rows.  Raises DataError, OperationalError."""
-        self._types: dict[str, ColumnType] = {}
+        types: dict[str, ColumnType] = {}
         is_csv = options.is_csv
         first, pieces_max = (files[:1], _GUESS_PIECES) if is_csv else (files, None)
-        columns, keys, warnings = columns_in(first, options, types=self._types, pieces_max=pieces_max)
+        columns, keys, warnings = columns_in(first, options, types=types, pieces_max=pieces_max)
         super().__init__(files, options, columns, keys=keys, has_others=not is_csv)
         self.warnings += warnings
+        self.types = types
         self._is_sure = not is_csv
 
     def check(self, piece: Piece, names: Mapping[str, str]) -> None:
@@ -274,16 +292,17 @@ class GuessedSource(TextSource):
         if self._is_sure:
             return
         for name, sql_type in self.columns:
-            _add(self._types[name], piece.columns[names[name]], self._options, is_string=_is_string(piece, names[name]))
-            if self._types[name].type() != sql_type:
-                self._wanted, _, self.warnings = columns_in(self._files, self._options)
+            _add(self.types[name], piece.columns[names[name]], self._options, is_string=_is_string(piece, names[name]))
+            if self.types[name].type() != sql_type:
+                self.types = {}
+                self._wanted, _, self.warnings = columns_in(self._files, self._options, types=self.types)
                 self.columns = tuple((column.name, column.type) for column in self._wanted)
                 self._is_sure = True
                 raise TypesChangedError(name)
 
     def parse_column(self, array: "pa.Array", column: WantedColumn) -> "tuple[pa.Array, list[tuple[int, Fault]]]":
         """Parse the texts of a column, unless the type inference has parsed them already."""
-        values = None if self._is_sure else self._types[column.name].values
+        values = None if self._is_sure else self.types[column.name].values
         return super().parse_column(array, column) if values is None else (values, [])
 
 
@@ -335,9 +354,11 @@ def columns_in(
 
 def inferred_source(files: Sequence[Location], options: FileOptions, only: Sequence[str] | None = None) -> TextSource:
     """Return a source for text files without a table, with inferred types.  only: names of the wanted columns, in lower case."""
-    columns, keys, warnings = columns_in(files, options, only)
+    types: dict[str, ColumnType] = {}
+    columns, keys, warnings = columns_in(files, options, only, types=types)
     source = TextSource(files, options, columns, keys=keys, has_others=True)
     source.warnings += warnings
+    source.types = types
     return source
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from dsdb.driver.files.local_formats import ambiguity, hint_of, to_sql_format
+from dsdb.driver.files.local_formats import ambiguity, hint_of, to_sql_format, whole_numbers
 from dsdb.driver.files.options import FileOptions
 from dsdb.driver.files.text_pieces import Fault
 from dsdb.sql.types.sql_type import SqlType, TypeName
@@ -43,6 +43,8 @@ def parse_column(array: "pa.Array", column: WantedColumn, options: FileOptions) 
     if not column.nullable and texts.null_count:
         bad += [(at, Fault(column.name, NOT_NULL)) for at, value in enumerate(texts.to_pylist()) if value is None]
     spelled = to_sql_format(texts, column.type, options)
+    if (column.type.element or column.type).is_integer and options.format != "text" and _has_any(spelled, b".eE"):
+        spelled = whole_numbers(spelled, options, are_lists=column.type.is_array)
     has_objects = options.format == "jsonl" and (column.type.element or column.type).is_row
     if column.type.is_array and options.format == "jsonl" and not has_objects:
         text_of = partial(text_of_json, has_list_items=has_list_items(column.type))

@@ -100,6 +100,11 @@ class ColumnType:
         else:
             self._time = TIMESTAMP if {kind, self._time} == {DATE, TIMESTAMP} else None
 
+    @property
+    def mixes_spellings(self) -> bool:
+        """Whether it has numbers in several forms, so that two different texts may be the same number."""
+        return self._numbers is not None and self.type() != TEXT and self._numbers.mixes_spellings
+
     def type(self) -> SqlType:
         """Return the type that fits all values so far."""
         if self._is_empty or self._is_text:
@@ -125,6 +130,8 @@ class _Numbers:
         self._has_points = True
         self._fits_double = True
         self._has_plus = self._has_minus = False
+        self._is_unusual = False
+        """Whether a number has padding, a plus or no digit before its point, or is -0."""
         self._whole_max = self._scale_max = 0
         self._scale_min = _DECIMAL_DIGITS_MAX
 
@@ -136,7 +143,7 @@ class _Numbers:
             return True
         if texts.data.tobytes().translate(None, b"0123456789.-+ eENaInfity"):
             return False
-        array = texts.array
+        array, self._is_unusual = texts.array, True
         self._has_plus = self._has_plus or b"+" in texts.data.tobytes()
         for pattern, replacement in _RESPELLINGS:
             array = pc.replace_substring_regex(array, pattern, replacement)
@@ -173,6 +180,7 @@ class _Numbers:
         if ((first == _ZERO) & (wholes > 1)).any():
             return False
         self._has_minus = self._has_minus or b"-" in raw
+        self._is_unusual = self._is_unusual or bool((is_negative & (first == _ZERO) & (scales == 0)).any())
         self._whole_max = max(self._whole_max, int(wholes.max()))
         self._scale_max = max(self._scale_max, int(scales.max()))
         self._scale_min = min(self._scale_min, int(scales.min()))
@@ -220,6 +228,11 @@ class _Numbers:
                 return
         self._is_plain = self._is_plain and not ends_in_zero.any()
         self._has_points = self._has_points and bool((scales > 0).all()) and not (ends_in_zero & (scales > 1)).any()
+
+    @property
+    def mixes_spellings(self) -> bool:
+        """Whether the numbers have no common form in which each has only one text."""
+        return self._is_unusual or self._has_exponents or not (self._is_plain or self._has_points or self._scale_min == self._scale_max)
 
     def type(self) -> SqlType:
         """Return the type that fits all numbers."""
