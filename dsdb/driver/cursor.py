@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
 
-UNDEFINED_FUNCTION = "42883"
 
 
 class StatementConnection(IngestConnection, Protocol):
@@ -218,13 +217,8 @@ class Cursor:
         """Do nothing.  PEP 249 requires this method."""
 
     def callproc(self, name: str, parameters: Sequence[Any] = ()) -> Sequence[Any]:
-        """Call a function, whose result can be fetched, and return the parameters.  Raises NotSupportedError for a procedure."""
-        try:
-            self.execute(f"SELECT {name}({', '.join('?' * len(parameters))})", parameters)
-        except ProgrammingError as error:
-            if error.sqlstate != UNDEFINED_FUNCTION:
-                raise
-            raise NotSupportedError(f"there are no stored procedures, and no function {name}", sqlstate="0A000") from None
+        """Call a function, whose result can be fetched, and return the parameters.  A procedure needs CALL."""
+        self.execute(f"SELECT {name}({', '.join('?' * len(parameters))})", parameters)
         return parameters
 
     @property

@@ -77,8 +77,6 @@ def ingest(
         raise NotSupportedError(
             f'the session is in database "{connection.database}", not in "{catalog_name}"', sqlstate="0A000", hint="Connect to that one."
         )
-    if temporary and mode in _OF_EXISTING:
-        raise NotSupportedError("a temporary table is found by its name alone", sqlstate="0A000", hint="Leave temporary out.")
     if temporary and db_schema_name is not None:
         raise ProgrammingError("a temporary table has no schema to choose", sqlstate="42P16")
     if primary_key and mode in _OF_EXISTING:

@@ -144,3 +144,11 @@ def with_global(x: int) -> None:
 def test_what_cannot_be_sent_is_refused(function: Callable[..., Any], message: str) -> None:
     with pytest.raises(dsdb.ProgrammingError, match=message):
         create_function_text(function, None, replace=False, side_effects=False)
+
+
+def test_callproc_raises_the_error_of_its_function() -> None:
+    with dsdb.connect(autocommit=True) as own:
+        own.execute("CREATE FUNCTION outer_one() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN inner_one(); END'")
+        with pytest.raises(dsdb.ProgrammingError, match="inner_one") as caught:
+            own.cursor().callproc("outer_one")
+        assert caught.value.sqlstate == "42883"

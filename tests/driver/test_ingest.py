@@ -302,3 +302,16 @@ def test_timestamps_with_a_zone_need_a_column_with_one(connection: Connection, n
     with pytest.raises(dsdb.DataError, match='column "local" has times of the zone Europe/Berlin'):
         connection.cursor().copy(f"COPY {name} FROM '{tmp_path}/x.parquet'")
     assert len(rows(connection, name)) == 1
+
+
+def test_a_temporary_table_takes_more_rows(connection: Connection, name: str) -> None:
+    cursor = connection.cursor()
+    cursor.adbc_ingest(name, pa.table({"id": [0], "n": [0]}))
+    with pytest.raises(dsdb.ProgrammingError, match="does not exist"):
+        cursor.adbc_ingest(name, pa.table({"id": [1], "n": [1]}), "append", temporary=True)
+    cursor.adbc_ingest(name, pa.table({"id": [1], "n": [1]}), temporary=True, primary_key="id")
+    cursor.adbc_ingest(name, pa.table({"id": [2], "n": [2]}), "append", temporary=True)
+    cursor.adbc_ingest(name, pa.table({"id": [1], "n": [3]}), "upsert", temporary=True)
+    assert connection.execute(f"TABLE pg_temp.{name} ORDER BY 1").fetchall() == [(1, 3), (2, 2)]
+    assert connection.execute(f"TABLE public.{name}").fetchall() == [(0, 0)]
+    connection.execute(f"DROP TABLE pg_temp.{name}")
