@@ -27,7 +27,7 @@ _NUMBERED = re.compile(
     re.MULTILINE,
 )
 """A column in CREATE TABLE that creates its sequence."""
-_SEQUENCE = re.compile(rf"CREATE SEQUENCE ({_NAME}(?:\.{_NAME})?)")
+_SEQUENCE = re.compile(rf"CREATE (?:UNLOGGED )?SEQUENCE ({_NAME}(?:\.{_NAME})?)")
 _SETVAL = re.compile(r"SELECT setval\('(?P<name>.*)', (?P<value>-?\d+), (?P<is_called>true|false)\)", re.DOTALL)
 _INDEX = re.compile(rf"^CREATE (?:UNIQUE )?INDEX ({_NAME}) ON (?:({_NAME})\.)?", re.MULTILINE)
 _INDEX_COMMENT = re.compile(rf"COMMENT ON INDEX ({_NAME})(?= IS )")

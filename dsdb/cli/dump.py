@@ -282,9 +282,8 @@ def _mended(manifest: Manifest, warn: Callable[[str], None]) -> Manifest:
         if each.table is not None and each.column is not None
     }
     after = [*map(_restart, manifest.counters), *manifest.after]
-    mended = old_statements.mended_tables(
-        [OldTable(each.schema, each.name, each.create) for each in manifest.tables], before + after, owned
-    )
+    others = [*before, *[text for each in manifest.tables for text in each.before], *after]
+    mended = old_statements.mended_tables([OldTable(each.schema, each.name, each.create) for each in manifest.tables], others, owned)
     for text in mended.warnings:
         warn(text)
     tables, checks, last = [], [], list(manifest.last)

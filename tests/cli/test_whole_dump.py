@@ -202,3 +202,15 @@ def test_the_transactions_of_released_dumps_keep_their_snapshot(begin: str, firs
             reader.execute(statement)
         writer.execute("INSERT INTO t VALUES (1)")
         assert reader.execute("SELECT count(*) FROM t").fetchall() == [(seen,)]
+
+
+def test_unlogged_sequences_load_as_they_were(tmp_path: Path) -> None:
+    with dsdb.connect(autocommit=True) as connection:
+        for number, text in enumerate(("CREATE UNLOGGED SEQUENCE s", "CREATE TABLE t (id INT); ALTER SEQUENCE s OWNED BY t.id")):
+            connection.execute(text)
+            connection.execute(f"CREATE DATABASE copy{number}")
+            list(dump(connection, str(tmp_path / str(number)), "csv"))
+            with connection.clone(f"copy{number}") as other:
+                other.autocommit = True
+                list(load(other, str(tmp_path / str(number))))
+                assert other.execute("SHOW CREATE DATABASE").fetchall() == connection.execute("SHOW CREATE DATABASE").fetchall()

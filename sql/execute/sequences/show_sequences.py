@@ -26,7 +26,8 @@ async def sequence_rows(execution: Execution) -> list[Row]:
         table, column = owner_of(catalog, sequence)
         if column is not None and column.hidden:
             continue
-        create = f"CREATE SEQUENCE {quoted_name(sequence.name)} {options_text(sequence)}".rstrip()
+        kind = "UNLOGGED SEQUENCE" if sequence.is_unlogged else "SEQUENCE"
+        create = f"CREATE {kind} {quoted_name(sequence.name)} {options_text(sequence)}".rstrip()
         may_read = bool(execution.access.rights(sequence) & (Right.SELECT | Right.USAGE))
         last_value, is_called = await execution.sequence_position(sequence) if may_read else (None, None)
         owner = (None if table is None else table.name, None if column is None else column.name)
