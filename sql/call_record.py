@@ -25,6 +25,8 @@ Call: TypeAlias = tuple[Any, ...]
 """The name of a function, and its arguments."""
 
 RESULTS_MAX = 100_000
+ARGUMENT_CHARS_MAX = 200
+"""A record keeps only the hash of a longer argument."""
 _VOLATILE = frozenset(
     {"random", "gen_random_uuid", "gen_random_bytes", "clock_timestamp", "uuid_generate_v1", "uuid_generate_v1mc", "uuid_generate_v4"}
 )
@@ -81,6 +83,7 @@ class CallRecord(msgspec.Struct, eq=False):
 
     async def once(self, call: Call, make: Callable[[], Awaitable[T]]) -> T:
         """Return the result of a call with an effect.  Raises OtherCallsError."""
+        call = tuple([(len(each), hash(each)) if isinstance(each, str) and len(each) > ARGUMENT_CHARS_MAX else each for each in call])
         earlier = self._earlier.get(call)
         if not earlier and self.is_replay:
             raise OtherCallsError(call[0])

@@ -26,6 +26,7 @@ from threading import Lock
 from typing import TypeVar
 
 from dsdb.sql.errors import OutOfMemoryError
+from dsdb.sql.worker_thread import is_statement_heavy
 
 T = TypeVar("T")
 RowT = TypeVar("RowT", bound=tuple[object, ...])
@@ -35,7 +36,7 @@ FREE_BYTES = 128 << 10
 STEP_BYTES = 512 << 10
 """Least growth of a larger one, if there is as much."""
 UNCOUNTED_ROWS = 100
-"""So few rows of Python values are not counted."""
+"""So few rows of Python values are counted only for their own size, and only if the statement has large values."""
 ROW_TIMES = 3
 """A statement takes so many times the memory of the rows that it changes: also for the changed ones, and for those that it returns."""
 ITEM_BYTES = 100
@@ -209,12 +210,21 @@ class HeldRows(list[RowT]):
         self._size = 0
         self._holding: Holding | None = None
 
+    @property
+    def counted_bytes(self) -> int:
+        """The memory that is counted for the rows."""
+        return self._size
+
+    def release(self) -> None:
+        """Stop counting the rows, because a spool is about to take them over."""
+        self._holding, self._size = None, 0
+
     def take(self, rows: Sequence[RowT]) -> None:
         """Add rows.  Raises OutOfMemoryError."""
         self.extend(rows)
-        if len(self) > UNCOUNTED_ROWS:
+        if len(self) > UNCOUNTED_ROWS or (len(self) > 1 and is_statement_heavy()):
             self._holding = self._holding or Holding()
-            self._size += ROW_TIMES * size_of_rows(rows)
+            self._size += (ROW_TIMES if len(self) > UNCOUNTED_ROWS else 1) * size_of_rows(rows)
             self._holding.cover_or_fail(self._size, self._what)
 
 

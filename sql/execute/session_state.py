@@ -5,6 +5,7 @@ Invariants:
 """
 
 import difflib
+import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
@@ -33,6 +34,8 @@ from dsdb.storage.timestamp import Timestamp
 
 PREPARED_TIMES = 4
 """A prepared statement takes so many times the memory of its text."""
+SETTING_BYTES = 200
+"""Memory of a setting besides its name and its value."""
 IDENTITY_SETTINGS = ("session_authorization", "role", "is_superuser")
 """Settings that say who the session is.  RESET ALL leaves them, and only `act_as` changes them."""
 
@@ -83,6 +86,9 @@ class SessionState:
         """Who gave a default, if dsdb did not, in the words of `pg_settings.source`."""
         self.settings = Settings(self.defaults)
         """Each change replaces the whole mapping, so a transaction can keep the earlier one without a copy."""
+        self._settings_memory = Holding(self.memory)
+        # At least the size of the settings, without the values that have holdings of their own.
+        self._settings_bytes = 0
         self.transaction: OpenTransaction | None = None
         self.statement_txn: Transaction | None = None
         """Transaction of the running statement outside a block, for system.transactions."""
@@ -241,7 +247,7 @@ class SessionState:
     def change_setting(self, name: str, value: str | None, *, is_local: bool = False) -> None:
         """Change a setting; None resets it.  is_local: until the end of the transaction.
 
-        Raises UndefinedObjectError, InvalidParameterError, UnchangeableSettingError, InsufficientPrivilegeError.
+        Raises UndefinedObjectError, InvalidParameterError, UnchangeableSettingError, InsufficientPrivilegeError, OutOfMemoryError.
         """
         key, kind = name.lower(), changeable_setting(name)
         if key in IDENTITY_SETTINGS:
@@ -251,7 +257,25 @@ class SessionState:
             checked = read_date_style(value, self.settings[key], self.defaults[key])
         if key in self.memory_limits:
             check_within(self.memory_limits, key, int(checked))
+        holding = self._held_setting(key, checked)
         self._change({key: checked}, None, is_local=is_local)
+        if holding is not None:
+            for settings in [self.settings] if is_local or self.settings.lasting is None else [self.settings, self.settings.lasting]:
+                settings.holdings = {**settings.holdings, key: holding}
+
+    def _held_setting(self, key: str, value: str) -> Holding | None:
+        """Take the memory for a new value.  Return its own holding, if it is large.  Raises OutOfMemoryError."""
+        what, size, holding = "the settings of the session need", SETTING_BYTES + len(key) + len(value), None
+        if len(value) > FREE_BYTES:
+            holding, size = Holding(self.memory), size - len(value)
+            holding.cover_or_fail(sys.getsizeof(value), what)
+        self._settings_bytes += size
+        if self._settings_bytes > max(self._settings_memory.size, FREE_BYTES):
+            # Most changes replace a value, so count again.
+            sizes = [SETTING_BYTES + len(name) + len(old) * (name not in self.settings.holdings) for name, old in self.settings.items()]
+            self._settings_bytes = sum(sizes) + size
+            self._settings_memory.cover_or_fail(self._settings_bytes, what)
+        return holding
 
     def act_as(self, user: str, role: str, ids: RoleIds, *, is_superuser: bool, is_local: bool = False) -> None:
         """Change the session's user and its role, or "none".  The caller has checked that it may.  is_superuser: of `current_user`."""

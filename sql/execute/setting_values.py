@@ -5,6 +5,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from dsdb.sql.bind.scalars.session_formats import formats_of
+from dsdb.sql.memory_budget import Holding
 from dsdb.sql.ports import Isolation
 from dsdb.sql.types.styles.formats import FORMAT_SETTINGS, Formats
 
@@ -33,10 +34,14 @@ class Settings(dict[str, str]):
     lasting: "Settings | None" = None
     role_ids = RoleIds()
     roles_version: int | None = None
+    holdings: Mapping[str, Holding] = {}
+    """The memory of the large values, by name.  It returns when no version of the settings has the value any more."""
 
     def with_values(self, values: Mapping[str, str], role_ids: RoleIds | None) -> "Settings":
         """Return changed settings without SET LOCAL.  role_ids: None if the roles stay."""
         changed = Settings({**self, **values})
+        if self.holdings:
+            changed.holdings = {name: holding for name, holding in self.holdings.items() if changed[name] is self[name]}
         changed.role_ids, changed.roles_version = (self.role_ids, self.roles_version) if role_ids is None else (role_ids, None)
         return changed
 

@@ -30,6 +30,7 @@ from dsdb.sql.functions.infinite_times import INFINITIES, with_infinities
 from dsdb.sql.functions.python_udfs import UDF_CALLS, ColumnFunction, define_udf
 from dsdb.sql.functions.ranges.signatures import RANGE_CODES, SUBTYPE, family_of_call, range_code, type_in_family
 from dsdb.sql.functions.rows.engine import engine_rule, strict_maker
+from dsdb.sql.functions.working_memory import with_working_memory
 from dsdb.sql.types.sql_type import DEFINITIONS, OBJECT_NAMES, SqlType, TypeName, array_of
 
 TYPE_CODES: Mapping[str, TypeName] = {each.entry.name: name for name, each in sorted(DEFINITIONS.items()) if not each.is_generic}
@@ -169,6 +170,8 @@ def define(signature: str, **fields: Any) -> None:
         given = fields["evaluate"]
         knowing = partial(with_infinities, match[1], arguments, match[3])
         fields["evaluate"] = (lambda types, result: knowing(given(types, result))) if fields.get("typed") else knowing(given)
+    if fields.get("evaluate") is not None and not fields.get("typed"):
+        fields["evaluate"] = with_working_memory(match[1], arguments, fields["evaluate"])
     if isinstance(fields.get("engine"), str) and "{udf}" in fields["engine"]:
         more = ("int8",) if fields.get("reads_catalog") else ("text",) if fields.get("setting") else ()
         types = [type_of_code(code) for code in (*arguments, *more, match[3])]

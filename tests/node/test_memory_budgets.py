@@ -38,6 +38,16 @@ REFUSED: dict[str, Callable[[Connection], Any]] = {
         client.execute(f"PREPARE p{number} AS SELECT length('{'x' * 60_000}')") for number in range(6)
     ],
     "the long statement needs": lambda client: client.execute(f"SELECT 1 IN ({'1,' * 30_000}1)"),
+    "the settings of the session need": lambda client: client.execute(
+        "SELECT set_config('a.b' || id, repeat('x', 300000), false) IS NULL FROM t"
+    ),
+    "ts_headline of so long a value needs": lambda client: client.execute("SELECT ts_headline(repeat('a b ', 70000), 'b')"),
+    "the results of a function need": lambda client: client.execute(
+        "SET executor = engine; SELECT avg(array_fill(id::real, ARRAY[16000])::vector) FROM t"
+    ),
+    "the values that the statement computes need": lambda client: client.execute(
+        "SET executor = rows; SELECT count(x) FROM (SELECT repeat('x', 300000 + id) FROM t LIMIT 50) q (x)"
+    ),
     "a request needs": lambda client: client.execute("SELECT length(?)", ["x" * 700_000]),
 }
 
@@ -62,6 +72,10 @@ def use(node: Node) -> None:
                 client.execute(setting)
             # These need no more memory than there is.
             assert len(client.execute("SELECT id, repeat('x', 400) FROM t ORDER BY a, id").fetchall()) == 4000
+            client.execute("DO $$ BEGIN FOR i IN 1..20 LOOP PERFORM set_config('a.b', repeat('x', 300000 + i), false); END LOOP; END $$")
+            with pytest.raises(Error, match="the settings of the session need"):
+                client.execute("SELECT set_config('a.c' || id, repeat('x', 50000), true) IS NULL FROM t")
+            client.execute("RESET a.b")
             client.execute("BEGIN; UPDATE t SET a = 2; DECLARE c SCROLL CURSOR FOR SELECT id, repeat('x', 400) FROM t ORDER BY id")
             assert client.execute("FETCH LAST FROM c").fetchall()[0][0] == 4000
             client.execute("COMMIT")

@@ -24,7 +24,7 @@ from dsdb.sql.execute.copy.sorted_runs import Runs, Span
 from dsdb.sql.execute.dml import bulk_limits
 from dsdb.sql.memory_budget import Holding
 from dsdb.sql.table.table_rows import TableRows
-from dsdb.sql.worker_thread import run_in_thread
+from dsdb.sql.worker_thread import evaluate_in_thread
 
 T = TypeVar("T")
 Places: TypeAlias = npt.NDArray[np.int64]
@@ -130,6 +130,6 @@ def _add_run(runs: Runs, batches: Sequence[pa.RecordBatch]) -> None:
 
 async def _file_work(work: Callable[..., T], *arguments: object) -> T:
     try:
-        return await run_in_thread(work, *arguments)
+        return await evaluate_in_thread(work, *arguments)
     except OSError as error:
         raise temporary_file_error("for sorting rows", error) from error

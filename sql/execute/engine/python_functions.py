@@ -6,12 +6,17 @@ Registering a function takes about a millisecond, so registering all of them wou
 
 Invariants:
 - An SQL error keeps its SQLSTATE through the engine, in brackets before the message (`engine_errors`).
+- A call holds few of its values as Python objects at a time, and its result counts in the memory of sessions.
+- The engine does not say which query makes a call.  A call is stopped once all queries that may have made it are cancelled or over.
 """
 
+import itertools
 import json
 import re
-from collections.abc import Callable, Iterator
-from typing import Any
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing
+from functools import partial
+from typing import Any, NamedTuple
 
 import duckdb
 import pyarrow as pa
@@ -23,12 +28,20 @@ from dsdb.sql.errors import ProgramLimitError, SqlError
 from dsdb.sql.functions.arrays.engine import ARRAY_MACROS
 from dsdb.sql.functions.decimals import ENGINE_MACROS
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS, UDF_CALLS, PythonUdf
+from dsdb.sql.memory_budget import ACCOUNT, Account, Holding
+from dsdb.sql.stoppable_work import StoppableWork, WorkStopped
 from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_arrow import array_to_datums, datums_to_arrow, with_items
 from dsdb.storage.errors import ValueRangeError
 
 BATCH_LENGTH_MAX = 128 * 1024 * 1024
 """Total characters or bytes that a function may return for the rows of one call."""
+
+SLICE_BYTES = 1 << 20
+"""Arguments that are converted to datums at a time, and results that are converted from them."""
+ITEM_BYTES = 8
+"""Least memory of an array's item."""
 
 _ENGINE_BOOL = pa.bool8()
 _MACROS = (*ENGINE_MACROS, *ARRAY_MACROS)
@@ -44,6 +57,14 @@ class UdfError(Exception):
     """An SQL error that passes through the engine, which keeps only its text."""
 
 
+class _Query(NamedTuple):
+    """A running query.  number: from the same count as the calls; names: of its functions."""
+
+    number: int
+    names: frozenset[str]
+    account: Account
+
+
 class EngineFunctions:
     """The Python functions that are registered with one engine database."""
 
@@ -51,17 +72,54 @@ class EngineFunctions:
         """root: the connection that is closed last, because the engine drops functions with the connection that registered them."""
         self._root = root
         self._known: set[str] = set()
+        self._numbers = itertools.count()
+        self._queries: dict[int, _Query] = {}
+        self._calls: dict[int, tuple[str, StoppableWork]] = {}
+        """The running calls with the names of their functions, by their numbers."""
         for macro in _MACROS:
             root.execute(f"CREATE OR REPLACE MACRO {macro}")
 
-    def prepare(self, sql: str) -> None:
-        """Register the functions that a text calls, unless they are known."""
-        for name in UDF_CALLS.findall(sql):
+    def prepare(self, sql: str) -> int:
+        """Register the functions that a query calls, unless they are known.  Return its number, for `end`."""
+        query = _Query(next(self._numbers), frozenset(UDF_CALLS.findall(sql)), ACCOUNT.get())
+        self._register(sorted(query.names))
+        self._queries[query.number] = query
+        return query.number
+
+    def end(self, number: int) -> None:
+        """Note that a query is cancelled or over, and stop the calls that no running query can have made."""
+        self._queries.pop(number, None)
+        for call, (name, work) in self._calls.copy().items():
+            if not self._callers(name, call):
+                work.stop()
+
+    def _callers(self, name: str, call: int) -> list[_Query]:
+        return [query for query in self._queries.copy().values() if query.number < call and name in query.names]
+
+    def _call(self, name: str, *columns: pa.ChunkedArray) -> pa.Array:
+        number, work = next(self._numbers), StoppableWork()
+        self._calls[number] = (name, work)
+        try:
+            if not (callers := self._callers(name, number)):
+                raise WorkStopped
+            # The memory of one of several possible callers counts only for the node.
+            token = ACCOUNT.set(callers[0].account if len(callers) == 1 else Account(callers[0].account.budget))
+            try:
+                return work.run(partial(_on_arrays, PYTHON_UDFS[name], columns))
+            finally:
+                ACCOUNT.reset(token)
+        except WorkStopped:
+            raise UdfError("[57014] the query was cancelled") from None
+        finally:
+            del self._calls[number]
+
+    def _register(self, names: Sequence[str]) -> None:
+        for name in names:
             if name not in self._known and name in PYTHON_UDFS:
                 function = PYTHON_UDFS[name]
                 self._root.create_function(
                     name,
-                    _on_arrays(function),
+                    _with_parameters(partial(self._call, name), len(function.arguments)),
                     [duckdb.sqltype(engine_type(type_)) for type_ in function.arguments],
                     duckdb.sqltype(engine_type(function.result)),
                     type=PythonUDFType.ARROW,
@@ -71,25 +129,27 @@ class EngineFunctions:
                 self._known.add(name)
 
 
-def _on_arrays(function: PythonUdf) -> Callable[..., pa.Array]:
-    """Wrap a function of datums as a function of arrays.
-
-    The engine counts the function's parameters, so each number of them needs its own lambda.
-    """
-
-    def run(*columns: pa.ChunkedArray) -> pa.Array:
-        if function.on_columns is not None and (found := function.on_columns(*map(plain_array, columns, function.arguments))) is not None:
-            return found
-        try:
-            values = map(evaluate, *(_datums(column, type_) for column, type_ in zip(columns, function.arguments)))
-            return _array(list(_bounded(values) if has_length else values), function.result)
-        except SqlError as error:
-            raise UdfError(f"[{error.sqlstate}]{json.dumps([error.message, error.detail, error.hint])}") from None
-        except ValueRangeError as error:
-            raise UdfError(f"[{'22003' if function.result.is_numeric else '22008'}] {error}") from None
-
+def _on_arrays(function: PythonUdf, columns: Sequence[pa.ChunkedArray]) -> pa.Array:
+    """Call a function of datums with arrays."""
+    if function.on_columns is not None and (found := function.on_columns(*map(plain_array, columns, function.arguments))) is not None:
+        return found
     evaluate = _strict(function.evaluate, len(function.arguments)) if function.strict else function.evaluate
-    has_length = function.result.is_text or function.result.name is TypeName.BYTEA
+    rows = len(columns[0])
+    step = max(rows * SLICE_BYTES // max(sum([column.nbytes for column in columns]), SLICE_BYTES), 1)
+    values = itertools.chain.from_iterable(
+        map(evaluate, *(_datums(column.slice(at, step), type_) for column, type_ in zip(columns, function.arguments)))
+        for at in range(0, rows, step)
+    )
+    try:
+        return _long_array(values, function.result) if _has_length(function.result) else _array(list(values), function.result)
+    except SqlError as error:
+        raise UdfError(f"[{error.sqlstate}]{json.dumps([error.message, error.detail, error.hint])}") from None
+    except ValueRangeError as error:
+        raise UdfError(f"[{'22003' if function.result.is_numeric else '22008'}] {error}") from None
+
+
+def _with_parameters(run: Callable[..., pa.Array], count: int) -> Callable[..., pa.Array]:
+    """Return a function with so many parameters, because the engine counts them."""
     shapes: tuple[Callable[..., pa.Array], ...] = (
         lambda: run(),
         lambda a: run(a),
@@ -100,7 +160,7 @@ def _on_arrays(function: PythonUdf) -> Callable[..., pa.Array]:
         lambda a, b, c, d, e, f: run(a, b, c, d, e, f),
         lambda a, b, c, d, e, f, g: run(a, b, c, d, e, f, g),
     )
-    return shapes[len(function.arguments)]
+    return shapes[count]
 
 
 def _strict(evaluate: Callable[..., Any], count: int) -> Callable[..., Any]:
@@ -131,13 +191,26 @@ def plain_array(column: pa.ChunkedArray, type_: SqlType) -> pa.Array:
     return array
 
 
-def _bounded(values: Iterator[Any]) -> Iterator[Any]:
-    length = 0
-    for value in values:
-        length += 0 if value is None else len(value)
-        if length > BATCH_LENGTH_MAX:
-            raise ProgramLimitError("the texts that a function gives are too long together")
-        yield value
+def _has_length(type_: SqlType) -> bool:
+    return type_.is_array or type_.kind in (Kind.TEXT, Kind.BYTES)
+
+
+def _long_array(values: Iterator[Any], type_: SqlType) -> pa.Array:
+    """Convert values of any length, a slice at a time.  Raises ProgramLimitError, OutOfMemoryError."""
+    arrays: list[pa.Array] = []
+    part: list[Any] = []
+    length, length_max = 0, SLICE_BYTES // ITEM_BYTES if type_.is_array else SLICE_BYTES
+    with closing(Holding()) as holding:
+        for value in values:
+            part.append(value)
+            length += 0 if value is None else len(value)
+            if length > length_max:
+                arrays.append(_array(part, type_))
+                part, length, size = [], 0, sum([array.nbytes for array in arrays])
+                if size > BATCH_LENGTH_MAX and (type_.is_text or type_.name is TypeName.BYTEA):
+                    raise ProgramLimitError("the texts that a function gives are too long together")
+                holding.cover_or_fail(size, "the results of a function need")
+        return pa.concat_arrays([*arrays, _array(part, type_)]) if arrays else _array(part, type_)
 
 
 def _array(values: list[Any], type_: SqlType) -> pa.Array:

@@ -8,8 +8,8 @@ Invariants:
   nothing else: no file, network, extension, Python variable or change of settings.  Any statement but a single SELECT is refused.
 - All connections have the same semantics: integer division, an error for division by zero, PostgreSQL's order of NULLs, and UTC.
 - A connection runs one query at a time.
-- Some functions ignore an interrupt, at worst for hours.  After ABANDON_SECONDS the caller returns, and a new connection replaces the
-  busy one.  At most ABANDONED_MAX such threads exist.
+- A cancellation also stops the calls of dsdb's functions.  Some of the engine's own ignore an interrupt, at worst for hours.  After
+  ABANDON_SECONDS the caller returns, and a new connection replaces the busy one.  At most ABANDONED_MAX such threads exist.
 - The engine's database is opened in a worker thread when a query first needs it, because that takes some 60 ms.
 - An internal error makes the engine's database unusable.  It is replaced, and other queries that ran on it are repeated.
 - Memory is limited: the engine's own by `memory_bytes_max`, the inputs and the result by `exchange_bytes_max` each.  More goes to files, up
@@ -212,10 +212,17 @@ class QueryEngine:
             with with_functions(connection, sql, *calls) as text:
                 return _select(connection, text, inputs, self.spool())
 
+        def stop() -> None:
+            database.functions.end(number)
+            if calls is not None:
+                calls[1].stop()
+
+        number = -1
         try:
-            database.functions.prepare(sql)
-            return await self._on_thread(connection, select, None if calls is None else calls[1].stop)
+            number = database.functions.prepare(sql)
+            return await self._on_thread(connection, select, stop)
         finally:
+            database.functions.end(number)
             database.give_back(connection, is_busy=connection in self._abandoned)
 
     def _select_in_steps(

@@ -20,6 +20,7 @@ from dsdb.sql.bind.statements.binder import Compiled
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators.batching import call_in_step
 from dsdb.sql.execute.operators.effects import effect_of
+from dsdb.sql.execute.operators.long_values import evaluate_long, long_values_test, note_long_values
 from dsdb.sql.execute.operators.run import ALL, Producer, Run, collect
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.arrays.building import accumulated
@@ -60,12 +61,7 @@ def compile_single_value(query: WholeQuery) -> Compiled | None:
 def compile_awaited(node: exp.Expr, columns: Sequence[str], compile_: Compile) -> Awaited:
     """Compile a planned scalar over rows with some columns."""
     if is_immediate(node):
-        evaluate = compile_scalar(node, positions_of(columns))
-
-        async def immediate(row: Row, run: Run) -> Any:
-            return evaluate(row, run.values)
-
-        return immediate
+        return _immediate(node, columns)
     origins = [written_at(each) for each in node.find_all(exp.Anonymous) if is_effect(each)]
     if _RESULTS not in columns and len(set(origins)) < len(origins):
         with_results = compile_awaited(node, (*columns, _RESULTS), compile_)
@@ -92,6 +88,19 @@ def compile_awaited(node: exp.Expr, columns: Sequence[str], compile_: Compile) -
     return _after_operands(node, columns, part)
 
 
+def _immediate(node: exp.Expr, columns: Sequence[str]) -> Awaited:
+    """Compile a scalar that waits only for a thread, if its values are long."""
+    positions = positions_of(columns)
+    evaluate, is_long = compile_scalar(node, positions), long_values_test([node], positions)
+
+    async def immediate(row: Row, run: Run) -> Any:
+        if is_long is not None and is_long((row,), run.values):
+            return (await evaluate_long(lambda _, values: [(evaluate(row, values),)], (row,), run))[0][0]
+        return evaluate(row, run.values)
+
+    return immediate
+
+
 def _after_operands(node: exp.Expr, columns: Sequence[str], part: Callable[[exp.Expr], Awaited]) -> Awaited:
     """Compile a node that needs all its operands.  The awaited ones become further columns of the row."""
     operands: dict[str, Awaited] = {}
@@ -103,10 +112,10 @@ def _after_operands(node: exp.Expr, columns: Sequence[str], part: Callable[[exp.
         operands[name] = part(operand)
         return column(name, type_of(operand), nullable=True, ordinal=0)
 
-    rest = compile_scalar(rewritten(node, replace), positions_of([*columns, *operands]))
+    rest = _immediate(rewritten(node, replace), [*columns, *operands])
 
     async def evaluate(row: Row, run: Run) -> Any:
-        return rest((*row, *[await operand(row, run) for operand in operands.values()]), run.values)
+        return await rest((*row, *[await operand(row, run) for operand in operands.values()]), run)
 
     return evaluate
 
@@ -122,6 +131,7 @@ def _call(node: exp.Expr, operands: Sequence[Awaited], results_at: int | None) -
             values = [await operand(row, run) for operand in operands]
             if routine is not None:
                 results[origin] = await await_routine(node, values, run)
+                note_long_values([(results[origin],)], run)
             elif effect is not None:
                 results[origin] = None if overload.strict and None in values else await effect(run.execution, *values)
         return results[origin]

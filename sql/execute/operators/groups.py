@@ -15,7 +15,7 @@ from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.memory_budget import HeldRows
 from dsdb.sql.plan.operators import Aggregate, Sort
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.worker_thread import run_in_thread
+from dsdb.sql.worker_thread import evaluate_in_thread
 
 ROWS_AT_ONCE_MAX = 10_000
 """More rows are sorted or folded in a thread."""
@@ -64,7 +64,7 @@ def compile_sort(sort: Sort, compile_: Compile) -> Producer:
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
         rows, values = await with_keys(source, keys, run)
-        numbers = await run_in_thread(numbers_of, values) if len(rows) > ROWS_AT_ONCE_MAX else numbers_of(values)
+        numbers = await evaluate_in_thread(numbers_of, values) if len(rows) > ROWS_AT_ONCE_MAX else numbers_of(values)
         return await give(list(map(rows.__getitem__, numbers)), run, consume, wanted)
 
     return produce
@@ -138,6 +138,6 @@ def compile_call(node: exp.Expr, columns: Sequence[str], compile_: Compile) -> O
     async def evaluate(rows: Sequence[Row], run: Run) -> Any:
         rows = rows if passing is None else await passing(rows, run)
         values, sort_keys = await arguments(rows, run), await keys(rows, run) if order else ()
-        return await run_in_thread(result, values, sort_keys) if len(rows) > ROWS_AT_ONCE_MAX else result(values, sort_keys)
+        return await evaluate_in_thread(result, values, sort_keys) if len(rows) > ROWS_AT_ONCE_MAX else result(values, sort_keys)
 
     return evaluate

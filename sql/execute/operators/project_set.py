@@ -19,6 +19,7 @@ from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.sets import ORDINALITY
 from dsdb.sql.plan.operators import ProjectSet
 from dsdb.sql.table.table_rows import Row
+from dsdb.sql.worker_thread import BYTES_MAX, evaluate_in_thread
 from dsdb.storage.arrays import ShapedArray
 
 CHARS_PER_VALUE = 20
@@ -55,7 +56,8 @@ class _CompiledProjectSet:
                 # With a user's function, a part is one row.
                 awaited = {at: await _rows(call, given[0][self._places[at]], run) for at, call in self._routines}
                 made = (row + values for row, arguments in zip(part, given) for values in self._values(arguments, awaited, run, wanted))
-                while wanted > 0 and (batch := list(itertools.islice(made, min(wanted, BATCH_ROWS_MAX)))):
+                is_long = any(type(value) is str and len(value) > BYTES_MAX for arguments in given for value in arguments)
+                while wanted > 0 and (batch := await _listed(itertools.islice(made, min(wanted, BATCH_ROWS_MAX)), is_long)):
                     if run.meter.spend(len(batch)):
                         await run.pause()
                     wanted = await consume(batch)
@@ -78,6 +80,11 @@ class _CompiledProjectSet:
             yield row if last is None else (*row[:last], number, *row[last + 1 :])
         if not number:
             yield from self._unmatched
+
+
+async def _listed(rows: Iterator[Row], is_long: bool) -> list[Row]:
+    """Return some rows of a set.  A function may take a long argument apart before it gives the first."""
+    return await evaluate_in_thread(lambda: list(rows)) if is_long else list(rows)
 
 
 async def _rows(call: exp.Expr, arguments: Row, run: Run) -> Sequence[Any]:

@@ -52,6 +52,8 @@ class Meter(msgspec.Struct, eq=False):
     left: int
     is_heavy: bool
     """Whether values are so large that expressions must be evaluated in a thread."""
+    long_bytes: int = 0
+    """Size of the large values that the run has computed."""
     _unpaused: int = 0
     """Work since the last pause."""
 
@@ -129,7 +131,7 @@ class Collected(msgspec.Struct, eq=False):
 
     async def take(self, rows: Sequence[Row]) -> int:
         """Add a batch; a `Consumer`.  Raises OutOfMemoryError."""
-        if len(self.rows) + len(rows) <= UNCOUNTED_ROWS:
+        if len(self.rows) + len(rows) <= UNCOUNTED_ROWS and not is_statement_heavy():
             self.rows += rows
         else:
             self.rows = held = self.rows if isinstance(self.rows, HeldRows) else HeldRows[Row](self.what, self.rows)

@@ -15,6 +15,15 @@ from dsdb.sql.bind.scalars.evaluate import compile_row, compile_scalar
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
 from dsdb.sql.execute.operators.batching import CALLS_MAX, RUNS_MAX, for_each
 from dsdb.sql.execute.operators.expressions import Awaited, Compile, compile_awaited, has_effects, positions_of
+from dsdb.sql.execute.operators.long_values import (
+    LongValuesTest,
+    Work,
+    counted_rows,
+    evaluate_long,
+    in_small_batches,
+    long_values_test,
+    may_lengthen,
+)
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.memory_budget import HeldRows
@@ -22,16 +31,19 @@ from dsdb.sql.plan.operators import Distinct, Filter, Limit, Project, Values, su
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.table.table_rows import Row, picker
 from dsdb.sql.types.sql_type import SqlType
-from dsdb.sql.worker_thread import run_in_thread
 from dsdb.storage.datum import Datum
 
 Step: TypeAlias = Callable[[Sequence[Row], Run], Awaitable[Sequence[Row]]]
 """Turns a batch into another."""
 
 
-def _immediate(work: Callable[[Sequence[Row], Sequence[Datum]], Sequence[Row]]) -> Step:
+def _immediate(work: Work, long_work: Work, is_long: LongValuesTest | None) -> Step:
+    """Return a step that does some work at once, or in another form in a thread."""
+
     async def step(rows: Sequence[Row], run: Run) -> Sequence[Row]:
-        return await run_in_thread(work, rows, run.values) if run.meter.is_heavy else work(rows, run.values)
+        if run.meter.is_heavy or (is_long is not None and is_long(rows, run.values)):
+            return await evaluate_long(long_work, rows, run)
+        return work(rows, run.values)
 
     return step
 
@@ -63,7 +75,7 @@ def filtering(conditions: Sequence[exp.Expr], columns: Sequence[str], compile_: 
             rows = [row for row in rows if holds(row, values) is True]
         return rows
 
-    first = _immediate(passing)
+    first = _immediate(passing, passing, long_values_test(list(filter(is_immediate, conditions)), positions_of(columns)))
     later = [_for_rows(compile_awaited(condition, columns, compile_), [condition]) for condition in awaited]
 
     async def step(rows: Sequence[Row], run: Run) -> Sequence[Row]:
@@ -87,7 +99,8 @@ def projecting(scalars: Sequence[exp.Expr], columns: Sequence[str], compile_: Co
         return picked
     if all(map(is_immediate, scalars)):
         make = compile_row(scalars, positions)
-        return _immediate(lambda rows, values: [make(row, values) for row in rows])
+        is_long = long_values_test(scalars, positions)
+        return _immediate(lambda rows, values: [make(row, values) for row in rows], partial(counted_rows, make), is_long)
     awaited = [compile_awaited(node, columns, compile_) for node in scalars]
 
     async def evaluate(row: Row, run: Run) -> Row:
@@ -180,6 +193,7 @@ def compile_project(project: Project, compile_: Compile) -> Producer:
     async def extend(rows: Sequence[Row], run: Run) -> Sequence[Row]:
         return [row + more for row, more in zip(rows, await compute(rows, run))]
 
+    source = in_small_batches(source) if may_lengthen(values) else source
     return through(source, extend if project.keeps_source else compute, is_lazy=has_effects(values))
 
 

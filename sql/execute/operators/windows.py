@@ -24,7 +24,7 @@ from dsdb.sql.functions.aggregates.window_errors import FrameOffsetError, NthVal
 from dsdb.sql.functions.registry import Fold
 from dsdb.sql.plan.operators import Window
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.worker_thread import run_in_thread
+from dsdb.sql.worker_thread import evaluate_in_thread
 
 FOLDED_ROWS = 8
 """Folding so many rows has a cost of 1."""
@@ -62,7 +62,7 @@ def compile_window(window: Window, compile_: Compile) -> Producer:
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
         rows, values = await with_keys(source, keys, run)
-        for part in await run_in_thread(partitions, rows, values) if len(rows) > ROWS_AT_ONCE_MAX else partitions(rows, values):
+        for part in await evaluate_in_thread(partitions, rows, values) if len(rows) > ROWS_AT_ONCE_MAX else partitions(rows, values):
             results = zip(*[await call(part, run) for call in calls])
             if (wanted := await give([row + more for row, more in zip(part.rows, results)], run, consume, wanted)) <= 0:
                 break
@@ -145,7 +145,7 @@ async def _folded(fold: Fold, values: Sequence[Row | None], frames: Sequence[Fra
         rows = [row for places in frame for row in values[places.start : places.stop] if row is not None]
         if run.meter.spend(1 + sum(map(len, frame)) // FOLDED_ROWS):
             await run.pause()
-        found += [await run_in_thread(fold, rows) if len(rows) > ROWS_AT_ONCE_MAX else fold(rows)] * len(list(same))
+        found += [await evaluate_in_thread(fold, rows) if len(rows) > ROWS_AT_ONCE_MAX else fold(rows)] * len(list(same))
     return found
 
 

@@ -13,7 +13,7 @@ from dsdb.sql.execute.query.select import QueryRun
 from dsdb.sql.execute.result import Result, as_batches
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.show.system_rows import VirtualTables
-from dsdb.sql.memory_budget import UNCOUNTED_ROWS
+from dsdb.sql.memory_budget import UNCOUNTED_ROWS, HeldRows
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.index_choice import IndexedQuery, with_indexes
 from dsdb.sql.plan.operators import EngineQuery
@@ -23,8 +23,10 @@ from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows, rows_of_batch
 from dsdb.sql.slices import SLICE_ROWS_MAX
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.worker_thread import mark_if_long, run_in_thread_if_heavy
+from dsdb.sql.worker_thread import is_statement_heavy, mark_if_long, run_in_thread_if_heavy
 
+PART_BYTES_MAX = 16 << 20
+"""Rows of a result that take more memory go to the spool, however few they are."""
 PART_ROWS_MAX = 4_096
 """Rows of one part of a query's result, for callers that process the result in parts."""
 
@@ -95,19 +97,19 @@ class _Gathered(Collected, eq=False, kw_only=True):
     stack: ExitStack | None = None
 
     async def take(self, rows: Sequence[Row]) -> int:
-        if len(self.rows) + len(rows) <= UNCOUNTED_ROWS:
+        if len(self.rows) + len(rows) <= UNCOUNTED_ROWS and not is_statement_heavy():
             self.rows += rows
             return ALL
         await Collected.take(self, rows)
-        if len(self.rows) > PART_ROWS_MAX:
+        if len(self.rows) > PART_ROWS_MAX or (isinstance(self.rows, HeldRows) and self.rows.counted_bytes > PART_BYTES_MAX):
             await self.spill()
         return ALL
 
     async def spill(self) -> SpoolPart:
         self.stack = self.stack or ExitStack()
         self.part = self.part or self.stack.enter_context(self.execution.services.engine.spool().part(arrow_schema(self.columns)))
-        await self.part.add(batch_of_rows(self.rows, self.columns))
-        self.rows = []
+        batch, self.rows = batch_of_rows(self.rows, self.columns), []
+        await self.part.add(batch)
         return self.part
 
 

@@ -20,6 +20,7 @@ from dsdb.sql.catalog.system_tables import is_virtual, shows_catalog
 from dsdb.sql.execute.operators.compiler import compile_operator
 from dsdb.sql.execute.operators.engine import Trials
 from dsdb.sql.execute.operators.expressions import compile_awaited, compile_single_value
+from dsdb.sql.execute.operators.long_values import LENGTHENING
 from dsdb.sql.execute.operators.next_values import with_numbers, without_numbers
 from dsdb.sql.execute.operators.run import Run, begin_run
 from dsdb.sql.execute.pg_catalog.reader import FETCHING_FUNCTIONS, StatementReader
@@ -36,9 +37,6 @@ from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import arrow_schema
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.worker_thread import mark_if_long, run_in_thread_if_heavy
-
-_LENGTHENING = frozenset({"repeat", "lpad", "rpad", "format", "factorial"})
-"""Functions that can make very long values of short ones.  The row executor evaluates their queries in a thread."""
 
 
 def _tree_key(execution: Execution) -> tuple[str, bool, bool, bool]:
@@ -72,7 +70,7 @@ class QueryPlan:
         self._computed = [compile_awaited(value, (), compile_operator) for value in query.computed]
         self._needs_values = bool(self._fetching or self._computed)
         self.sleeps = SLEEP in calls
-        self._makes_long_values = not _LENGTHENING.isdisjoint(calls)
+        self._makes_long_values = not LENGTHENING.isdisjoint(calls)
         self.has_effects = not query.effects.is_repeatable
         self.is_locking = query.effects.locks
         self.is_reading = any(shows_catalog(table) if is_virtual(table) else not is_given(table) for table in tables)
@@ -157,6 +155,8 @@ class QueryPlan:
         """Return rows that may have long values.  Then they become a table, whose memory counts."""
         if sum([len(value) for row in rows for value in row if isinstance(value, str | bytes)]) <= FREE_BYTES:
             return self._of_rows(rows)
+        if isinstance(rows, HeldRows):
+            rows.release()
         return self._of_table(await table_of(self._of_rows(rows), execution))
 
     def _of_table(self, found: pa.Table) -> Result:

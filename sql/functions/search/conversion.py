@@ -4,12 +4,12 @@ import json
 import re
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import lru_cache, partial
-from itertools import chain
+from itertools import chain, islice, repeat
 from typing import Any
 
 import msgspec
 
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, UndefinedObjectError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, ProgramLimitError, UndefinedObjectError
 from dsdb.sql.functions.extensions.accents import unaccent
 from dsdb.sql.functions.registry import Volatility, define
 from dsdb.sql.functions.search.dictionaries import UNACCENT, analyzer_of, dictionary_named, lexeme_of, mapping_of
@@ -17,12 +17,14 @@ from dsdb.sql.functions.search.tokens import PARSER_OID, TOKEN_TYPES, tokens_of
 from dsdb.sql.names import name_parts, quoted_name
 from dsdb.sql.types.array_format import text_of_items
 from dsdb.sql.types.search.configurations import CONFIGURATIONS, DEFAULT_CONFIGURATION, configuration_named
-from dsdb.sql.types.search.documents import PLACES_MAX, POSITION_MAX, checked_size, quoted_lexeme
+from dsdb.sql.types.search.documents import DOCUMENT_BYTES_MAX, PLACES_MAX, POSITION_MAX, checked_size, quoted_lexeme
 from dsdb.sql.types.search.queries import AND, PHRASE, query_text
 from dsdb.sql.types.search.query_syntax import CACHED_QUERIES_MAX, query_of_words, read_query, read_web_query
 
 JSON_SCALAR = re.compile(r'(?P<string>"(?:[^"\\]|\\.|(?!))*+")(?P<key>\s*:)?|(?P<numeric>[-0-9][-+.eE0-9]*)|(?P<boolean>true|false)')
 """Matches the keys and values in a valid text of JSON.  The name of the last group is their kind."""
+_ENTRY_BYTES_MIN = 4
+"""Space for the positions of a lexeme that occurs once."""
 _JSON_KINDS = ("string", "numeric", "boolean", "key")
 _KINDS_HINT = 'Possible values are: "string", "numeric", "boolean", "key", and "all".'
 _TYPE_NUMBERS = {kind: str(number) for number, kind in enumerate(TOKEN_TYPES, start=1)}
@@ -57,26 +59,39 @@ def _built_in(configuration: str) -> str:
 
 def to_tsvector(configuration: str, text: str = "", *more: str) -> str:
     """Return the document of a text, or of several that follow each other.  Raises ProgramLimitError."""
-    analyze = analyzer_of(configuration)
-    return _document(list(chain(analyze(text), *map(analyze, more))) if more else analyze(text))
+    analyze = analyzer_of(configuration).each
+    return _document(chain(analyze(text), *map(analyze, more)) if more else analyze(text))
 
 
-def _document(lexemes: Sequence[str | None]) -> str:
+def _document(given: Iterator[str | None]) -> str:
     entries: dict[str, str] = {}
+    lexemes = list(islice(given, PLACES_MAX))
     if len(lexemes) < PLACES_MAX:
         # No limit applies, so the text is built directly.
         for position, lexeme in enumerate(lexemes, start=1):
             if lexeme is not None:
                 entries[lexeme] = f"{entries[lexeme]},{position}" if lexeme in entries else f":{position}"
     else:
-        positions: dict[str, dict[int, None]] = {}
-        for position, lexeme in enumerate(lexemes, start=1):
-            if lexeme is not None:
-                positions.setdefault(lexeme, {})[min(position, POSITION_MAX)] = None
-        entries = {lexeme: ":" + ",".join(map(str, list(found)[: PLACES_MAX - 1])) for lexeme, found in positions.items()}
+        entries = {lexeme: ":" + ",".join(map(str, found)) for lexeme, found in _positions(chain(lexemes, given)).items()}
     if "'" in (characters := "".join(entries)) or "\\" in characters:
         return checked_size(" ".join([quoted_lexeme(lexeme) + entries[lexeme] for lexeme in sorted(entries)]))
     return checked_size(" ".join([f"'{lexeme}'{entries[lexeme]}" for lexeme in sorted(entries)]))
+
+
+def _positions(lexemes: Iterator[str | None]) -> dict[str, list[int]]:
+    """Return the positions that a document keeps of each lexeme.  Raises ProgramLimitError once it is far too large."""
+    positions: dict[str, list[int]] = {}
+    size = 0
+    for position, lexeme in zip(chain(range(1, POSITION_MAX), repeat(POSITION_MAX)), lexemes):
+        if lexeme is None:
+            continue
+        if (found := positions.get(lexeme)) is None:
+            positions[lexeme], size = [position], size + len(lexeme) + _ENTRY_BYTES_MIN
+            if size > 2 * DOCUMENT_BYTES_MAX:
+                raise ProgramLimitError(f"string is too long for tsvector (more than {size} bytes, max {DOCUMENT_BYTES_MAX} bytes)")
+        elif found[-1] != position and len(found) < PLACES_MAX - 1:
+            found.append(position)
+    return positions
 
 
 def _json_document(configuration: str, text: str, kinds: Collection[str] = ("string",)) -> str:
@@ -87,7 +102,7 @@ def _json_document(configuration: str, text: str, kinds: Collection[str] = ("str
         if found.lastgroup in kinds:
             added = analyze(found[0] if found["string"] is None else json.loads(found["string"]))
             lexemes += [*added, None] if any(added) else added
-    return _document(lexemes)
+    return _document(iter(lexemes))
 
 
 def _json_kinds(text: str) -> Collection[str]:

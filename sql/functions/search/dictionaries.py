@@ -4,7 +4,8 @@ The stemmers are those of Snowball 2.2, as in PostgreSQL 15 to 17.  Later ones g
 """
 
 import importlib
-from collections.abc import Sequence
+import re
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cache, lru_cache
 from importlib import resources
 from itertools import chain
@@ -19,6 +20,9 @@ from dsdb.sql.functions.strings import lower
 from dsdb.sql.types.search.configurations import CONFIGURATIONS, SIMPLE
 from dsdb.sql.types.search.documents import LEXEME_BYTES_MAX
 
+SPLIT_CHARS = 64 << 10
+"""A long text is split into words so much at a time."""
+_BLANK = re.compile(r"\s")
 CACHED_WORDS_MAX = 65_536
 """Size of the cache of stems, and of each cache of a configuration's words."""
 CACHED_WORD_CHARS_MAX = 40
@@ -114,28 +118,38 @@ class Analyzer(dict[str, list[str | None]]):
 
     def __call__(self, text: str) -> list[str | None]:
         """Return the lexeme at each position of a text; None for a stop word."""
+        return list(self.each(text))
+
+    def each(self, text: str) -> Iterator[str | None]:
+        """Do the same without a list, for a text of any length."""
         # The path `..` ends at a blank.  Python knows more blanks than the parser, and would take a tag for one.
         if self._needs_all or (".." in text and ("..<" in text or not text.replace("\n", "").isprintable())):
             return self._lexemes(text)
-        lexemes: list[str | None] = []
-        for prose in [text[start:end] for kind, start, end in stretches_of(text) if kind is None] if "<" in text else [text]:
-            runs = prose.split()
-            # A path such as ./a or ~a is a token at the start, but not after a blank.
-            lexemes += self._lexemes(runs.pop(0)) if prose.startswith((".", "~")) else ()
-            lexemes += chain.from_iterable(map(self.__getitem__, runs))
-        return lexemes
+        return chain.from_iterable(self._of_runs(text))
+
+    def _of_runs(self, text: str) -> Iterator[Iterable[str | None]]:
+        for kind, start, end in stretches_of(text) if "<" in text else [(None, 0, len(text))]:
+            at = start if kind is None else end
+            while at < end:
+                blank = _BLANK.search(text, at + SPLIT_CHARS, end) if at + SPLIT_CHARS < end else None
+                runs = text[at : blank.start() if blank else end].split()
+                if at == start and text[at] in ".~":
+                    # A path such as ./a or ~a is a token at the start, but not after a blank.
+                    yield self._lexemes(runs.pop(0))
+                yield chain.from_iterable(map(self.__getitem__, runs))
+                at = blank.start() if blank else end
 
     def __missing__(self, run: str) -> list[str | None]:
-        lexemes = self._lexemes(f" {run}")
+        lexemes = list(self._lexemes(f" {run}"))
         if len(run) <= CACHED_WORD_CHARS_MAX:
             if len(self) >= CACHED_WORDS_MAX:
                 self.clear()
             self[run] = lexemes
         return lexemes
 
-    def _lexemes(self, text: str) -> list[str | None]:
+    def _lexemes(self, text: str) -> Iterator[str | None]:
         dictionaries = self._dictionaries
-        return [lexeme_of(dictionaries[kind], token) for kind, token in tokens_of(text) if kind in dictionaries and not is_too_long(token)]
+        return (lexeme_of(dictionaries[kind], token) for kind, token in tokens_of(text) if kind in dictionaries and not is_too_long(token))
 
 
 @lru_cache(CACHED_CONFIGURATIONS_MAX)

@@ -16,6 +16,9 @@ from dsdb.sql.types.builtin.vectors import VECTOR_TYPE, VECTOR_TYPES, VectorType
 from dsdb.sql.types.sql_type import DOUBLE, INT, REAL, SqlType, array_of
 from dsdb.sql.types.vector_arrays import Matrix, as_lists, from_lists, item_type, matrix_of
 
+SUMMED_BYTES = 4 << 20
+"""Vectors that are copied into one matrix at a time."""
+
 
 def _items(value: bytes, own: VectorType) -> Matrix:
     return np.frombuffer(value, item_type(own))
@@ -81,9 +84,13 @@ def _aggregated(name: str, own: VectorType, values: Sequence[bytes | None]) -> b
             check_same_dimensions(present[0], value, own)
         else:
             own.fitted(value, len(present[0]) // own.item_bytes)
-    matrix = _items(b"".join(present), own).reshape(len(present), -1)
+    total = np.zeros(len(present[0]) // own.item_bytes, item_type(own) if name == "sum" else np.float64)
+    step = SUMMED_BYTES // len(present[0])
     with np.errstate(all="ignore"):
-        return _finite(matrix.sum(axis=0) if name == "sum" else matrix.mean(axis=0, dtype=np.float64), own)
+        for at in range(0, len(present), step):
+            matrix = _items(b"".join(present[at : at + step]), own).reshape(-1, len(total))
+            total = np.vstack([total, matrix]).sum(axis=0)
+        return _finite(total if name == "sum" else total / len(present), own)
 
 
 def _all_fit(own: VectorType, values: pa.Array, dimensions: pa.Array) -> pa.Array | None:

@@ -1,0 +1,119 @@
+"""Keeps calls on long values off the event loop, and counts the memory of their results.
+
+Long values come from parameters, tables, aggregates, sub-queries and functions such as repeat().  So each call that may be slow looks at
+its own operands.  Once a statement has made long values, it is heavy, and its operators count even a few rows.
+"""
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import closing
+from typing import Any, TypeAlias
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import call_of, constant_of, has_value, type_of
+from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
+from dsdb.sql.functions import OVERLOADS
+from dsdb.sql.functions.python_udfs import UDF_CALLS
+from dsdb.sql.memory_budget import Holding
+from dsdb.sql.table.table_rows import Row
+from dsdb.sql.worker_thread import BYTES_MAX, evaluate_in_thread, mark_statement
+from dsdb.storage.datum import Datum
+
+LENGTHENING = frozenset({"repeat", "lpad", "rpad", "format", "factorial", "array_fill"})
+"""Functions that can make very long values of short ones."""
+BATCH_BYTES = 4 << 20
+"""Large values that an operator should make at a time."""
+ITEM_BYTES = 16
+"""Memory that is assumed for an item of an array."""
+_BYTES_EACH: dict[type, int] = {str: 1, bytes: 1, tuple: ITEM_BYTES}
+_SMALL_NUMBER_MAX = 100
+
+Work: TypeAlias = Callable[[Sequence[Row], Sequence[Datum]], Sequence[Row]]
+"""Turns rows into others, with the values of the parameters."""
+LongValuesTest: TypeAlias = Callable[[Sequence[Row], Sequence[Datum]], bool]
+"""Tells whether some scalars may take long for a batch of rows, with the values of the parameters."""
+
+
+def long_values_test(scalars: Sequence[exp.Expr], positions: Mapping[str, int]) -> LongValuesTest | None:
+    """Compile the test for some scalars; None if they only call functions that are quick at any length."""
+    calls = [(node, OVERLOADS[key]) for scalar in scalars for node in scalar.walk() if (key := call_of(node)) and not has_value(node)]
+    # The engine lacks the functions that are written in Python, and calls them too.
+    slow = [node for node, overload in calls if overload.name in LENGTHENING or UDF_CALLS.search(str(overload.engine))]
+    if not slow:
+        return None
+    parts = [part for call in slow for part in call.walk()]
+    constants = _size([constant_of(part) for part in parts if has_value(part)])
+    if constants > BYTES_MAX or may_lengthen(scalars):
+        return lambda rows, values: True
+    columns = sorted({positions[part.name] for part in parts if isinstance(part, exp.Column) and part.name in positions})
+    parameters = sorted({part.meta["parameter"] - 1 for part in parts if isinstance(part, exp.Parameter)})
+
+    def is_long(rows: Sequence[Row], values: Sequence[Datum]) -> bool:
+        fixed = constants + _size([values[at] for at in parameters])
+        return len(rows) * fixed + _size([row[at] for row in rows for at in columns]) > BYTES_MAX
+
+    return is_long
+
+
+def may_lengthen(scalars: Sequence[exp.Expr]) -> bool:
+    """Tell whether some scalars may make long values of short ones."""
+    nodes = [node for scalar in scalars for node in scalar.walk()]
+    return any(_lengthens(node) for node in nodes if (key := call_of(node)) and OVERLOADS[key].name in LENGTHENING)
+
+
+def _lengthens(call: exp.Expr) -> bool:
+    """Tell whether a call may make a long value of short ones.  One whose numbers are small constants does not."""
+    numbers = [each for each in call.expressions if type_of(each).is_numeric or type_of(each).is_array]
+    if call.name == "format":
+        return not has_value(call.expressions[0]) or "*" in str(constant_of(call.expressions[0]))
+    return not all(has_value(each) and isinstance(number := constant_of(each), int) and number <= _SMALL_NUMBER_MAX for each in numbers)
+
+
+async def evaluate_long(work: Work, rows: Sequence[Row], run: Run) -> Sequence[Row]:
+    """Do some work in a thread."""
+    made = await evaluate_in_thread(work, rows, run.values)
+    note_long_values(made, run)
+    return made
+
+
+def note_long_values(rows: Sequence[Row], run: Run) -> None:
+    """Make the statement heavy if rows that it has computed are large."""
+    if (size := _size([value for row in rows for value in row])) > BYTES_MAX:
+        run.meter.long_bytes += size
+        mark_statement(True)
+
+
+def in_small_batches(source: Producer) -> Producer:
+    """Return an operator that gives the rows of another in batches that grow from one row, unless the statement makes large values."""
+
+    def produce(run: Run, consume: Consumer, wanted: int) -> Awaitable[int]:
+        size = 1
+
+        async def take(rows: Sequence[Row]) -> int:
+            nonlocal size, wanted
+            while rows and wanted > 0:
+                part, rows, made = rows[:size], rows[size:], run.meter.long_bytes
+                wanted = await consume(part)
+                size = max(min(2 * size, len(part) * BATCH_BYTES // max(run.meter.long_bytes - made, 1), BATCH_ROWS_MAX), 1)
+            return wanted
+
+        return source(run, take, wanted)
+
+    return produce
+
+
+def counted_rows(make: Callable[[Row, Sequence[Datum]], Row], rows: Sequence[Row], values: Sequence[Datum]) -> Sequence[Row]:
+    """Make a row of each of some rows.  Raises OutOfMemoryError if the new values of several exceed the session's memory."""
+    made: list[Row] = []
+    size = 0
+    with closing(Holding()) as holding:
+        for row in rows:
+            holding.cover_or_fail(size, "the values that the statement computes need")
+            made.append(make(row, values))
+            size += max(_size(made[-1]) - _size(row), 0)
+    return made
+
+
+def _size(values: Sequence[Any]) -> int:
+    """Return the rough number of bytes of some values."""
+    return sum([len(value) * factor for value in values if (factor := _BYTES_EACH.get(type(value)))])

@@ -1,0 +1,53 @@
+"""Counts the memory of functions that take a long text apart, and need many times its size for the pieces.
+
+The estimates were measured with short words and small values, which need most.
+"""
+
+from collections.abc import Callable, Sequence
+from contextlib import closing
+from typing import Any
+
+from dsdb.sql.memory_budget import Holding
+
+UNCOUNTED_CHARS = 256 << 10
+"""Calls with no longer argument run whatever memory the session has left."""
+JSON_ITEM_BYTES = 200
+"""Memory for each key and each value of a document that is parsed, changed and printed."""
+
+_TIMES = {
+    name: times
+    for times, names in {
+        4: "to_tsvector",
+        13: "initcap split_part string_to_array regexp_split_to_array",
+        27: "plainto_tsquery phraseto_tsquery websearch_to_tsquery to_tsquery like_escape",
+        80: "ts_headline TS_DEBUG json_to_tsvector jsonb_to_tsvector to_char LOWER_IN show_trgm",
+    }.items()
+    for name in names.split()
+}
+"""Bytes for each character of the longest argument, by the function's name."""
+_TRIGRAM_OPERATORS = frozenset({"%", "<%", "%>", "<<%", "%>>", "<->", "<<->", "<->>", "<<<->", "<->>>"})
+_JSON_PARSERS = frozenset({"@>", "<@", "?", "?|", "?&", "||", "-", "#-", "@?", "@@", "WITH_MEMBER", "ELEMENTS", "ELEMENT_TEXTS"})
+"""These parse a whole document, as do the functions whose names begin with `json`."""
+
+
+def with_working_memory(name: str, arguments: Sequence[str], evaluate: Callable[..., Any]) -> Callable[..., Any]:
+    """Return the Python function of an overload, which raises OutOfMemoryError if the session lacks the memory for a call."""
+    is_trigrams = tuple(arguments) == ("text", "text") and ("similarity" in name or name in _TRIGRAM_OPERATORS)
+    times = _TIMES["show_trgm"] if is_trigrams else _TIMES.get(name, 0)
+    is_json = not {"json", "jsonb"}.isdisjoint(arguments) and (name in _JSON_PARSERS or name.startswith("json"))
+    if not is_json and not (times and not {"text", "json", "jsonb"}.isdisjoint(arguments)):
+        return evaluate
+
+    def counted(*values: Any) -> Any:
+        for value in values:
+            if type(value) is str and len(value) > UNCOUNTED_CHARS:
+                break
+        else:
+            return evaluate(*values)
+        text = max([value for value in values if type(value) is str], key=len)
+        size = times * len(text) or 2 * len(text) + JSON_ITEM_BYTES * (text.count(",") + text.count(":"))
+        with closing(Holding()) as holding:
+            holding.cover_or_fail(size, f"{name.lower()} of so long a value needs")
+            return evaluate(*values)
+
+    return counted
