@@ -6,6 +6,7 @@ from contextlib import AbstractContextManager, nullcontext
 from dsdb.sql.bind.scalars.session_formats import enter_formats, leave_formats
 from dsdb.sql.bind.statements.effects import is_always_serializable, only_validates
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.catalog_rows import read_table
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.audited import note_failure, note_statement
 from dsdb.sql.execute.dml.statement_end import run_queue
@@ -126,7 +127,8 @@ async def finish_statement(cached: CachedPlan, execution: Execution) -> None:
 
 async def enter_tables(cached: CachedPlan, execution: Execution) -> None:
     """Take the table locks of a statement, and check that it may use its tables."""
-    _check_open(cached, execution, execution.catalog)
+    if execution.catalog.fences:
+        await _check_open(cached, execution)
     locks = execution.session.locks
     if not execution.session.reads_past:
         if cached.changed:
@@ -138,17 +140,22 @@ async def enter_tables(cached: CachedPlan, execution: Execution) -> None:
         await check_rows_stayed(cached.tables, execution, cached.dependencies.read_columns)
 
 
-def _check_open(cached: CachedPlan, execution: Execution, catalog: Catalog) -> None:
-    """Raise FencedTableError if a statement must wait for a fence."""
-    if catalog.fences:
-        only_reads = not cached.plan.is_writing and all(lock.mode is LockMode.ACCESS_SHARE for lock in cached.locks)
-        check_unfenced(cached.tables, catalog, execution.txn, only_reads=only_reads)
+async def _check_open(cached: CachedPlan, execution: Execution) -> None:
+    """Raise FencedTableError if a statement must wait for a fence.  A query need not if its timestamp precedes the change."""
+    catalog, read_ts = execution.catalog, execution.txn.read_ts
+    only_reads = not cached.plan.is_writing and all(lock.mode is LockMode.ACCESS_SHARE for lock in cached.locks)
+    for table_id in sorted(cached.tables & catalog.fences.keys()):
+        if only_reads and read_ts is not None and catalog.fences[table_id].owner:
+            known, stored = catalog.table_by_id(table_id), await read_table(execution.services.begin(read_ts=read_ts), table_id)
+            if known is not None and stored is not None and stored.version <= known.version:
+                continue
+        check_unfenced({table_id}, catalog, execution.txn, only_reads=only_reads)
 
 
 async def _check_tables_again(cached: CachedPlan, execution: Execution, catalog: Catalog) -> None:
-    """Check after a statement that it has all its locks.  Foreign keys may have led it to further tables."""
-    _check_open(cached, execution, catalog)
+    """Check after a statement that it has all its locks.  Foreign keys may have led a write to further tables."""
     if cached.plan.is_writing:
+        check_unfenced(cached.tables, catalog, execution.txn)
         await take_implicit(execution.session, execution.services, execution)
     execution.session.locks.check()
 

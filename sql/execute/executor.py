@@ -97,7 +97,7 @@ class StatementExecutor:
         self._transactions = SessionTransactions(services, self._planner)
         computed_calls.COMPUTERS[:] = [computer]
         services.nested, services.call_routine = NestedStatements(self._planner), call_routine
-        services.catalogs.before_lease = partial(adopt, services)
+        services.catalogs.before_lease, services.catalogs.has_writers = partial(adopt, services), services.watches.has_writers
         services.run_alone = self._transactions.run_alone
         self.prepare = self._planner.prepare
         self.prepare_in_thread = self._planner.prepare_in_thread

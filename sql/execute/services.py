@@ -166,7 +166,6 @@ class Services:
         self.locks = LockKeeper(catalogs.node_id, begin, clock)
         """Advisory locks and table locks."""
         self.watches = Watches(self.locks)
-        catalogs.has_writers = self.watches.has_writers
         self.movable: dict[Execution, RecordingCatalog] = {}
         """The running queries and writes, with the dependencies of their plans (`catalog_moves`)."""
         self.journal_memory = MemoryBudget(JOURNALS_BYTES_MAX)

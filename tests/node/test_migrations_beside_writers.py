@@ -116,11 +116,36 @@ def test_a_change_in_a_block_commits_beside_a_writer(level):
     scenario(body)
 
 
+@pytest.mark.parametrize("mode", ["postgres", "strict"])
+def test_a_sequence_is_changed_beside_nextval(mode):
+    async def body(a, b, c, work):
+        await a.run("CREATE SEQUENCE s")
+        is_over = False
+
+        async def draw(session, text):
+            while not is_over:
+                await session.all(text)
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(draw, a, "SELECT max(nextval('s')) FROM generate_series(1, 100)")
+            nursery.start_soon(draw, c, "BEGIN; INSERT INTO t VALUES (nextval('s') + 10, 0); COMMIT")
+            for step, (begin, end) in enumerate((("SELECT 1", "SELECT 1"), ("BEGIN", "COMMIT")), 1):
+                for options in (f"INCREMENT {step}", f"RESTART {step * 10**6}"):
+                    await b.all(f"{begin}; ALTER SEQUENCE s {options}")
+                    await trio.sleep(0.05)
+                    await b.run(end)
+            is_over = True
+        assert await b.value("SELECT nextval('s')") >= 2 * 10**6
+
+    scenario(body, mode)
+
+
 def test_the_later_of_two_changes_waits():
     async def body(a, b, c, work):
         await a.all(
             "CREATE MATERIALIZED VIEW v AS SELECT * FROM t; CREATE UNIQUE INDEX ON v (id); CREATE SCHEMA s; CREATE TABLE w (id INT)"
         )
+        await a.all("CREATE SEQUENCE q; CREATE SEQUENCE r")
         for first, second, state in (
             ("CREATE INDEX one ON t (n)", "BEGIN; CREATE INDEX two ON t (n); COMMIT", "ok"),
             ("ALTER TABLE t ADD m INT", "ALTER TABLE t DROP m", "ok"),
@@ -131,6 +156,8 @@ def test_the_later_of_two_changes_waits():
             ("CREATE TYPE e AS ENUM ('a')", "BEGIN; CREATE TYPE f AS ENUM ('a'); COMMIT", "ok"),
             ("CREATE TABLE s.t (id INT)", "DROP SCHEMA s", "2BP01"),
             ("CREATE VIEW of_w AS SELECT * FROM w", "DROP TABLE w", "2BP01"),
+            ("ALTER SEQUENCE q MAXVALUE 2 RESTART 2", "SELECT nextval('q'), nextval('q')", "2200H"),
+            ("SELECT nextval('r')", "ALTER SEQUENCE r RESTART", "ok"),
             ("COMMENT ON TABLE t IS 'a'", "BEGIN; COMMENT ON TABLE t IS 'b'; COMMIT", "ok"),
         ):
             await b.all(f"BEGIN; {first}")
@@ -246,6 +273,24 @@ def test_writers_go_on_while_a_migration_waits_for_a_dump():
         assert await c.value("SELECT m FROM t WHERE id = 3") == 30
 
     scenario(body)
+
+
+def test_a_dump_reads_its_snapshot_whenever_it_begins_beside_a_migration():
+    async def body(a, b, c, work):
+        for pause_ms in range(0, 100, 4):
+            await b.all(f"BEGIN; {REBUILD}; DROP TABLE old")
+            await work.start("b", b, "COMMIT", pause_s=pause_ms / 1000)
+            await a.all("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SELECT oid FROM pg_class WHERE relname = 't'")
+            a.state.transaction.journal.close()
+            fences.append(bool(a.state.transaction.catalog.fences))
+            await a.run("LOCK t IN ACCESS SHARE MODE")
+            assert await a.value("SELECT count(*) FROM t") == 2
+            await a.run("COMMIT")
+            assert await ended(work, 0.2) == [("b", "ok")]
+
+    fences = []
+    scenario(body)
+    assert any(fences), "no snapshot began behind the fence"
 
 
 @pytest.mark.parametrize(

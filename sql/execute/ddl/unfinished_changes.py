@@ -13,7 +13,10 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.errors import LockNotAvailableError, SqlError
+from dsdb.sql.execute.locks.lock_rows import table_lock
+from dsdb.sql.execute.locks.writers import wait_for_holders
 from dsdb.sql.execute.services import Execution
+from dsdb.sql.lock_modes import LockMode
 from dsdb.sql.ports import DeadlineExceededError
 
 WAIT_S = 60.0
@@ -86,7 +89,11 @@ async def wait_idle(table: TableDescriptor, execution: Execution) -> None:
     """
     if table.pending:
         execution.release_catalog()  # otherwise the change would wait for this statement
-        await wait_for_change(table, execution, deadline_of(execution))
+        give_up_at = deadline_of(execution)
+        if execution.session.settings.is_postgres_mode:
+            # The change may be waiting for this transaction, and the search for deadlocks sees only this kind of wait.
+            await wait_for_holders([table_lock(table, LockMode.SHARE_UPDATE_EXCLUSIVE)], execution, lambda held: (held.transaction,))
+        await wait_for_change(table, execution, give_up_at)
         raise DeadlineExceededError(f'table "{table.name}" was changed meanwhile')
 
 

@@ -24,14 +24,14 @@ from dsdb.sql.catalog.catalog import AnyDescriptor, Changes, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.compatibility import can_outlive, enforces
-from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import takes_name
 from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.stored.needed_ids import needed_ids
 from dsdb.sql.catalog.temporary import has_temporary
 from dsdb.sql.errors import FeatureNotSupportedError, SerializationError
-from dsdb.sql.execute.locks.lock_rows import Lock, SessionLock, TargetKind, name_lock, object_lock, table_lock
+from dsdb.sql.execute.locks.lock_rows import Lock, SessionLock, TargetKind, name_lock, object_lock, sequence_lock, table_lock
 from dsdb.sql.execute.locks.tables import TableChangedError, check_same_tables, is_private, present_catalog, take_explicit
 from dsdb.sql.execute.locks.waits import lock_timeout_s, timed_out
 from dsdb.sql.execute.locks.writers import wait_for_holders
@@ -65,7 +65,9 @@ async def lock_named(named: Sequence[Lock], execution: Execution) -> None:
     locks = execution.session.locks
     wanted = locks.lacking([_explicit_lock(lock, table) for lock, table in tables])
     if wanted:
-        implicit = [lock for lock, table in tables if table_lock(table, LockMode.EXCLUSIVE) in wanted and lock not in locks.of_transaction]
+        # An implicit lock that was stored before its explicit one would deadlock with that of another change.
+        targets = {lock.target for lock in wanted}
+        implicit = [lock for lock, _ in tables if lock.target in targets and lock not in locks.of_transaction]
         await execution.wait_for_claim(take([*wanted, *implicit], execution))
         await _read_after_locks(execution)
         if not execution.holds_catalog:
@@ -147,7 +149,11 @@ async def take(locks: Sequence[Lock], execution: Execution) -> None:
     on_tables = [lock for lock in locks if lock.target.kind is TargetKind.TABLE]
     if execution.is_in_block and not execution.is_alone:
         # Writers need not queue behind a change that waits for pg_dump.
-        watched = [lock for lock in on_tables if lock.is_implicit and lock.target.number in execution.services.watches.by_table]
+        watched = [
+            lock
+            for lock in on_tables
+            if lock.mode is LockMode.ACCESS_EXCLUSIVE and lock.target.number in execution.services.watches.by_table
+        ]
         await wait_for_holders(watched, execution, lambda held: _is_dump(held) and (held.transaction,))
         await take_explicit(locks, execution)
         return
@@ -237,6 +243,8 @@ def _locks_of(number: int, old: AnyDescriptor | None, new: AnyDescriptor | None,
             yield table_lock(old, LockMode.EXCLUSIVE)
         elif not can_outlive(old, new, has_written=True):
             yield table_lock(old, LockMode.SHARE_ROW_EXCLUSIVE)
+    if isinstance(old, SequenceDescriptor) and isinstance(new, SequenceDescriptor) and old.generation != new.generation:
+        yield sequence_lock(old, LockMode.SHARE_ROW_EXCLUSIVE)
     if isinstance(new, TableDescriptor):
         for key in new.foreign_keys:
             parent = execution.catalog.table_by_id(key.parent_id)

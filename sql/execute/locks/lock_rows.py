@@ -17,7 +17,7 @@ from typing import NamedTuple, TypeAlias
 
 import msgspec
 
-from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.lock_modes import LockMode
 from dsdb.sql.ports import Transaction
 from dsdb.storage.keys import prefix_span, system_key
@@ -64,6 +64,11 @@ class Lock(NamedTuple):
 def table_lock(table: TableDescriptor, mode: LockMode, *, is_implicit: bool = False) -> Lock:
     """Return the lock on a table."""
     return Lock(Target(table.database_id, TargetKind.TABLE, table.table_id), mode, is_implicit)
+
+
+def sequence_lock(sequence: SequenceDescriptor, mode: LockMode, *, is_implicit: bool = False) -> Lock:
+    """Return the lock on a sequence, which works as that on a table does."""
+    return Lock(Target(sequence.database_id, TargetKind.TABLE, sequence.sequence_id), mode, is_implicit)
 
 
 def object_lock(object_id: int, mode: LockMode) -> Lock:

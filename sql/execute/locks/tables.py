@@ -69,10 +69,13 @@ class LockPlan:
         for name in self._statement.tables:
             tables |= {table.table_id: table for table in self._tables_of(name, execution)}
         execution.release_catalog()
+        # Under READ COMMITTED each statement is a first one.  A later one keeps its snapshot, in which it can still read a dropped table.
+        may_be_gone = not is_first and self._statement.mode is LockMode.ACCESS_SHARE
         for table in tables.values():
             if not is_private(table, execution):
                 await self._lock(table, execution)
-                await _check_still_there(table, execution, may_repeat=is_first)
+                if not may_be_gone:
+                    await _check_still_there(table, execution, may_repeat=is_first)
         return Result("LOCK TABLE")
 
     def _tables_of(self, name: TableName, execution: Execution) -> Iterator[TableDescriptor]:
@@ -216,8 +219,12 @@ async def check_same_tables(table_ids: Iterable[int], execution: Execution) -> N
     """Raise TableChangedError if some tables have changed since a statement that does not hold the catalogue took it."""
     transaction, present = execution.session.transaction, await present_catalog(execution)
     base = execution.root.held if transaction is None or transaction.catalog is None else transaction.catalog
-    if base.version != present.version and any(base.table_by_id(each) != present.table_by_id(each) for each in table_ids):
+    if base.version != present.version and any(_relation(each, base) != _relation(each, present) for each in table_ids):
         raise TableChangedError("another transaction has changed a table of the statement")
+
+
+def _relation(number: int, catalog: Catalog) -> TableDescriptor | SequenceDescriptor | None:
+    return catalog.table_by_id(number) or catalog.sequence_by_id(number)
 
 
 async def take_implicit(session: SessionState, services: Services, execution: Execution | None = None, *, unused_from: int = -1) -> None:

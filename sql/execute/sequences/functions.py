@@ -9,8 +9,11 @@ from dsdb.sql.catalog.descriptors import SequenceDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import ObjectNotInStateError, UndefinedTableError, WrongObjectTypeError
 from dsdb.sql.execute.catalog_moves import check_sequence
+from dsdb.sql.execute.locks.lock_rows import sequence_lock
+from dsdb.sql.execute.locks.tables import take_implicit
 from dsdb.sql.execute.pg_catalog.shown import Shown
 from dsdb.sql.execute.services import Execution
+from dsdb.sql.lock_modes import LockMode
 from dsdb.sql.names import name_parts
 
 
@@ -26,8 +29,16 @@ def _sequence(shown: Shown, named: int | str, rights: Right) -> SequenceDescript
     return found
 
 
+async def _lock(sequence: SequenceDescriptor, execution: Execution) -> None:
+    """Take the implicit lock by which a transaction and ALTER SEQUENCE wait for each other."""
+    execution.session.locks.of_transaction[sequence_lock(sequence, LockMode.ROW_EXCLUSIVE, is_implicit=True)] = None
+    if sequence.sequence_id in execution.services.watches.by_table:
+        await take_implicit(execution.session, execution.services, execution)
+
+
 async def take_values(sequence: SequenceDescriptor, count: int, execution: Execution) -> list[int]:
     """Take the next values of a sequence for a statement, which currval and lastval know afterwards."""
+    await _lock(sequence, execution)
     values = await execution.next_values(sequence, count)
     execution.session.sequence_values[sequence.sequence_id] = values[-1]
     execution.session.last_sequence = sequence.sequence_id
@@ -60,6 +71,7 @@ async def next_value(execution: Execution, named: int | str) -> int:
 async def set_value(execution: Execution, named: int | str, value: int, is_called: bool = True) -> int:
     """Run setval."""
     sequence = _sequence(Shown(execution), named, Right.UPDATE)
+    await _lock(sequence, execution)
     await execution.set_sequence(sequence, value, is_called=is_called)
     if is_called:
         execution.session.sequence_values[sequence.sequence_id] = value

@@ -15,6 +15,7 @@ from dsdb.sql.bind.statements.effects import may_use_rows
 from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.catalog_rows import read_version
 from dsdb.sql.catalog.draft import check_used
 from dsdb.sql.catalog.temporary import shared_tables
 from dsdb.sql.errors import SerializationError, SqlError, UniqueViolationError
@@ -30,7 +31,7 @@ from dsdb.sql.execute.transactions.open_transaction import OpenTransaction
 from dsdb.sql.execute.transactions.statement_snapshots import run_at_own_snapshot
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
-from dsdb.sql.ports import Isolation, KeyExistsError, TransactionRetryError
+from dsdb.sql.ports import DeadlineExceededError, Isolation, KeyExistsError, TransactionRetryError
 
 _OF_MISSING_OBJECTS = frozenset({"42P01", "42703", "42704", "42883", "3F000"})
 """SQLSTATEs for a table, column, type or other object, function, or schema that does not exist."""
@@ -204,9 +205,23 @@ async def _keep_catalog(transaction: OpenTransaction, execution: Execution, plan
     if not has_kept and (plan.is_reading or plan.is_writing or execution.draft is not None):
         # This version is still held, so it was valid at the read timestamp of the whole transaction.
         await execution.check_lease()
+        if execution.held.fences and transaction.read_only and not transaction.is_historical:
+            await _check_is_newest(execution)
         transaction.use_catalog(execution.held)
     if execution.moves is not None:
         _follow_moves(transaction, execution)
+
+
+async def _check_is_newest(execution: Execution) -> None:
+    """Raise DeadlineExceededError if a change behind a fence has committed below the read timestamp.
+
+    A dump would describe the old version of that table, and could not read it.
+    """
+    txn = execution.txn
+    if txn.isolation is not Isolation.READ_COMMITTED:
+        past = execution.services.begin(read_ts=await txn.read_timestamp())
+        if await read_version(past) != execution.leased.version:
+            raise DeadlineExceededError("the catalogue was changed just before the transaction began")
 
 
 def _follow_moves(transaction: OpenTransaction, execution: Execution) -> None:

@@ -498,9 +498,6 @@ class SessionTransactions:
         services, txn, base = self._services, transaction.txn, transaction.catalog
         assert base is not None, "a draft is one of something"
         owner = txn.describe().attempt
-        own = [sequence for number in draft.own_sequences if (sequence := draft.catalog.sequence_by_id(number)) is not None]
-        for sequence in own:
-            transaction.own_sequences.store(sequence, txn)
 
         def check(present: Catalog) -> None:
             check_used(transaction.used, transaction.written, base, present, owner=owner)
@@ -515,6 +512,8 @@ class SessionTransactions:
             # The commit writes the newest version of the catalogue, which a snapshot may not have.
             txn.isolation = Isolation.READ_COMMITTED
             txn.begin_statement()
+        for sequence in filter(None, map(draft.catalog.sequence_by_id, draft.own_sequences)):
+            transaction.own_sequences.store(sequence, txn)
         is_alone, deadline = not transaction.has_rows, session.locks.deadline_under
         await services.catalogs.commit_draft(txn, draft, check, is_alone=is_alone, committed=committed, deadline=deadline)
 
