@@ -13,10 +13,10 @@ Not here: the interfaces to the cluster itself (`cluster_ports`).
 """
 
 import builtins
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from enum import IntEnum, StrEnum
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol, TypeAlias, TypeVar
 
 import msgspec
 import numpy as np
@@ -36,6 +36,9 @@ from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 
 T = TypeVar("T")
+
+KeyParts: TypeAlias = AsyncGenerator[Sequence[bytes], None]
+"""Ascending keys, some thousands at a time.  The receiver closes it."""
 
 
 class SideTable(msgspec.Struct, frozen=True, array_like=True):
@@ -206,6 +209,18 @@ class Transaction(Protocol):
         COMMITTED only the statement's reads count, and the error is StatementRetryError.  Under REPEATABLE READ, a row that is newer than
         the read timestamp raises ConcurrentUpdateError, except within `checked`.  At both levels KEY_SHARE accepts updates, as in `exist`.
         """
+
+    async def lock_many(self, parts: KeyParts, *, wait: RowWait, timeout_s: float | None, strength: LockStrength, is_checked: bool) -> None:
+        """Do as `get_locked` for any number of ascending keys, but read nothing.  Not with SKIP or KEY_SHARE.
+
+        is_checked: below SERIALIZABLE, the commit checks that the rows are unchanged.  Rows that will be written do not need that.
+        """
+
+    async def unlock(self, keys: Sequence[bytes], savepoint: int) -> None:
+        """Below SERIALIZABLE, undo what `get_locked` has done for some keys after a savepoint that is kept."""
+
+    async def wait_unlocked(self) -> None:
+        """Wait, for a moment at most, until the locks that it has given up are released.  `commit` and `rollback` do so themselves."""
 
     def has_read(self, keys: Sequence[bytes]) -> bool:
         """Tell whether the transaction has read all these keys before, so that `get` needs no request."""

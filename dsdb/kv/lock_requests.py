@@ -21,6 +21,10 @@ from dsdb.storage.timestamp import Timestamp
 
 LOCKED_KEYS_MAX = 512
 """Keys of one request."""
+FURTHER_KEYS_MAX = 2_048
+"""Keys in `LockedReadRequest.further`."""
+NO_SAVEPOINT = 2**62
+"""As `UnlockRequest.after`: no lock was taken after it."""
 
 
 class LockWait(StrEnum):
@@ -74,6 +78,8 @@ class LockedReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """The attempt's latest savepoint, for `UnlockRequest.after`."""
     write_modes: tuple[LockMode, ...] = ()
     """One mode for each key, if the attempt only needs the locks for its writes.  Nothing is read then, and all values are None."""
+    further: tuple[bytes, ...] = ()
+    """With `write_modes`: keys that follow `keys`.  The first ones that need no wait are locked too, in `mode`, and are not read."""
 
 
 class LockedReadReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -83,6 +89,10 @@ class LockedReadReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
     values: tuple[bytes | None, ...]
     locked: tuple[bool, ...]
     """For each key, whether it is locked.  A key that was left out is not read, and its value is None."""
+    further: int = 0
+    """How many of the request's further keys are locked."""
+    newest: Timestamp | None = None
+    """For a request with `write_modes`: the newest version of any locked key.  None from releases that do not know `further`."""
 
 
 class NewerReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -98,6 +108,9 @@ class UnlockRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     attempts: tuple[AttemptId, ...]
     after: int | None = None
     """Only undo what was locked after this savepoint.  Released nodes would release all."""
+    keys: tuple[bytes, ...] = ()
+    keys_after: int = 0
+    """If there are keys, only undo what was locked at these after this savepoint.  `after` is NO_SAVEPOINT then, for older nodes."""
 
 
 class UnlockReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

@@ -84,6 +84,8 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     for the intents that it has laid elsewhere."""
     locks_max: int = 100_000
     """Locks per range, about 30 MB of memory.  More drop some of the largest holder's, which costs it at most a restart."""
+    packed_lock_bytes_max: int = 32 << 20
+    """Memory per range for the locks of large statements, which take some 15 bytes each.  More drop some of the largest holder's."""
     lock_waiters_max: int = 10_000
     """Requests that may wait for locks in one range; more are answered Unavailable."""
     proposals_max: int = 10_000

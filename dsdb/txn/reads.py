@@ -30,6 +30,7 @@ from dsdb.sql.errors import InvalidTransactionStateError
 from dsdb.sql.ports import (
     ConcurrentUpdateError,
     Isolation,
+    KeyParts,
     LockStrength,
     RowWait,
     StatementRetryError,
@@ -37,10 +38,11 @@ from dsdb.sql.ports import (
     VersionBatch,
 )
 from dsdb.storage.keys import Span
-from dsdb.storage.timestamp import Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.buffer import Mark, Overlay
 from dsdb.txn.change_reads import ChangesAsked, read_changes
 from dsdb.txn.commit_plan import CommitPlan, refresh
+from dsdb.txn.isolation.checks import Check
 from dsdb.txn.isolation.read_snapshot import CACHED_KEYS_MAX, ReadSnapshot, ValueCache
 from dsdb.txn.isolation.weak_level import WeakLevel
 from dsdb.txn.key_reads import KeyReads, read_in_one_range
@@ -246,6 +248,44 @@ class TxnReads(TxnWrites, eq=False):
         except KvError as error:
             raise self.port_error(error) from error
         return [found[key] if (own := self._buffer.get(key)) is None or key in found else (True, own.value) for key in keys]
+
+    async def lock_many(self, parts: KeyParts, *, wait: RowWait, timeout_s: float | None, strength: LockStrength, is_checked: bool) -> None:
+        """Lock keys without reading them; see `dsdb.sql.ports.Transaction.lock_many`."""
+        if self._past is not None:
+            raise InvalidTransactionStateError("a transaction that reads the past cannot lock rows")
+        await self._undo_flushed()
+        ts, newest, newer_key = await self.read_timestamp(), MIN_TIMESTAMP, b""
+        try:
+            async for keys in parts:
+                until = None if timeout_s is None else self._sender.now() + timeout_s
+                found = await self._own_locks().lock_many(keys, ts, LockWait(wait.value), until, LockMode(strength), self._latest_savepoint)
+                if found is None:
+                    await self.get_locked(keys, wait=wait, timeout_s=timeout_s, strength=strength)
+                    continue
+                if found > newest:
+                    newest, newer_key = found, keys[0]
+                if is_checked and self._weak is not None:
+                    self._weak.checks.add_packed(keys, Check(max(ts, found), self._buffer.sequence))
+            # Writes are checked from the statement's timestamp, so under READ COMMITTED that moves within `checked` too.
+            is_moving = self._weak is not None and self._weak.isolation is Isolation.READ_COMMITTED
+            for snapshot in (self._weak.statement, self._snapshot) if self._weak is not None and is_moving else (self._snapshot,):
+                if snapshot.ts is not None and newest > snapshot.ts:
+                    await self._move_read_ts(snapshot, newest, newer_key)
+        except KvError as error:
+            raise self.port_error(error) from error
+        finally:
+            await parts.aclose()
+
+    async def unlock(self, keys: Sequence[bytes], savepoint: int) -> None:
+        """Turn the locking reads of some keys after a savepoint into plain reads (rule 36)."""
+        assert self._weak is not None, "under SERIALIZABLE the reads would still count"
+        if self._buffer.written_after(savepoint) or (self._flushed is not None and self._flushed.sequence > savepoint):
+            return  # a function has written meanwhile, and may rely on these rows
+        keys = sorted(set(keys))
+        is_locked = self._weak.checks.remove_after(keys, savepoint)
+        # A refused request for one key has taken nothing.  Nodes of the first releases would release all locks.
+        if (is_locked or len(keys) > 1) and self._locks is not None and not self._services.has_older_nodes():
+            await self._locks.unlock_keys(keys, savepoint)
 
     async def _lock(self, rest: list[bytes], ask: _LockAsked, snapshot: ReadSnapshot | None) -> _Locked:
         """Lock keys (ascending), and read them in a snapshot; without one, at fresh timestamps as existence checks.  Raises KvError."""

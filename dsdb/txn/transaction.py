@@ -205,6 +205,7 @@ class KvTransaction(TxnReads, eq=False):
         if not self._buffer.by_key and self._flushed is None:
             if self._locks is not None:
                 self._locks.end()
+                await self._locks.wait_released()
             ts = (None if self._weak is None else self._weak.latest) or await self.read_timestamp()
             if deadline is not None and ts >= deadline and self._past is None:
                 raise deadline_exceeded()
@@ -214,7 +215,10 @@ class KvTransaction(TxnReads, eq=False):
         while self._flushed is None:
             try:
                 snapshot = self._snapshot if self._weak is None else await self._before_commit(self._settle(self._weak))
-                return await self._begin_commit(snapshot, deadline).finish()
+                committed_at = await self._begin_commit(snapshot, deadline).finish()
+                if self._locks is not None:
+                    await self._locks.wait_released()
+                return committed_at
             except WriteBlockedError as error:
                 self._note_blocked(error)
                 if not may_wait:
@@ -232,6 +236,7 @@ class KvTransaction(TxnReads, eq=False):
             raise
         self._sender.oracle.observe(committed_at)
         self._end_commit(True)
+        await self.wait_unlocked()
         await self._flushed.wait_merged()
         return committed_at
 

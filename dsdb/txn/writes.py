@@ -159,8 +159,14 @@ class TxnWrites(msgspec.Struct, eq=False):
             self._locks.unlock_after(savepoint)
 
     async def rollback(self) -> None:
-        """Do as `give_up`."""
+        """Do as `give_up`, and wait until the locks are released."""
         self.give_up()
+        await self.wait_unlocked()
+
+    async def wait_unlocked(self) -> None:
+        """Wait, for a moment at most, until the locks that it has given up are released."""
+        if self._locks is not None:
+            await self._locks.wait_released()
 
     def give_up(self) -> None:
         """Discard the writes.  Locks are released, and flushed intents removed, in the background."""

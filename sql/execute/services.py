@@ -8,7 +8,6 @@ Each retry of a statement gets a new Execution.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence, Set
-from contextlib import suppress
 from copy import copy
 from functools import cached_property, partial
 from typing import Any, Protocol, TypeVar
@@ -27,7 +26,6 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.sequence_rows import Position
 from dsdb.sql.catalog.temporary import LiveSchemas
 from dsdb.sql.cluster_ports import ClusterSteering, ClusterView
-from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.catalog_source import CatalogSource
 from dsdb.sql.execute.cursors.waiting_batches import WaitingBatches
 from dsdb.sql.execute.engine.query_engine import QueryEngine
@@ -50,7 +48,7 @@ from dsdb.sql.parse.object_statements import CreateDatabaseStatement
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.backup_statements import BackupRequest
 from dsdb.sql.plan.operators import EngineQuery
-from dsdb.sql.ports import DeadlineExceededError, Isolation, LockStrength, RowWait, StageRunner, Transaction
+from dsdb.sql.ports import DeadlineExceededError, Isolation, KeyParts, LockStrength, RowWait, StageRunner, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.sized_cache import SizedCache
 from dsdb.sql.slices import WorkPacer
@@ -63,7 +61,7 @@ T = TypeVar("T")
 WAITING_SHARE = 64
 """The rest of a result that waits while other statements run has this part of a query's memory.  More goes to files."""
 LOCKED_ROWS_MAX = 100_000
-"""Rows that one statement may lock."""
+"""Rows that one statement may lock one by one: with KEY SHARE or SKIP LOCKED, or for its constraints."""
 BODIES_MAX = 1_024
 BODIES_BYTES_MAX = 64 << 20
 REPLAY_WAIT_S = 5.0
@@ -381,13 +379,19 @@ class Execution(msgspec.Struct, eq=False):
         self, keys: Sequence[bytes], wait: RowWait = RowWait.WAIT, strength: LockStrength = LockStrength.UPDATE
     ) -> list[tuple[bool, bytes | None]]:
         """Lock and read rows.  A wait ends after the session's lock_timeout, if it is set."""
-        self.has_locked = True
-        if wait is RowWait.WAIT and not self.may_wait:
-            wait = RowWait.NOWAIT
-        timeout_s = self.session.lock_timeout_ms / 1000 or None
+        wait, timeout_s = self._begin_locking(wait)
+        return await self.wait_without_catalog(self.txn.get_locked(keys, wait=wait, timeout_s=timeout_s, strength=strength))
+
+    async def lock_many(self, parts: KeyParts, strength: LockStrength, wait: RowWait = RowWait.WAIT, *, is_checked: bool = False) -> None:
+        """Lock any number of rows without reading them, as `Transaction.lock_many` does."""
+        wait, timeout_s = self._begin_locking(wait)
+        await self.wait_without_catalog(self.txn.lock_many(parts, wait=wait, timeout_s=timeout_s, strength=strength, is_checked=is_checked))
+
+    def _begin_locking(self, wait: RowWait) -> tuple[RowWait, float | None]:
+        self.has_locked, timeout_s = True, self.session.lock_timeout_ms / 1000 or None
         if self.is_replay:
             timeout_s = min(timeout_s or REPLAY_WAIT_S, REPLAY_WAIT_S)
-        return await self.wait_without_catalog(self.txn.get_locked(keys, wait=wait, timeout_s=timeout_s, strength=strength))
+        return RowWait.NOWAIT if wait is RowWait.WAIT and not self.may_wait else wait, timeout_s
 
     async def flush(self) -> None:
         """Store the buffered writes as intents, which may wait for other transactions."""
@@ -431,11 +435,12 @@ class Execution(msgspec.Struct, eq=False):
         A serializable transaction locks no rows that it has read before: if they have changed since, it fails anyway.  A replay does
         lock them, so that the next one reads them under the lock.
         """
-        if self.is_in_block and self._needs_no_lock(keys, deletes=deletes):
+        if self.is_in_block and self.needs_no_lock(keys, deletes=deletes):
             return await self.txn.get(keys)
         return [value for _, value in await self.lock(keys, strength=self.write_strength(deletes=deletes))]
 
-    def _needs_no_lock(self, keys: Sequence[bytes], *, deletes: bool) -> bool:
+    def needs_no_lock(self, keys: Sequence[bytes], *, deletes: bool) -> bool:
+        """Tell whether a write can take rows from the transaction's cache."""
         if not self.is_weak:
             return self.txn.has_read(keys) and not self.is_replay
         ahead, strength = self.locked_ahead
@@ -450,22 +455,6 @@ class Execution(msgspec.Struct, eq=False):
             if self.unique_keys_locked > LOCKED_ROWS_MAX:
                 return await self.txn.get(keys)
             return [value for _, value in await self.lock(keys, strength=strength)]
-
-    async def lock_ahead(self, keys_of: Callable[[Sequence[Datum]], Sequence[bytes]], *, deletes: bool = False) -> None:
-        """Lock and read the rows of this run and of the next ones with one request, so that `get_for_update` needs none.
-
-        keys_of: returns the keys of a run for its parameters.
-        """
-        keys = list(keys_of(self.parameters))
-        if self._needs_no_lock(keys, deletes=deletes):
-            return
-        for parameters in self.next_parameters:
-            # A run with a wrong value raises its error itself.
-            with suppress(SqlError):
-                keys += keys_of(parameters)
-        strength = self.write_strength(deletes=deletes)
-        await self.lock(keys, strength=strength)
-        self.locked_ahead = frozenset(keys), strength
 
     def note_changed(self, table: TableDescriptor, rows: int) -> None:
         """Note that the statement has changed rows of a table, and count them for its statistics."""

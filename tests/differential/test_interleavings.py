@@ -14,7 +14,15 @@ from tests.differential.postgres import NoPostgresError, run_postgres
 from tests.sim.rare_events import _in_the_loop
 from tests.txn.test_large_transactions import Cluster, on_nodes
 
-SAMPLE = ("P4", "G2-item", "get or create", "a statement that runs again", "a DELETE waits for a new", "each statement sees")
+SAMPLE = (
+    "P4",
+    "G2-item",
+    "get or create",
+    "a statement that runs again",
+    "a DELETE waits for a new",
+    "each statement sees",
+    "no lock stays on a",
+)
 """The scripts that `make test` runs."""
 BLOCKED_S = 2.5
 """A statement that has not ended after so much simulated time waits.  Deadlocks are found sooner."""

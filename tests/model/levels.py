@@ -3,7 +3,7 @@
     statements ─▶ checks, each with its low ─▶ refresh up to one timestamp ─▶ the commit of `committing` or `flushing`, with these as reads
 
 Compare `dsdb/txn/isolation/`.  Further kinds of steps, beside those of `workload`: n next statement, l locking read, c checked read,
-e existence check, ( and ) around a nested statement.
+g locking read that gives its lock back, e existence check, ( and ) around a nested statement.
 """
 
 import random
@@ -38,7 +38,7 @@ def _program(rng: random.Random, keys: str, p_flush: float) -> Program:
         made += rng.choice(
             (
                 [("r", k), ("w", k)],
-                [("r", k), ("w", k)],
+                [("g", k), ("w", k)],
                 [("r", k), ("w", m)],
                 [("r", k), ("r", m)],
                 [("r", k), ("u", m)],
@@ -124,7 +124,7 @@ class MixedGateway(Gateway):
                 if not (yield from (self.flush_checked(attempt) if is_weak else self.flush(attempt, attempt.read_ts))):
                     return False
             elif op not in "wd" and not (yield from self.read_step(attempt, op, keys)):
-                return None if attempt.level == READ_COMMITTED and op in "ul" and steps[0][0] != "p" else False
+                return None if attempt.level == READ_COMMITTED and op in "ulg" and steps[0][0] != "p" else False
             if op in "wdu":
                 attempt.write(keys, None if op == "d" else (attempt.id, keys))
                 attempt.snapshots[-1].written.append((attempt.seq, keys))
@@ -137,7 +137,7 @@ class MixedGateway(Gateway):
         is_weak, before, outer = attempt.level != SERIALIZABLE, len(attempt.reads), (attempt.read_ts, dict(attempt.spans))
         if is_weak and op in "ce":
             attempt.read_ts = yield "oracle"
-        ok = yield from self.query(attempt, "u" if op in "ul" else "s" if op == "s" else "r", keys)
+        ok = yield from self.query(attempt, "u" if op in "ulg" else "s" if op == "s" else "r", keys)
         ts = attempt.read_ts
         attempt.latest = max(attempt.latest, ts)
         found, attempt.reads = attempt.reads[before:], attempt.reads[:before]
@@ -150,12 +150,12 @@ class MixedGateway(Gateway):
         for k, value in found:
             if value == PRESENT:
                 self.check(attempt.present, k, ts, attempt.seq)
-            elif is_weak and op not in "rs" and ("level_locked" if op in "ul" else "level_checked") not in self.off:
+            elif is_weak and op not in "rsg" and ("level_locked" if op in "ul" else "level_checked") not in self.off:
                 self.check(attempt.checks, k, ts, attempt.seq)
         if not is_weak:
             attempt.reads += found
             return ok
-        if op not in "rs":
+        if op not in "rsg":
             attempt.checked += [(attempt.seq, k, value) for k, value in found]
         if op not in "ce":
             attempt.snapshots[-1].reads.extend(found)

@@ -220,6 +220,16 @@ class LocalTransaction:
     def unlock_after(self, savepoint: int) -> None:
         """Keep the locks: tests with several sessions and savepoints run on real nodes."""
 
+    async def lock_many(self, parts, *, wait, timeout_s, strength, is_checked) -> None:
+        for keys in [keys async for keys in parts]:
+            await self.get_locked(keys, wait=wait, timeout_s=timeout_s, strength=strength)
+
+    async def unlock(self, keys: Sequence[bytes], savepoint: int) -> None:
+        """Keep the locks, as `unlock_after` does."""
+
+    async def wait_unlocked(self) -> None:
+        """Its releases take no time."""
+
     def has_read(self, keys: Sequence[bytes]) -> bool:
         return False
 

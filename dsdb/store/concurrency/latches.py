@@ -16,7 +16,7 @@ Sans-I/O: the caller decides how to wait (`on_granted`).
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 
-from dsdb.storage.keys import Span
+from dsdb.storage.keys import Span, point_span
 from dsdb.storage.timestamp import Timestamp
 
 
@@ -212,6 +212,16 @@ class Latches:
     def blocking_span(self, span: Span, ts: Timestamp) -> Latch | None:
         """Return a write in a span that was evaluated at or below `ts` and is not applied.  None: a read at `ts` may proceed."""
         return self._blocking_span(span, ts) if self._all else None
+
+    def count_unwritten(self, keys: Sequence[bytes]) -> int:
+        """Return how many of the first keys (ascending) have no write that is evaluated and not applied."""
+        count = len(keys)
+        for latch in self._all.values():
+            if latch.evaluated_ts is not None:
+                for start, end in (*latch.write_spans, *map(point_span, set(latch.keys).intersection(keys))):
+                    if (place := bisect_left(keys, start)) < count and keys[place] < end:
+                        count = place
+        return count
 
     def _blocking_span(self, span: Span, ts: Timestamp) -> Latch | None:
         for latch in self._all.values():

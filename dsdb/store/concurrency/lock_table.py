@@ -14,12 +14,13 @@ Invariants:
 - The holders of a key do not conflict, and a key has a queue only while it has a holder.
 - A live holder loses a lock only to a claim that `wounds`, or if the table is full and no attempt has more locks than it.
 - Locks are advisory: correctness never depends on them.  A holder is not even notified when it loses one.
-- Memory is bounded by `locks_max`.  The caller limits the waiting claims (`waiting`).
+- A key in a pack (`packed_locks`) gets an ordinary lock as well, before any other attempt is refused it or waits for it.
+- Memory is bounded by `locks_max` and `packed_bytes_max`.  The caller limits the waiting claims (`waiting`).
 
 Not here: deadlocks (`wait_graph`); reads under the locks, deadlines, the lease (`requests/lock_request_server`).  Time is an argument.
 """
 
-from bisect import insort
+from bisect import bisect_left, insort
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import Enum
@@ -28,9 +29,11 @@ from typing import NamedTuple
 
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import Rank
-from dsdb.kv.lock_requests import LockMode, LockWait, mode_of_write
-from dsdb.storage.keys import Span
+from dsdb.kv.lock_requests import NO_SAVEPOINT, LockMode, LockWait, mode_of_write
+from dsdb.kv.packed_keys import PackedKeys
+from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import Timestamp
+from dsdb.store.concurrency.packed_locks import Pack, PackedLocks, held_among
 from dsdb.store.concurrency.wait_graph import Blockers
 
 DROPPED_SHARE = 64
@@ -133,7 +136,8 @@ class LockClaim:
 class LockTable:
     """The locks of one range at its leaseholder."""
 
-    def __init__(self, *, silence_max_s: float, locks_max: int) -> None:
+    def __init__(self, *, silence_max_s: float, locks_max: int, packed_bytes_max: int = 0) -> None:
+        self._packed = PackedLocks(packed_bytes_max)
         self._silence_max_s = silence_max_s
         self._locks_max = locks_max
         self._holders: dict[bytes, tuple[AttemptId, ...]] = {}
@@ -158,11 +162,15 @@ class LockTable:
         """Locks taken from younger holders so far."""
         self.abandoned = 0
         """Locks taken from silent holders so far."""
-        self.dropped = 0
-        """Locks dropped so far because the table was full."""
+        self._dropped = 0
 
     def __len__(self) -> int:
-        return self._count
+        return self._count + self._packed.count
+
+    @property
+    def dropped(self) -> int:
+        """Locks dropped so far because the table was full."""
+        return self._dropped + self._packed.dropped
 
     # ---- Claiming ----
 
@@ -181,6 +189,8 @@ class LockTable:
         """Lock the next keys of a claim, up to the first that it must wait for."""
         while len(claim.locked) < len(claim.keys):
             key = claim.key
+            if self._packed.of:
+                self._unpack(claim.attempt, key)
             if key in self._holders:
                 self._take_from_silent(self._holders[key], now)
             if (key not in self._holders and key not in self._queues) or not self.blockers(claim).parties:
@@ -195,6 +205,25 @@ class LockTable:
             else:
                 claim.locked.append(False)
         self._end(claim, ClaimState.GRANTED)
+
+    def _unpack(self, asker: AttemptId, key: bytes) -> None:
+        """Give ordinary locks on a key to the other attempts that have it in packs, unless they were wounded there."""
+        for pack in self._packed.of_others_in(asker, Span(key, key_after(key))):
+            attempt = pack.rank[1]
+            if key in pack.keys and not self._conflicting(attempt, key, pack.mode):
+                self._hold(key, _Hold(pack.rank, pack.mode, pack.savepoint, pack.taken_at, None))
+
+    def lock_further(self, claim: LockClaim, keys: Sequence[bytes], mode: LockMode, now: float) -> None:
+        """Add keys (ascending) to a granted claim, in little memory.  They must be free (`count_free`)."""
+        self._packed.add(claim.attempt, Pack(PackedKeys(keys), claim.rank, mode, claim.savepoint, now))
+        self._heard_at[claim.attempt] = now
+
+    def count_free(self, attempt: AttemptId, keys: Sequence[bytes], mode: LockMode) -> int:
+        """Return how many of the first keys (ascending) an attempt could lock without a wait."""
+        taken = [key for key in self._holders.keys() & keys if not self._is_free(attempt, key, mode)]
+        for pack in self._packed.of_others_in(attempt, Span(keys[0], key_after(keys[-1]))):
+            taken += held_among(pack, keys)[:1] if pack.mode + mode >= _EXCLUSIVE else ()
+        return bisect_left(keys, min(taken)) if taken else len(keys)
 
     def blockers(self, claim: LockClaim) -> Blockers:
         """Return the holders that conflict with a claim at its next key; without any, the conflicting claims ahead of it."""
@@ -221,16 +250,24 @@ class LockTable:
         attempt, key, mode = claim.attempt, claim.key, claim.mode
         if self._count >= self._locks_max and attempt not in self._holders.get(key, ()):
             self._drop_some()
+        if (hold := self._hold(key, _Hold(claim.rank, mode, claim.savepoint, now, None))) is not None:
+            claim.taken[key] = hold
+        self._heard_at[attempt] = now
+        claim.may_pass = False
+        claim.locked.append(True)
+
+    def _hold(self, key: bytes, hold: _Hold) -> _Hold | None:
+        """Record a lock and return it, unless its attempt has one on the key that is at least as strong."""
+        attempt = hold.rank[1]
         holds = self._holds_of.setdefault(attempt, {})
         own = holds.get(key)
         if own is None:
             self._holders[key] = (*self._holders.get(key, ()), attempt)
             self._count += 1
-        if own is None or own.mode < mode:
-            holds[key] = claim.taken[key] = _Hold(claim.rank, mode, claim.savepoint, now, own)
-        self._heard_at[attempt] = now
-        claim.may_pass = False
-        claim.locked.append(True)
+        elif own.mode >= hold.mode:
+            return None
+        holds[key] = hold = hold if own is None else hold._replace(weaker=own)
+        return hold
 
     def _drop_some(self) -> None:
         """Make room at the cost of the attempt with the most locks.
@@ -241,7 +278,7 @@ class LockTable:
         holds = self._holds_of[attempt]
         unwanted = list(islice((key for key in holds if key not in self._queues), self._locks_max // DROPPED_SHARE + 1))
         for key in unwanted or [next(iter(holds))]:
-            self.dropped += 1
+            self._dropped += 1
             self._weaken(attempt, key, None)
 
     def _queue(self, claim: LockClaim) -> None:
@@ -274,11 +311,12 @@ class LockTable:
 
     def is_free_for(self, attempt: AttemptId, keys: Sequence[bytes], mode: LockMode) -> bool:
         """Return whether an attempt could lock all these keys at once, without passing a queue."""
-        for key in keys:
-            holders = self._holders.get(key)
-            if holders is not None and (self._conflicting(attempt, key, mode) or (key in self._queues and attempt not in holders)):
-                return False
-        return True
+        if self._packed.of:
+            return self.count_free(attempt, keys, mode) == len(keys)
+        return all(self._is_free(attempt, key, mode) for key in keys if key in self._holders)
+
+    def _is_free(self, attempt: AttemptId, key: bytes, mode: LockMode) -> bool:
+        return not self._conflicting(attempt, key, mode) and (key not in self._queues or attempt in self._holders[key])
 
     def first_locked(self, attempt: AttemptId, keys: Sequence[bytes], values: Iterable[bytes | None]) -> bytes | None:
         """Return the first key that an attempt must not write, because of another one's lock; None if there is none."""
@@ -286,11 +324,24 @@ class LockTable:
 
     def locked_keys(self, attempt: AttemptId, keys: Sequence[bytes], values: Iterable[bytes | None]) -> Iterator[bytes]:
         """Yield all such keys."""
-        return (key for key, value in zip(keys, values) if key in self._holders and self._conflicting(attempt, key, mode_of_write(value)))
+        packed: set[bytes] = set()
+        if self._packed.of and (ordered := sorted(keys)):
+            # No pack has the mode KEY SHARE, so each conflicts with every write.
+            for pack in self._packed.of_others_in(attempt, Span(ordered[0], key_after(ordered[-1]))):
+                packed.update(held_among(pack, ordered))
+        for key, value in zip(keys, values):
+            if key in packed or (key in self._holders and self._conflicting(attempt, key, mode_of_write(value))):
+                yield key
 
     def has_others_in(self, attempt: AttemptId, span: Span) -> bool:
-        """Return whether other attempts have locks in a span."""
+        """Return whether other attempts may have locks in a span."""
+        if any(self._packed.of_others_in(attempt, span)):
+            return True
         return any(span.contains(key) for other, holds in self._holds_of.items() if other != attempt for key in holds)
+
+    def has_packs_in(self, span: Span) -> bool:
+        """Return whether a large statement may have locks in a span."""
+        return any(self._packed.of_others_in(None, span))
 
     # ---- Releasing ----
 
@@ -305,10 +356,17 @@ class LockTable:
         del holds[key]
         self._count -= 1
         if not holds:
-            del self._holds_of[attempt], self._heard_at[attempt]
+            del self._holds_of[attempt]
+            self._release_packs(attempt, NO_SAVEPOINT)
         holders = self._holders.pop(key)
         if len(holders) > 1:
             self._holders[key] = tuple([other for other in holders if other != attempt])
+
+    def _release_packs(self, attempt: AttemptId, savepoint: int) -> None:
+        """Release the packs that an attempt has taken after a savepoint, and forget the attempt if it has no lock left."""
+        self._packed.release_after(attempt, savepoint)
+        if attempt not in self._holds_of and attempt not in self._packed.of:
+            self._heard_at.pop(attempt, None)
 
     def _pass_on(self, now: float) -> None:
         """Let all claims go on that nothing blocks any more."""
@@ -330,16 +388,20 @@ class LockTable:
 
     def release(self, attempt: AttemptId, now: float) -> None:
         """Release all locks of an attempt that has ended, and drop its waiting claims."""
+        self._release_packs(attempt, 0)
         for key in list(self._holds_of.get(attempt, ())):
             self._weaken(attempt, key, None)
         for claim in list(self._claims_of.get(attempt, ())):
             self._drop(claim)
         self._pass_on(now)
 
-    def release_after(self, attempt: AttemptId, savepoint: int, now: float) -> None:
-        """Return the locks of an attempt to what they were at a savepoint."""
-        for key, hold in list(self._holds_of.get(attempt, {}).items()):
-            kept: _Hold | None = hold
+    def release_after(self, attempt: AttemptId, savepoint: int, now: float, keys: Sequence[bytes] = ()) -> None:
+        """Return the locks of an attempt to what they were at a savepoint: those on some keys, or without keys all."""
+        holds = self._holds_of.get(attempt, {})
+        if not keys:
+            self._release_packs(attempt, savepoint)
+        for key in keys or list(holds):
+            kept = hold = holds.get(key)
             while kept is not None and kept.savepoint >= savepoint:
                 kept = kept.weaker
             if kept is not hold:
@@ -396,7 +458,8 @@ class LockTable:
     def _take_from_silent(self, attempts: Iterable[AttemptId], now: float) -> None:
         for attempt in attempts:
             if now - self._heard_at[attempt] >= self._silence_max_s:
-                for key in list(self._holds_of[attempt]):
+                self._release_packs(attempt, 0)
+                for key in list(self._holds_of.get(attempt, ())):
                     self.abandoned += 1
                     self._weaken(attempt, key, None)
 
@@ -404,6 +467,7 @@ class LockTable:
         """Drop all locks and claims, because the lease has ended."""
         for claim in [claim for queue in self._queues.values() for claim in queue]:
             self._drop(claim)
+        self._packed.clip(b"")
         self._holders.clear()
         self._holds_of.clear()
         self._heard_at.clear()
@@ -412,6 +476,7 @@ class LockTable:
 
     def clip(self, end: bytes, now: float) -> None:
         """Drop keys at and above `end`, which now belong to another range."""
+        self._packed.clip(end)
         for claim in [claim for queue in self._queues.values() for claim in queue if claim.keys[-1] >= end]:
             self._drop(claim)
         for key in [key for key in self._holders if key >= end]:

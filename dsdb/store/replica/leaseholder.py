@@ -49,7 +49,8 @@ class Leaseholder:
     @cached_property
     def locks(self) -> LockTable:
         """Return the row locks."""
-        return LockTable(silence_max_s=self.context.config.lock_silence_s, locks_max=self.context.config.locks_max)
+        config = self.context.config
+        return LockTable(silence_max_s=config.lock_silence_s, locks_max=config.locks_max, packed_bytes_max=config.packed_lock_bytes_max)
 
     @property
     def has_served(self) -> bool:

@@ -95,6 +95,8 @@ class RangeSplitter:
             raise KvError(InvalidRequest(f"range {replica.range_id} cannot be split inside the row {row.hex()}"))
         if replica.machine.provisional.cut_by(request.key):
             raise KvError(InvalidRequest(f"range {replica.range_id} cannot be split inside a block that an open transaction has written"))
+        if replica.locks.has_packs_in(Span(key, span.end)):
+            raise KvError(InvalidRequest(f"range {replica.range_id} cannot be split while a large statement has locks behind the key"))
         if request.right_range_id in self._replicas:
             raise KvError(InvalidRequest(f"range {request.right_range_id} is there already"))
         merge = replica.machine.state.merge

@@ -22,12 +22,14 @@ from functools import partial
 from typing import Any, TypeAlias
 
 import trio
+from msgspec.structs import replace
 
 from dsdb.kv.errors import KvError, LockNotAvailable, Unavailable
 from dsdb.kv.intent_requests import PrewriteRequest, Pusher, Rank, StageRequest
 from dsdb.kv.lock_requests import (
     KeepLocksReply,
     KeepLocksRequest,
+    LockedReadReply,
     LockedReadRequest,
     LockMode,
     LockWait,
@@ -43,7 +45,7 @@ from dsdb.store.concurrency.wait_graph import Blockers
 from dsdb.store.context import StoreContext
 from dsdb.store.replica.replica import Replica
 from dsdb.store.requests.evaluate import Blocked, IntentsMet, LockMet
-from dsdb.store.requests.locked_reads import check, check_served, intents_of, keys_under, read_locked
+from dsdb.store.requests.locked_reads import check, check_served, free_further, intents_of, keys_under, read_locked
 from dsdb.store.transactions.conflicts import IntentClearer
 
 Serve: TypeAlias = Callable[[Replica, Any], Awaitable[Reply]]
@@ -93,7 +95,9 @@ class LockRequestServer:
             return None if request.ts is None and isinstance(reply, NewerReply) else reply
         if isinstance(request, UnlockRequest):
             for attempt in request.attempts:
-                if request.after is None:
+                if request.keys:
+                    replica.locks.release_after(attempt, request.keys_after, now, request.keys)
+                elif request.after is None:
                     replica.locks.release(attempt, now)
                 else:
                     replica.locks.release_after(attempt, request.after, now)
@@ -250,7 +254,8 @@ class LockRequestServer:
         while True:
             ts = request.ts or pushed_to or await self._fresh_timestamp()
             try:
-                return read_locked(replica, request, claim.locked, ts)
+                reply = read_locked(replica, request, claim.locked, ts)
+                return self._lock_further(replica, request, claim, reply) if request.further else reply
             except Blocked as blocked:
                 await replica.wait_applied(blocked.latch)
                 continue
@@ -267,6 +272,13 @@ class LockRequestServer:
                 raise KvError(LockNotAvailable(running[0][0]))
             else:
                 replica.locks.leave_out(claim, keys_under(replica, claim.keys, running), self._context.clock.now())
+
+    def _lock_further(self, replica: Replica, request: LockedReadRequest, claim: LockClaim, reply: LockedReadReply | NewerReply) -> Reply:
+        assert isinstance(reply, LockedReadReply), "locks for writes read nothing"
+        keys, newest = free_further(replica, request, reply.ts)
+        if keys:
+            replica.locks.lock_further(claim, keys, request.mode, self._context.clock.now())
+        return replace(reply, further=len(keys), newest=max(newest, reply.newest or MIN_TIMESTAMP))
 
     async def _fresh_timestamp(self) -> Timestamp:
         """Take a timestamp from the oracle, and note whether it failed.  Raises KvError."""

@@ -6,14 +6,17 @@ the row must be up to date, so the read passes the intents and versions that mer
 Not here: the waits for locks, latches and intents (`lock_request_server`).
 """
 
+import operator
+from bisect import bisect_left
 from collections.abc import Sequence
 from itertools import compress, pairwise
 
 from dsdb.kv.errors import BelowThreshold, InvalidRequest, KvError
-from dsdb.kv.lock_requests import LOCKED_KEYS_MAX, LockedReadReply, LockedReadRequest, LockMode, NewerReply
+from dsdb.kv.lock_requests import FURTHER_KEYS_MAX, LOCKED_KEYS_MAX, LockedReadReply, LockedReadRequest, LockMode, NewerReply
 from dsdb.kv.requests import ReadRequest
+from dsdb.storage.columnar.point_reads import newest_in_blocks
 from dsdb.storage.keys import Span, key_after
-from dsdb.storage.mvcc import Intent, get_intent
+from dsdb.storage.mvcc import Intent, get_intent, key_states, stored_keys
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import View
 from dsdb.store.replica.replica import Replica
@@ -34,6 +37,10 @@ def check(replica: Replica, request: LockedReadRequest) -> None:
         raise KvError(InvalidRequest(f"a locking read needs ascending keys, at most {LOCKED_KEYS_MAX}"))
     if len(request.write_modes) not in (0, len(keys)):
         raise KvError(InvalidRequest("locks for writes need one mode for each key"))
+    if further := request.further:
+        is_ascending = keys[-1] < further[0] and all(map(operator.lt, further, further[1:]))
+        if not (is_ascending and request.write_modes and len(further) <= FURTHER_KEYS_MAX and request.mode > LockMode.KEY_SHARE):
+            raise KvError(InvalidRequest(f"further locks need a mode above KEY SHARE and ascending keys, at most {FURTHER_KEYS_MAX}"))
     check_served(replica, keys)
 
 
@@ -62,7 +69,7 @@ def read_locked(replica: Replica, request: LockedReadRequest, locked: Sequence[b
     check_served(replica, keys)
     newest, values = _newest(replica, request, keys, ts)
     if request.write_modes:
-        return LockedReadReply(ts, (None,) * len(request.keys), tuple(locked))
+        return LockedReadReply(ts, (None,) * len(request.keys), tuple(locked), newest=newest)
     if request.mode is LockMode.KEY_SHARE:
         at_ts = evaluate.read(replica, ReadRequest(request.range_id, keys, ts, request.attempt), ts).values
         if any((value is None) != (values.get(key) is None) for key, value in zip(keys, at_ts)):
@@ -80,6 +87,25 @@ def read_locked(replica: Replica, request: LockedReadRequest, locked: Sequence[b
     found = [values.get(key) for key in request.keys]
     sent = first_values(found) if request.may_cut and len(found) > 1 else tuple(found)
     return LockedReadReply(ts, sent, tuple(locked[: len(sent)]))
+
+
+def free_further(replica: Replica, request: LockedReadRequest, ts: Timestamp) -> tuple[Sequence[bytes], Timestamp]:
+    """Return the first further keys that have no lock, intent or write of others, and their newest version if it lies above `ts`."""
+    attempt, provisional, context = request.attempt, replica.machine.provisional, replica.context
+    keys = request.further[: bisect_left(request.further, replica.descriptor.end_key)]
+    keys = keys[: min(replica.locks.count_free(attempt, keys, request.mode), replica.latches.count_unwritten(keys))] if keys else ()
+    taken: list[bytes] = []
+    for block, begin, end in provisional.around(keys):
+        taken += provisional.held(block, keys[begin:end])[:1] if block.meta.attempt != attempt else ()
+    in_delta = sorted(stored_keys(context.engine, keys)) if keys else []
+    states = dict(zip(in_delta, key_states(context.engine, in_delta)))
+    taken += [key for key, state in states.items() if state.intent is not None and state.intent.attempt_id != attempt]
+    if taken:
+        keys = keys[: bisect_left(keys, min(taken))]
+    if not keys:
+        return (), MIN_TIMESTAMP
+    in_blocks = Timestamp(int(newest_in_blocks(context.blocks, keys, ts)[0].max())) if replica.has_blocks else MIN_TIMESTAMP
+    return keys, max([in_blocks, *[state.ts for key, state in states.items() if key <= keys[-1]]])
 
 
 def _newest(

@@ -8,11 +8,13 @@ Invariants:
 - Their number is limited.  If there are too many, they are joined, which may cause a needless conflict, never a missed one.
 """
 
-from collections.abc import Awaitable, Callable, Collection, Container, Iterable
+from collections.abc import Awaitable, Callable, Collection, Container, Iterable, Sequence
 from functools import partial
 from typing import NamedTuple, TypeVar
 
+from dsdb.kv.errors import Conflict, KvError
 from dsdb.kv.ids import AttemptId
+from dsdb.kv.packed_keys import PackedKeys
 from dsdb.storage.keys import Span, key_after, point_span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 from dsdb.txn.commit_plan import all_hold, refresh_from_lows, refresh_present
@@ -20,7 +22,8 @@ from dsdb.txn.read_spans import SPANS_MAX, ReadSpans, condense, spans_of_keys
 from dsdb.txn.sender import Sender
 
 KEYS_MAX = 200_000
-"""Single keys, of some 150 bytes each: twice as many as one statement may lock."""
+"""Single keys, of some 150 bytes each."""
+_FEW_KEYS = 512
 
 K = TypeVar("K", bytes, Span)
 
@@ -37,18 +40,25 @@ class Check(NamedTuple):
 class Checks:
     """The checks of one attempt.  Each table is in the order in which its entries were added."""
 
-    __slots__ = ("keys", "oldest", "present", "spans")
+    __slots__ = ("keys", "oldest", "packed", "present", "spans")
 
     def __init__(self) -> None:
         self.keys: dict[bytes, Check] = {}
         self.spans: dict[Span, Check] = {}
         self.present: dict[bytes, Check] = {}
+        self.packed: list[tuple[PackedKeys, Check]] = []
+        """Keys that large queries have locked.  They stay here when they are flushed."""
         self.oldest = MAX_TIMESTAMP
         """No low lies below it."""
 
     def add_keys(self, keys: Iterable[bytes], check: Check) -> None:
         """Add keys that must stay unchanged."""
         self._add(self.keys, keys, check)
+
+    def add_packed(self, keys: Sequence[bytes], check: Check) -> None:
+        """Add many keys (ascending) that must stay unchanged."""
+        self.packed.append((PackedKeys(keys), check))
+        self.oldest = min(self.oldest, check.low)
 
     def add_present(self, keys: Iterable[bytes], check: Check) -> None:
         """Add keys that must keep their rows."""
@@ -82,6 +92,16 @@ class Checks:
         for table in (self.keys, self.spans, self.present):
             while table and next(reversed(table.values())).sequence > savepoint:
                 table.popitem()
+        while self.packed and self.packed[-1][1].sequence > savepoint:
+            self.packed.pop()
+
+    def remove_after(self, keys: Iterable[bytes], savepoint: int) -> bool:
+        """Forget the checks of some single keys that were first made after a savepoint.  Return whether any of the keys had a check."""
+        found = [(table, key) for key in keys for table in (self.keys, self.present) if key in table]
+        for table, key in found:
+            if table[key].sequence > savepoint:
+                del table[key]
+        return bool(found)
 
     def of_keys(self, keys: Collection[bytes]) -> "Checks":
         """Return the checks of some single keys."""
@@ -97,16 +117,20 @@ class Checks:
             self.present.pop(key, None)
 
     def __bool__(self) -> bool:
-        return bool(self.keys or self.spans or self.present)
+        return bool(self.keys or self.spans or self.present or self.packed)
 
     def has_any_below(self, ts: Timestamp) -> bool:
         """Tell whether a refresh up to `ts` needs a request."""
-        return self.oldest < ts and any(check.low < ts for table in (self.keys, self.spans, self.present) for check in table.values())
+        tables = (self.keys, self.spans, self.present)
+        return self.oldest < ts and (bool(self.packed) or any(check.low < ts for table in tables for check in table.values()))
 
     def as_reads(self) -> ReadSpans:
         """Return the checks without their lows, once they are refreshed up to one timestamp."""
         reads = ReadSpans()
         reads.add_keys(self.keys)
+        for keys, _ in self.packed:
+            for span in spans_of_keys(keys.unpacked(), max(SPANS_MAX // len(self.packed), 1)):
+                reads.add(span)
         for span in self.spans:
             reads.add(span)
         reads.add_present([key for key in self.present if key not in self.keys])
@@ -130,7 +154,23 @@ class Checks:
             refreshes.append(partial(refresh_present, sender, attempt, sorted(present), high))
         if refreshes:
             await all_hold(sender, refreshes)
-        return bool(refreshes)
+        for keys, check in self.packed:
+            if check.low < high:
+                await _refresh_many(sender, attempt, keys.unpacked(), check.low, high)
+        return bool(refreshes or self.packed)
+
+
+async def _refresh_many(sender: Sender, attempt: AttemptId, keys: list[bytes], low: Timestamp, high: Timestamp) -> None:
+    """Refresh many keys (ascending): as one span, or in halves if a key in that span has changed.  Raises KvError."""
+    is_few = len(keys) <= _FEW_KEYS
+    spans = list(map(point_span, keys)) if is_few else [Span(keys[0], key_after(keys[-1]))]
+    try:
+        await all_hold(sender, [partial(refresh_from_lows, sender, attempt, [(span, low) for span in spans], high)])
+    except KvError as error:
+        if is_few or not isinstance(error.detail, Conflict):
+            raise
+        for half in (keys[: len(keys) // 2], keys[len(keys) // 2 :]):
+            await _refresh_many(sender, attempt, half, low, high)
 
 
 def _disjoint(spans: Iterable[tuple[Span, Timestamp]]) -> list[tuple[Span, Timestamp]]:

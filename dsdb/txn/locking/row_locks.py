@@ -12,10 +12,12 @@ Invariants:
 - It may ask several ranges at once, but only for free locks.  Before it waits, it releases those behind the key that it waits for.
 - start_ts is the same for all attempts of a transaction, so the oldest goes first and none starves.  It is not older than the latest
   timestamp that this gateway knew at the start, or transactions of this gateway would go before those of others.
+- A transaction ends only after its locks are released, except KEY SHARE locks of one that has written, and those that its outcome releases.
 - Losing a lock, or failing to release it, is harmless.  Commits are checked by refresh, and locks of silent gateways expire.
 """
 
 import logging
+from bisect import bisect_left
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from itertools import takewhile
@@ -29,7 +31,9 @@ from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError, LockNotAvailable, RangeKeyMismatch
 from dsdb.kv.ids import AttemptId, RangeId
 from dsdb.kv.lock_requests import (
+    FURTHER_KEYS_MAX,
     LOCKED_KEYS_MAX,
+    NO_SAVEPOINT,
     KeepLocksRequest,
     LockedReadReply,
     LockedReadRequest,
@@ -55,6 +59,10 @@ SEND_TIMEOUT_S = 2.0
 """Time limit for a heartbeat or unlock.  If it fails, the leaseholder lets the locks expire."""
 RANGES_AT_ONCE = 16
 """Ranges that a locking read asks in one round."""
+AWAITED_KEYS = 32
+"""Keys of a large statement for which one request may wait.  It locks the further ones only if they are free."""
+RELEASE_WAIT_S = 0.5
+"""Longest wait of an ended transaction for the release of its locks."""
 UNLOCKING_MAX = 8
 """Concurrent background tasks that release locks.  More would only wait for leaseholders that do not answer."""
 
@@ -73,6 +81,8 @@ class LockHeartbeats:
         self._nursery: trio.Nursery | None = None
         self._ended: dict[bytes, list[AttemptId]] = {}
         """Key → attempts whose locks in its range are to be released."""
+        self._released = trio.Event()
+        """Set when those releases are done."""
         self._unlocking = 0
         """Background tasks that release locks."""
 
@@ -100,16 +110,25 @@ class LockHeartbeats:
         """Send no more heartbeats for a record."""
         self._records.pop(attempt, None)
 
-    def end(self, locks: "TxnLocks", keys: list[bytes]) -> None:
-        """Stop heartbeats, and release the locks in the ranges of some keys: at once where this node leads, else in the background."""
-        attempt = locks.attempt
+    def end(self, locks: "TxnLocks", keys: list[bytes]) -> dict[bytes, trio.Event]:
+        """Stop heartbeats, and release the locks in the ranges of some keys: at once where this node leads, else in the background.
+
+        Return, for the keys of the latter ranges, an event that is set at the end.
+        """
+        attempt, later = locks.attempt, {}
         self._open.pop(attempt, None)
         for key in keys:
             if not self._unlock_locally(attempt, key) and self._nursery is not None:
                 self._ended.setdefault(key, []).append(attempt)
+                later[key] = self._released
                 if self._unlocking < UNLOCKING_MAX:
                     self._unlocking += 1
                     self._tasks.start_job(self._nursery, "row locks", self._unlock)
+        return later
+
+    async def unlock_keys(self, attempt: AttemptId, keys: Sequence[bytes], savepoint: int) -> None:
+        """Release the locks that an attempt has taken on some keys (ascending) after a savepoint."""
+        await self._send_by_range(keys, lambda desc, some: UnlockRequest(desc.range_id, (attempt,), NO_SAVEPOINT, some, savepoint))
 
     def unlock_after(self, attempt: AttemptId, keys: Sequence[bytes], savepoint: int | None) -> trio.Event:
         """Release the locks taken after a savepoint, or all, in the ranges of some keys.  Return an event that is set at the end."""
@@ -138,8 +157,11 @@ class LockHeartbeats:
         """Release locks of ended attempts, in as few requests as possible."""
         try:
             while self._ended:
-                ended, self._ended = self._ended, {}
-                await self._send(UnlockRequest, ended)
+                ended, released, self._ended, self._released = self._ended, self._released, {}, trio.Event()
+                try:
+                    await self._send(UnlockRequest, ended)
+                finally:
+                    released.set()
         finally:
             self._unlocking -= 1
 
@@ -160,9 +182,12 @@ class LockHeartbeats:
         def make(desc: RangeDescriptor, keys: tuple[bytes, ...]) -> Request:
             return kind(desc.range_id, tuple(dict.fromkeys(attempt for key in keys for attempt in attempts[key])))
 
+        await self._send_by_range(sorted(attempts), make)
+
+    async def _send_by_range(self, keys: Sequence[bytes], make: Callable[[RangeDescriptor, tuple[bytes, ...]], Request]) -> None:
         try:
             sender = Sender(self._router, self._oracle, patience_s=SEND_TIMEOUT_S)
-            await sender.send_by_range(sorted(attempts), self._router.group_keys_by_range, make, items_max=LOCKED_KEYS_MAX)
+            await sender.send_by_range(keys, self._router.group_keys_by_range, make, items_max=LOCKED_KEYS_MAX)
         except KvError as error:
             log.info("some leaseholders did not answer a heartbeat or unlock; locks there expire: %s", error)
 
@@ -184,6 +209,8 @@ class TxnLocks:
         """Some lock is weaker than UPDATE."""
         self._unlocking: list[trio.Event] = []
         """Releases that may be under way.  One that arrived after a new lock would undo it."""
+        self._strong: set[bytes] = set()
+        """Start keys of the ranges in which it may have a lock above KEY SHARE."""
         self.has_laid = False
         """The attempt has laid intents, for which others may wait as for locks (rule 30)."""
         self._is_contended = False
@@ -236,7 +263,7 @@ class TxnLocks:
             request = LockedReadRequest(
                 entry.desc.range_id, group, ts, self.attempt, self.start_ts, wait, True, WAIT_S, True, mode, savepoint
             )
-            self._note_range(entry, group[0])
+            self._note_range(entry, group[0], mode)
             asks.append(partial(self._ask_unless_refused, request))
         values: list[bytes | None] = []
         locked: list[bool] = []
@@ -272,6 +299,24 @@ class TxnLocks:
             done += count
         return skipped
 
+    async def lock_many(
+        self, keys: Sequence[bytes], ts: Timestamp, wait: LockWait, until: float | None, mode: LockMode, savepoint: int
+    ) -> Timestamp | None:
+        """Lock many keys (ascending) without reading them.  Raises as `read` does.
+
+        Return their newest version, if it lies above `ts`, else some lower timestamp.  Return None if a leaseholder is too old for that.
+        """
+        self.has_weaker = self.has_weaker or mode is not LockMode.UPDATE
+        done, newest = 0, MIN_TIMESTAMP
+        while done < len(keys):
+            awaited, further = keys[done : done + AWAITED_KEYS], keys[done + AWAITED_KEYS : done + AWAITED_KEYS + FURTHER_KEYS_MAX]
+            count, reply = await self._lock_first(awaited, ts, wait, until, mode, savepoint, (mode,) * len(awaited), further)
+            if not isinstance(reply, LockedReadReply) or reply.newest is None:
+                return None
+            done, newest = done + count + reply.further, max(newest, reply.newest)
+            await trio.lowlevel.checkpoint()
+        return newest
+
     async def _lock_first(
         self,
         keys: Sequence[bytes],
@@ -281,6 +326,7 @@ class TxnLocks:
         mode: LockMode,
         savepoint: int,
         write_modes: Sequence[LockMode],
+        further: Sequence[bytes] = (),
     ) -> tuple[int, LockedReadReply | NewerReply]:
         await self._before_locking(ts, savepoint)
         assert self.start_ts is not None
@@ -291,7 +337,9 @@ class TxnLocks:
             request = LockedReadRequest(
                 entry.desc.range_id, group, ts, self.attempt, self.start_ts, wait, self.holds_any, WAIT_S, True, mode, savepoint, modes
             )
-            self._note_range(entry, group[0])
+            if further:
+                request = replace(request, further=tuple(further[: bisect_left(further, entry.end_key)]))
+            self._note_range(entry, group[0], mode)
             try:
                 reply = await self._ask(request, until)
             except KvError as error:
@@ -312,7 +360,9 @@ class TxnLocks:
             self.start_ts = ts or (latest if latest > MIN_TIMESTAMP else await self._sender.fresh())
         self.savepoint = max(self.savepoint, savepoint)
 
-    def _note_range(self, entry: CachedRange, lowest: bytes) -> None:
+    def _note_range(self, entry: CachedRange, lowest: bytes, mode: LockMode) -> None:
+        if mode > LockMode.KEY_SHARE:
+            self._strong.add(entry.start_key)
         if not self.keys:
             self._heartbeats.start(self)
         for place, key in enumerate(self.keys):
@@ -349,6 +399,18 @@ class TxnLocks:
             self.savepoint = savepoint - 1
             self._unlocking.append(self._heartbeats.unlock_after(self.attempt, self.keys, savepoint))
 
+    async def unlock_keys(self, keys: Sequence[bytes], savepoint: int) -> None:
+        """Release the locks that were taken on some keys (ascending) after a savepoint."""
+        await self._heartbeats.unlock_keys(self.attempt, keys, savepoint)
+
+    async def wait_released(self) -> None:
+        """Wait for the releases under way, so that the client's next NOWAIT or SKIP LOCKED finds the rows free.  It is not cancelled."""
+        if self._unlocking:
+            with trio.move_on_after(RELEASE_WAIT_S, shield=True):
+                for is_done in self._unlocking:
+                    await is_done.wait()
+                self._unlocking = []
+
     def end(self, written: Sequence[bytes] = ()) -> None:
         """Release all locks, except in the ranges of `written` keys (ascending), where the outcome of the attempt releases them."""
         if not self.keys:
@@ -357,4 +419,7 @@ class TxnLocks:
         ended = {id(entry) for key in written if (entry := lookup(key)) is not None}
         kept = sorted({key for key in self.keys if id(lookup(key)) not in ended})
         self.keys = []
-        self._heartbeats.end(self, kept)
+        for key, released in self._heartbeats.end(self, kept).items():
+            # A write shall not take longer because its foreign keys have locked parents.
+            if not written or ((entry := lookup(key)) is not None and entry.start_key in self._strong):
+                self._unlocking.append(released)

@@ -36,6 +36,7 @@ from dsdb.sql.execute.dml.row_writes import RowWrites
 from dsdb.sql.execute.dml.source_rows import SEARCHES_MAX
 from dsdb.sql.execute.dml.whole_rows import assignment
 from dsdb.sql.execute.locks.lock_rows import table_lock
+from dsdb.sql.execute.operators.locks import in_parts
 from dsdb.sql.execute.services import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.execute.triggers.firing import TableTriggers, compile_triggers
 from dsdb.sql.execute.triggers.queue import Constraint, StatementQueue
@@ -380,12 +381,15 @@ async def _referencing(
             with txn.checked():
                 rows = await _search(reference, keys, execution, rows_max, is_locking=False)
             new = sorted(set(map(key_of, rows)) - locked)
-            if not new or len(rows) > LOCKED_ROWS_MAX:
+            if not new or (len(rows) > LOCKED_ROWS_MAX and strength is LockStrength.KEY_SHARE):
                 return rows
             # The holders of their locks may change these rows, so the commit must not check this search.
             txn.rollback_to(mark)
-            for begin in range(0, len(new), KEYS_READ_MAX):
-                await execution.get_unique(new[begin : begin + KEYS_READ_MAX], strength)
+            if len(new) > KEYS_READ_MAX and strength is not LockStrength.KEY_SHARE:
+                await execution.lock_many(in_parts(new), strength)
+            else:
+                for begin in range(0, len(new), KEYS_READ_MAX):
+                    await execution.get_unique(new[begin : begin + KEYS_READ_MAX], strength)
             if strength is LockStrength.KEY_SHARE:
                 txn.rollback_to(mark)
             locked.update(new)

@@ -9,6 +9,7 @@ Invariants:
 
 from bisect import bisect_left
 from collections.abc import AsyncGenerator, Callable, Sequence
+from contextlib import aclosing
 from pathlib import Path
 from typing import NamedTuple, TypeAlias, TypeVar
 
@@ -90,6 +91,12 @@ class KeySorter:
             for begin in range(0, len(starts) - 1, keys_max):
                 some = starts[begin : begin + keys_max + 1]
                 yield KeyGroups(keys.take(some[:-1]).to_pylist(), some - some[0], [column[some[0] : some[-1]] for column in columns])
+
+    async def keys(self, keys_max: int) -> AsyncGenerator[list[bytes], None]:
+        """Yield only the keys of the groups.  Raises DiskFullError."""
+        async with aclosing(self.groups(keys_max)) as parts:
+            async for groups in parts:
+                yield groups.keys
 
     def _sorted_span(self, span: Span | None) -> list[pa.Array]:
         if span is None or self._runs is None:

@@ -10,6 +10,7 @@ Not here: many runs of such a statement at once (`point_runs`).
 """
 
 from collections.abc import Awaitable, Sequence
+from functools import partial
 from typing import Any
 
 from sqlglot import exp
@@ -24,6 +25,7 @@ from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.execute.dml.new_rows import NumberedColumn
 from dsdb.sql.execute.dml.row_writes import RowWrites
 from dsdb.sql.execute.operators.expressions import positions_of
+from dsdb.sql.execute.operators.matching_rows import lock_ahead, lock_matching, present
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.triggers.firing import compile_triggers
 from dsdb.sql.plan.spans import KeyAccess, key_access
@@ -108,31 +110,43 @@ class KeyedChange(_KeyedWrite):
 
     async def run(self, execution: Execution) -> tuple[int, list[Row]]:
         """Change the rows.  Return their number, and the rows of RETURNING."""
-        if execution.next_parameters:
-            await execution.lock_ahead(self.keys, deletes=self.deletes)
-        parameters, target = execution.parameters, self.write.target
-        stored = await execution.get_for_update(self.keys(parameters), deletes=self.deletes)
+        if execution.next_parameters and not (execution.is_weak and self.filters):
+            await lock_ahead(execution, self.keys, deletes=self.deletes)
+        parameters, width = execution.parameters, len(self.write.names)
+        keys, match = self.keys(parameters), partial(self._matching, parameters)
+        if execution.is_weak:
+            found = await lock_matching(execution, keys, match, execution.write_strength(deletes=self.deletes))
+        else:
+            found = await match(present(keys, await execution.get_for_update(keys, deletes=self.deletes)))
         if self.triggers is not None:
-            return await self._run_triggers(stored, execution)
+            return await self._run_triggers(list(found.values()), execution)
         changes: list[tuple[Row, Row | None]] = []
-        for part in slices(stored, len(self.write.names)):
-            for row in map(target.rows.decode, filter(None, part)):
-                if not self.filters or all(holds(row, parameters) is True for holds in self.filters):
-                    changes.append((row, self.changed(row, parameters)))
+        for part in slices(list(found.values()), width):
+            changes += [(row, self.changed(row, parameters)) for row in part]
             await pause(part)
         await self.store(changes, execution)
-        execution.note_changed(target.table, len(changes))
+        execution.note_changed(self.write.target.table, len(changes))
         return len(changes), [] if self._returned is None else [self._returned(new or old, parameters) for old, new in changes]
 
-    async def _run_triggers(self, stored: Sequence[bytes | None], execution: Execution) -> tuple[int, list[Row]]:
+    async def _matching(self, parameters: Sequence[Datum], stored: dict[bytes, bytes]) -> dict[bytes, Row]:
+        """Return the rows that satisfy the conditions."""
+        decode, filters, found = self.write.target.rows.decode, self.filters, dict[bytes, Row]()
+        for part in slices(list(stored), len(self.write.names)):
+            for key in part:
+                row = decode(stored[key])
+                if not filters or all(holds(row, parameters) is True for holds in filters):
+                    found[key] = row
+            await pause(part)
+        return found
+
+    async def _run_triggers(self, rows: Sequence[Row], execution: Execution) -> tuple[int, list[Row]]:
         write, parameters, made = self.write, execution.parameters, list[Row]()
         writes = RowWrites(write.writer, self.triggers, execution, execution, self._positions)
-        for part in slices(stored, len(write.names)):
-            for old in map(write.target.rows.decode, filter(None, part)):
-                if all(holds(old, parameters) is True for holds in self.filters):
-                    row = await writes.change(old, None if self.deletes else self._new_row(old, parameters), write.rules.completed)
-                    if row is not None and self._returned is not None:
-                        made.append(self._returned(row, parameters))
+        for part in slices(rows, len(write.names)):
+            for old in part:
+                row = await writes.change(old, None if self.deletes else self._new_row(old, parameters), write.rules.completed)
+                if row is not None and self._returned is not None:
+                    made.append(self._returned(row, parameters))
             await pause(part)
         await writes.finish()
         return writes.count, made

@@ -18,6 +18,7 @@ Invariants:
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from contextlib import aclosing, closing
 from functools import reduce
+from itertools import compress
 
 import numpy as np
 import numpy.typing as npt
@@ -28,7 +29,8 @@ from dsdb.sql.execute.dml import bulk_limits
 from dsdb.sql.execute.dml.bulk_changes import batches_of, open_changes
 from dsdb.sql.execute.dml.key_groups import KeyGroups, KeySorter, Places, keys_in_pieces
 from dsdb.sql.execute.dml.new_columns import ColumnAction
-from dsdb.sql.execute.dml.on_conflict import OnConflict, RepeatedKeyError
+from dsdb.sql.execute.dml.on_conflict import RepeatedKeyError
+from dsdb.sql.execute.dml.source_rows import SEARCHES_MAX, lock_in_order
 from dsdb.sql.execute.dml.statement_writes import writes_of
 from dsdb.sql.execute.dml.stored_rows import Stored, stored_rows
 from dsdb.sql.execute.engine.spool import SpoolPart
@@ -37,11 +39,12 @@ from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.query.engine_runs import row_parts
 from dsdb.sql.memory_budget import HeldRows
 from dsdb.sql.plan.operators import Mutate
-from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows, rows_of_batch
+from dsdb.sql.ports import LockStrength, StatementRetryError
+from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, rows_of_batch
 from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.column_changes import differing, table_batch
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.table.writer import CHECKED_KEYS_MAX, IndexEntries
+from dsdb.sql.table.writer import IndexEntries
 
 
 class MovedKeyError(Exception):
@@ -64,12 +67,10 @@ class _Updates:
 class ManyUpserts:
     """A compiled INSERT … ON CONFLICT.  columns: of its source; positions: of the table's columns that it may change."""
 
-    def __init__(
-        self, mutate: Mutate, columns: Sequence[ResultColumn], positions: frozenset[int], compile_: Compile, by_rows: OnConflict
-    ) -> None:
+    def __init__(self, mutate: Mutate, columns: Sequence[ResultColumn], positions: frozenset[int], compile_: Compile) -> None:
         self._write = write = mutate.write
         assert write.conflict is not None, "the write has the clause"
-        self._rows, self._positions, self._by_rows = write.target.rows, positions, by_rows
+        self._rows, self._positions = write.target.rows, positions
         self._arbiters, update, excluded, self._checks_late = write.conflict
         self._columns = [ResultColumn(name, column.type) for name, column in zip(write.names, write.table.columns)]
         both = [*self._columns, *[ResultColumn(name, column.type) for name, column in zip(excluded, self._columns)]]
@@ -99,10 +100,44 @@ class ManyUpserts:
                     await self._insert.check_new(rows, run)
                 await part.add(rows)
             proposed = part.table()
+        if run.execution.is_weak:
+            await self._lock(proposed, run)
         with spool.part(pa.schema([*self._schema, *self._schema, pa.field("number", pa.int64())])) as part:
             updates = _Updates(proposed, part)
             await (self._skip_conflicts(updates, run) if self._update is None else self._update_conflicts(updates, run))
             return await self._store(updates, run, give)
+
+    # ---- Locking ----
+
+    async def _lock(self, proposed: pa.Table, run: Run) -> None:
+        """Lock the keys that will be inserted and the rows that will be updated, as they are at the resulting read timestamp."""
+        txn = writes_of(run).txn
+        for _ in range(SEARCHES_MAX):
+            read_ts = await txn.read_timestamp()
+            await lock_in_order(self._keys_to_lock(proposed, run), LockStrength.NO_KEY_UPDATE, run.execution)
+            if txn.read_ts == read_ts or self._locks_all_keys:
+                return
+        raise StatementRetryError("other transactions changed the conflicting rows too often")
+
+    @property
+    def _locks_all_keys(self) -> bool:
+        return self._update is not None and self._arbiters[0].is_primary
+
+    async def _keys_to_lock(self, proposed: pa.Table, run: Run) -> AsyncGenerator[list[bytes], None]:
+        txn, runner = writes_of(run).txn, run.execution.services.runner
+        for arbiter in self._arbiters:
+            if arbiter.is_primary and self._rows.key_columns()[0].hidden:
+                continue  # row ids are always new
+            async with aclosing(self._groups(proposed, arbiter, run)) as parts:
+                async for groups in parts:
+                    is_wanted, row_keys = np.ones(len(groups.keys), np.bool_), list[bytes]()
+                    sought = [] if self._locks_all_keys else groups.keys
+                    with txn.unrecorded():
+                        async with aclosing(stored_rows(arbiter.rows, sought, runner, txn, keys_only=self._update is None)) as found:
+                            async for stored in found:
+                                is_wanted[stored.places] = False
+                                row_keys += [] if self._update is None else arbiter.row_keys(stored.rows)
+                    yield [*compress(groups.keys, is_wanted.tolist()), *row_keys]
 
     # ---- Finding conflicts ----
 
@@ -115,19 +150,13 @@ class ManyUpserts:
                 rows = () if self._update is None else (batch if len(keys) == batch.num_rows else batch.take(places)).columns
                 await sorter.add(keys, [pa.array(places + begin), *rows])
                 begin += batch.num_rows
-            keys_max = min(bulk_limits.GATHER_ROWS, CHECKED_KEYS_MAX) if run.execution.is_weak else bulk_limits.GATHER_ROWS
-            async with aclosing(sorter.groups(keys_max)) as parts:
+            async with aclosing(sorter.groups(bulk_limits.GATHER_ROWS)) as parts:
                 async for groups in parts:
                     yield groups
 
     async def _existing(self, arbiter: IndexEntries, keys: list[bytes], run: Run) -> AsyncGenerator[Stored, None]:
         """Yield the rows that have some keys of an arbiter.  For DO NOTHING, only their places count."""
         statement, runner = writes_of(run), run.execution.services.runner
-        if statement.is_weak:
-            owners, rows = await self._by_rows.existing([{key: arbiter} for key in keys], statement)
-            found = {place: rows.get(owner) for place, key in enumerate(keys) if (owner := owners[key]) is not None}
-            yield Stored(np.array(list(found), np.int64), batch_of_rows([row for row in found.values() if row], self._columns))
-            return
         async with aclosing(stored_rows(arbiter.rows, keys, runner, statement.txn, keys_only=self._update is None)) as parts:
             if arbiter.is_primary or self._update is None:
                 async for stored in parts:

@@ -15,7 +15,7 @@ Invariants:
 
 from collections.abc import Callable, Sequence
 from contextlib import aclosing
-from functools import cache, partial
+from functools import cache
 from typing import TypeAlias
 
 import pyarrow as pa
@@ -41,6 +41,7 @@ from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.triggers.firing import compile_triggers
 from dsdb.sql.memory_budget import HeldRows
 from dsdb.sql.plan.operators import Mutate
+from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import stored_type
@@ -71,10 +72,16 @@ def compile_mutate(mutate: Mutate, compile_: Compile) -> Producer:
     return _Mutation(mutate, compile_).produce
 
 
+def _leaves_rows_alone(mutate: Mutate) -> bool:
+    """Tell whether a MERGE may leave matched rows unchanged, by conditions that can be evaluated twice."""
+    conditions = [mutate.scalars[action.condition] for action in mutate.write.actions if action.condition is not None]
+    return mutate.write.command == MERGE and all(map(is_immediate, conditions))
+
+
 class _Mutation:
     def __init__(self, mutate: Mutate, compile_: Compile) -> None:
         self._write = write = mutate.write
-        self._source = SourceRows(mutate, compile_)
+        self._source = SourceRows(mutate, compile_, self._changing if _leaves_rows_alone(mutate) else None)
         self._actions = [CompiledAction(action, write, mutate.scalars, mutate.source.columns, compile_) for action in write.actions]
         self._conflict = None if write.conflict is None else OnConflict(mutate, self._actions[0], compile_)
         updates = [action for action in write.actions if action.command == UPDATE]
@@ -93,7 +100,7 @@ class _Mutation:
         self._is_bulk = not (mutate.shares_table or mutate.calls_volatile or write.table.is_view or (triggers and triggers.needs_rows))
         """Whether many rows may be written as Arrow columns."""
         many = ManyMerges if write.command == MERGE else ManyChanges if write.command != INSERT else None
-        of_many = partial(ManyUpserts, by_rows=self._conflict) if self._conflict is not None and ManyUpserts.can_run(mutate) else many
+        of_many = ManyUpserts if self._conflict is not None and ManyUpserts.can_run(mutate) else many
         self._many = None if of_many is None else _compiled_once(of_many, mutate, self._source.columns, self._positions, compile_)
         """Compiles the write for Arrow columns, once its rows turn out to be many."""
 
@@ -177,6 +184,14 @@ class _Mutation:
             if taken and action.action.command != NOTHING:
                 await self._act(action, taken, changes, run)
         changes.source_rows += len(rows)
+
+    async def _changing(self, rows: Sequence[Row], run: Run) -> Sequence[Row]:
+        """Return the rows that get an UPDATE or a DELETE."""
+        found: list[Row] = []
+        for action in self._actions:
+            taken, rows = await action.split(rows, run)
+            found += taken if action.action.command in (UPDATE, DELETE) else ()
+        return found
 
     async def _act(self, action: CompiledAction, rows: Sequence[Row], changes: _Changes, run: Run) -> None:
         write, command, width = self._write, action.action.command, self._width

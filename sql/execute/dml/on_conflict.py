@@ -24,6 +24,7 @@ from dsdb.sql.execute.dml.row_writes import RowWrites
 from dsdb.sql.execute.dml.source_rows import SEARCHES_MAX
 from dsdb.sql.execute.dml.statement_writes import StatementWrites
 from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.matching_rows import lock_ahead
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.services import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.plan.operators import Mutate, Values
@@ -70,7 +71,7 @@ class OnConflict:
             return [self._target.rows.key_of(key) for key in keys if None not in key]
 
         if self._listed_keys:
-            await execution.lock_ahead(keys_of)
+            await lock_ahead(execution, keys_of, inserts=True)
 
     async def write(self, rows: Sequence[Row], writes: RowWrites, statement: StatementWrites, run: Run) -> list[Row]:
         """Insert rows, or update those that they conflict with.  Return all written rows, in the order of the proposed ones."""

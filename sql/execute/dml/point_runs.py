@@ -12,6 +12,7 @@ Invariants:
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import TypeAlias
 
 import trio
@@ -19,7 +20,9 @@ import trio
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.dml.keyed_writes import KeyedChange
 from dsdb.sql.execute.dml.statement_end import run_queue
+from dsdb.sql.execute.operators.matching_rows import lock_matching
 from dsdb.sql.execute.services import Execution
+from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
 
@@ -49,7 +52,12 @@ class PointRuns:
             for parameters in part:
                 runs.append((parameters, keys_of(parameters)))
         keys = [key for _, named in runs for key in named]
-        stored = dict(zip(keys, await execution.get_for_update(keys, deletes=self._change.deletes)))
+        stored: dict[bytes, bytes | None] = dict.fromkeys(keys)
+        if execution.is_weak:
+            strength = execution.write_strength(deletes=self._change.deletes)
+            stored.update(await lock_matching(execution, list(stored), partial(self._matching, runs), strength))
+        else:
+            stored.update(zip(keys, await execution.get_for_update(keys, deletes=self._change.deletes)))
         txn, done, count = execution.txn, 0, 0
         while done < len(runs):
             await trio.lowlevel.checkpoint()
@@ -70,6 +78,20 @@ class PointRuns:
                 stored.update(zip(changed, await txn.get(changed)))
         execution.note_changed(self._target.table, count)
         return done, count
+
+    async def _matching(self, runs: Sequence[Run], stored: dict[bytes, bytes]) -> dict[bytes, bytes]:
+        """Return the stored rows that satisfy the conditions of some run, or make them fail.  No run changes any other."""
+        decode, filters, missed = self._target.rows.decode, self._change.filters, set(stored)
+        for part in slices(runs, len(self._target.table.columns)) if filters else ():
+            for parameters, keys in part:
+                for key in missed.intersection(keys):
+                    row = decode(stored[key])
+                    with suppress(SqlError):
+                        if not all(holds(row, parameters) is True for holds in filters):
+                            continue
+                    missed.remove(key)
+            await pause(part)
+        return {key: value for key, value in stored.items() if key not in missed} if filters else stored
 
     def _evaluate(self, runs: Sequence[Run], stored: Mapping[bytes, bytes | None]) -> tuple[int, list[tuple[Row, Row | None]], list[bytes]]:
         """Evaluate the first runs as one slice.  Return their number, their changes, and the keys of these.  Raises SqlErrors."""

@@ -9,11 +9,12 @@ the row it read has changed, and would have to start again.
 Invariants:
 - The returned rows were read, and recorded, at the transaction's read timestamp.
 - Locks only save retries.  A serializable transaction locks the rows of its first search, and a weaker one those of each search until it
-  has all.  Many rows are locked only after a conflict, or in a weaker transaction block; and never more than LOCKED_ROWS_MAX.
+  has all.  Many rows are locked only after a conflict, or in a weaker transaction block.
 - Many rows stay in Arrow form, in a file if they exceed the memory limit.
 """
 
-from collections.abc import Sequence
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing, closing
 from typing import TypeAlias
 
 import pyarrow as pa
@@ -22,17 +23,21 @@ import trio
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.execute.dml import bulk_limits
+from dsdb.sql.execute.dml.key_groups import KeySorter
 from dsdb.sql.execute.operators.engine import Trials
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.locks import unrecorded_run
 from dsdb.sql.execute.operators.next_values import with_numbers, without_numbers
 from dsdb.sql.execute.operators.run import ALL, Collected, Producer, Run
-from dsdb.sql.execute.query.engine_runs import gathered, run_stages, table_of
+from dsdb.sql.execute.operators.steps import Step
+from dsdb.sql.execute.query.engine_runs import gathered, row_parts, run_stages, table_of
 from dsdb.sql.execute.result import Result
-from dsdb.sql.execute.services import LOCKED_ROWS_MAX, Execution
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.memory_budget import size_of_rows
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, Locking, Mutate
+from dsdb.sql.ports import LockStrength
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
+from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.writer import CHECKED_KEYS_MAX
 
@@ -51,9 +56,10 @@ Found: TypeAlias = Sequence[Row] | pa.Table
 
 
 class SourceRows:
-    """The compiled source of a write."""
+    """The compiled source of a write.  changing: returns those of some rows that the write will change, if it leaves some alone."""
 
-    def __init__(self, mutate: Mutate, compile_: Compile) -> None:
+    def __init__(self, mutate: Mutate, compile_: Compile, changing: Step | None = None) -> None:
+        self._changing = changing
         source = without_numbers(mutate.source)
         self._adds_numbers = source is not mutate.source
         self._mutate = mutate
@@ -105,21 +111,51 @@ class SourceRows:
     async def _lock(self, found: Found, run: Run) -> bool:
         """Lock the table's rows among the found ones.  Return whether the read timestamp has moved."""
         write, execution = self._mutate.write, run.execution
-        if len(found) > _locked_rows_max(execution):
+        if not len(found) or not _is_locking(execution, len(found)):
             return False
-        rows, keys = write.target.rows, dict[bytes, None]()
-        if isinstance(found, pa.Table):
-            for batch in found.select(rows.key_positions).to_batches(max_chunksize=CHECKED_KEYS_MAX):
-                keys |= dict.fromkeys(rows.keys_of(batch.filter(batch.column(0).is_valid()).columns))
-                await trio.lowlevel.checkpoint()
-        else:
-            keys = dict.fromkeys([rows.key(row) for row in found if row[rows.key_positions[0]] is not None])
-        if not keys:
-            return False
-        read_ts, ordered = await execution.txn.read_timestamp(), sorted(keys)
-        for begin in range(0, len(ordered), CHECKED_KEYS_MAX):
-            await execution.lock(ordered[begin : begin + CHECKED_KEYS_MAX], strength=execution.write_strength(deletes=write.deletes))
+        read_ts, strength = await execution.txn.read_timestamp(), execution.write_strength(deletes=write.deletes)
+        if len(found) > bulk_limits.ROWS_ONE_BY_ONE_MAX:
+            await lock_in_order(self._keys(found, run), strength, execution)
+        elif keys := [key async for part in self._keys(found, run) for key in part]:
+            await execution.lock(keys, strength=strength)
         return await execution.txn.read_timestamp() != read_ts
+
+    async def _keys(self, found: Found, run: Run) -> AsyncGenerator[list[bytes], None]:
+        """Yield the keys of the table's rows among the found ones.  Below SERIALIZABLE, only those that the write will change."""
+        rows, changing = self._mutate.write.target.rows, self._changing if run.execution.is_weak else None
+
+        async def keys_of(part: Sequence[Row]) -> list[bytes]:
+            part = part if changing is None else await changing(part, run)
+            return [rows.key(row) for row in part if row[rows.key_positions[0]] is not None]
+
+        if not isinstance(found, pa.Table):
+            for part in slices(found, len(rows.key_positions)):
+                yield await keys_of(part)
+                await pause(part)
+        elif changing is not None:
+            async with aclosing(row_parts(found, self.columns)) as parts:
+                async for some in parts:
+                    yield await keys_of(some)
+        else:
+            for batch in found.select(rows.key_positions).to_batches(max_chunksize=CHECKED_KEYS_MAX):
+                yield rows.keys_of(batch.filter(batch.column(0).is_valid()).columns)
+                await trio.lowlevel.checkpoint()
+
+
+async def lock_in_order(parts: AsyncGenerator[list[bytes], None], strength: LockStrength, execution: Execution) -> None:
+    """Lock many keys that a statement may write.  They come in any order, and are locked in key order, like those of other statements."""
+    with closing(KeySorter(execution.services.engine.spill_directory)) as sorter:
+        async with aclosing(parts):
+            async for keys in parts:
+                await sorter.add(keys, ())
+        await execution.lock_many(sorter.keys(CHECKED_KEYS_MAX), strength)
+
+
+def _is_locking(execution: Execution, rows: int) -> bool:
+    """Tell whether a write locks its rows.  Many locks cost as much as the write, and only a weak transaction block cannot try first."""
+    if execution.is_retry or execution.is_replay or (execution.is_weak and execution.is_in_block):
+        return True
+    return rows <= (bulk_limits.ROWS_ONE_BY_ONE_MAX if execution.is_weak else FOUND_ROWS_LOCKED_MAX)
 
 
 async def _listed(produce: Producer, run: Run) -> list[Row]:
@@ -137,10 +173,3 @@ async def _listed(produce: Producer, run: Run) -> list[Row]:
 
     await produce(run, take, ALL)
     return uncounted + found.rows if uncounted else found.rows
-
-
-def _locked_rows_max(execution: Execution) -> int:
-    """Return the most rows that a write locks.  Many locks cost more than the write, and only a weak transaction block cannot try first."""
-    if execution.is_retry or execution.is_replay or (execution.is_weak and execution.is_in_block):
-        return LOCKED_ROWS_MAX
-    return bulk_limits.ROWS_ONE_BY_ONE_MAX if execution.is_weak else FOUND_ROWS_LOCKED_MAX

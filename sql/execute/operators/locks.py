@@ -16,13 +16,16 @@ Invariants:
 from collections.abc import Awaitable, Callable, Sequence
 
 from dsdb.sql.errors import ProgramLimitError
+from dsdb.sql.execute.dml import bulk_limits
 from dsdb.sql.execute.operators.expressions import Compile, positions_of
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, collect, give
 from dsdb.sql.execute.operators.steps import compile_counts
 from dsdb.sql.execute.services import LOCKED_ROWS_MAX
 from dsdb.sql.plan.operators import LockedTable, LockRows, SkipLocked
-from dsdb.sql.ports import LockStrength, RowWait
+from dsdb.sql.ports import KeyParts, LockStrength, RowWait
+from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.table_rows import Row, picker, rows_of
+from dsdb.sql.table.writer import CHECKED_KEYS_MAX
 
 CANDIDATES_MIN = 32
 """Keys that SKIP LOCKED looks for first, when a LIMIT asks for fewer: most of the time some of them are free."""
@@ -37,7 +40,16 @@ def key_finder(tables: Sequence[LockedTable], columns: Sequence[str]) -> Callabl
 
 def _check_count(rows: int) -> None:
     if rows > LOCKED_ROWS_MAX:
-        raise ProgramLimitError(f"a statement that locks more than {LOCKED_ROWS_MAX} rows", hint="Lock the rows in several statements.")
+        raise ProgramLimitError(
+            f"a statement that locks more than {LOCKED_ROWS_MAX} rows with SKIP LOCKED or FOR KEY SHARE",
+            hint="Lock the rows in several statements.",
+        )
+
+
+async def in_parts(keys: Sequence[bytes]) -> KeyParts:
+    """Yield keys as `Execution.lock_many` takes them."""
+    for begin in range(0, len(keys), CHECKED_KEYS_MAX):
+        yield keys[begin : begin + CHECKED_KEYS_MAX]
 
 
 def unrecorded_run(run: Run) -> Run:
@@ -58,9 +70,16 @@ def _locker(tables: Sequence[LockedTable], columns: Sequence[str]) -> Callable[[
     finders = [(wait, *each) for wait in (RowWait.NOWAIT, RowWait.WAIT) for each in _key_finders(tables, wait, columns).items()]
 
     async def lock_all(rows: Sequence[Row], run: Run) -> None:
-        _check_count(len(rows))
         for wait, strength, keys_of in finders if rows else ():
-            await run.execution.lock(list(dict.fromkeys(key for row in rows for key in keys_of(row))), wait, strength)
+            keys: dict[bytes, None] = {}
+            for part in slices(rows, len(tables)):
+                keys |= dict.fromkeys([key for row in part for key in keys_of(row)])
+                await pause(part)
+            if len(keys) > bulk_limits.LOOKED_UP_KEYS_MAX and strength is not LockStrength.KEY_SHARE:
+                await run.execution.lock_many(in_parts(sorted(keys)), strength, wait, is_checked=True)
+            else:
+                _check_count(len(keys))
+                await run.execution.lock(list(keys), wait, strength)
 
     return lock_all
 
@@ -77,7 +96,7 @@ def compile_lock_rows(lock: LockRows, compile_: Compile) -> Producer:
             return await give(rows, run, consume, wanted)
         while True:
             with txn.unrecorded() as reads:
-                rows = await collect(source, unrecorded_run(run), LOCKED_ROWS_MAX + 1)
+                rows = await collect(source, unrecorded_run(run))
             read_ts = txn.read_ts
             await lock_all(rows, run)
             if txn.read_ts == read_ts:

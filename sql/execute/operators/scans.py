@@ -10,12 +10,14 @@ Invariants:
 """
 
 from collections.abc import Sequence
+from functools import partial
 
 from dsdb.sql.execute.operators.batching import BATCHED
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.inverted_search import InvertedSearch
+from dsdb.sql.execute.operators.matching_rows import lock_ahead, lock_matching
 from dsdb.sql.execute.operators.nearest import compile_nearest
-from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
+from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run, give
 from dsdb.sql.execute.operators.steps import filtering
 from dsdb.sql.plan.operators import ReadPresent, Scan
 from dsdb.sql.plan.spans import SPANS_MAX
@@ -77,14 +79,18 @@ class _CompiledScan:
             return wanted
         if self._scan.lock is None:
             stored = await run.reader.get(keys)
-        elif self._scan.is_for_write:
-            deletes = self._scan.strength is LockStrength.UPDATE
-            if run.execution.next_parameters:
-                await run.execution.lock_ahead(self._keys, deletes=deletes)
-            stored = await run.execution.get_for_update(keys, deletes=deletes)
         else:
-            # SKIP LOCKED gives no value for rows that others have locked.
-            stored = [value for _, value in await run.execution.lock(keys, self._scan.lock, self._scan.strength)]
+            execution, strength = run.execution, self._scan.strength
+            if self._scan.is_for_write and execution.next_parameters and not (execution.is_weak and self._passing):
+                await lock_ahead(execution, self._keys, deletes=strength is LockStrength.UPDATE)
+            if execution.is_weak:
+                matching = await lock_matching(execution, keys, partial(self._matching, run), strength, self._scan.lock)
+                return await give(list(matching.values()), run, consume, wanted)
+            if self._scan.is_for_write:
+                stored = await execution.get_for_update(keys, deletes=strength is LockStrength.UPDATE)
+            else:
+                # SKIP LOCKED gives no value for rows that others have locked.
+                stored = [value for _, value in await execution.lock(keys, self._scan.lock, strength)]
         at = 0
         while True:
             part = stored[at : at + BATCH_ROWS_MAX]
@@ -97,6 +103,18 @@ class _CompiledScan:
             if at >= len(stored) or wanted <= 0:
                 return wanted
             await run.pause()
+
+    async def _matching(self, run: Run, stored: dict[bytes, bytes]) -> dict[bytes, Row]:
+        """Return the rows that satisfy the conditions."""
+        keys, found = list(stored), dict[bytes, Row]()
+        for at in range(0, len(keys), BATCH_ROWS_MAX):
+            if at:
+                await run.pause()
+            part = keys[at : at + BATCH_ROWS_MAX]
+            rows = self._decoded([stored[key] for key in part], run)
+            passing = set(map(id, rows if self._passing is None else await self._passing(rows, run)))
+            found.update([(key, row) for key, row in zip(part, rows) if id(row) in passing])
+        return found
 
     def _spend_on_list(self, run: Run) -> None:
         count = self._scan.access.count_prefixes(run.values)

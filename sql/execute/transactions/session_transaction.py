@@ -103,7 +103,10 @@ class SessionTransactions:
         transaction = session.transaction
         try:
             if isinstance(statement.tree, TransactionStatement):
-                return await self._control(session, statement.tree, begin)
+                result = await self._control(session, statement.tree, begin)
+                if session.transaction is not None:
+                    await session.transaction.txn.wait_unlocked()
+                return result
             if session.transaction is None:
                 # Some schema changes commit by themselves, and a statement AS OF SYSTEM TIME is a transaction of its own.
                 if begin is Begin.IMPLICIT and (statement.as_of is not None or _is_alone(statement)):

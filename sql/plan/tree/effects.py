@@ -15,7 +15,7 @@ from dsdb.sql.bind.queries.select import filler
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.rewriting import clause_of, column_names, from_items, is_effect, is_volatile, reads_session, rewritten, with_clauses
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.plan.operators import Filter, Limit, LockedTable, LockRows, Operator, Project, Scan, SkipLocked, Sort
+from dsdb.sql.plan.operators import Limit, LockedTable, LockRows, Operator, Project, Scan, SkipLocked, Sort
 from dsdb.sql.plan.tree.blocks import Clauses, finished
 from dsdb.sql.plan.tree.joins import only_rows
 from dsdb.sql.plan.tree.scalars import plan_scalar, projected
@@ -94,7 +94,8 @@ def locking_scan(plan: Operator, wait: RowWait, strength: LockStrength, *, is_fo
     if isinstance(plan, Scan):
         is_keyed = plan.access.is_point and plan.index is None
         return msgspec.structs.replace(plan, lock=wait, strength=strength, is_for_write=is_for_write) if is_keyed else None
-    if not isinstance(plan, Project | Filter | Sort | Limit) or (isinstance(plan, Limit) and not plan.source.estimate.is_single):
+    # Not through a Filter: the scan would keep the locks of the rows that it leaves out.
+    if not isinstance(plan, Project | Sort | Limit) or (isinstance(plan, Limit) and not plan.source.estimate.is_single):
         return None
     source = locking_scan(plan.source, wait, strength, is_for_write=is_for_write)
     return None if source is None else msgspec.structs.replace(plan, source=source)

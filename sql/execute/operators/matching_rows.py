@@ -1,0 +1,88 @@
+"""Locks the rows at whole primary keys that satisfy a statement's conditions, and no others.  For levels below SERIALIZABLE.
+
+    lock and read all keys, without waiting ─┬─ granted ─▶ test the rows ─▶ release the keys without a matching row
+                                             └─ refused ─▶ read without locks ─▶ test the rows ─▶ wait for the matching ones ─▶ test again
+
+So the usual case costs one request, and a statement never waits for a row that it would not change.  As in PostgreSQL, a row that stops
+matching during the wait stays locked.  A serializable transaction keeps all these locks, because it has read the rows or their absence.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import nullcontext, suppress
+from typing import TypeAlias, TypeVar
+
+from dsdb.sql.errors import SqlError
+from dsdb.sql.execute.services import Execution
+from dsdb.sql.ports import ConcurrentUpdateError, LockStrength, RowLockedError, RowWait
+from dsdb.storage.datum import Datum
+
+T = TypeVar("T")
+Match: TypeAlias = Callable[[dict[bytes, bytes]], Awaitable[dict[bytes, T]]]
+"""Takes stored rows by their keys, and returns something for each that satisfies the conditions, in the same order."""
+
+
+async def lock_matching(
+    execution: Execution, keys: Sequence[bytes], match: Match[T], strength: LockStrength, wait: RowWait = RowWait.WAIT
+) -> dict[bytes, T]:
+    """Lock the matching rows among some keys, and return what `match` has made of them.  Raises PortError, and what `match` raises."""
+    ahead, strength_ahead = execution.locked_ahead
+    txn = execution.txn
+    if ahead and strength_ahead >= strength and ahead.issuperset(keys):
+        return await match(present(keys, await txn.get(keys)))
+    mark = txn.savepoint()
+    try:
+        try:
+            locked = await execution.lock(keys, RowWait.NOWAIT, strength)
+        except (RowLockedError, ConcurrentUpdateError):
+            await txn.unlock(keys, mark)
+            return await _wait_for_matching(execution, keys, match, strength, wait)
+        matching = await match(present(keys, [value for _, value in locked]))
+        # Outside a block the transaction ends with the statement.
+        if len(matching) < len(keys) and execution.is_in_block:
+            await txn.unlock([key for key in keys if key not in matching], mark)
+        return matching
+    finally:
+        txn.release(mark)
+
+
+async def _wait_for_matching(
+    execution: Execution, keys: Sequence[bytes], match: Match[T], strength: LockStrength, wait: RowWait
+) -> dict[bytes, T]:
+    txn = execution.txn
+    # If the statement has no timestamp yet, it takes one with the lock.  An earlier one would cost a request while others wait.
+    with txn.nested_statement() if txn.read_ts is None else nullcontext(), txn.unrecorded():
+        stored = await txn.get(keys)
+    wanted = list(await match(present(keys, stored)))
+    # SKIP LOCKED gives no value for rows that others have locked.
+    return await match(present(wanted, [value for _, value in await execution.lock(wanted, wait, strength)])) if wanted else {}
+
+
+async def lock_ahead(
+    execution: Execution, keys_of: Callable[[Sequence[Datum]], Sequence[bytes]], *, deletes: bool = False, inserts: bool = False
+) -> None:
+    """Lock and read the rows of this run and of the next ones with one request, so that these need none.  At any level.
+
+    keys_of: returns the keys of a run for its parameters.  inserts: a run adds the rows that are absent, so their keys stay locked too.
+    """
+    keys = list(keys_of(execution.parameters))
+    if execution.needs_no_lock(keys, deletes=deletes):
+        return
+    for parameters in execution.next_parameters:
+        # A run with a wrong value raises its error itself.
+        with suppress(SqlError):
+            keys += keys_of(parameters)
+    strength = execution.write_strength(deletes=deletes)
+    if execution.is_weak and not inserts:
+        keys = list(await lock_matching(execution, keys, _as_stored, strength))
+    else:
+        await execution.lock(keys, strength=strength)
+    execution.locked_ahead = frozenset(keys), strength
+
+
+async def _as_stored(stored: dict[bytes, bytes]) -> dict[bytes, bytes]:
+    return stored
+
+
+def present(keys: Sequence[bytes], values: Sequence[bytes | None]) -> dict[bytes, bytes]:
+    """Return the values that exist, by their keys."""
+    return {key: value for key, value in zip(keys, values) if value is not None}

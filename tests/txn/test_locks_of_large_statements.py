@@ -1,0 +1,169 @@
+"""Statements of any size lock exactly their rows, on three nodes, and locks are gone when their transaction has ended (rule 41)."""
+
+import pytest
+import trio
+
+from dsdb.kv.errors import KvError
+from dsdb.kv.ids import RangeId
+from dsdb.kv.requests import SplitRequest
+from dsdb.sql.execute.dml import bulk_limits
+from dsdb.sql.execute.engine.query_engine import QueryEngine
+from dsdb.sql.execute.operators.locks import in_parts
+from dsdb.sql.ports import Isolation, LockStrength, RowLockedError, RowWait
+from dsdb.store.requests import lock_request_server
+from dsdb.txn import KvTransaction
+from dsdb.txn.isolation import checks
+from dsdb.txn.locking import row_locks
+from tests.differential.test_interleavings import Nodes
+from tests.sim.rare_events import _in_the_loop
+from tests.txn.test_isolation_levels import change, commits, lose_locks
+from tests.txn.test_large_transactions import ROWS, Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
+
+MANY, BETWEEN = ROWS[::2], ROWS[1::2]
+PACKED = MANY[3]
+
+
+@pytest.fixture(autouse=True)
+def few_are_many(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(row_locks, "AWAITED_KEYS", 1)
+    monkeypatch.setattr(row_locks, "FURTHER_KEYS_MAX", 8)
+    monkeypatch.setattr(checks, "_FEW_KEYS", 2)
+    monkeypatch.setattr(bulk_limits, "ROWS_ONE_BY_ONE_MAX", 4)
+    monkeypatch.setattr(bulk_limits, "LOOKED_UP_KEYS_MAX", 4)
+    monkeypatch.setattr(QueryEngine, "_on_thread", _in_the_loop)
+
+
+def begin(cluster: Cluster, node: int = 0) -> KvTransaction:
+    txn = cluster.begin(node)
+    txn.isolation = Isolation.READ_COMMITTED
+    return txn
+
+
+async def lock_many(txn: KvTransaction, *, wait: RowWait = RowWait.WAIT, is_checked: bool = False) -> None:
+    await txn.lock_many(in_parts(MANY), wait=wait, timeout_s=None, strength=LockStrength.NO_KEY_UPDATE, is_checked=is_checked)
+
+
+async def locked_keys(cluster: Cluster, strength: LockStrength = LockStrength.UPDATE) -> list[bytes]:
+    txn = begin(cluster, 2)
+    found = await txn.get_locked(ROWS, wait=RowWait.SKIP, strength=strength)
+    await txn.rollback()
+    return [key for key, (is_locked, _) in zip(ROWS, found) if not is_locked]
+
+
+async def exactly_the_keys_are_locked_until_the_end(cluster: Cluster) -> None:
+    txn = begin(cluster)
+    mark = txn.savepoint()
+    await lock_many(txn)
+    await change(cluster, BETWEEN[:5])
+    with trio.move_on_after(8) as scope:
+        await change(cluster, [PACKED])
+    assert scope.cancelled_caught, "heartbeats keep the locks, and no write overtakes them"
+    with pytest.raises(RowLockedError):
+        await lock_many(other := begin(cluster, 1), wait=RowWait.NOWAIT)
+    await other.rollback()
+    with pytest.raises(KvError, match="large statement"):
+        await cluster.of(cluster.hosts[0]).router.send(PACKED, lambda desc: SplitRequest(desc.range_id, PACKED, RangeId(999)))
+    assert await locked_keys(cluster) == MANY
+    assert await locked_keys(cluster, LockStrength.KEY_SHARE) == []
+    txn.rollback_to(mark)
+    txn.unlock_after(mark)
+    await txn.wait_unlocked()
+    assert await locked_keys(cluster) == []
+    await lock_many(txn)
+    await txn.rollback()
+    assert await locked_keys(cluster) == []
+
+
+async def it_waits_for_locks_and_intents_and_reads_after_them(cluster: Cluster) -> None:
+    for is_flushed in (False, True):
+        txn, holder = begin(cluster), begin(cluster, 1)
+        await txn.read_timestamp()
+        if not is_flushed:
+            await holder.get_locked([PACKED])
+        holder.put(PACKED, value := b"%d" % is_flushed)
+        if is_flushed:
+            await holder.flush()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(lock_many, txn)
+            await trio.sleep(1)
+            assert await locked_keys(cluster) == MANY[:4], "it has no key behind the one that it waits for"
+            await holder.commit()
+        assert await txn.get([PACKED]) == [value]
+        await txn.rollback()
+
+
+async def a_newer_version_moves_the_statement(cluster: Cluster) -> None:
+    txn = begin(cluster)
+    await txn.read_timestamp()
+    await change(cluster, [PACKED], b"newer")
+    await lock_many(txn)
+    assert await txn.get([PACKED]) == [b"newer"]
+    await txn.rollback()
+
+
+async def the_commit_finds_a_lost_lock_of_a_query(cluster: Cluster) -> None:
+    for changed in (PACKED, BETWEEN[3]):
+        txn = begin(cluster)
+        await lock_many(txn, is_checked=True)
+        await lose_locks(txn)
+        await change(cluster, [changed])
+        txn.begin_statement()
+        txn.put(ROWS[-1], b"mine")
+        assert await commits(cluster, txn) == (changed != PACKED)
+
+
+def test_many_keys_are_locked_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    read_locked = lock_request_server.read_locked
+
+    def as_released_nodes_do(*arguments):
+        reply = read_locked(*arguments)
+        return type(reply)(reply.ts, reply.values, reply.locked) if hasattr(reply, "values") else reply
+
+    async def body(cluster: Cluster) -> None:
+        await cluster.wait_balanced()
+        await change(cluster, ROWS[:20], b"old")
+        await exactly_the_keys_are_locked_until_the_end(cluster)
+        await it_waits_for_locks_and_intents_and_reads_after_them(cluster)
+        await a_newer_version_moves_the_statement(cluster)
+        await the_commit_finds_a_lost_lock_of_a_query(cluster)
+        monkeypatch.setattr(lock_request_server, "read_locked", as_released_nodes_do)
+        monkeypatch.setattr(lock_request_server.LockRequestServer, "_lock_further", lambda *arguments: arguments[-1])
+        await a_newer_version_moves_the_statement(cluster)
+
+    on_nodes(body)
+
+
+LARGE = (
+    "UPDATE t SET n = n + 1",
+    "UPDATE t SET n = n + 1 WHERE random() < 2",
+    "MERGE INTO t USING generate_series(1, 30) g (i) ON id = i WHEN MATCHED THEN UPDATE SET n = n + 1",
+    "INSERT INTO t SELECT * FROM t ON CONFLICT (id) DO UPDATE SET n = t.n + 1",
+    "INSERT INTO t SELECT -i, i, 0 FROM generate_series(1, 30) i ON CONFLICT (code) DO UPDATE SET n = t.n + 1",
+    "SELECT 1 FROM t FOR UPDATE",
+    "DELETE FROM t WHERE id > 1",
+)
+
+
+def test_a_large_statement_and_small_writers_wait_for_each_other() -> None:
+    async def body(cluster: Cluster) -> None:
+        await cluster.wait_balanced()
+        nodes = Nodes(cluster)
+
+        async def run(session: str, *statements: str) -> None:
+            for text in statements:
+                outcome = await nodes.run(session, text)
+                assert not (len(outcome) == 5 and outcome[:2].isdigit() and " " not in outcome), (text, outcome)
+
+        await run("a", "CREATE TABLE t (id int PRIMARY KEY, code int UNIQUE, n int)")
+        await run("a", "INSERT INTO t SELECT i, i, 0 FROM generate_series(1, 30) i")
+        for number, large in enumerate(LARGE, 1):
+            await run("1", "BEGIN", "UPDATE t SET n = n + 100 WHERE id = 20")
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(run, "2", "BEGIN", large, "COMMIT")
+                await trio.sleep(1)
+                nursery.start_soon(run, "3", "UPDATE t SET n = n + 100 WHERE id = 10")
+                await run("1", "UPDATE t SET n = n + 100 WHERE id = 25", "COMMIT")
+            expected = 30 * min(number, 5) + 300 * number if "DELETE" not in large else 5
+            assert await nodes.run("a", "SELECT sum(n)::int FROM t") == str(expected), large
+
+    on_nodes(body)
