@@ -2,9 +2,9 @@
 
     scripts/NAME.py ─▶ an environment of its own (uv) ─▶ an empty database on PostgreSQL, then on node 3 of a cluster ─▶ a row of the table
 
-A script names its packages in its first line, takes a `postgresql://` URL, and exits with 0 if all is well.  The exit code of this module
-is 1 if a script fails on dsdb and is not in LACKING, and 2 if PostgreSQL or a script is missing.  Each result also goes into the table
-of docs/postgresql.md (`table`).
+A script names its packages in its first line, takes a `postgresql://` URL, and exits with 0 if all is well.  OTHER_URLS in its environment
+has the URLs of the other nodes.  The exit code of this module is 1 if a script fails on dsdb and is not in LACKING, and 2 if PostgreSQL or
+a script is missing.  Each result also goes into the table of docs/postgresql.md (`table`).
 """
 
 import argparse
@@ -32,7 +32,7 @@ RESULTS = ROOT / "build" / "applications"
 SCRIPT_S = 900
 LACKING: dict[str, str] = {}
 """Scripts that need a feature which dsdb lacks, with the feature."""
-WITH_POSTGRES_MODE = frozenset({"django_workers", "optuna_study", "pgbench_default"})
+WITH_POSTGRES_MODE = frozenset({"django_migrations", "django_workers", "optuna_study", "pgbench_default"})
 """Scripts with concurrent clients that repeat no transaction.  On dsdb, their databases get isolation_mode = 'postgres'."""
 POSTGRES_PROGRAMS = {"pg_dump_restore": "pg_dump", "pgbench_default": "pgbench"}
 """Scripts that try a program of PostgreSQL.  The others try the first package that they need."""
@@ -74,14 +74,15 @@ def environment_of(name: str) -> Path:
     return folder / "bin" / "python"
 
 
-def run_script(name: str, python: Path, server: str) -> Outcome:
-    """Run a script in a new database.  server: a URL without a database.  Raises NoPostgresError."""
+def run_script(name: str, python: Path, server: str, *others: str) -> Outcome:
+    """Run a script in a new database.  server, others: URLs of nodes, without a database.  Raises NoPostgresError."""
     with psycopg.connect(f"{server}/postgres", autocommit=True) as connection:
         connection.execute(f"CREATE DATABASE {name}")
         if name in WITH_POSTGRES_MODE and connection.execute("SELECT 1 FROM pg_settings WHERE name = 'isolation_mode'").fetchall():
             connection.execute(f"ALTER DATABASE {name} SET isolation_mode = 'postgres'")
     path = os.pathsep.join([str(python.parent), str(find_programs()), os.environ["PATH"]])
     command, environment = [python, SCRIPTS / f"{name}.py", f"{server}/{name}"], {**os.environ, **NO_TELEMETRY, "PATH": path}
+    environment["OTHER_URLS"] = " ".join(f"{other}/{name}" for other in others)
     began = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="dsdb-application-") as folder:
         try:
@@ -92,24 +93,24 @@ def run_script(name: str, python: Path, server: str) -> Outcome:
 
 
 @contextlib.contextmanager
-def run_cluster() -> Iterator[str]:
-    """Run three nodes, and yield the URL of the last one."""
+def run_cluster() -> Iterator[list[str]]:
+    """Run three nodes, and yield their URLs, the last node's first."""
     with tempfile.TemporaryDirectory(prefix="dsdb-applications-") as folder, contextlib.ExitStack() as stack:
         nodes: list[NodeProcess] = []
         for number in (1, 2, 3):
             nodes.append(NodeProcess(Path(folder) / f"n{number}", join=[node.address for node in nodes]))
             stack.callback(nodes[-1].terminate)
             nodes[-1].start()
-        yield f"postgresql://root@{nodes[-1].address}"
+        yield [f"postgresql://root@{node.address}" for node in reversed(nodes)]
 
 
-def compare(names: Sequence[str], postgres: str, cluster: str) -> int:
+def compare(names: Sequence[str], postgres: str, cluster: Sequence[str]) -> int:
     """Run scripts on both servers and print the table.  Return the exit code."""
     print(f"{'script':24}{'PostgreSQL':16}{'dsdb':16}dsdb lacks")
     passed = []
     for name in names:
         python = environment_of(name)
-        reference, found = run_script(name, python, postgres), run_script(name, python, cluster)
+        reference, found = run_script(name, python, postgres), run_script(name, python, *cluster)
         (RESULTS / f"{name}.postgres.log").write_text(reference.output)
         (RESULTS / f"{name}.dsdb.log").write_text(found.output)
         result = Result(

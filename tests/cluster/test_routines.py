@@ -45,7 +45,7 @@ CREATE PROCEDURE bump_and_commit(key int) LANGUAGE plpgsql AS $$ BEGIN PERFORM b
 
 @pytest.fixture(scope="module")
 def url():
-    with run_cluster() as cluster:
+    with run_cluster() as (cluster, *_):
         with psycopg.connect(f"{cluster}/defaultdb", autocommit=True) as connection:
             connection.execute(SCHEMA)
         yield f"{cluster}/defaultdb"
