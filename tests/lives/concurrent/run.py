@@ -20,6 +20,12 @@ MIGRATIONS = 12
 ROWS = 60
 WRITERS = 3
 WRITER_PAUSE_S = 0.08
+_WAITS = (
+    "SELECT pid, state, wait_event, pg_blocking_pids(pid), left(query, 80) FROM pg_stat_activity",
+    "SELECT pid, relation, mode, granted FROM pg_locks",
+    "SELECT * FROM system.jobs WHERE kind <> 'changefeed'",
+)
+"""What the report of a hang shows."""
 
 
 def live(servers: Servers, seed: int, mode: str, *, is_on_postgres: bool = False, migrations: int = MIGRATIONS, rows: int = ROWS) -> Life:
@@ -75,10 +81,21 @@ def _stop(life: Life) -> None:
         life.stop()
 
 
+def _report_hang(life: Life) -> None:
+    lines = []
+    try:
+        with life.connect(0) as client:
+            for query in _WAITS:
+                answer = client.run(query)
+                lines += [query, *(map(str, answer.rows) if answer.names else [str(answer)])]
+    finally:
+        life.spoil([("a client hangs", "\n".join(lines))])
+
+
 @contextlib.contextmanager
 def _deadline(life: Life) -> Iterator[None]:
     """Report a hang, just before the servers' deadline ends it by killing the nodes."""
-    timer = threading.Timer(ANSWER_S - 1, life.spoil, ([("a client hangs", f"no answer within {ANSWER_S} s")],))
+    timer = threading.Timer(ANSWER_S - 10, _report_hang, (life,))
     timer.start()
     try:
         with life.servers.deadline():
