@@ -1,4 +1,4 @@
-"""Planted faults in advisory locks and table locks (rules 43 and 44), which `advisory_sim` must find: `make mutants`."""
+"""Planted faults in locks and migrations (rules 43, 44, 49 and 50), which `advisory_sim` and `migration_sim` must find: `make mutants`."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -6,12 +6,14 @@ from typing import Any
 import pytest
 
 from dsdb.jobs import abandoned_locks
+from dsdb.sql.catalog import compatibility
+from dsdb.sql.execute.locks import changes
 from dsdb.sql.execute.locks.keeper import LockKeeper
 from dsdb.sql.execute.locks.session_locks import SessionLocks
 from dsdb.sql.execute.locks.watches import Watches
 from dsdb.sql.execute.transactions import session_transaction
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
-from tests.sim import advisory_sim, node_mutants
+from tests.sim import advisory_sim, migration_sim, node_mutants
 
 
 async def _nothing(*_: object) -> None:
@@ -57,6 +59,24 @@ def open_transactions_ignore_watches(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(SessionLocks, "deadline_under", _as_wanted)
 
 
+def migrations_take_no_locks(patch: pytest.MonkeyPatch) -> None:
+    """A schema change in postgres mode copies rows while others write them."""
+    patch.setattr(changes, "_takes_locks", _nothing)
+
+
+def writes_outlive_renames(patch: pytest.MonkeyPatch) -> None:
+    """An open transaction commits to a table or column that no longer has the name that it used."""
+    patch.setattr(compatibility, "_keeps_names", lambda used, present: True)
+
+
+@dataclass(frozen=True)
+class MigrationMutant(node_mutants.Mutant):
+    """A fault that the clients of `migration_sim` show."""
+
+    def run(self, seed: int) -> None:
+        migration_sim.simulate(seed, faults=self.faults, outages=("partition",))
+
+
 @dataclass(frozen=True)
 class LockMutant(node_mutants.Mutant):
     """A fault that the clients of `advisory_sim` show."""
@@ -73,4 +93,6 @@ MUTANTS = (
     LockMutant(holders_commit_without_a_deadline, ("transfer",), seeds=40, outages=("stopped clock",)),
     LockMutant(claims_of_dead_nodes_stay, ("transfer",), seeds=40, outages=("power",)),
     LockMutant(open_transactions_ignore_watches, ("transfer",), seeds=40),
+    MigrationMutant(migrations_take_no_locks, ("transfer",), seeds=40),
+    MigrationMutant(writes_outlive_renames, ("transfer",), seeds=40),
 )

@@ -1,10 +1,11 @@
-"""Some seeds of the simulation of advisory locks and table locks.  `make mutants` checks that it finds planted faults."""
+"""Some seeds of the simulations of locks and migrations.  `make mutants` checks that they find planted faults."""
 
 import logging
 from collections import Counter
 
 import pytest
 
+from tests.sim import migration_sim
 from tests.sim.advisory_sim import simulate
 
 WANTED = {"turns": 30, "tables locked": 2, "session ended by its node": 1, "outage: power": 1, "outage: stopped clock": 1}
@@ -19,3 +20,14 @@ def test_locks_exclude_under_faults(caplog: pytest.LogCaptureFixture) -> None:
         if all(events[kind] >= least for kind, least in WANTED.items()):
             return
     raise AssertionError(f"seen too seldom: { {kind: events[kind] for kind in WANTED} }")
+
+
+@pytest.mark.long
+def test_migrations_lose_nothing_under_faults(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.CRITICAL)
+    events: Counter[str] = Counter()
+    for seed in range(1, 10):
+        migration_sim.simulate(seed, events)
+        if min(events[f"migrations in {mode} mode"] for mode in ("postgres", "strict")) >= 4:
+            return
+    raise AssertionError("too few migrations have committed")
