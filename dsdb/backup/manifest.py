@@ -148,7 +148,9 @@ class SavedCluster(msgspec.Struct, frozen=True, kw_only=True):
     settings_versions: tuple[tuple[Timestamp, dict[str, float]], ...] = ()
     """Since the backup before, the oldest first."""
     duties: SavedDuties = SavedDuties()
-    """At the timestamp.  Their versions since the backup before are not kept."""
+    """At the timestamp."""
+    duties_versions: tuple[tuple[Timestamp, SavedDuties], ...] | None = None
+    """Since the backup before, the oldest first.  None in a full backup, and in those of version 0.3."""
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):

@@ -99,15 +99,21 @@ def test_only_an_encrypted_backup_has_secrets(closed_port: str, source: Connecti
 
 
 @pytest.mark.long
-def test_rules_come_back_as_of_the_last_backup_before_a_moment(source: Connection, empty: Connection, tmp_path: Path) -> None:
+def test_duties_come_back_as_of_a_moment_between_backups(source: Connection, empty: Connection, tmp_path: Path) -> None:
     place = f"'{tmp_path}/b'"
-    source.execute("ALTER TABLE t CONFIGURE PLACEMENT (replicas = 5); ALTER CLUSTER CONFIGURE RANGES (max_bytes = '8 MiB')")
-    source.execute(f"BACKUP CLUSTER INTO {place}")
+    source.execute("ALTER TABLE t CONFIGURE PLACEMENT (replicas = 3); ALTER CLUSTER CONFIGURE RANGES (max_bytes = '8 MiB')")
+    schedule = f"CREATE SCHEDULE {{0}} FOR BACKUP INTO '{tmp_path}/{{0}}' RECURRING '@yearly'"
+    source.execute(f"{schedule.format('early')}; BACKUP CLUSTER INTO {place}; DROP SCHEDULE early; {schedule.format('brief')}")
+    source.execute(f"ALTER TABLE t CONFIGURE PLACEMENT (replicas = 5); CREATE CHANGEFEED f FOR TABLE t INTO '{tmp_path}/f'")
+    source.execute(f"ALTER CHANGEFEED f PAUSE; ALTER CHANGEFEED f INTO '{tmp_path}/g'; ALTER CHANGEFEED f RESUME")
     wanted, moment = rows(source, SETTINGS), now(source)
+    source.execute("DROP SCHEDULE brief; DROP CHANGEFEED f")
     source.execute(f"ALTER TABLE t CONFIGURE PLACEMENT (replicas = 7); BACKUP CLUSTER INTO {place} INCREMENTAL")
     said = warnings_of(empty, f"RESTORE CLUSTER FROM {place} AS OF SYSTEM TIME {moment}")
     assert rows(empty, SETTINGS) == wanted != rows(source, SETTINGS)
-    assert ("5 replicas are wanted" in said, "some were changed between then and" in said) == (True, True)
+    assert ("5 replicas are wanted" in said, "some were changed between then and" in said) == (True, False)
+    assert [row[0] for row in rows(empty, "SHOW SCHEDULES")] == ["brief"]
+    assert feeds(empty) == [(f"changefeed f into {tmp_path}/g", "paused")]
     assert "only RESTORE CLUSTER brings back the rules of t (replicas = 7)" in warnings_of(
         source, f"RESTORE DATABASE defaultdb FROM {place} INTO copy"
     )

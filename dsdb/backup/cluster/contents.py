@@ -22,10 +22,7 @@ def cluster_of(saved: Manifest) -> SavedCluster:
 
 
 def cluster_at(chain: Sequence[Link], moment: Timestamp) -> SavedCluster:
-    """Return the databases, roles and settings of a moment, and the duties of the last backup until then.
-
-    Raises InvalidParameterError if the moment cannot be restored.
-    """
+    """Return the databases, roles, settings and duties of a moment.  Raises InvalidParameterError if it cannot be restored."""
     place = place_of(chain, moment)
     following = cluster_of(chain[place].saved)
     databases = tuple([each for each in following.databases if each.begin <= moment <= each.end])
@@ -35,14 +32,16 @@ def cluster_at(chain: Sequence[Link], moment: Timestamp) -> SavedCluster:
     roles = {role.role_id: role for role in earlier.roles} | {number: role for ts, number, role in following.role_versions if ts <= moment}
     settings = [earlier.settings, *[values for ts, values in following.settings_versions if ts <= moment]][-1]
     existing = tuple([role for role in roles.values() if role is not None])
-    return SavedCluster(databases=databases, roles=existing, settings=settings, duties=earlier.duties)
+    duties = [earlier.duties, *[each for ts, each in following.duties_versions or () if ts <= moment]][-1]
+    return SavedCluster(databases=databases, roles=existing, settings=settings, duties=duties)
 
 
 def outdated_duties(chain: Sequence[Link], moment: Timestamp) -> str | None:
-    """Return a warning if the duties have changed between the two backups around a moment."""
+    """Return a warning if the duties have changed between the two backups around a moment, and the later one does not tell when."""
     place = place_of(chain, moment)
     earlier, following = chain[place - 1].saved, chain[place].saved
-    if following.timestamp == moment or cluster_of(earlier).duties == cluster_of(following).duties:
+    is_exact = following.timestamp == moment or cluster_of(following).duties_versions is not None
+    if is_exact or cluster_of(earlier).duties == cluster_of(following).duties:
         return None
     return f"schedules, changefeeds and placement are those of {earlier.time}; some were changed between then and {following.time}"
 

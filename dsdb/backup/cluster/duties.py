@@ -7,6 +7,7 @@ Invariants:
 """
 
 from collections.abc import Mapping, Sequence
+from contextlib import aclosing
 
 import msgspec
 
@@ -20,12 +21,12 @@ from dsdb.sql.cluster_ports import RefusedError
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.changes.shared_directories import normal_directory
 from dsdb.sql.execute.result import Notice
-from dsdb.sql.execute.services import Services
+from dsdb.sql.execute.services import Services, TransactionStart
 from dsdb.sql.hidden_passwords import without_passwords
 from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.ports import PortError, Transaction
 from dsdb.storage.keys import decode_id, prefix_span, system_key
-from dsdb.storage.timestamp import MIN_TIMESTAMP, to_milliseconds
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, to_milliseconds
 from dsdb.store.load.range_settings import CLUSTER_TABLE, StoredSettings
 
 RULES_MAX = 1_000_000
@@ -49,6 +50,36 @@ async def read_duties(txn: Transaction, *, keeps_secrets: bool) -> SavedDuties:
         rules={decode_id(key, len(_RULES))[0]: msgspec.msgpack.decode(value, type=StoredSettings) for key, value in rules},
         hidden_places=tuple(sorted({shown for place, shown in saved.items() if shown != place})),
     )
+
+
+async def duties_between(
+    begin: TransactionStart, since: Timestamp, until: Timestamp, *, keeps_secrets: bool
+) -> tuple[tuple[Timestamp, SavedDuties], ...]:
+    """Return the duties after each change in some time, the oldest first.  Raises InvalidParameterError if its versions are gone."""
+    moments: set[Timestamp] = set()
+    for prefix in (system_key("schedule"), system_key("changefeed"), _RULES):
+        # Most versions are signs of life.  For each key, keep only the oldest of a run of versions with one definition.
+        runs: list[tuple[bytes, object, Timestamp]] = []
+        async with aclosing(begin().changes(prefix_span(prefix), since, until, with_base=True)) as pieces:  # type: ignore[type-var]
+            async for piece in pieces:
+                for key, ts, value in zip(*piece):
+                    definition = value and _definition(prefix, value)
+                    if runs and runs[-1][:2] == (key, definition):
+                        runs.pop()
+                    runs.append((key, definition, ts))
+        moments.update([ts for _, _, ts in runs if ts > since])
+    return tuple([(ts, await read_duties(begin(read_ts=ts), keeps_secrets=keeps_secrets)) for ts in sorted(moments)])
+
+
+def _definition(prefix: bytes, stored: bytes) -> object:
+    """Return a stored duty without its progress."""
+    if prefix == _RULES:
+        return stored
+    if prefix == system_key("schedule"):
+        schedule = msgspec.msgpack.decode(stored, type=BackupSchedule)
+        return _unused_schedule(schedule, schedule.place)
+    feed = msgspec.msgpack.decode(stored, type=ChangeFeed)
+    return _unused_feed(feed, feed.place)
 
 
 def _unused_schedule(old: BackupSchedule, place: str) -> BackupSchedule:

@@ -18,7 +18,7 @@ import msgspec
 
 from dsdb.backup.chain import Link, folder_name, read_chain
 from dsdb.backup.cluster.contents import cluster_of, read_database
-from dsdb.backup.cluster.duties import read_duties
+from dsdb.backup.cluster.duties import duties_between, read_duties
 from dsdb.backup.folder import BackupFolder
 from dsdb.backup.history import catalog_commits
 from dsdb.backup.incremental import IncrementalBackup
@@ -110,7 +110,7 @@ class ClusterBackup(Backup):
         )
 
     async def _with_history(self, planned: Manifest, catalog: Catalog, known: Sequence[SavedDatabase]) -> Manifest:
-        """Add what became of databases, roles and settings.  catalog: of the last backup.  Raises InvalidParameterError if that is gone."""
+        """Add what became of databases, roles, settings and duties.  catalog: of the last backup.  Raises InvalidParameterError."""
         since, until = planned.since, planned.timestamp
         commits = await catalog_commits(("role", "database"), catalog, self._services.begin(), since, until)
         ended: list[SavedDatabase] = []
@@ -127,6 +127,7 @@ class ClusterBackup(Backup):
             databases=(*ended, *[_replace(each, end=until) for each in known]),
             role_versions=tuple([(ts, key[1], new) for ts, written in commits for key, new in written.items() if key[0] == "role"]),
             settings_versions=tuple(sorted(settings, key=lambda version: version[0])),
+            duties_versions=await duties_between(self._services.begin, since, until, keeps_secrets=self._root.key is not None),
         )
         return _replace(planned, cluster=cluster, inner_end=until)
 
