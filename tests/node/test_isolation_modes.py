@@ -47,6 +47,11 @@ def sqlstate(work: Callable[[], object]) -> str | None:
     return None
 
 
+def change_at_once(connection: Connection, text: str) -> None:
+    """Change the schema in strict mode, which waits for no open transaction."""
+    connection.execute(f"SET isolation_mode = strict; {text}")
+
+
 def wait_until(check: Callable[[], object]) -> None:
     limit = time.monotonic() + PATIENCE_S
     while not check():
@@ -188,7 +193,7 @@ def test_repeatable_read_has_the_message_of_postgres(pair: tuple[Connection, Con
 def test_without_replay_a_written_table_must_keep_its_indexes(pair: tuple[Connection, Connection], used: str, expected: str | None) -> None:
     one, two = pair
     one.execute(f"BEGIN; EXPLAIN ANALYZE {used}")
-    two.execute("CREATE INDEX ON t (n)")
+    change_at_once(two, "CREATE INDEX ON t (n)")
     assert sqlstate(lambda: one.execute("INSERT INTO t VALUES (4, 1); COMMIT")) == expected
     assert row(two, "SELECT count(*) FROM t WHERE n = 1") == (0 if expected else 1,)
 
@@ -197,8 +202,10 @@ def test_without_replay_a_written_table_must_keep_its_indexes(pair: tuple[Connec
 def test_a_new_constraint_holds_for_rows_of_others(pair: tuple[Connection, Connection], level: str) -> None:
     one, two = pair
     one.execute(f"BEGIN ISOLATION LEVEL {level}; ALTER TABLE t ADD CHECK (n >= 0)")
-    two.execute("INSERT INTO t VALUES (4, -1)")
-    assert sqlstate(lambda: one.execute("COMMIT")) in ("40001", "23514")
+    two.execute("SET lock_timeout = 50")
+    assert sqlstate(lambda: two.execute("INSERT INTO t VALUES (4, -1)")) == "55P03"
+    one.execute("COMMIT")
+    assert sqlstate(lambda: two.execute("RESET lock_timeout; INSERT INTO t VALUES (4, -1)")) == "23514"
 
 
 @pytest.mark.parametrize("mode", ["postgres", "strict"])
@@ -206,7 +213,7 @@ def test_a_new_constraint_holds_for_rows_of_others(pair: tuple[Connection, Conne
 def test_a_transaction_outlives_a_new_index_and_writes_its_entries(pair: tuple[Connection, Connection], mode: str, last: str) -> None:
     one, two = pair
     one.execute(f"SET isolation_mode = {mode}; BEGIN; UPDATE t SET n = 7 WHERE id = 1; INSERT INTO t VALUES (4, 7)")
-    two.execute("CREATE INDEX by_n ON t (n)")
+    change_at_once(two, "CREATE INDEX by_n ON t (n)")
     one.execute(last)
     assert "by_n" in str(two.execute("EXPLAIN SELECT id FROM t WHERE n = 7").fetchall())
     assert two.execute("SELECT id FROM t WHERE n = 7 ORDER BY id").fetchall() == [(1,), (4,)]
@@ -216,7 +223,7 @@ def test_a_transaction_outlives_a_new_index_and_writes_its_entries(pair: tuple[C
 def test_a_transaction_fails_if_it_does_not_fit_the_changed_table(pair: tuple[Connection, Connection], change: str) -> None:
     one, two = pair
     one.execute("BEGIN; UPDATE t SET n = 7 WHERE id < 3")
-    two.execute(change)
+    change_at_once(two, change)
     assert sqlstate(lambda: one.execute("COMMIT")) == "40001"
     assert row(two, "SELECT count(*) FROM t WHERE n = 7") == (0,)
 
@@ -226,6 +233,6 @@ def test_a_transaction_fails_if_it_does_not_fit_the_changed_table(pair: tuple[Co
 def test_no_replay_writes_a_value_that_has_missed_a_conversion(pair: tuple[Connection, Connection], mode: str, last: str) -> None:
     one, two = pair
     one.execute(f"SET isolation_mode = {mode}; BEGIN; INSERT INTO t VALUES (4, 5)")
-    two.execute("ALTER TABLE t ALTER n TYPE INT USING n * 100")
+    change_at_once(two, "ALTER TABLE t ALTER n TYPE INT USING n * 100")
     assert sqlstate(lambda: one.execute(last)) == "40001"
     assert row(two, "SELECT count(*) FROM t") == (3,)
