@@ -11,7 +11,7 @@ A statement whose lease has ended starts again when it next checks the lease.  O
 Invariants:
 - Each table that a statement uses has the same descriptor and fence in the version whose lease it has as in its first one.  So do the
   types, sequences, routines and roles of its plan.  A write thus never commits under a descriptor that is more than one version old.
-- A statement moves past a new watch only with the locks that the watch asks for.
+- A statement moves past a new watch only before its commit, and with the locks that the watch asks for.
 - The lease of a statement never ends early once its commit has a deadline.
 - A statement moves by one version at a time, and only under an unbroken lease.  So it has missed no change that ended before it began.
 - A transaction keeps the version that was in use at its read timestamp.
@@ -66,6 +66,8 @@ def _is_next(newest: Catalog, held: Catalog) -> bool:
 
 
 def _is_concerned(execution: Execution, dependencies: RecordingCatalog, newest: Catalog) -> bool:
+    if execution.is_committing and any(newest.watches.get(each) != execution.leased.watches.get(each) for each in execution.used_tables):
+        return True  # its commit has checked its locks against the older watches
     with_draft = newest if execution.draft is None else newest.changed(execution.draft.changes)
     return _has_changed(execution.used_tables, execution.held, newest) or not dependencies.is_unchanged_in(with_draft)
 
