@@ -2,13 +2,13 @@
 
     table file      footer ─▶ list of meta blocks, index ─▶ each block, with 32 bits of XXH3: flip each bit in turn until they match
     log, MANIFEST   each fragment, with its CRC-32C: the difference of the checksums names the bit
-    CURRENT         must name a MANIFEST that exists
+    CURRENT         gets the name of the only MANIFEST, or of one that differs by a bit
 
 One bit can be corrected in each block or fragment.  Greater damage passes for a single bit with a chance of (bits of the block) / 2^32:
 1 in 130,000 for a usual block of 4 KiB.  So only `dsdb debug salvage` corrects bits; a node that has other replicas copies those.
 
 Invariants:
-- A file changes only by bits that make a wrong checksum right.
+- A file changes only by bits that make a wrong checksum or name right.
 
 Table files are read as `rocksdb_options` has them written: with LZ4, and an index of two levels.
 
@@ -90,7 +90,9 @@ def _flips(content: bytearray, start: int, end: int) -> Iterator[None]:
 
 def _correct_current(content: bytearray, directory: Path) -> None:
     names = {f"{path.name}\n".encode() for path in directory.glob("MANIFEST-*")}
-    if bytes(content) not in names:
+    if len(names) == 1 and len(min(names)) == len(content):
+        content[:] = min(names)
+    elif bytes(content) not in names:
         any(bytes(content) in names for _ in _flips(content, 0, len(content)))
 
 

@@ -16,6 +16,10 @@ KIND_AT = 6
 """The checksum covers a fragment from this byte on."""
 _LENGTH_AT = 4
 _MASK_DELTA = 0xA282EAD8
+_BEGINNING_KINDS = (1, 2)
+"""A whole record, and the first fragment of one."""
+SEARCHED_MAX = 1000
+"""Places behind damage at which a record is looked for."""
 
 
 def masked(checksum: int) -> int:
@@ -30,6 +34,18 @@ def correct_fragments(content: bytearray) -> bool:
         content[bit // 8] ^= 1 << bit % 8
         is_corrected, at = True, _first_damaged(content, at)
     return is_corrected
+
+
+def has_damage(content: bytes) -> bool:
+    """Say whether a file whose records were synced one by one is damaged.  Only its last record may be unfinished."""
+    changed = bytearray(content)
+    if (at := _first_damaged(changed, 0)) is None:
+        return False
+    # The later fragments of an unfinished record may have reached the disk, but none that begins a record.
+    starts = [start for start in range(at + 1, len(content) - HEADER.size) if content[start + KIND_AT] in _BEGINNING_KINDS]
+    ends = {start: end for start in starts[:SEARCHED_MAX] if (end := _end_of(changed, start, HEADER.unpack_from(content, start)[1]))}
+    sums = crc32c([content[start + KIND_AT : end] for start, end in ends.items()])
+    return any(masked(found) == HEADER.unpack_from(content, start)[0] for start, found in zip(ends, sums)) or correct_fragments(changed)
 
 
 def _end_of(content: bytearray, at: int, length: int) -> int | None:

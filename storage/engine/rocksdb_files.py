@@ -7,7 +7,7 @@ from pathlib import Path
 
 from rocksdict import Rdict
 
-from dsdb.storage.engine.log_fragments import correct_fragments
+from dsdb.storage.engine.log_fragments import has_damage
 from dsdb.storage.engine.port import TableFile
 from dsdb.storage.errors import DamagedFileError
 
@@ -53,8 +53,8 @@ def check_manifest(directory: Path) -> None:
     if manifest is None:
         raise DamagedFileError(f"{directory / 'CURRENT'} names no MANIFEST that exists")
     # RocksDB takes a record with a wrong length for an unfinished one.  It would skip the rest, and delete the files that this names.
-    if correct_fragments(bytearray(manifest.read_bytes())):
-        raise DamagedFileError(f"{manifest} has a flipped bit")
+    if has_damage(manifest.read_bytes()):
+        raise DamagedFileError(f"{manifest} has a record with a wrong checksum or length")
 
 
 def remove_saved_options(directory: Path) -> None:

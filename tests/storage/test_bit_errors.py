@@ -10,7 +10,7 @@ import pytest
 from dsdb.storage.engine.bit_errors import FileDamage, correct_files
 from dsdb.storage.engine.port import Family
 from dsdb.storage.engine.rocksdb import RocksEngine
-from dsdb.storage.errors import CorruptionError, StorageError
+from dsdb.storage.errors import CorruptionError, DamagedFileError, StorageError
 
 ROWS = {b"key %04d" % number: b"value %d" % number * 9 for number in range(900) if not 100 <= number < 120}
 
@@ -73,6 +73,18 @@ def test_a_wrong_length_of_the_last_record_of_the_manifest_is_no_unfinished_writ
     while at < len(content):
         last, at = at, at + 7 + int.from_bytes(content[at + 4 : at + 6], "little")
     check_flip(crashed, tmp_path / "copy", path.name, last + 5, 2)
+
+
+def test_records_behind_greater_damage_of_the_manifest_are_not_skipped(crashed: Path, tmp_path: Path) -> None:
+    path = max(crashed.glob("MANIFEST-*"))
+    content, at = path.read_bytes(), 0
+    while (following := at + 7 + int.from_bytes(content[at + 4 : at + 6], "little")) < len(content):
+        copy = shutil.copytree(crashed, tmp_path / f"at-{at}")
+        (copy / path.name).write_bytes(content[:at] + b"damage" + content[at + 6 :])
+        with pytest.raises(DamagedFileError):
+            RocksEngine.open(copy, create=False)
+        assert sorted(file.name for file in copy.iterdir()) == sorted(file.name for file in crashed.iterdir())
+        at = following
 
 
 def test_sound_files_and_greater_damage_stay_as_they_are(crashed: Path, tmp_path: Path) -> None:
