@@ -82,7 +82,9 @@ def store_notes(stores: Iterable[Mapping[str, object]]) -> Iterator[str]:
     for store in stores:
         if store["liveness"] == "full":
             advice = "Free some space. A range takes writes only while most of its nodes have room."
-            yield f"The disk of node {store['node_id']} is full or hangs. {advice}"
+            yield f"The disk of node {store['node_id']} is full. {advice}"
+        if store["liveness"] == "slow":
+            yield f"Node {store['node_id']} takes no writes: it is overloaded, or its disk is slow."
         if store["liveness"] == "dead":
             yield f"Node {store['node_id']} counts as dead. Its replicas are replaced where another node can take them."
         if store.get("waits_for"):

@@ -97,7 +97,9 @@ def disk_problems(stores: Iterable[Row]) -> Iterator[str]:
     for store in stores:
         free = None if not store["capacity_bytes"] else store["capacity_bytes"] - store["used_bytes"]
         if store["liveness"] == "full":
-            yield f"the disk of node {store['node_id']} is full or hangs"
+            yield f"the disk of node {store['node_id']} is full"
+        elif store["liveness"] == "slow":
+            yield f"node {store['node_id']} is overloaded, or its disk is slow"
         elif free is not None and free < FREE_BYTES_MIN and store["liveness"] == "live":
             yield f"the disk of node {store['node_id']} has only {free >> 20} MiB left: free at least {FREE_BYTES_MIN >> 20} MiB"
 

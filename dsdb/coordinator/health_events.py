@@ -44,7 +44,8 @@ class HealthEvents:
             elif not quiet_s and node_id in self._silent_s:
                 self._record(node_id, f"answers again, after {self._silent_s.pop(node_id):.0f} s")
             self._note_one(self._dead, store, store.state is StoreState.DEAD, "is taken for lost: its replicas are replaced", None)
-            self._note_one(self._full, store, store.is_full, "takes no writes: its disk is full, or fails", "takes writes again")
+            why = "it is overloaded, or its disk is slow" if store.is_slow else "its disk is full"
+            self._note_one(self._full, store, store.is_full, f"takes no writes: {why}", "takes writes again")
 
     def _note_one(self, before: set[NodeId], store: StoreView, is_so: bool, begins: str, ends: str | None) -> None:
         node_id = store.node_id

@@ -268,7 +268,7 @@ class _Repair:
         if store is None:
             return f"store {store_id} is gone"
         if store.state is StoreState.DEAD:
-            return f"the disk of store {store_id} is full" if store.is_full else f"store {store_id} is dead"
+            return store.why_no_writes(f"store {store_id}") if store.is_full else f"store {store_id} is dead"
         if store.node_state in (NodeState.DECOMMISSIONING, NodeState.DECOMMISSIONED):
             return f"node {store.node_id} is decommissioned"
         return f"its placement does not allow store {store_id}"
@@ -361,7 +361,7 @@ class _Repair:
         if not others:
             return False
         if self.leaseholder.is_full:
-            reason = f"the disk of store {self.leaseholder.store_id} is full"
+            reason = self.leaseholder.why_no_writes(f"store {self.leaseholder.store_id}")
         elif not self.leaseholder.takes_replicas:
             reason = f"node {self.leaseholder.node_id} is {self.leaseholder.node_state.value}"
         else:

@@ -41,9 +41,11 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     behind: int | None = None
     """Replicas that still need data, or whose range has no leaseholder: another node must not stop now.  None if unknown."""
     refuses_writes: bool = False
-    """Whether its disk is full or hangs."""
+    """Whether it takes no writes."""
     disk: DiskUse | None = None
     """None for a store in memory, and for a node of an earlier version."""
+    is_slow: bool = False
+    """It takes no writes although its disk has room: it is slow or overloaded."""
 
 
 class MoveStatuses(msgspec.Struct, frozen=True):
@@ -92,6 +94,7 @@ def node_statuses(
                 waits_for=delay,
                 behind=behind(store_id),
                 refuses_writes=store.is_full,
+                is_slow=store.is_slow,
                 disk=disk(store_id),
             )
         )
@@ -236,7 +239,7 @@ def _hindrances(stores: Sequence[StoreView], reliable_in_s: Callable[[StoreId], 
 
     def hindrance(store: StoreView) -> str:
         if store.state is not StoreState.LIVE:
-            return f"the disk of node {store.node_id} is full or hangs" if store.is_full else f"node {store.node_id} does not answer"
+            return store.why_no_writes(f"node {store.node_id}") if store.is_full else f"node {store.node_id} does not answer"
         if store.node_state is not NodeState.ACTIVE:
             return f"node {store.node_id} is {store.node_state.value}"
         seconds = max(math.ceil(reliable_in_s(store.store_id)), 1)

@@ -109,7 +109,7 @@ class _Tracker:
         """When the store last recovered from a failure."""
         self.up_s = self.age_s = 0.0
         """Time since its start, and age of its store, both at `heard_at`; infinite if an older version does not report them."""
-        self.is_full = False
+        self.is_full = self.is_slow = False
         self.asked_at = now - RETRY_S
         self.answered_ask_at = -math.inf
         """`asked_at` of the last request that it answered completely."""
@@ -135,7 +135,7 @@ class _Tracker:
         was_healthy = self.is_healthy
         self.heard_at = now
         self.is_silent = False
-        self.is_full = report.is_full
+        self.is_full, self.is_slow = report.is_full, report.is_slow
         self.up_to_date = report.up_to_date
         self.up_s = math.inf if report.up_s == NOT_REPORTED else report.up_s
         self.age_s = math.inf if report.age_s == NOT_REPORTED else report.age_s
@@ -276,6 +276,7 @@ class ReportCollector:
                 node_state=node_state,
                 capacity_bytes=tracker.capacity_bytes,
                 is_full=tracker.is_full,
+                is_slow=tracker.is_slow,
                 is_reliable=tracker.is_healthy and healthy_s >= min(RELIABLE_AFTER_S, self.dead_after_s, cluster_age_s / 2),
                 is_newcomer=healthy_s < min(NEWCOMER_S, cluster_age_s / 2),
             )

@@ -63,6 +63,7 @@ class StoreView(msgspec.Struct, frozen=True, kw_only=True):
     """A store.
 
     capacity_bytes: the size of the store plus the free space of its disk, 0 if unknown; is_full: it answers, but its disk takes no writes;
+    is_slow: that is not for lack of room, but because it is slow or overloaded;
     is_reliable: it has been healthy without a break for long enough to get replicas; is_newcomer: not yet long enough for a range to depend
     on it.
     """
@@ -74,6 +75,7 @@ class StoreView(msgspec.Struct, frozen=True, kw_only=True):
     node_state: NodeState = NodeState.ACTIVE
     capacity_bytes: int = 0
     is_full: bool = False
+    is_slow: bool = False
     is_reliable: bool = True
     is_newcomer: bool = False
 
@@ -84,6 +86,10 @@ class StoreView(msgspec.Struct, frozen=True, kw_only=True):
             if key == MACHINE:
                 return self.locality[: number + 1]
         return (*self.locality, ("node", str(self.node_id)))
+
+    def why_no_writes(self, name: str) -> str:
+        """Say as a clause why the store takes no writes.  name: as in "node 2"."""
+        return f"{name} is overloaded, or its disk is slow" if self.is_slow else f"the disk of {name} is full"
 
     @property
     def is_process(self) -> bool:

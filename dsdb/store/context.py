@@ -75,7 +75,7 @@ class StoreContext:
         """Requests that wait for other transactions."""
         self.log_waits = LogWaits()
         """Requests that wait until a log index is applied here."""
-        self.disk_health = DiskHealth(clock)
+        self.disk_health = DiskHealth(clock, engine)
         """Whether this store's disk, and those of other stores, accept writes."""
         self.stopping_peers: set[StoreId] = set()
         """Other stores whose nodes are about to end, by their last frames."""

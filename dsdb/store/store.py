@@ -43,6 +43,7 @@ from dsdb.store.founding import create_store
 from dsdb.store.identity import StoreIdentity, check_identity
 from dsdb.store.leases.closed_timestamp_exchange import ClosedTimestampExchange
 from dsdb.store.leases.closed_timestamps import ClosedTimestampReceiver
+from dsdb.store.leases.disk_health import DiskState
 from dsdb.store.leases.intent_scanner import IntentScanner
 from dsdb.store.leases.liveness import Liveness
 from dsdb.store.leases.low_water import LowWaterFetcher
@@ -548,17 +549,18 @@ class Store(LoopEvents):
 
     @property
     def refuses_writes(self) -> bool:
-        """Return whether the disk is full or hangs."""
+        """Return whether the disk is full or hangs, or the engine is overloaded."""
         return self._context.disk_health.refuses_writes
 
     def announce_stop(self) -> None:
         """Tell other stores with all further frames that this node is about to end, so that they hand it no leases."""
         self._loop.outbox.is_stopping = True
 
-    def stores_refusing_writes(self) -> list[StoreId]:
-        """Return the stores whose disks are full or hang: this one, and others by their last frames."""
-        others = sorted(self._context.disk_health.peers)
-        return [self.identity.store_id, *others] if self.refuses_writes else others
+    def stores_refusing_writes(self) -> dict[StoreId, DiskState]:
+        """Return the stores that take no writes, with the causes: this one, and others by their last frames."""
+        health = self._context.disk_health
+        others = {store: health.peer_states.get(store, DiskState.UNREPORTED) for store in sorted(health.peers)}
+        return {self.identity.store_id: health.state, **others} if self.refuses_writes else others
 
     def statistics(self) -> dict[str, float]:
         """Return the metrics of the store and its engine.  May be called from another thread."""
@@ -595,5 +597,4 @@ class Store(LoopEvents):
 
     def range_status(self, range_id: RangeId) -> ReplicaStatus | None:
         """Return the state of a replica here."""
-        replica = self._replicas.get(range_id)
-        return None if replica is None else status_of(replica, self._context.clock.now())
+        return None if (replica := self._replicas.get(range_id)) is None else status_of(replica, self._context.clock.now())

@@ -132,6 +132,8 @@ class StoreFrame(msgspec.Struct, frozen=True, array_like=True, kw_only=True, omi
     """The sender's disk accepts no writes: it can neither vote nor lead."""
     is_stopping: bool = False
     """The sender's node is about to end, and wants no leases."""
+    disk: int = 0
+    """A `DiskState`: why the sender refuses writes, or how little space it has."""
 
 
 class SnapshotHeader(msgspec.Struct, frozen=True, array_like=True, kw_only=True):

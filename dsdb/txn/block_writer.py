@@ -26,7 +26,7 @@ import pyarrow as pa
 from dsdb.env.disk import Offload
 from dsdb.env.pacer import Pace
 from dsdb.kv.descriptor import RangeDescriptor
-from dsdb.kv.errors import KvError, RangeKeyMismatch, Unavailable
+from dsdb.kv.errors import DiskTrouble, KvError, RangeKeyMismatch, Unavailable
 from dsdb.kv.intent_requests import LayBlockReply, LayBlockRequest, LayChangesReply, LayChangesRequest
 from dsdb.ranges import SentCopies
 from dsdb.sql.errors import SqlError
@@ -153,6 +153,9 @@ class BlockWriter:
             await self._lay_by_range(place, keys, columns, send)
             is_known = True
         except KvError as error:
+            if isinstance(error.detail, DiskTrouble):
+                # Other blocks are on their way, and their errors may reach the statement first.
+                place.flushed.disk_refusal = error
             raise self._port_error(error) from error
         finally:
             place.flushed.is_broken = place.flushed.is_broken or not is_known

@@ -44,7 +44,7 @@ from dsdb.txn.buffer import Layer
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.limits import TxnLimits
 from dsdb.txn.locking.row_locks import LockHeartbeats
-from dsdb.txn.port_errors import lost_error
+from dsdb.txn.port_errors import lost_error, port_error
 from dsdb.txn.read_spans import condense, spans_of_keys
 from dsdb.txn.sender import Sender
 
@@ -92,6 +92,8 @@ class FlushedWrites:
         """A request was sent and not acknowledged, so the transaction can only be rolled back."""
         self.is_broken = False
         """The same for a request about blocks."""
+        self.disk_refusal: KvError | None = None
+        """The error of that request, if a disk refused it.  Another attempt would fail too."""
         self.block_spans: tuple[Span, ...] = ()
         """Spans with block intents, disjoint and ascending."""
         self.block_sequence = 0
@@ -158,7 +160,9 @@ class FlushedWrites:
         self.is_lost = False
 
     def check_alive(self) -> None:
-        """Raise TransactionRetryError if the transaction can only be rolled back."""
+        """Raise TransactionRetryError if the transaction can only be rolled back, or the error of a disk that caused that."""
+        if self.disk_refusal is not None:
+            raise port_error(self.disk_refusal)
         if self.is_lost or self.is_broken:
             raise TransactionRetryError("some of what the transaction wrote could not be stored")
 

@@ -62,7 +62,6 @@ from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.procedure_calls import CallStatement, DoStatement
 from dsdb.sql.parse.transaction_statements import TransactionStatement
 from dsdb.sql.ports import (
-    FREE_SPACE_HINT,
     DeadlineExceededError,
     PortError,
     StatementRetryError,
@@ -138,9 +137,9 @@ class StatementExecutor:
 
     def _name_full_disks(self, error: SqlError) -> None:
         if error.detail is None:
-            error.detail = self._services.full_disks()
-            if error.detail is not None and isinstance(error, CannotConnectNowError):
-                error.hint = FREE_SPACE_HINT
+            error.detail, hint = self._services.full_disks()
+            if hint is not None and isinstance(error, CannotConnectNowError):
+                error.hint = hint
 
     async def _run(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begin: Begin) -> Result:
         call = await resolve_execute(self._services, session, statement, parameters) if isinstance(statement.tree, CALLS) else None

@@ -129,7 +129,7 @@ class Services:
         time_line: Callable[[], TimeLine | None] = lambda: None,
         follower_read_ts: Callable[[], Timestamp] = lambda: MIN_TIMESTAMP,
         backups: BackupService | None = None,
-        full_disks: Callable[[], str | None] = lambda: None,
+        full_disks: Callable[[], tuple[str | None, str | None]] = lambda: (None, None),
         sent_notifications_share: Callable[[], float] = lambda: 0.0,
         commits: RecentCommits | None = None,
     ) -> None:
@@ -156,7 +156,7 @@ class Services:
         """A past timestamp at which any replica can serve reads, MIN_TIMESTAMP if none is known."""
         self.backups = backups
         self.full_disks = full_disks
-        """Sentences that name the nodes whose disks take no writes; None if none is known."""
+        """The detail and the hint of an error, which name the nodes that take no writes; None if none is known."""
         self.sequences = Sequences(begin, sequence_route)
         self.listeners = Listeners()
         self.sent_notifications_share = sent_notifications_share

@@ -13,6 +13,7 @@ import shutil
 import sys
 from pathlib import Path
 
+from dsdb.storage.engine.port import DiskSpace
 from dsdb.storage.errors import DiskFullError
 
 CHECKED_WRITES = 1_000_000
@@ -33,15 +34,18 @@ class FreeSpaceCheck:
         """Check the next writes, because the disk has refused one."""
         self.writes_left = CHECKED_WRITES
 
-    def check(self, size_bytes: int) -> None:
-        """Raise DiskFullError unless the disk has room for a write."""
+    def measure(self) -> DiskSpace | None:
+        """Return the size and the free space of the disk; None if the system does not tell."""
         try:
             usage = shutil.disk_usage(self._directory)
         except OSError:
-            return  # the write itself tells what is wrong
+            return None
         # Root may also use the reserved blocks, and RocksDB counts them then.
         is_root = sys.platform != "win32" and os.geteuid() == 0
-        free_bytes = usage.total - usage.used if is_root else usage.free
-        if free_bytes < size_bytes + SPARE_BYTES:
-            raise DiskFullError(f"No space left on device: {self._directory} has {free_bytes >> 10} KiB free")
+        return DiskSpace(usage.total, usage.total - usage.used if is_root else usage.free)
+
+    def check(self, size_bytes: int) -> None:
+        """Raise DiskFullError unless the disk has room for a write.  If it cannot be measured, the write itself tells what is wrong."""
+        if (found := self.measure()) is not None and found.free_bytes < size_bytes + SPARE_BYTES:
+            raise DiskFullError(f"No space left on device: {self._directory} has {found.free_bytes >> 10} KiB free")
         self.writes_left -= 1

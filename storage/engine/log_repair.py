@@ -17,9 +17,11 @@ Invariants:
 Not here: the format of the log (`log_fragments`).
 """
 
+import errno
 import logging
 import os
 import struct
+import sys
 import time
 import zlib
 from pathlib import Path
@@ -29,6 +31,9 @@ from dsdb.storage.engine.crc32c import crc32c
 from dsdb.storage.engine.log_fragments import BLOCK_BYTES, HEADER, KIND_AT, correct_fragments, masked
 from dsdb.storage.errors import DamagedFileError
 
+if sys.platform != "win32":
+    import fcntl
+
 log = logging.getLogger("dsdb.storage")
 
 NOTE_NAME = "SYNCED"
@@ -36,6 +41,8 @@ NOTE_SYNC_S = 1.0
 """Time between two syncs of the note: each costs as much as one of the log."""
 _sync_data = getattr(os, "fdatasync", os.fsync)
 """macOS has only fsync."""
+_FULL_SYNC: int | None = None if sys.platform == "win32" else getattr(fcntl, "F_FULLFSYNC", None)
+"""Only macOS has it, and the RocksDB of rocksdict's wheels does not call it."""
 _NOTE = struct.Struct("<QI")
 """Sequence number and checksum."""
 
@@ -54,6 +61,16 @@ class SyncNote:
     def __init__(self, directory: Path) -> None:
         self._file = os.open(directory / NOTE_NAME, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o644)
         self._synced_at = time.monotonic()
+
+    def flush_drive(self) -> None:
+        """Make the drive write its cache, which a sync does not on macOS.  Any file of the drive will do.  Raises OSError."""
+        if sys.platform != "win32" and _FULL_SYNC is not None:
+            try:
+                fcntl.fcntl(self._file, _FULL_SYNC)
+            except OSError as error:
+                # Network file systems and some others lack the call.
+                if error.errno not in (errno.ENOTSUP, errno.EINVAL, errno.ENOTTY):
+                    raise
 
     def write(self, sequence: int) -> None:
         """Record that all writes up to a sequence number are durable.  If this fails, the old number stays, which is safe."""

@@ -18,7 +18,16 @@ from collections.abc import Iterator, Sequence
 from itertools import accumulate
 
 from dsdb.storage.engine.batch import Change, RecordedBatch
-from dsdb.storage.engine.port import SCAN_CHUNK_BYTES, SCAN_CHUNK_ROWS, Family, KeysAndValues, TableFile, WriteBatch, WriteObserver
+from dsdb.storage.engine.port import (
+    SCAN_CHUNK_BYTES,
+    SCAN_CHUNK_ROWS,
+    DiskSpace,
+    Family,
+    KeysAndValues,
+    TableFile,
+    WriteBatch,
+    WriteObserver,
+)
 from dsdb.storage.errors import StorageError
 
 _PUT, _DELETE = Change.PUT, Change.DELETE
@@ -273,6 +282,10 @@ class MemoryEngine(_MemoryReader):
     def disk_bytes(self) -> int:
         """Return 0."""
         return 0
+
+    def disk_space(self) -> DiskSpace | None:
+        """Return None."""
+        return None
 
     def snapshot(self) -> MemorySnapshot:
         """Return a snapshot of the current state."""

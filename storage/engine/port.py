@@ -67,6 +67,15 @@ class TableFile(NamedTuple):
     size_bytes: int
 
 
+class DiskSpace(NamedTuple):
+    """The size of a file system, and what this process may still use of it."""
+
+    total_bytes: int
+    free_bytes: int
+    unflushed_bytes: int = 0
+    """Size of the memtables."""
+
+
 WriteObserver: TypeAlias = Callable[[Any], AbstractContextManager[object]]
 """Called with each batch before it becomes visible.  The engine enters the returned context manager, and leaves it after the write."""
 
@@ -161,6 +170,9 @@ class Engine(Reader, Protocol):
 
     def disk_bytes(self) -> int:
         """Return how much disk the engine's files take; 0 for an engine in memory."""
+
+    def disk_space(self) -> DiskSpace | None:
+        """Measure the file system; None for an engine in memory, or if the system does not tell."""
 
     def snapshot(self) -> EngineSnapshot:
         """Return a snapshot of the current state."""

@@ -35,8 +35,8 @@ if sys.platform != "win32":
 
 from dsdb.storage.engine.batch import Change, RecordedBatch
 from dsdb.storage.engine.free_space import FreeSpaceCheck
-from dsdb.storage.engine.log_repair import SyncNote, repair_log
-from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, Family, KeysAndValues, TableFile, WriteBatch, WriteObserver
+from dsdb.storage.engine.log_repair import NOTE_NAME, SyncNote, repair_log
+from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, DiskSpace, Family, KeysAndValues, TableFile, WriteBatch, WriteObserver
 from dsdb.storage.engine.rocksdb_files import STATISTICS, check_manifest, directory_bytes, remove_saved_options, table_files
 from dsdb.storage.engine.rocksdb_options import DELTA_PREFIX_BYTES, FULL_COMPACTION, OPEN_FILES_MAX, database_options, family_options
 from dsdb.storage.engine.rocksdb_reads import (
@@ -374,7 +374,9 @@ class RocksEngine:
                     found = set(Rdict.list_cf(str(directory)))
                     expected = {"default", *(family.value for family in _FAMILIES)}
                     if found != expected:
-                        raise StoreFormatError(f"{directory} holds the families {sorted(found)}, expected {sorted(expected)}")
+                        # Only a store that has been open has the note.
+                        kind = DamagedFileError if found < expected and (directory / NOTE_NAME).exists() else StoreFormatError
+                        raise kind(f"{directory} holds the families {sorted(found)}, expected {sorted(expected)}")
                     synced = repair_log(directory)
                     remove_saved_options(directory)
             database = Rdict(
@@ -508,6 +510,7 @@ class RocksEngine:
             raise DiskFullError(self._full)
         try:
             database.flush_wal(True)
+            self._synced.flush_drive()
         except Exception as error:  # rocksdict raises bare Exception
             # After a failed sync the content of the disk is unknown, whatever the reason was.
             raise (DamagedFileError if str(error).startswith("Corruption") else DiskError)(str(error)) from None
@@ -540,6 +543,11 @@ class RocksEngine:
     def disk_bytes(self) -> int:
         """Return the size of table files, write-ahead logs, and files that readers still keep."""
         return directory_bytes(self._directory)
+
+    def disk_space(self) -> DiskSpace | None:
+        """Measure the file system."""
+        unflushed = sum(source.property_int_value(STATISTICS["memtable_bytes"]) or 0 for source in self._families.values())
+        return None if (found := self._free_space.measure()) is None else found._replace(unflushed_bytes=unflushed)
 
     def snapshot(self) -> RocksSnapshot:
         """Return a snapshot of the current state."""

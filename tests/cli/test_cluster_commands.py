@@ -71,7 +71,7 @@ def test_the_list_of_nodes_explains_full_disks_and_waits() -> None:
         {"node_id": 4, "liveness": "live", "waits_for": "node 3 does not answer"},
     ]
     assert list(store_notes(stores)) == [
-        "The disk of node 1 is full or hangs. Free some space. A range takes writes only while most of its nodes have room.",
+        "The disk of node 1 is full. Free some space. A range takes writes only while most of its nodes have room.",
         "Node 3 counts as dead. Its replicas are replaced where another node can take them.",
         "Node 4: node 3 does not answer.",
     ]

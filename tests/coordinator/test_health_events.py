@@ -33,7 +33,7 @@ def test_changes_of_health_are_recorded_once() -> None:
     assert note({1: 6.0}) == ["node 1 does not answer"]
     assert note({1: 300.0}, dead=1) == ["node 1 is taken for lost: its replicas are replaced"]
     assert note({1: 311.0}, dead=1) == []
-    assert note({}, full=2) == ["node 1 answers again, after 311 s", "node 2 takes no writes: its disk is full, or fails"]
+    assert note({}, full=2) == ["node 1 answers again, after 311 s", "node 2 takes no writes: its disk is full"]
     assert note({}, nodes=3) == ["node 2 takes writes again", "node 3 has joined"]
 
 

@@ -52,7 +52,7 @@ NO_TAKER = "no node can take a replica of range 2 now: "
     ("stores", "said"),
     [
         (["decommissioning dead", "", "", "new"], NO_TAKER + "node 4 has just started or recovered, and gets replicas in about 42 s"),
-        (["decommissioning", "", "", "suspect full", "dead"], NO_TAKER + "the disk of node 4 is full or hangs; node 5 does not answer"),
+        (["decommissioning", "", "", "suspect full", "dead"], NO_TAKER + "the disk of node 4 is full; node 5 does not answer"),
         (["decommissioning", "", "", "draining"], NO_TAKER + "node 4 is draining"),
         (["decommissioning", "", "", "1MiB"], NO_TAKER + "the disk of node 4 is nearly full"),
         (["decommissioning", "", "", "decommissioned"], "no node is left to take a replica of range 2: add a node"),

@@ -162,4 +162,4 @@ def test_scattering_says_what_it_waits_for() -> None:
     view.put_store(StoreView(store_id=StoreId(3), node_id=NodeId(3), state=StoreState.DEAD))
     assert reason(view) == "range 3 needs repair first: node 3 does not answer"
     view.put_store(StoreView(store_id=StoreId(2), node_id=NodeId(2), state=StoreState.SUSPECT, is_full=True))
-    assert reason(view) == "range 3 has no quorum: the disk of node 2 is full or hangs; node 3 does not answer"
+    assert reason(view) == "range 3 has no quorum: the disk of node 2 is full; node 3 does not answer"

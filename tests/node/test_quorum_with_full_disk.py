@@ -48,7 +48,7 @@ def test_writes_fail_and_name_the_full_disk_while_reads_go_on(gateway: int) -> N
         _fill_disk(nodes[1])
         with pytest.raises((CannotConnectNowError, UnknownOutcomeError)) as caught:
             await _run(nodes[gateway], "INSERT INTO t VALUES (1)")
-        assert str(caught.value.detail).startswith("The disk of node 2 is full or hangs.")
+        assert str(caught.value.detail).startswith("The disk of node 2 is full.")
         assert str(caught.value.detail).endswith("Node 3 does not answer.")
         assert ("Free some space" in caught.value.hint) == isinstance(caught.value, CannotConnectNowError)
         for _ in range(6):

@@ -1,6 +1,7 @@
 """The engine avoids harmful defaults of RocksDB and rocksdict: silent corruption, hanging writes, and locks that are never released."""
 
 import contextlib
+import errno
 import os
 import random
 import subprocess
@@ -13,12 +14,12 @@ from pathlib import Path
 import pytest
 import rocksdict
 
-from dsdb.storage.engine import rocksdb, rocksdb_reads
+from dsdb.storage.engine import log_repair, rocksdb, rocksdb_reads
 from dsdb.storage.engine.log_repair import NOTE_NAME
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import SCAN_CHUNK_BYTES, Family
 from dsdb.storage.engine.rocksdb import RocksEngine, newest_wal
-from dsdb.storage.errors import CorruptionError, DiskFullError, StorageError, StoreFormatError, StoreLockedError, WriteStallError
+from dsdb.storage.errors import CorruptionError, DiskError, DiskFullError, StorageError, StoreFormatError, StoreLockedError, WriteStallError
 from tests.storage.store_copies import copy_open_store
 
 EVERYTHING = (b"", b"\xff" * 32)
@@ -321,6 +322,26 @@ def test_a_flipped_byte_inside_the_log_is_corruption(directory: Path, tmp_path: 
     flip_byte(newest_wal(crashed), log_bytes // 2)
     with pytest.raises(CorruptionError):
         RocksEngine.open(crashed, create=False)
+
+
+def test_a_sync_flushes_the_cache_of_the_drive_where_the_system_has_a_call_for_it(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The note must not claim a sync before that.  A file system without the call is no failure of the disk."""
+    notes, failures = [], [errno.EIO, errno.ENOTSUP]
+
+    def full_sync(file: int, command: int) -> None:
+        notes.append((command, log_repair.read_note(directory)))
+        if len(notes) > 1:
+            raise OSError(failures.pop(), "failed")
+
+    monkeypatch.setattr(log_repair, "_FULL_SYNC", 51)
+    monkeypatch.setattr(log_repair.fcntl, "fcntl", full_sync)
+    with contextlib.closing(RocksEngine.open(directory, create=True)) as engine:
+        for number in range(2):
+            write(engine, range(number, number + 1))
+            engine.sync()
+        with pytest.raises(DiskError):
+            engine.sync()
+    assert notes == [(51, None), (51, 1), (51, 2)]
 
 
 # ---- Refused writes ----

@@ -1,6 +1,7 @@
 """A store with a full or hanging disk gives its leases to other stores, and keeps those that no other store can take."""
 
 import contextlib
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -10,7 +11,11 @@ from dsdb.kv.errors import DiskTrouble, KvError, NotLeaseholder
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
 from dsdb.kv.requests import ReadRequest, TransferLeaseRequest
 from dsdb.raft.status import Role
+from dsdb.storage.engine.memory import MemoryEngine
+from dsdb.storage.engine.port import DiskSpace
 from dsdb.storage.errors import DiskFullError, StorageError, WriteStallError
+from dsdb.storage.keys import system_key
+from dsdb.store.leases.disk_health import DiskHealth, DiskState
 from dsdb.store.store_messages import StoreFrame
 
 TABLES = RangeId(2)
@@ -57,6 +62,65 @@ def test_others_lead_soon_after_a_disk_hangs() -> None:
         cluster.disks[StoreId(1)].let_go()
 
     simulate(3, body)
+
+
+def test_rows_are_refused_only_when_no_quorum_has_more_than_its_reserve() -> None:
+    def leave(cluster: Cluster, store_id: int, free_mib: int) -> None:
+        vars(cluster.engines[StoreId(store_id)])["disk_space"] = lambda: DiskSpace(1 << 40, free_mib << 20)
+
+    async def is_refused(cluster: Cluster, value: bytes | None, key: bytes = b"\x10key") -> bool:
+        await trio.sleep(2)
+        try:
+            await cluster.put(key, value)
+        except KvError as error:
+            return isinstance(error.detail, DiskTrouble) and "reserve" in error.detail.reason
+        return False
+
+    async def body(cluster: Cluster) -> None:
+        await lead_by_first(cluster)
+        leave(cluster, 1, 200)
+        assert not await is_refused(cluster, b"two have room")
+        leave(cluster, 2, 100)
+        assert await is_refused(cluster, b"one has room")
+        assert not await is_refused(cluster, None)
+        leave(cluster, 3, 100)
+        assert await is_refused(cluster, None)
+        assert not await is_refused(cluster, b"a row of the catalogue", system_key("table", 1))
+        for store_id in (2, 3):
+            leave(cluster, store_id, 300)
+        assert not await is_refused(cluster, b"two have room again")
+
+    simulate(3, body)
+
+
+@pytest.mark.parametrize("cause", [DiskState.FULL, DiskState.SLOW, DiskState.OVERLOADED])
+def test_other_stores_learn_why_a_store_takes_no_writes(cause: DiskState) -> None:
+    async def body(cluster: Cluster) -> None:
+        await lead_by_first(cluster)
+        if cause is DiskState.SLOW:
+            cluster.disks[StoreId(2)].hold()
+        else:
+            cluster.refuse_writes(2, FULL if cause is DiskState.FULL else WriteStallError("Write stall"))
+        await cluster.put(b"\x10key", b"by the others")
+        await trio.sleep(4)
+        assert cluster.store(1).stores_refusing_writes() == {2: cause}
+        cluster.disks[StoreId(2)].let_go()
+
+    simulate(3, body)
+
+
+def test_a_pause_of_the_process_does_not_count_against_the_disk() -> None:
+    now = 0.0
+    health = DiskHealth(SimpleNamespace(now=lambda: now), MemoryEngine())
+    health.begin_sync()
+    now = 30.0
+    assert not health.refuses_writes
+    health.tick(now)
+    assert not health.refuses_writes
+    for _ in range(10):
+        now += 0.2
+        health.tick(now)
+    assert health.state is DiskState.SLOW
 
 
 def test_reads_go_on_where_all_disks_are_full() -> None:

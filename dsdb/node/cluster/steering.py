@@ -132,7 +132,7 @@ class Steering:
             StoreInfo(
                 store_id=status.store_id,
                 node_id=status.node_id,
-                liveness="full" if status.refuses_writes and status.silence_s == 0 else status.liveness.value,
+                liveness=_liveness_of(status),
                 silence_s=round(status.silence_s, 3),
                 replicas=status.replicas,
                 leases=status.leases,
@@ -271,3 +271,9 @@ def _node_job(status: NodeStatus) -> JobInfo | None:
     if status.waits_for:
         what += f"; {status.waits_for}"
     return JobInfo(kind=kind, range_id=None, node_id=status.node_id, what=what, started_us=None, left=left, unit=unit)
+
+
+def _liveness_of(status: NodeStatus) -> str:
+    if status.refuses_writes and status.silence_s == 0:
+        return "slow" if status.is_slow else "full"
+    return status.liveness.value

@@ -9,10 +9,12 @@ from typing import TYPE_CHECKING, Any
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 
 from dsdb import __version__
+from dsdb.node.full_disks import describe_refusal
 from dsdb.node.http.job_metrics import job_metrics
 from dsdb.node.http.range_metrics import range_metrics
 from dsdb.session.statement_outcomes import BOUNDS_S
 from dsdb.sql.errors import NODES_DOWN_HINT
+from dsdb.store.leases.disk_health import DiskState
 
 if TYPE_CHECKING:
     from dsdb.node.parts import NodeParts
@@ -30,8 +32,9 @@ def health(parts: "NodeParts | None") -> tuple[bool, dict[str, Any]]:
     p99 = parts.lag.quantile(0.99)
     problem = parts.readiness.problem()
     hint = NODES_DOWN_HINT if problem is not None and "down: node" in problem else None
-    if parts.store.refuses_writes:
-        hint = "the disk of this node is full or hangs: free some space; a range takes writes only while most of its nodes have room"
+    if (state := parts.store.stores_refusing_writes().get(parts.identity.store_id)) is not None:
+        hint = describe_refusal(parts.identity.node_id, state)
+        hint += " Free some space; a range takes writes only while most of its nodes have room." if state is DiskState.FULL else ""
     return problem is None, {
         "status": "ok" if problem is None else "unavailable",
         "reason": problem,

@@ -1,15 +1,22 @@
-"""Whether disks accept writes: this store's by its own writes and syncs, the others' by their reports.
+"""Whether disks accept writes, and why not: this store's by its own writes, syncs and free space, the others' by their reports.
+
+    free space ──────────────┬── reserve: no new rows ──┬── half of it: no deletions either ──┤ full: no writes at all
+
+The reserve is kept for the system range and for compactions.  So DROP and TRUNCATE still work, and the node can start.
 
 Invariants:
 - Only an accepted write ends a refusal.
+- Time in which the process is paused, or its event loop stands still, does not count against the disk.
 
-Not here: how a store reacts (`lease_withdrawal`).
+Not here: how a store reacts (`lease_withdrawal`, `write_admission`).
 """
 
+import enum
 import logging
 
 from dsdb.env.clock import Clock
 from dsdb.kv.ids import StoreId
+from dsdb.storage.engine.port import Engine
 from dsdb.storage.errors import DiskFullError, StorageError
 
 log = logging.getLogger("dsdb.store")
@@ -18,15 +25,38 @@ STALL_S = 1.0
 """A busy engine counts as refusing writes after this long.  Usually it is busy for milliseconds."""
 SYNC_S = 2.0
 """The same for a sync that does not end, because the disk hangs."""
+TICK_GAP_S = 0.75
+"""A store that runs ticks more often than this."""
+RESERVE_BYTES_MAX, RESERVE_PART = 256 << 20, 4
+"""The reserve is a quarter of a small disk.  A step of a compaction needs up to 128 MiB."""
+MEASURE_S = 0.05
+"""Time between two measurements of the free space, while the store takes writes."""
 PROBE_KEY = b"\xff" * 8192
 """Deleting this key, which never exists, tests for room.  It is longer than the rest of a page at the end of the engine's log."""
+
+
+class DiskState(enum.IntEnum):
+    """What a store reports about its disk.  The numbers are sent, and released versions always send UNREPORTED."""
+
+    UNREPORTED = 0
+    """Nothing is wrong, or the cause is not known."""
+    LOW = 1
+    """The disk has only its reserve left."""
+    LOWEST = 2
+    """Half of the reserve is used."""
+    FULL = 3
+    SLOW = 4
+    """A sync has taken seconds."""
+    OVERLOADED = 5
+    """The engine refuses writes until its flushes and compactions have caught up."""
 
 
 class DiskHealth:
     """The state of one store's disk, and what it knows of the others."""
 
-    def __init__(self, clock: Clock) -> None:
+    def __init__(self, clock: Clock, engine: Engine) -> None:
         self._clock = clock
+        self._engine = engine
         self.full: str | None = None
         """The engine's message about a full disk, for users; None while the disk is not full."""
         self._refused_at: float | None = None
@@ -35,6 +65,44 @@ class DiskHealth:
         """When the sync in progress began."""
         self.peers: set[StoreId] = set()
         """Other stores that refuse writes, by their last report."""
+        self.peer_states: dict[StoreId, DiskState] = {}
+        """The last reports of other stores, except UNREPORTED."""
+        self.space = DiskState.UNREPORTED
+        """LOW or LOWEST while this disk is within its reserve."""
+        self._ticked_at = self._measured_at = clock.now()
+        self._measure()
+
+    def tick(self, now: float) -> None:
+        """Note that the store runs, and measure the free space."""
+        if (lost_s := now - self._ticked_at - TICK_GAP_S) > 0:
+            self._sync_at, self._refused_at = (None if at is None else min(at + lost_s, now) for at in (self._sync_at, self._refused_at))
+        self._ticked_at = now
+        if now - self._measured_at >= MEASURE_S:
+            self._measured_at = now
+            self._measure()
+
+    def _measure(self) -> None:
+        if (found := self._engine.disk_space()) is None:
+            return
+        reserve, was_low = min(found.total_bytes // RESERVE_PART, RESERVE_BYTES_MAX), bool(self.space)
+        # A flush, or a start after a crash, writes the memtables before it deletes their log.
+        free_bytes = found.free_bytes - found.unflushed_bytes
+        if free_bytes >= reserve:
+            self.space = DiskState.UNREPORTED
+        else:
+            self.space = DiskState.LOW if 2 * free_bytes >= reserve else DiskState.LOWEST
+        if bool(self.space) != was_low:
+            log.warning("the disk has %d MiB to spare, and its reserve is %d MiB", free_bytes >> 20, reserve >> 20)
+
+    @property
+    def state(self) -> DiskState:
+        """Return why this store refuses writes, or else how little space it has."""
+        if not self.refuses_writes:
+            return self.space
+        if self.full is not None:
+            return DiskState.FULL
+        is_slow = self._sync_at is not None and self._clock.now() - self._sync_at >= SYNC_S
+        return DiskState.SLOW if is_slow else DiskState.OVERLOADED
 
     def refuse(self, error: StorageError) -> None:
         """Record that the engine refused a write."""
@@ -62,9 +130,10 @@ class DiskHealth:
 
     def lasts_s(self, now: float) -> float:
         """Return for how long this store has counted as refusing writes; negative if it does not."""
-        lasts_s = -1.0 if self._sync_at is None else now - self._sync_at - SYNC_S
+        ran_until = min(now, self._ticked_at + TICK_GAP_S)
+        lasts_s = -1.0 if self._sync_at is None else ran_until - self._sync_at - SYNC_S
         if self._refused_at is not None:
-            lasts_s = max(lasts_s, now - self._refused_at - (0.0 if self.full is not None else STALL_S))
+            lasts_s = max(lasts_s, now - self._refused_at if self.full is not None else ran_until - self._refused_at - STALL_S)
         return lasts_s
 
     @property

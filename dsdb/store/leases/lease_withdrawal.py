@@ -23,12 +23,12 @@ from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
 from dsdb.raft.messages import ReplicaId, TimeoutNow
 from dsdb.storage.errors import DiskFullError, WriteStallError
 from dsdb.store.context import StoreContext
-from dsdb.store.leases.disk_health import PROBE_KEY
+from dsdb.store.leases.disk_health import PROBE_KEY, DiskState
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.raft_loop.peer_outbox import Outbox
 from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.stored_state import META
-from dsdb.store.store_messages import RaftEnvelope
+from dsdb.store.store_messages import RaftEnvelope, StoreFrame
 
 log = logging.getLogger("dsdb.store")
 
@@ -73,10 +73,15 @@ class LeaseWithdrawal:
         self._probe_at = 0.0
         self._successions: dict[RangeId, _Succession] = {}
 
-    def hear(self, store: StoreId, *, refuses_writes: bool) -> None:
+    def hear(self, frame: StoreFrame) -> None:
         """Note another store's report about its disk.  If that has become full, test this one, which may not have written for a while."""
-        peers = self._disk_health.peers
-        if not refuses_writes:
+        store, peers, states = frame.sender, self._disk_health.peers, self._disk_health.peer_states
+        # A later version may report states that this one does not know.
+        if 0 < frame.disk < len(DiskState):
+            states[store] = DiskState(frame.disk)
+        else:
+            states.pop(store, None)
+        if not frame.refuses_writes:
             peers.discard(store)
         elif store not in peers:
             peers.add(store)
@@ -98,6 +103,7 @@ class LeaseWithdrawal:
 
     def tick(self, leaders: Callable[[], list[Replica]], peers: Callable[[float], list[StoreId]], now: float) -> None:
         """Report the state of the disk, and give up the leases that others can take."""
+        self._disk_health.tick(now)
         for range_id, succession in sorted(self._successions.items()):
             if succession.remind_at <= now and not succession.tell_next(range_id, self._outbox, now):
                 del self._successions[range_id]

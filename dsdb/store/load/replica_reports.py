@@ -16,6 +16,7 @@ from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import RangeId, StoreId
 from dsdb.raft.status import Status
 from dsdb.store.context import StoreContext
+from dsdb.store.leases.disk_health import DiskState
 from dsdb.store.replica.replica import Replica
 
 CHANGE_PART = 0.2
@@ -92,6 +93,8 @@ class StoreReport(msgspec.Struct, frozen=True, array_like=True):
     up_to_date: dict[StoreId, int] | None = None
     """Store → how many replicas there are up to date, of the ranges that this store leads.  None in all pages but the last, and from
     earlier versions."""
+    is_slow: bool = False
+    """The store refuses writes although its disk has room: it is slow or overloaded."""
 
 
 class ReplicaReporter:
@@ -138,6 +141,7 @@ class ReplicaReporter:
             up_s=now - self._began_at,
             age_s=max(self._context.clock.wall_ms() - self._created_ms, 0) / 1000 if self._created_ms else NOT_REPORTED,
             is_full=self._context.disk_health.refuses_writes,
+            is_slow=self._context.disk_health.state in (DiskState.SLOW, DiskState.OVERLOADED),
             up_to_date=None if has_more else self._up_to_date(now),
         )
 

@@ -111,10 +111,15 @@ class DiskReclaim:
         # A busy or full disk refuses writes for some time.  The next look tries again.
         with suppress(WriteStallError, DiskFullError):
             self._save()
-        if has_ebbed and size_bytes - self._left_bytes >= least:
+        if (has_ebbed and size_bytes - self._left_bytes >= least) or self._needs_room():
             with suppress(WriteStallError, DiskFullError):
                 await self._reclaim()
                 self._save()
+
+    def _needs_room(self) -> bool:
+        """Say whether the disk has only its reserve left, and a flush or a compaction would give some room."""
+        space = self._context.engine.disk_space() if self._context.disk_health.space else None
+        return space is not None and max(space.unflushed_bytes, self._freed.size_bytes - self._left_bytes) >= IDLE_BYTES_MIN
 
     def _save(self) -> None:
         size_bytes, is_saved = self._freed.size_bytes, self._freed.size_bytes == self._saved_bytes

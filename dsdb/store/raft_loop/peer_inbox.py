@@ -47,7 +47,7 @@ class Inbox:
         """Process a frame."""
         loop, sender, disk_health = self._loop, frame.sender, self._context.disk_health
         # Nearly all frames of a busy store have Raft messages only.
-        is_plain = not disk_health.peers and frame == StoreFrame(sender=sender, messages=frame.messages)
+        is_plain = not (disk_health.peers or disk_health.peer_states) and frame == StoreFrame(sender=sender, messages=frame.messages)
         if not is_plain:
             self._ticker.receive(frame)
             self._closed_timestamps.receive(frame)

@@ -145,11 +145,13 @@ class Outbox:
         if not self._messages:
             return
         all_messages, self._messages = self._messages, {}
-        refuses_writes = self._disk_health.refuses_writes
+        refuses_writes, disk = self._disk_health.refuses_writes, self._disk_health.state
         for store in sorted(all_messages):
             messages, frame = tuple(all_messages[store]), self._frames.pop(store, None)
             if frame is None:
-                plain = StoreFrame(sender=self._sender, messages=messages, refuses_writes=refuses_writes, is_stopping=self.is_stopping)
+                plain = StoreFrame(
+                    sender=self._sender, messages=messages, refuses_writes=refuses_writes, is_stopping=self.is_stopping, disk=disk
+                )
                 self._transport.send(store, plain)
                 continue
             self._transport.send(
@@ -170,5 +172,6 @@ class Outbox:
                     wrong=tuple(frame.wrong),
                     refuses_writes=refuses_writes,
                     is_stopping=self.is_stopping,
+                    disk=disk,
                 ),
             )

@@ -450,7 +450,7 @@ class Ticker:
         """Process the support request and grant in a frame."""
         context = self._context
         now = context.clock.now()
-        self._lease_withdrawal.hear(frame.sender, refuses_writes=frame.refuses_writes)
+        self._lease_withdrawal.hear(frame)
         if frame.is_stopping:
             context.stopping_peers.add(frame.sender)
         else:

@@ -43,6 +43,7 @@ from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.context import StoreContext
 from dsdb.store.leases.successors import has_writing_quorum, successors_of
+from dsdb.store.leases.write_admission import refusal_by_disks
 from dsdb.store.load.key_sample import KeySample
 from dsdb.store.load.load_averages import RangeLoad
 from dsdb.store.replica.commands import (
@@ -475,8 +476,8 @@ class Replica(Leaseholder):
     def propose(self, command: Command, latch: Latch | None) -> "Waiter[Reply]":
         """Propose a command; its latch is released when its outcome is known.  Raises KvError if it was not proposed."""
         context = self.context
-        if context.disk_health.full is not None:
-            raise KvError(self._disk_refusal(context.disk_health.full))
+        if (refusal := refusal_by_disks(context, self.range_id, self.raft, self.stores, command)) is not None:
+            raise KvError(refusal)
         if context.disk_health.peers and self.is_held_up_by_disks:
             raise KvError(Unavailable(f"range {self.range_id} has too few replicas whose disks take writes"))
         if len(self.pending) >= context.config.proposals_max:
@@ -494,12 +495,6 @@ class Replica(Leaseholder):
     def successors(self) -> list[tuple[ReplicaId, StoreId]]:
         """Return the voters that can lead instead of this leader, most complete log first; none if they would be no quorum."""
         return successors_of(self.context, self.raft.status(), self.stores)
-
-    def _disk_refusal(self, full: str) -> KvErrorDetail:
-        """Return the answer to a write while the disk is full: wait for another leaseholder, if there can be one."""
-        if self.successors():
-            return Unavailable(f"range {self.range_id} is getting another leaseholder, because {full}")
-        return DiskTrouble(full)
 
     def propose_change(self, change: MembershipChange, command: ChangeReplicasCommand) -> "Waiter[Reply]":
         """Propose a membership change.  Raises KvError if it was not proposed."""

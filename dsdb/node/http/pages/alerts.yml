@@ -30,8 +30,8 @@ groups:
         expr: dsdb_store_refuses_writes == 1
         for: 30s
         annotations:
-          summary: "The disk of {{ $labels.instance }} is full or hangs"
-          description: "Other nodes have taken its leases. It needs free space to take writes again."
+          summary: "{{ $labels.instance }} takes no writes"
+          description: "Other nodes have taken its leases. Its /health says whether its disk is full or slow, or it is overloaded."
       - alert: DsdbReplicasDiffer
         expr: dsdb_store_check_alarms > 0
         annotations:
