@@ -301,6 +301,7 @@ class NodeParts:
             fresh_timestamp=self.transactions.fresh_timestamp,
             notify=self._ask_to_renew,
             outdated_nodes=lambda format: outdated_nodes(self.directory, self.router, format),
+            learn_nodes=lambda: self.membership.learn_all_nodes(self.router),
             on_catalog=lambda catalog: self.store.cluster_format.adopt(catalog.format),
         )
         self.store.folding.layouts = CatalogLayouts(self.leases, self._clock)

@@ -92,6 +92,7 @@ class CatalogLeases:
     transactions: begins a transaction; fresh_timestamp: returns a timestamp issued after the call; notify(version): asks all other live
     nodes to renew until they use `version`.  It may miss some; their leases expire.  outdated_nodes(format): returns the members of the
     cluster that do not know a format of the catalogue; on_catalog: is called with each version before statements use it.
+    learn_nodes: asks all nodes which members and versions they know, so that `outdated_nodes` misses none.
     """
 
     def __init__(
@@ -102,6 +103,7 @@ class CatalogLeases:
         fresh_timestamp: Callable[[], Awaitable[Timestamp]],
         notify: Callable[[int], Awaitable[None]],
         outdated_nodes: Callable[[int], Awaitable[Sequence[int]]] = _no_nodes,
+        learn_nodes: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
         on_catalog: Callable[[Catalog], None] = lambda _: None,
         duration_ms: int = LEASE_DURATION_MS,
     ) -> None:
@@ -109,7 +111,7 @@ class CatalogLeases:
         self._begin = transactions
         self._fresh_timestamp = fresh_timestamp
         self._notify = notify
-        self._outdated_nodes = outdated_nodes
+        self._outdated_nodes, self._learn_nodes = outdated_nodes, learn_nodes
         self._on_catalog = on_catalog
         self.before_lease: Callable[[Catalog], Awaitable[None]] | None = None
         """Is awaited with the newest version before each renewal is stored.  It begins before any statement uses that version."""
@@ -333,13 +335,16 @@ class CatalogLeases:
         """Raise FeatureNotSupportedError if changes need a format of the catalogue that some nodes do not know."""
         format = needed_format(changes, catalog.format)
         if format > catalog.format:
-            await self.check_versions("this change of the schema is", format)
+            await self.check_versions("this change of the schema is", format, is_final=True)
 
-    async def check_versions(self, what: str, format: int = formats.CLUSTER) -> None:
+    async def check_versions(self, what: str, format: int = formats.CLUSTER, *, is_final: bool = False) -> None:
         """Refuse a feature while some nodes run a version that does not know it.  Raises FeatureNotSupportedError, PortError.
 
         what: the feature and its verb, as in "changefeeds are"; format: of the cluster, since which the feature exists.
+        is_final: the caller raises the cluster's format, so what this node has heard of the others is not enough.
         """
+        if is_final and not await self._outdated_nodes(format):
+            await self._learn_nodes()
         if outdated := await self._outdated_nodes(format):
             raise FeatureNotSupportedError(
                 f"{what} not supported while nodes run an older version of dsdb",

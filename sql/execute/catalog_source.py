@@ -54,7 +54,7 @@ class CatalogSource(Protocol):
     async def change(self, edit: Callable[[CatalogEditor], Awaitable[T]], *, committed: Callable[[], None]) -> T:
         """Change the catalogue in a transaction of its own.  `edit` may run several times; `committed` is called after the commit."""
 
-    async def check_versions(self, what: str, format: int = ...) -> None:
+    async def check_versions(self, what: str, format: int = ..., *, is_final: bool = ...) -> None:
         """Refuse a feature, as in "changefeeds are", while some nodes do not know a format of the cluster, by default the newest."""
 
     async def take_id(self) -> int:

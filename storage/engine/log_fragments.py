@@ -82,7 +82,7 @@ def _flipped_bit(content: bytearray, at: int) -> int | None:
         return None
     [found] = crc32c([bytes(content[at + KIND_AT : end])])
     if (difference := masked(found) ^ stored).bit_count() == 1:
-        return 8 * at + difference.bit_length() - 1
+        return 8 * at + int(difference).bit_length() - 1
     # A CRC is linear: a flipped bit changes it by a value that depends only on the bit's distance from the end.
     rotated = (stored - _MASK_DELTA) & 0xFFFFFFFF
     difference, change = found ^ ((rotated >> 17) | (rotated << 15)) & 0xFFFFFFFF, 1

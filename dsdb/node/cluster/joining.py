@@ -6,7 +6,7 @@
 Invariants:
 - Node and store ids come from a counter in the system range and are never reused.
 - RPC refuses nodes of another cluster with a sentence.
-- A node joins only if it knows the format of the catalogue.
+- A node joins only if it knows the format of the catalogue.  That format rises only after `learn_all_nodes`.
 """
 
 import logging
@@ -216,15 +216,50 @@ class Membership:
                 await self._wakeup.wait()
             self._wakeup = trio.Event()
 
-    async def _exchange(self, node_id: NodeId) -> None:
-        """Exchange directories with a node, if it answers."""
+    async def learn_all_nodes(self, router: Router) -> None:
+        """Bring the directory up to date with all nodes that answer, and compare it with the ids that the cluster has given out.
+
+        An id that no node knows belongs to a join that was given up, so it has no replicas.  Raises RangeUnavailableError if an id is
+        unknown while a member does not answer, and the other PortErrors.
+        """
+        (stored,) = await self._transactions.begin().get([system_key("next_id", "node")])
+        try:
+            states = await read_node_states(router)
+        except KvError as error:
+            raise RangeUnavailableError(sentence(error.detail)) from error
+        gone = {node_id for node_id, state in states.items() if state is NodeState.DECOMMISSIONED} | self._directory.given_up
+        members = {NodeId(number) for number in range(1, 2 if stored is None else _COUNTER(stored))} - gone - {self._own.node_id}
+        answered: set[NodeId] = set()
+
+        async def ask(node_id: NodeId) -> None:
+            if await self._exchange(node_id):
+                answered.add(node_id)
+
+        for pause_s in (0.0, MEET_INTERVAL_S):
+            # A node that has just got its id needs a moment to meet the others.
+            await trio.sleep(pause_s)
+            known = {node_id for node_id in members if self._directory.get(node_id) is not None}
+            async with trio.open_nursery() as nursery:
+                for node_id in sorted(known):
+                    nursery.start_soon(ask, node_id)
+            if not (unknown := [node_id for node_id in sorted(members) if self._directory.get(node_id) is None]):
+                return
+        if silent := sorted(members - answered - set(unknown)):
+            raise RangeUnavailableError(
+                f"the version of node {unknown[0]} is not known, and node {silent[0]}, which may know it, does not answer: "
+                "start that node, or decommission it"
+            )
+
+    async def _exchange(self, node_id: NodeId) -> bool:
+        """Exchange directories with a node, and return whether it has answered."""
         try:
             reply = await self._peers.call(node_id, MEET, self.request(), timeout_s=MEET_S)
         except (NotSent, ReplyLost, CallFailed) as error:
             log.debug("node %d has not exchanged its directory yet: %s", node_id, error)
-            return
+            return False
         self._unmet.discard(node_id)
         self.merge(reply)
+        return True
 
     async def _settle_own_address(self, other: NodeEntry) -> None:
         """Check whether a later start of this node belongs to another process.

@@ -117,7 +117,7 @@ async def _raise_version(setting: ClusterSetting, text: str | None, execution: E
         editor.least_format = version
 
     execution.release_catalog()
-    await catalogs.check_versions(f"version {version} of the cluster is", version)
+    await catalogs.check_versions(f"version {version} of the cluster is", version, is_final=True)
     await catalogs.change(edit, committed=execution.session.note_commit)
 
 
