@@ -61,7 +61,6 @@ def test_the_engine_lists_the_files_of_each_family(tmp_path: Path) -> None:
 def test_a_store_shrinks_after_a_restart_and_says_so(statement: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(disk_reclaim, "LOOK_S", 0.25)
     monkeypatch.setattr(disk_reclaim, "LOG_AGE_S", 0.25)
-    monkeypatch.setattr(disk_reclaim, "IDLE_BYTES_MIN", 1 << 20)
     size_bytes = 8 << 20
 
     async def used_bytes(node: Node) -> int:
@@ -101,4 +100,6 @@ def test_a_store_shrinks_after_a_restart_and_says_so(statement: str, tmp_path: P
             nursery.cancel_scope.cancel()
 
     trio.run(lambda: life(is_first=True))
+    # Less than this stays on disk.  With the 440 kB of an empty store, it must be below a tenth of the rows.
+    monkeypatch.setattr(disk_reclaim, "IDLE_BYTES_MIN", 128 << 10)
     trio.run(lambda: life(is_first=False))
