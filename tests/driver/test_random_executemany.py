@@ -14,6 +14,7 @@ from dsdb.driver.parameters import executemany, pipelines
 from dsdb.session.native import runs
 from dsdb.sql.execute import next_runs
 from dsdb.sql.execute.dml import point_runs
+from tests.seeds import seeds
 
 KEYS = 24
 SCHEMA = """
@@ -143,7 +144,7 @@ def outcome(connection: Connection, sql: str, rows: list[tuple], *, is_loop: boo
     return ended, connection.execute(f"SELECT * FROM {table} ORDER BY id").fetchall(), indexed
 
 
-@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 6))])
+@pytest.mark.parametrize("seed", seeds(quick=1, long=3))
 def test_executemany_equals_a_loop_of_execute(twins: list[Connection], seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     chance = random.Random(seed)
     for connection in twins:

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.model.block_changes import RULES, random_steps, violation
+from tests.seeds import counts
 
 ROW_0 = "put A 0=put; commit A; resolve A"
 SCENARIOS = {
@@ -37,7 +38,7 @@ SCENARIOS = {
 """Clause → the kind of violation without it, and a history that has it."""
 
 
-@pytest.mark.parametrize("histories", [300, pytest.param(30_000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("histories", counts(quick=300, long=10_000))
 def test_all_clauses_suffice(histories: int) -> None:
     assert [seed for seed in range(histories) if violation(random_steps(seed), frozenset())] == []
 

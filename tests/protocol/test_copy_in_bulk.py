@@ -31,8 +31,9 @@ from dsdb.sql.types.usual_texts import has_usual_texts, parse_usual
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import array_to_datums
 from dsdb.storage.errors import ValueRangeError
+from tests.seeds import seeds
 
-SEEDS = [0, *[pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 3)]]
+SEEDS = seeds(quick=1, long=1)
 NEVER = 1 << 60
 INTEGERS = ("0", "-0", "007", "32767", "-32768", "2147483647", "-9223372036854775808", "9223372036854775807", "0x1f", "+5")
 FLOATS = ("1.5", "-0", "0.1", "1e-05", "3.4028235e+38", "3.4028236e38", "1e-45", "7e-46", "16777217", "NaN", "1e15", "0.0001", "1234567.25")

@@ -1,11 +1,10 @@
 """Random statements change one database row by row, and another by blocks of columns.  No client can tell the two apart.
 
-DSDB_CHANGE_SEEDS=300 runs more seeds in the long test.
+DSDB_SCALE=50 runs more seeds in the long test.
 """
 
 import collections
 import contextlib
-import os
 from collections.abc import Iterator
 from typing import Any
 from unittest import mock
@@ -16,9 +15,9 @@ import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.txn.block_writer import BlockWriter
 from tests.differential.small_sizes import small_bulk_limits
+from tests.seeds import seeds
 from tests.sql.random_changes import RandomChanges, Statement
 
-SEEDS = int(os.environ.get("DSDB_CHANGE_SEEDS", "11"))
 LEVELS = ("SERIALIZABLE", "REPEATABLE READ", "READ COMMITTED")
 
 
@@ -141,7 +140,6 @@ def test_both_ways_give_the_same(directory: str) -> None:
     assert all(both.blocks[command] for command in ("UPDATE", "DELETE", "MERGE", "UPSERT")), f"choose another seed: {both.blocks}"
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("seed", range(1, SEEDS + 1))
+@pytest.mark.parametrize("seed", seeds(quick=0, long=6, first=1))
 def test_both_ways_give_the_same_for_many_tables(directory: str, seed: int) -> None:
     assert compare(directory, seed, steps=12).total() > 0

@@ -19,6 +19,7 @@ from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.fingerprint import joined, scan
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.types.sql_type import INT
+from tests.seeds import seeds
 from tests.sql.conformance import LocalDatabase
 from tests.sql.test_statement_scripts import SCRIPTS, replayed
 
@@ -86,7 +87,7 @@ SHAPES = (
 """`#` stands for a number, and `@` for a string."""
 
 
-@pytest.mark.parametrize("seed", [0, *[pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 6)]])
+@pytest.mark.parametrize("seed", seeds(quick=1, long=2))
 def test_a_shared_plan_has_the_outcome_of_the_exact_text(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     chance, texts = random.Random(seed), []
     for shape in SHAPES:

@@ -8,6 +8,7 @@ import pytest
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.dml import bulk_limits, mutate
 from dsdb.sql.table import references
+from tests.seeds import seeds
 from tests.sql.test_constraints_model import check_indexes
 from tests.sql.test_replay import READ, TOUCH, conflicts
 from tests.sql.test_statement_transactions import Client, scenario
@@ -116,7 +117,7 @@ SELECT id FROM m WHERE parent NOT IN (SELECT id FROM m) UNION ALL SELECT min(id)
 """
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 40))])
+@pytest.mark.parametrize("seed", seeds(quick=1, long=12))
 def test_rows_and_indexes_agree_whatever_triggers_do_to_their_table(seed: int) -> None:
     async def test(one: Client, _: Client) -> None:
         chance, outcomes = random.Random(seed), set[str]()

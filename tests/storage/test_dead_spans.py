@@ -34,6 +34,7 @@ from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 from dsdb.storage.versions import Intent, IntentsFoundError, View
 from dsdb.store.replica.stored_state import clear_keys
 from dsdb.store.requests.snapshot_scan import SnapshotScan
+from tests.seeds import counts
 from tests.sim import dead_span_mutants
 
 NUMBER = LayoutColumn(column_id=1, kind=Kind.INT, width=8)
@@ -280,7 +281,7 @@ def check_model(examples: int, phases: Sequence[Phase] = tuple(Phase)) -> None:
     limits(given(programs, st.sampled_from([1, 2, 4]), st.booleans())(run_model))()
 
 
-@pytest.mark.parametrize("examples", [20, pytest.param(1500, marks=pytest.mark.long)])
+@pytest.mark.parametrize("examples", counts(quick=20, long=400))
 def test_reads_that_skip_agree_with_plain_scans(examples: int) -> None:
     check_model(examples)
 

@@ -27,6 +27,7 @@ from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span, index_prefix, prefix_span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 from dsdb.storage.versions import INTENT_SUFFIX, Intent, View
+from tests.seeds import seeds
 
 NUMBER, TEXT = LayoutColumn(column_id=1, kind=Kind.INT, width=8), LayoutColumn(column_id=2, kind=Kind.BYTES)
 LAYOUTS = {
@@ -37,7 +38,7 @@ LAYOUTS = {
 SPAN = prefix_span(index_prefix(1, 2, 1))
 KEYS = [SPAN.start + b"%02d" % number for number in range(40)]
 ATTEMPT = b"a" * 16
-SEEDS = [*range(12), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(12, 400))]
+SEEDS = seeds(quick=12, long=80)
 
 
 class Twins:

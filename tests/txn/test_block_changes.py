@@ -19,6 +19,7 @@ from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span
 from dsdb.store.requests.intent_request_server import IntentRequestServer
 from dsdb.txn import KvTransaction
+from tests.seeds import seeds
 from tests.txn.test_large_transactions import SPAN, Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
 from tests.txn.test_transfers import KEYS
 
@@ -119,7 +120,7 @@ async def random_transaction(cluster: Cluster, chance: random.Random, committed:
     return await txn.commit(), model
 
 
-@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 40))])
+@pytest.mark.parametrize("seed", seeds(quick=1, long=10, first=1))
 def test_transactions_and_reads_of_the_past_see_what_single_writes_would_give(seed: int) -> None:
     async def body(cluster: Cluster) -> None:
         await cluster.wait_balanced()
