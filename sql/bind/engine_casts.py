@@ -34,7 +34,7 @@ def engine_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool =
     if source == target:
         return text
     if target.is_text:
-        return _fit_length(_as_text(text, source), source, target, explicit)
+        return _fit_length(text if source.name is target.name else _as_text(text, source), source, target, explicit)
     if target.is_bits:
         return _to_bits(text, source, target, explicit)
     if source.is_text:

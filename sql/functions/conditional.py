@@ -62,11 +62,11 @@ def random_uuid() -> bytes:
 
 
 def _type_name(types: Sequence[SqlType], _: SqlType) -> Callable[[Any], str]:
-    return lambda value: str(types[0].plain)
+    return lambda value: types[0].general_name
 
 
 def _engine_type_name(arguments: Sequence[str], types: Sequence[SqlType], _: SqlType) -> str:
-    name = f"'{types[0].plain}'"
+    name = f"'{types[0].general_name}'"
     return f"(CASE WHEN {arguments[0]} IS NULL THEN {name} ELSE {name} END)"
 
 

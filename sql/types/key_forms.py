@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 
 from dsdb.sql.types.collation import order_of
 from dsdb.sql.types.record_format import shape_of
-from dsdb.sql.types.sql_type import CASTS, Conversion, SqlType
+from dsdb.sql.types.sql_type import CASTS, TEXT, Conversion, SqlType
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.arrays import Array, shape_key
 from dsdb.storage.datum import Datum, Kind
@@ -98,7 +98,7 @@ def compare_alike(one: SqlType, other: SqlType, *, only_equality: bool = False) 
         return True
     if order_of(one.collation) != order_of(other.collation):
         return False
-    one, other = one.base.plain, other.base.plain
+    one, other = (TEXT if each.definition.is_padded and each.length else each.base.plain for each in (one, other))
     return one == other if one.has_key_bytes or other.has_key_bytes else one.kind is other.kind
 
 

@@ -124,6 +124,12 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
         return DEFINITIONS[self.name].describe(self) if self.domain is None else quoted_name(self.domain.name)
 
     @property
+    def general_name(self) -> str:
+        """Its name without modifiers, as pg_typeof() shows it.  In SQL, `character` alone would mean CHAR(1)."""
+        item = self.element or self
+        return item.definition.sql_name + "[]" * self.is_array if item.definition.is_padded else str(self.plain)
+
+    @property
     def definition(self) -> "TypeDefinition":
         """The forms of the type's values."""
         return DEFINITIONS[self.name]

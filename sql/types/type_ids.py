@@ -65,7 +65,7 @@ def type_text(oid: int, modifier: int | None) -> str:
         return "-" if not oid else "???" if entry is None else f'"{entry.name}"' if entry.name == "any" else entry.name
     if modifier is None or modifier < 0:
         # CHAR without a length is CHAR(1) to PostgreSQL.
-        return "bpchar" if name is TypeName.CHAR and modifier is not None else str(SqlType(name))
+        return SqlType(name).general_name if modifier is None else str(SqlType(name))
     return str(DEFINITIONS[name].with_modifier(modifier))
 
 

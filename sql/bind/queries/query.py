@@ -41,7 +41,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.queries.values_cells import CELLS
 from dsdb.sql.parse.writes.parts import WRITES
-from dsdb.sql.types.sql_type import NUMERIC, TEXT, UNKNOWN, SqlType, TypeName
+from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType, TypeName
 
 
 def bind_query(state: QueryState, node: exp.Expr, environment: Environment) -> BoundQuery:
@@ -324,7 +324,8 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
     _refuse_locks(query)
     start = bind_query(state, query.this, environment)
     # The step can return more digits than the start.
-    start = cast_query(state, start, [NUMERIC if found.type.name is TypeName.DECIMAL else found.type for found in start.columns])
+    has_digits = [found.type.name is TypeName.DECIMAL or found.type.has_second_digits for found in start.columns]
+    start = cast_query(state, start, [found.type.plain if has else found.type for found, has in zip(start.columns, has_digits)])
     columns = _named_columns(node, start.columns)
     names, parsed_step = [found.name for found in columns], query.expression
     if clauses_of(node):

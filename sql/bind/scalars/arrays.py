@@ -11,7 +11,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import call_of, constant, constant_of, is_constant, is_literal, mark, of_literals, type_of
 from dsdb.sql.bind.literal_parameters import Slot
 from dsdb.sql.bind.scalars.binder import Binder, rule
-from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown
+from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, without_fixed_length
 from dsdb.sql.bind.scalars.overloads import arguments_of, make_call
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError, WrongObjectTypeError
 from dsdb.sql.functions import OVERLOADS
@@ -156,7 +156,8 @@ _OF_ITEMS = frozenset({"ARRAY", "array_agg", "string_to_array", "regexp_split_to
 def as_array(node: exp.Expr, item: exp.Expr) -> exp.Expr:
     """Give the right side of ANY or ALL a type, if it has none, from that of the left side.  Raises WrongObjectTypeError."""
     if is_unknown(node):
-        return coerce(node, array_of(TEXT if is_unknown(item) else type_of(item)))
+        element = TEXT if is_unknown(item) else without_fixed_length(type_of(item))
+        return coerce(node, array_of(element.plain.with_collation(element.collation)))
     if not type_of(node).is_array:
         raise WrongObjectTypeError("op ANY/ALL (array) requires array on right side", position=position_of(node))
     return node

@@ -48,7 +48,6 @@ from dsdb.sql.types.sql_type import BIT, BOOL, CLOCK_TYPES, INT, NUMERIC, RECORD
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 from dsdb.sql.types.text_format import parse_text, text_reader
 from dsdb.sql.types.time_fields import clock_word
-from dsdb.storage.datum import Datum
 
 TAKES_ZONE = "takes the time zone"
 """Mark of a literal of a stored text, which is read in the default formats.  True if it takes the session's time zone nevertheless."""
@@ -482,13 +481,13 @@ def _common_pair(left: SqlType, right: SqlType, what: str) -> SqlType:
     if exact and TypeName.DECIMAL in (left.name, right.name):
         return _common_decimal(left, right)
     if left.is_text and right.is_text:
-        return SqlType(TypeName.VARCHAR) if left.name is right.name is TypeName.VARCHAR else TEXT
+        return left.plain if left.name is right.name and left.name in (TypeName.VARCHAR, TypeName.CHAR) else TEXT
     if left.is_bits and right.is_bits:
         return BIT if left.name is right.name is TypeName.BIT else VARBIT
     if cast_context(right, left) is CastContext.IMPLICIT:
-        return left
+        return _without_largest_length(left)
     if cast_context(left, right) is CastContext.IMPLICIT:
-        return right
+        return _without_largest_length(right)
     raise DatatypeMismatchError(f"{what} types {left} and {right} cannot be matched")
 
 
@@ -511,10 +510,7 @@ def unify(nodes: Sequence[exp.Expr], what: str) -> tuple[list[exp.Expr], SqlType
         # The digits of a quoted number count towards the common precision.
         nodes = [coerce(node, NUMERIC) if is_unknown(node) and is_constant(node) else node for node in nodes]
         type_ = common_type([type_of(node) for node in nodes], what)
-    if type_.length is not None and any(
-        is_unknown(node) and is_constant(node) and _is_too_long(constant_of(node), type_) for node in nodes
-    ):
-        type_ = without_fixed_length(type_)
+    type_ = fitting_literals(type_, nodes)
     if has_collation(nodes):
         type_ = type_.with_collation(collation := common_collation(nodes))
         nodes = in_order_of(collation, nodes)
@@ -522,21 +518,22 @@ def unify(nodes: Sequence[exp.Expr], what: str) -> tuple[list[exp.Expr], SqlType
 
 
 def without_fixed_length(type_: SqlType) -> SqlType:
-    """Return TEXT for CHAR(n), VARBIT for BIT(n), and other types as they are.  PostgreSQL has CHAR and BIT without a length instead."""
-    return (
-        {TypeName.CHAR: TEXT.with_collation(type_.collation), TypeName.BIT: VARBIT}.get(type_.name, type_)
-        if type_.length is not None
-        else type_
-    )
+    """Return BPCHAR for CHAR(n), VARBIT for BIT(n), the same for their arrays, and other types as they are."""
+    if type_.element is not None:
+        return type_ if type_.element.length is None else array_of(without_fixed_length(type_.element))
+    if type_.length is None or type_.name not in (TypeName.CHAR, TypeName.BIT):
+        return type_
+    return VARBIT if type_.is_bits else type_.plain.with_collation(type_.collation)
 
 
-def _is_too_long(value: Datum, type_: SqlType) -> bool:
-    """Return whether a literal does not fit CHAR(n) or BIT(n)."""
-    if type_.length is None or not isinstance(value, str):
-        return False
-    return (
-        len(value) != type_.length if type_.name is TypeName.BIT else type_.name is TypeName.CHAR and len(value.rstrip(" ")) > type_.length
-    )
+def fitting_literals(type_: SqlType, nodes: Sequence[exp.Expr]) -> SqlType:
+    """Return the common type of some nodes without its fixed length, unless each literal among them has exactly that length."""
+    length = (type_.element or type_).length
+    if length is None:
+        return type_
+    values = [constant_of(node) if is_constant(node) else "" for node in nodes if is_unknown(node)]
+    do_fit = all(value is None or (isinstance(value, str) and len(value) == length and not type_.is_array) for value in values)
+    return type_ if do_fit else without_fixed_length(type_)
 
 
 def coerce_unchecked(node: exp.Expr, type_: SqlType) -> exp.Expr:

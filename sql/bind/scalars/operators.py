@@ -61,7 +61,7 @@ from dsdb.sql.functions.texts.similar import similar_pattern
 from dsdb.sql.parse.operators.precedence import PREFIX_SYMBOL
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.builtin.vectors import vector_type
-from dsdb.sql.types.sql_type import BOOL, DATE, DOUBLE, INT, NUMERIC, REAL, TEXT, VARBIT, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import BOOL, DATE, DOUBLE, INT, REAL, TEXT, VARBIT, SqlType, TypeName, array_of
 from dsdb.storage.datum import DAY_MICROSECONDS
 
 _ASSIGNMENT = CastContext.ASSIGNMENT
@@ -190,14 +190,12 @@ def _as_date(node: exp.Expr) -> exp.Expr:
 
 
 def _coerce_unknown(node: exp.Expr, type_: SqlType) -> exp.Expr:
-    """Convert an UNKNOWN operand to the other operand's type."""
+    """Convert an UNKNOWN operand to the other operand's type, without the modifiers, which would round or cut it."""
     if type_.element is not None:
         return coerce(node, array_of(_plain(type_.element)))
-    if type_.name is TypeName.DECIMAL:
-        return coerce(node, NUMERIC)
     if type_.name is TypeName.CHAR:
-        return _pad_to_length(coerce(node, SqlType(TypeName.CHAR)), type_)
-    return coerce(node, _plain(type_) if type_.is_text else VARBIT if type_.is_bits else type_.plain if type_.length else type_)
+        return _pad_to_length(coerce(node, type_.plain), type_)
+    return coerce(node, VARBIT if type_.is_bits else _plain(type_))
 
 
 def _plain(type_: SqlType) -> SqlType:
@@ -224,10 +222,11 @@ def _compare_char(left: exp.Expr, right: exp.Expr) -> tuple[exp.Expr, exp.Expr]:
     """Convert a CHAR and another string for comparison.  The CHAR loses its trailing blanks, a TEXT keeps them."""
     one, other = type_of(left), type_of(right)
     if one.name is other.name:
-        if is_constant(right) or "parameter" in right.meta:
+        if one.length is not None and (is_constant(right) or "parameter" in right.meta):
             return left, _pad_to_length(right, one)
-        if is_constant(left) or "parameter" in left.meta:
+        if other.length is not None and (is_constant(left) or "parameter" in left.meta):
             return _pad_to_length(left, other), right
+        return coerce(left, one.plain), coerce(right, one.plain)
     if TypeName.VARCHAR in (one.name, other.name):
         # Beside a CHAR, a VARCHAR is compared as CHAR too, but a TEXT is not.
         left, right = _as_char(left), _as_char(right)

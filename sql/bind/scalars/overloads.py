@@ -22,6 +22,7 @@ from dsdb.sql.bind.scalars.coerce import (
     refuse_equality,
     refuse_order,
     unify,
+    without_fixed_length,
     without_relabelling,
 )
 from dsdb.sql.bind.scalars.collations import common_collation, has_collation
@@ -34,7 +35,7 @@ from dsdb.sql.functions.ranges.signatures import RANGE_CODES, family_of_call, ty
 from dsdb.sql.functions.registry import type_of_code
 from dsdb.sql.functions.texts.letter_cases import IN_LOCALE
 from dsdb.sql.types.collation import INDETERMINATE, Collation, order_of, sort_key_of
-from dsdb.sql.types.sql_type import NUMERIC, TEXT, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import NUMERIC, TEXT, UNKNOWN, SqlType, TypeName, array_of
 
 
 def choose_overload(name: str, arguments: Sequence[exp.Expr], position: int | None) -> Overload:
@@ -116,7 +117,9 @@ def _fit_items(overload: Overload, arguments: list[exp.Expr]) -> tuple[list[exp.
         for item, node, code in zip(items, arguments, codes)
         if item is not None and code in ("any", "anyarray") and not is_unknown(node) and not is_text_list(node)
     ]
-    common = common_type(given, overload.name.removesuffix("_OF_ARRAYS"))
+    literals = [node for node, code in zip(arguments, codes) if code in ("any", "anyarray") and (is_unknown(node) or is_text_list(node))]
+    common = common_type([*given, UNKNOWN] if literals else given, overload.name.removesuffix("_OF_ARRAYS"))
+    common = without_fixed_length(common) if literals else common
     if overload.name == "array_to_string" and (
         common.labels is not None or common != common.shown or common.is_row or common.ranges or is_formatted(common)
     ):

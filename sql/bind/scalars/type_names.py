@@ -71,7 +71,7 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
             raise InvalidParameterError("precision for type float must be between 1 and 53", position=position)
         return REAL if arguments[0] <= 24 else DOUBLE
     if kind is exp.DType.BPCHAR and not arguments:
-        return TEXT  # only CHAR without a length is CHAR(1)
+        return SqlType(TypeName.CHAR)  # only CHAR without a length is CHAR(1)
     if kind in _KEYWORDS:
         return _with_arguments(_BY_CODE[_KEYWORDS[kind]], arguments, position)
     name = _shown(node).lower().removeprefix(TYPE_MARK)

@@ -197,7 +197,7 @@ def type_names(shown: ShownDatabase, type_: SqlType) -> tuple[str, str, str]:
         name = short_name(type_) if is_created_there else "USER-DEFINED"
         return "ARRAY" if type_.is_array else name, place, short_name(type_)
     if named is None:
-        return "ARRAY" if type_.is_array else str(type_.plain), PG_CATALOG, short_name(type_)
+        return "ARRAY" if type_.is_array else type_.general_name, PG_CATALOG, short_name(type_)
     schema = shown.catalog.schema_by_id(named.schema_id)
     place = PUBLIC_SCHEMA if schema is None else schema.name
     return ("ARRAY", place, f"_{named.name}") if type_.is_array and type_.domain is None else ("USER-DEFINED", place, named.name)

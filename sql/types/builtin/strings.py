@@ -72,13 +72,25 @@ class _Varchar(Text):
 
 
 class _Char(_Varchar):
-    """Padded with blanks, which a cast to another type of text removes."""
+    """Padded with blanks, which a cast to another type of text removes.
+
+    Without a length it is BPCHAR, whose values keep any number of trailing blanks, and are compared without them.
+    """
 
     is_padded = True
     is_key_order = False
 
     def with_arguments(self, arguments: Sequence[int]) -> SqlType:
         return with_length(self.name, arguments or [1])
+
+    def describe(self, type_: SqlType) -> str:
+        return self.entry.name if type_.length is None else super().describe(type_)
+
+    def key_bytes(self, type_: SqlType) -> Callable[[Any], bytes] | None:
+        return super().key_bytes(type_) or (None if type_.length else lambda text: text.rstrip(" ").encode())
+
+    def engine_key(self, text: str, type_: SqlType) -> str | None:
+        return super().engine_key(text, type_) or f"encode({self.engine_to_text(text, type_, '')})"
 
     def text_cast(self, type_: SqlType) -> Callable[[Any], str]:
         return lambda value: str(value).rstrip(" ")

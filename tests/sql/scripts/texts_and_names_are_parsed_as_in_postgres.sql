@@ -257,13 +257,13 @@ INSERT 0 1
 SELECT coalesce(c, 'longer'), greatest(c, 'a longer one'), c IN ('longer', 'ab'), coalesce(b, '111') FROM fixed;
 ---
 coalesce | greatest | ?column? | coalesce
-ab | ab | t | 10
+ab  | ab  | t | 10
 SELECT 1
 
 SELECT c, b FROM fixed UNION SELECT 'longer', '111' ORDER BY 1;
 ---
 c | b
-ab | 10
+ab  | 10
 longer | 111
 SELECT 2
 
