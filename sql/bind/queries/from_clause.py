@@ -293,7 +293,8 @@ def _named_relation(
     alias = node.args.get("alias")
     name = "" if isinstance(node.this, exp.Parameter) else node.name
     columns = tuple([each if each.hidden else msgspec.structs.replace(each, row_name=each.name) for each in columns])
-    ids = {found.engine_name: column.column_id for found, column in zip(columns, table.columns)}
+    # An outer join reads the hidden key to tell whether a whole row is NULL.  That needs no right, and no view depends on it.
+    ids = {found.engine_name: column.column_id for found, column in zip(columns, table.columns) if not found.hidden}
     check_catalog_table(table, state.row_access)
     if reference is not None:
         columns, schema = as_referenced(columns, table, reference), reference.schema

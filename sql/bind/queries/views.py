@@ -107,7 +107,7 @@ def as_referenced(columns: tuple[RelationColumn, ...], table: TableDescriptor, r
     names = dict(reference.columns)
     return tuple(
         [
-            msgspec.structs.replace(found, name=names.get(each.column_id, found.name), hidden=each.column_id not in names)
+            msgspec.structs.replace(found, name=names.get(each.column_id, found.name), hidden=found.hidden or each.column_id not in names)
             for found, each in zip(columns, table.columns, strict=True)
         ]
     )

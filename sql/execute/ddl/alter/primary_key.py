@@ -3,7 +3,7 @@
 A table without a primary key has a hidden one, `rowid`, with a sequence of its own.
 """
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 
 import msgspec
 
@@ -30,6 +30,7 @@ def add_primary_key(alteration: Alteration, name: str, key: Sequence[tuple[str, 
         if column.identity is not None and column.column_id >= alteration.first.next_column_id:
             # This statement has also dropped the old key.
             del editor.changes["sequence", column.identity.sequence_id]
+    _forget_in_views(alteration, hidden)
     names = [column for column, _ in key]
     columns = [_replace(column, nullable=column.nullable and column.name not in names) for column in table.columns]
     columns = [column for column in columns if column.column_id not in hidden]
@@ -39,6 +40,21 @@ def add_primary_key(alteration: Alteration, name: str, key: Sequence[tuple[str, 
         columns,
     )
     alteration.is_rewritten = True
+
+
+def _forget_in_views(alteration: Alteration, hidden: Set[int]) -> None:
+    """Remove the columns of the hidden key from the references of views, in which version b55d6884 listed them."""
+    table = alteration.table
+    for view in alteration.editor.catalog.views(table.database_id):
+        references = tuple(
+            _replace(each, columns=tuple([column for column in each.columns if column[0] not in hidden]))
+            if each.table_id == table.table_id
+            else each
+            for each in view.references
+        )
+        if references != view.references:
+            alteration.replace_other(_replace(alteration.other(view.table_id), references=references))
+            alteration.editor.excused.add(("table", view.table_id))
 
 
 async def drop_primary_key(alteration: Alteration) -> None:
