@@ -11,10 +11,13 @@ from collections.abc import Iterator
 
 from sqlglot import exp
 
+from dsdb.sql.bind.queries.expansion import is_set_call
 from dsdb.sql.bind.queries.query import bind_query
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.state import Environment
 from dsdb.sql.bind.queries.whole_query import query_state
+from dsdb.sql.bind.rewriting import own_nodes, with_clauses
+from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.errors import FeatureNotSupportedError, UndefinedColumnError, UndefinedTableError
 from dsdb.sql.parse.parser import parse_expression
@@ -35,7 +38,7 @@ def independent_condition(text: str, scope: QueryScope, binder: StatementBinder)
         if not _is_bound(_query_of(place), binder):
             # This finds names that nobody knows.
             _bind(_query_of(place), binder, Environment(parent=scope))
-            place.replace(_independent(place, binder))
+            place.replace(_independent(place, scope, binder))
     return tree
 
 
@@ -64,11 +67,11 @@ def _query_of(place: exp.Expr) -> exp.Expr:
     return found
 
 
-def _bind(query: exp.Expr, binder: StatementBinder, environment: Environment) -> None:
+def _bind(query: exp.Expr, binder: StatementBinder, environment: Environment) -> exp.Expr:
     context = binder.context.within("this clause")
     context.access = None
     state = query_state(binder.catalog, binder.database.database_id, context)
-    bind_query(state, query.copy(), environment)
+    return bind_query(state, query.copy(), environment).tree
 
 
 def _is_bound(query: exp.Expr, binder: StatementBinder) -> bool:
@@ -80,7 +83,7 @@ def _is_bound(query: exp.Expr, binder: StatementBinder) -> bool:
     return True
 
 
-def _independent(place: exp.Expr, binder: StatementBinder) -> exp.Expr:
+def _independent(place: exp.Expr, scope: QueryScope, binder: StatementBinder) -> exp.Expr:
     """Turn EXISTS or IN whose query is tied to the row by one equality into an IN whose query is not.
 
     An IN may be NULL where the condition was false, which makes no difference below AND and OR.
@@ -95,12 +98,23 @@ def _independent(place: exp.Expr, binder: StatementBinder) -> exp.Expr:
     ):
         raise _refused()
 
-    def is_own(expression: exp.Expr) -> bool:
-        alone = query.copy()
-        alone.set("where", None)
-        alone.set("expressions", [expression.copy()])
-        return _is_bound(alone, binder)
+    def selecting(*outputs: exp.Expr) -> exp.Expr:
+        return with_clauses(query, where=None, distinct=None, expressions=[output.copy() for output in outputs])
 
+    def is_own(expression: exp.Expr) -> bool:
+        return _is_bound(selecting(expression), binder)
+
+    def bound(*outputs: exp.Expr) -> exp.Expr:
+        return _bind(selecting(*outputs), binder, Environment(parent=scope))
+
+    outputs = bound(*query.expressions)
+    if sum(map(is_set_call, outputs.walk())) > sum(map(is_set_call, bound(exp.Null()).walk())):
+        raise _refused()
+    if isinstance(place, exp.Exists) and any(map(contains_aggregate, outputs.expressions)):
+        return exp.true()  # an aggregate without GROUP BY returns a row, whatever the condition is
+    has_keys = "distinct" in clauses and query.args["distinct"].args.get("on") is not None
+    if isinstance(place, exp.In) and (has_keys or any(each.find(exp.Window) or contains_aggregate(each) for each in outputs.expressions)):
+        raise _refused()
     own, ties = list[exp.Expr](), list[exp.Expr]()
     for condition in _conjuncts(query.args["where"].this):
         (own if is_own(condition) else ties).append(condition)
@@ -109,7 +123,7 @@ def _independent(place: exp.Expr, binder: StatementBinder) -> exp.Expr:
     inner, outer = ties[0].this, ties[0].expression
     if not is_own(inner):
         inner, outer = outer, inner
-    if not is_own(inner):
+    if not is_own(inner) or not _uses_only(bound(outer).expressions[0], scope):
         raise _refused()
     is_exact = not _is_below_connectors(place)
     if is_exact:
@@ -118,11 +132,14 @@ def _independent(place: exp.Expr, binder: StatementBinder) -> exp.Expr:
         if is_exact or place.this.find(exp.Column) is not None:
             raise _refused()
         own.append(exp.EQ(this=query.expressions[0].unalias().copy(), expression=place.this.copy()))
-    query = query.copy()
-    query.set("expressions", [inner.copy()])
-    query.set("where", exp.Where(this=exp.and_(*own)) if own else None)
-    found = exp.In(this=outer.copy(), query=exp.Subquery(this=query))
+    values = with_clauses(selecting(inner), where=exp.Where(this=exp.and_(*own)) if own else None)
+    found = exp.In(this=outer.copy(), query=exp.Subquery(this=values))
     return exp.Anonymous(this="coalesce", expressions=[found, exp.false()]) if is_exact else found
+
+
+def _uses_only(value: exp.Expr, scope: QueryScope) -> bool:
+    """Tell whether a bound value has no other columns than those of a scope, apart from its sub-queries."""
+    return all(node.name in scope.engine_names for node in own_nodes(value) if isinstance(node, exp.Column))
 
 
 def _conjuncts(condition: exp.Expr) -> list[exp.Expr]:
