@@ -15,11 +15,16 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, column, constant_of, has_value, is_constant, is_literal, nullable_of, type_of
+from dsdb.sql.bind.bound import call_of, column, constant, constant_of, has_value, is_constant, is_literal, mark, nullable_of, type_of
 from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate
 from dsdb.sql.bind.queries.scope import BaseSource, QueryScope
+from dsdb.sql.bind.rewrites.hypothetical_rows import DIRECT
+from dsdb.sql.bind.rewriting import rewritten
+from dsdb.sql.bind.scalars.operators import compare
+from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.errors import GroupingError, StatementTooComplexError
+from dsdb.sql.types.sql_type import INT
 
 SETS_MAX = 4_096
 """Most grouping sets of a GROUP BY, as in Postgres."""
@@ -151,21 +156,50 @@ class Grouper:
 
     def rewrite(self, node: exp.Expr) -> exp.Expr:
         """Replace the grouped expressions in an expression by their columns.  Raises GroupingError if it uses an ungrouped column."""
-        rewritten = node.transform(self._replace)
-        self._check(rewritten)
-        return rewritten
+        grouped = node.transform(self._replace)
+        self._check(grouped)
+        return grouped
 
     def rewrite_aggregate(self, node: exp.Expr) -> exp.Expr:
         """Rewrite an aggregate of this query that stands in a sub-query."""
-        return self._replace_arguments(node) if call_of(node) == GROUPING else node
+        return self._replace_arguments(node) if call_of(node) == GROUPING else self._for_each_set(node)
 
     def _replace(self, node: exp.Expr) -> exp.Expr:
         if call_of(node) == GROUPING and node.parent_select is None:
             return self._replace_arguments(node)
+        if isinstance(node, exp.Filter) and node.parent_select is None:
+            return self._for_each_set(node)
         key = self._grouping.key_of(node)
         if key is None or (type_of(node).has_spellings and _is_aggregated(node)):
             return node
         return (key.representative or key.column).copy()
+
+    def _for_each_set(self, aggregate: exp.Expr) -> exp.Expr:
+        """Give the direct arguments in an aggregate (`hypothetical_rows`) NULL for the keys that a grouping set lacks.
+
+        An aggregate sees the keys of its rows, so each combination of missing keys gets a copy of it.
+        """
+
+        def name_of(node: exp.Expr) -> str | None:
+            key = self._grouping.key_of(node) if node._meta and DIRECT in node.meta else None
+            return None if key is None else key.column.name
+
+        def without(missing: Sequence[str]) -> exp.Expr:
+            def replace(part: exp.Expr) -> exp.Expr | None:
+                name = name_of(part)
+                return None if name is None else constant(None, type_of(part)) if name in missing else part
+
+            return rewritten(aggregate, replace).copy()
+
+        names = set() if self._grouping.is_plain else set(map(name_of, aggregate.walk()))
+        keys = {key.column.name: key.column for key in self._grouping.keys if key.column.name in names}
+        sets = [{key.name for key in each} for each in grouping_sets(self._grouping.elements)] if keys else []
+        branches = []
+        for missing in sorted({tuple([name for name in keys if name not in each]) for each in sets} - {()}):
+            bits = sum([(name in missing) << place for place, name in enumerate(reversed(keys))])
+            is_set = compare(exp.EQ, make_call("grouping", [key.copy() for key in keys.values()], None), constant(bits, INT))
+            branches.append(exp.If(this=is_set, true=without(missing)))
+        return mark(exp.Case(ifs=branches, default=aggregate.copy()), type_of(aggregate)) if branches else aggregate
 
     def _replace_arguments(self, node: exp.Expr) -> exp.Expr:
         """Return a call of GROUPING with the columns of its keys."""

@@ -11,7 +11,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, constant, constant_of, declared_type, is_constant, mark, nullable_of, type_of
 from dsdb.sql.bind.rewrites.hstore_calls import constructed_hstore, populated_row
-from dsdb.sql.bind.rewrites.hypothetical_rows import as_counts, is_hypothetical
+from dsdb.sql.bind.rewrites.hypothetical_rows import DIRECT, as_counts, is_hypothetical
 from dsdb.sql.bind.routines.arguments import dotted_name
 from dsdb.sql.bind.routines.calls import Resolved, resolve_function
 from dsdb.sql.bind.routines.configured_calls import CONFIGURED_CALLS
@@ -156,6 +156,13 @@ def _bind_coalesce(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) ->
     return mark(bound, type_, nullable=all(nullable_of(value) for value in values))
 
 
+def _bind_direct(_: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+    bound = binder.bind(arguments[0])
+    for part in bound.walk():
+        part.meta[DIRECT] = True
+    return bound
+
+
 def _bind_now(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
     if arguments:
         raise SqlSyntaxError(f"{node.this}() takes no argument", position=position_of(node))
@@ -246,6 +253,7 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
     "pg_typeof": _bind_typeof,
     "date_part": _bind_date_part,
     "row": lambda node, arguments, binder: binder.bind(exp.Tuple(expressions=arguments)),
+    DIRECT: _bind_direct,
     "WITH_FIELD": bind_with_field,
     "current_schemas": _bind_current_schemas,
     **dict.fromkeys(_NOW, _bind_now),
