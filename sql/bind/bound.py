@@ -31,6 +31,8 @@ from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, UNKNOWN, SqlType, TypeNam
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.datum import INT64_MAX, INT64_MIN, Datum
 
+Render = Callable[[exp.Expr], str]
+"""Prints a bound scalar for the engine."""
 IS_IN_POLICY = "is in policy"
 """Mark of a call of a user's function, which then reads the present also in a statement about the past."""
 

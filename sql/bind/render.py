@@ -10,7 +10,6 @@ Invariants:
 - A function that the engine lacks is computed here if all arguments are constants.  Otherwise it is rejected (0A000).
 """
 
-import math
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from decimal import Decimal
@@ -21,6 +20,7 @@ from sqlglot.dialects.dialect import Dialect
 
 from dsdb.sql.bind.bound import (
     TESTED,
+    Render,
     call_of,
     constant,
     constant_of,
@@ -33,11 +33,13 @@ from dsdb.sql.bind.bound import (
 )
 from dsdb.sql.bind.cells.parameter_table import engine_rows, parameter_table_of
 from dsdb.sql.bind.engine_casts import engine_cast, engine_type
-from dsdb.sql.bind.filtered_calls import filtered_call
+from dsdb.sql.bind.float_checks import engine_checked, may_overflow
+from dsdb.sql.bind.guards import engine_coalesce, engine_connector, filtered_call, has_guard
 from dsdb.sql.bind.large_values import large_values_in_text, move_to_table
 from dsdb.sql.bind.scalars.arrays import is_flat
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
 from dsdb.sql.bind.scalars.overloads import arguments_of
+from dsdb.sql.bind.volatile_values import engine_with_draws, with_draws_as_columns
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.functions.aggregates.ordered_sets import ENGINE_NAMES, OrderedValues, engine_ordered_set, engine_percentiles
@@ -54,18 +56,12 @@ from dsdb.sql.functions.decimals import (
     sum_aggregate_type,
 )
 from dsdb.sql.functions.domains.checks import TESTED_ITEMS
-from dsdb.sql.functions.sort_keys import engine_equality_key, engine_sort_key
-from dsdb.sql.types.sql_type import DOUBLE, INTERVAL, NUMERIC, SqlType, TypeName
+from dsdb.sql.functions.sort_keys import engine_equality_key, engine_first_of_keys, engine_sort_key
+from dsdb.sql.types.sql_type import BYTEA, DOUBLE, INTERVAL, NUMERIC, SqlType, TypeName
 from dsdb.sql.types.text_format import render_constant as render_constant
 from dsdb.storage.arrays import ShapedArray
-from dsdb.storage.datum import Datum
 
 _DUCKDB = Dialect.get_or_raise("duckdb")
-_OVERFLOWING = frozenset({"+", "-", "*", "/", "exp", "degrees", "power", "pow", "^"})
-"""Operations on floats that can return infinity for finite operands."""
-CHECKED_CHARS_MAX = 1_000
-"""Longest float expression, in characters of SQL, that is checked for overflow.  The check contains the expression a second time, so
-nested checks would grow exponentially."""
 SUMMED_PRECISION_MAX = 26
 """Sums of values with up to so many digits fit the engine's DECIMAL."""
 
@@ -86,24 +82,25 @@ def engine_sql(bound: exp.Expr) -> str:
     Raises: FeatureNotSupportedError.
     """
     if "type" in bound.meta and not isinstance(bound, exp.Query):
-        return render(bound)
+        return engine_with_draws(bound, render) or render(bound)
     return engine_tree(bound).sql(dialect=_DUCKDB)
 
 
 def engine_tree(tree: exp.Expr) -> exp.Expr:
-    """Copy a tree with every bound scalar in it replaced by its printed text.
+    """Copy a tree with every bound scalar in it replaced by its printed text.  A tree that is a scalar must be a condition.
 
     Raises: FeatureNotSupportedError.
     """
     if "type" in tree.meta and not isinstance(tree, exp.Query | exp.Subquery):
-        return exp.Var(this=render(tree))
+        is_condition = tree.parent is None or isinstance(tree.parent, exp.Where | exp.Having | exp.Join)
+        return exp.Var(this=_render_condition(tree, engine_sql) if is_condition else engine_sql(tree))
     if (table := parameter_table_of(tree)) is not None:
         return engine_rows(tree, table)
     if isinstance(tree, exp.Ordered):
         return exp.Var(this=f"{_sort_key(tree.this, engine_tree(tree.this).sql(dialect=_DUCKDB))} {_direction(tree)}")
     if isinstance(tree, exp.Distinct) and isinstance(tree.args.get("on"), exp.Tuple):
         # The engine refuses a bare literal here, and all constants make the same groups.
-        keys = ["CAST(0 AS INTEGER)" if is_constant(part) else _sort_key(part, render(part)) for part in tree.args["on"].expressions]
+        keys = ["CAST(0 AS INTEGER)" if is_constant(part) else _sort_key(part, engine_sql(part)) for part in tree.args["on"].expressions]
         return exp.Distinct(on=exp.Tuple(expressions=[exp.Var(this=key) for key in keys]))
     if isinstance(tree, exp.Union) and tree.meta.get("needs_keys"):
         raise FeatureNotSupportedError(f"a recursive UNION of type {tree.meta['needs_keys']} is not supported here", hint="Use UNION ALL.")
@@ -174,10 +171,10 @@ def _comparison_key(text: str, type_: SqlType) -> str:
 def _comparable_query(left: exp.Expr, query: exp.Expr, key: Callable[[str, SqlType], str] = engine_equality_key) -> tuple[str, str]:
     """Print a value and a query so that the engine compares the value correctly with the query's values."""
     if _has_own_key(type_of(left)) or type_of(left).is_array:
-        return key(render(left), type_of(left)), f"(SELECT {key('v', type_of(query))} FROM {_query(query)} AS q(v))"
+        return key(engine_sql(left), type_of(left)), f"(SELECT {key('v', type_of(query))} FROM {_query(query)} AS q(v))"
     if NUMERIC not in (type_of(left), type_of(query)):
-        return render(left), _query(query)
-    return _comparison_key(render(left), type_of(left)), f"(SELECT {_comparison_key('v', type_of(query))} FROM {_query(query)} AS q(v))"
+        return engine_sql(left), _query(query)
+    return _comparison_key(engine_sql(left), type_of(left)), f"(SELECT {_comparison_key('v', type_of(query))} FROM {_query(query)} AS q(v))"
 
 
 def render(node: exp.Expr) -> str:
@@ -194,6 +191,13 @@ def render(node: exp.Expr) -> str:
     return f"({_generic(node)})"
 
 
+def _render_condition(node: exp.Expr, operand: Render = render) -> str:
+    """Print a condition that chooses rows or a branch.  There the engine stops at the operand of AND or OR that decides."""
+    if not isinstance(node, exp.And | exp.Or) or (operand is not render and with_draws_as_columns(node)[1]):
+        return operand(node)
+    return f"({_render_condition(node.this, operand)} {node.key.upper()} {_render_condition(node.expression, operand)})"
+
+
 def _generic(node: exp.Expr) -> str:
     """Print a node without a rule of its own: sqlglot prints the node, this module prints the bound scalars below it."""
     copied = type(node)()
@@ -205,53 +209,6 @@ def _generic(node: exp.Expr) -> str:
         else:
             copied.set(key, value)
     return copied.sql(dialect=_DUCKDB)
-
-
-def _may_overflow(node: exp.Expr) -> bool:
-    key = call_of(node)
-    return key is not None and OVERLOADS[key].name in _OVERFLOWING and type_of(node).is_float and not is_constant(node)
-
-
-def _render_checked(node: exp.Expr) -> str:
-    """Print float arithmetic that fails if finite operands result in infinity or NaN, as in the evaluator.
-
-    One check suffices for a whole tree of sums and products, because an overflow inside it makes the result infinite or NaN.
-    """
-    operands: dict[str, None] = {}
-    text = _render_unchecked(node, operands)
-    if len(text) > CHECKED_CHARS_MAX:
-        return text
-    infinite = " AND ".join([f"NOT isfinite({text})", *(f"isfinite({operand})" for operand in operands)])
-    return f"(CASE WHEN {infinite} THEN error('[22003] value out of range: overflow') ELSE {text} END)"
-
-
-def _render_unchecked(node: exp.Expr, operands: dict[str, None]) -> str:
-    """Print float arithmetic without a check.  Add the operands that are not arithmetic themselves to `operands`."""
-    if isinstance(node, exp.Paren):
-        return _render_unchecked(node.this, operands)
-    if not _may_overflow(node):
-        text = render(node)
-        if not is_constant(node) or not _is_finite(constant_of(node)):
-            operands[text] = None
-        return text
-    key = call_of(node)
-    assert key is not None
-    overload, arguments = OVERLOADS[key], arguments_of(node)
-    assert isinstance(overload.engine, str), overload
-    printed = []
-    for position, argument in enumerate(arguments):
-        if overload.name in "+-*" or (overload.name == "/" and position == 0):
-            printed.append(_render_unchecked(argument, operands))
-            continue
-        # These operations can turn infinity into a finite result (1 / infinity is 0), so the operand has its own check.
-        printed.append(render(argument))
-        if not is_constant(argument) or not _is_finite(constant_of(argument)):
-            operands[printed[-1]] = None
-    return overload.engine.format(*printed)
-
-
-def _is_finite(value: Datum) -> bool:
-    return not isinstance(value, float) or math.isfinite(value)
 
 
 def _render_tested(node: exp.Expr, test: exp.Expr) -> str:
@@ -272,8 +229,8 @@ def _render_items(array: exp.Expr) -> str:
 def _render_call(node: exp.Expr, clause: str) -> str:
     if (test := domain_test(node)) is not None:
         return _render_tested(node, test)
-    if _may_overflow(node):
-        return _render_checked(node)
+    if may_overflow(node):
+        return engine_checked(node, render)
     key = call_of(node)
     assert key is not None
     overload = OVERLOADS[key]
@@ -302,18 +259,17 @@ def _render_call(node: exp.Expr, clause: str) -> str:
         return total if overload.name == "sum" else engine_quotient(total, f"count({distinct}{render(fixed)}){clause}")
     if overload.name in ENGINE_NAMES:
         return _render_ordered_set(node, clause)
-    arguments = _render_arguments(nodes, is_template=isinstance(overload.engine, str))
+    is_set = overload.kind is FunctionKind.SET
+    arguments = _render_arguments(nodes, engine_sql if is_set else render, is_template=isinstance(overload.engine, str))
     if overload.any_shape is not None:
         return guarded_call(overload, arguments, [at for at, each in enumerate(nodes) if not is_flat(each)], types, type_of(node))
-    if node.meta.get("distinct") and overload.name == "array_agg" and (types[0].has_spellings or types[0].is_array):
-        return engine_collected(_render_distinct_items(node, clause), types[0])
+    if node.meta.get("distinct") and overload.name in ("array_agg", "string_agg"):
+        return _render_distinct(node, arguments, clause)
     if node.meta.get("distinct") and not types[0].has_plain_equality:
         if overload.name in ("sum", "avg"):
             return engine_distinct(overload.name, arguments[0], clause)
         if overload.name == "count":
             arguments[0] = engine_sort_key(arguments[0], types[0])
-        elif overload.name == "string_agg":
-            raise FeatureNotSupportedError("string_agg(DISTINCT ...) with a nondeterministic collation is not supported in this query")
     template = overload.engine
     if callable(template):
         if overload.kind is FunctionKind.SCALAR:
@@ -324,8 +280,6 @@ def _render_call(node: exp.Expr, clause: str) -> str:
     if overload.kind is not FunctionKind.SCALAR:
         order = node.args.get("order")
         distinct = "DISTINCT " if node.meta.get("distinct") else ""
-        if distinct and order is None and overload.name == "array_agg":
-            order = exp.Order(expressions=[exp.Ordered(this=nodes[0])])  # PostgreSQL sorts to find the distinct values
         fields |= {"d": distinct, "o": "" if order is None else f" ORDER BY {_render_order(order)}", "c": clause}
         fields["t"] = engine_type(type_of(node))
     return template.format(*arguments, **fields)
@@ -359,27 +313,34 @@ def _with_fixed_scale(node: exp.Expr) -> exp.Expr | None:
         return None
     fixed = decimal_of(max(precisions), scales[0])
     *results, default = [f"CAST({'NULL' if value is None else render(value)} AS {engine_type(fixed)})" for value in bare]
-    branches = " ".join(f"WHEN {render(branch.this)} THEN {result}" for branch, result in zip(node.args["ifs"], results))
+    branches = " ".join(f"WHEN {_render_condition(branch.this)} THEN {result}" for branch, result in zip(node.args["ifs"], results))
     return mark(exp.Var(this=f"(CASE {branches} ELSE {default} END)"), fixed)
 
 
-def _render_arguments(nodes: Sequence[exp.Expr], *, is_template: bool) -> list[str]:
+def _render_arguments(nodes: Sequence[exp.Expr], print_: Render, *, is_template: bool) -> list[str]:
     """Print the arguments of a call.  Items beside an array may end up in a lambda."""
     has_lambda = not is_template and any(type_of(node).is_array for node in nodes)
     printed = []
     for node in nodes:
         with large_values_in_text() if has_lambda and not type_of(node).is_array else nullcontext():
-            printed.append(render(node))
+            printed.append(print_(node))
     return printed
 
 
-def _render_distinct_items(node: exp.Expr, clause: str) -> str:
-    """Print array_agg(DISTINCT …) of values that can be equal with different texts: sort them, and keep the first of each key."""
-    [value] = node.expressions
-    order = node.args.get("order") or exp.Order(expressions=[exp.Ordered(this=value.copy())])
-    pairs = f"list({{'k': {_sort_key(value, render(value))}, 'v': {render(value)}}} ORDER BY {_render_order(order)}){clause}"
-    firsts = "list_filter(pairs, lambda pair, place: place = 1 OR pair.k IS DISTINCT FROM pairs[place - 1].k)"
-    return f"list_transform([{pairs}], lambda pairs: list_transform({firsts}, lambda pair: pair.v))[1]"
+def _render_distinct(node: exp.Expr, arguments: Sequence[str], clause: str) -> str:
+    """Print array_agg or string_agg with DISTINCT.  PostgreSQL sorts the values to find the distinct ones, also without ORDER BY."""
+    value, type_, order = arguments[0], type_of(node.expressions[0]), node.args.get("order")
+    direction = _direction(order.expressions[0] if order else exp.Ordered())
+    if (key := engine_sort_key(value, type_)) == value:
+        items = "list_sort(list(DISTINCT {}){}, '{}', '{}')".format(value, clause, *direction.split(" ", 1))
+    else:
+        pairs = f"list({{'k': {key}, 'v': {value}}} ORDER BY {key} {direction}){clause}"
+        items = engine_first_of_keys(pairs)
+    if node.name == "array_agg":
+        return engine_collected(items, type_)
+    if type_ == BYTEA:
+        return f"unhex(list_aggregate(list_transform({items}, lambda item: hex(item)), 'string_agg', coalesce(hex({arguments[1]}), '')))"
+    return f"list_aggregate({items}, 'string_agg', coalesce({arguments[1]}, ''))"
 
 
 def _render_folded(node: exp.Expr, arguments: Sequence[exp.Expr]) -> str:
@@ -411,7 +372,9 @@ def _render_filter(node: exp.Expr) -> str:
 
 
 def _filter_clause(node: exp.Expr) -> str:
-    return f" FILTER (WHERE {render(node.args['expression'].this)})"
+    condition = node.args["expression"].this
+    # The engine computes a FILTER as a value, so all operands of its AND and OR.
+    return f" FILTER (WHERE {f'CASE WHEN {_render_condition(condition)} THEN TRUE END' if has_guard(condition) else render(condition)})"
 
 
 def _render_window(node: exp.Expr) -> str:
@@ -474,10 +437,6 @@ def _render_column(node: exp.Expr) -> str:
 
 def _render_parameter(node: exp.Expr) -> str:
     return f"CAST(${node.meta['parameter']} AS {engine_type(type_of(node))})"
-
-
-def _binary(symbol: str) -> Callable[[exp.Expr], str]:
-    return lambda node: f"({render(node.this)} {symbol} {render(node.args['expression'])})"
 
 
 def _render_comparison(symbol: str) -> Callable[[exp.Expr], str]:
@@ -547,12 +506,8 @@ def _render_in_items(operand: exp.Expr, items: Any, *, is_negated: bool) -> str:
 
 
 def _render_case(node: exp.Expr) -> str:
-    branches = " ".join(f"WHEN {render(branch.this)} THEN {render(branch.args['true'])}" for branch in node.args["ifs"])
+    branches = " ".join(f"WHEN {_render_condition(branch.this)} THEN {render(branch.args['true'])}" for branch in node.args["ifs"])
     return f"(CASE {branches} ELSE {render(node.args['default'])} END)"
-
-
-def _render_coalesce(node: exp.Expr) -> str:
-    return f"coalesce({', '.join(render(item) for item in [node.this, *node.expressions])})"
 
 
 def _render_cast(node: exp.Expr) -> str:
@@ -563,8 +518,8 @@ def _render_cast(node: exp.Expr) -> str:
 _RENDERERS: dict[type[exp.Expr], Callable[[exp.Expr], str]] = {
     exp.Column: _render_column,
     exp.Parameter: _render_parameter,
-    exp.And: _binary("AND"),
-    exp.Or: _binary("OR"),
+    exp.And: lambda node: engine_connector(node, render),
+    exp.Or: lambda node: engine_connector(node, render),
     exp.Not: lambda node: f"(NOT {render(node.this)})",
     exp.EQ: _render_comparison("="),
     exp.NEQ: _render_comparison("<>"),
@@ -577,7 +532,7 @@ _RENDERERS: dict[type[exp.Expr], Callable[[exp.Expr], str]] = {
     exp.Is: lambda node: f"({render(node.this)} IS NULL)",
     exp.In: _render_in,
     exp.Case: _render_case,
-    exp.Coalesce: _render_coalesce,
+    exp.Coalesce: lambda node: engine_coalesce(node, render),
     exp.Cast: _render_cast,
     exp.Filter: _render_filter,
     exp.Window: _render_window,

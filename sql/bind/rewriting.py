@@ -12,10 +12,13 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import call_of, has_value, mark, type_of, vector_function_of
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.registry import Volatility
+from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.storage.datum import Datum
 
 STATEMENT_PARAMETERS = "parameters of the statement"
 """Key in the meta of VALUES after `substitute_parameters`: all their values, for a long one (`dsdb.sql.bind.cells`)."""
+ORIGIN = "origin"
+"""Mark of a volatile call or planned sub-query: a value that its copies share."""
 
 
 def rewritten(node: exp.Expr, replace: Callable[[exp.Expr], exp.Expr | None]) -> exp.Expr:
@@ -89,8 +92,8 @@ def is_awaited(node: exp.Expr) -> bool:
 
 
 def written_at(call: exp.Expr) -> object:
-    """Return a value that the copies of a call with an effect share.  `CASE f() WHEN …` has one for each branch, but calls f() once."""
-    return call.meta["origin"]
+    """Return a value that the copies of a volatile call share.  `CASE f() WHEN …` has one for each branch, but calls f() once."""
+    return call.meta[ORIGIN]
 
 
 def reads_session(node: exp.Expr) -> bool:
@@ -103,6 +106,18 @@ def is_volatile(node: exp.Expr) -> bool:
     """Tell whether a node has an effect, or may have another value each time.  A stable function of a user is only awaited."""
     key = call_of(node)
     return is_effect(node) if key is None else OVERLOADS[key].volatility is Volatility.VOLATILE
+
+
+def is_draw(node: exp.Expr) -> bool:
+    """Tell whether a node is a volatile call without an effect, such as random()."""
+    key = call_of(node)
+    return key is not None and OVERLOADS[key].volatility is Volatility.VOLATILE and not OVERLOADS[key].has_effect
+
+
+def has_unseen_spellings(type_: SqlType) -> bool:
+    """Tell whether the engine takes different values of a type for the same: '1 month' and '30 days', or 0 and -0."""
+    item = type_.element or type_
+    return item.is_float or item.name is TypeName.INTERVAL
 
 
 def from_items(select: exp.Expr) -> list[exp.Expr]:

@@ -11,6 +11,7 @@ from dsdb.sql.call_record import recorded
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import Volatility, define
+from dsdb.sql.functions.rows.engine import engine_rule
 from dsdb.sql.functions.sort_keys import engine_sort_key
 from dsdb.sql.types.sql_type import INTERVAL, SqlType, TypeName
 
@@ -32,9 +33,14 @@ def _engine_extreme(name: str, choose: Callable[..., Any]) -> Callable[[Sequence
     # The engine's greatest() and least() compare months, days and microseconds of intervals separately.
     pair = define_udf(f"{name}(interval,interval)", [INTERVAL, INTERVAL], INTERVAL, _extreme(choose)([INTERVAL], INTERVAL), strict=False)
 
-    def printed(arguments: Sequence[str], _: Sequence[SqlType], result: SqlType) -> str:
+    of_arrays = engine_rule(f"{name} of arrays", _extreme(choose))
+
+    def printed(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
+        if result.element is not None and result.element.name is TypeName.INTERVAL:
+            return of_arrays(arguments, types, result)
         if result.has_spellings or result.is_array:
-            keys = (f"{{'k': {engine_sort_key(text, result)}, 'v': {text}}}" for text in arguments)
+            step = -1 if choose is max else 1  # of equal values, the first one wins
+            keys = (f"{{'k': {engine_sort_key(text, result)}, 'p': {at * step}, 'v': {text}}}" for at, text in enumerate(arguments))
             pairs = (f"(CASE WHEN {text} IS NOT NULL THEN {key} END)" for text, key in zip(arguments, keys))
             return f"({name}({', '.join(pairs)})).v"
         if result.name is not TypeName.INTERVAL:

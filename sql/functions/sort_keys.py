@@ -61,6 +61,12 @@ def engine_item_keys(items: str, element: SqlType) -> str:
     return items if key == "k" else f"list_transform({items}, lambda k: {key})"
 
 
+def engine_first_of_keys(pairs: str) -> str:
+    """Print the list of the first value `v` for each key `k` in a sorted list of such pairs."""
+    firsts = "list_filter(pairs, lambda pair, place: place = 1 OR pair.k IS DISTINCT FROM pairs[place - 1].k)"
+    return f"list_transform([{pairs}], lambda pairs: list_transform({firsts}, lambda pair: pair.v))[1]"
+
+
 def engine_extreme(name: str, argument: str, type_: SqlType, clause: str = "") -> str:
     """Print min() or max()."""
     if not type_.has_spellings and not type_.is_array:

@@ -223,6 +223,7 @@ def _define_measures() -> None:
     for name in ("length", "char_length", "character_length"):
         define(f"{name}(text) -> int4", engine="CAST(length({0}) AS INTEGER)", evaluate=len)
     define("length(bytea) -> int4", engine="CAST(octet_length({0}) AS INTEGER)", evaluate=len)
+    define("WITH_BLANKS(bpchar) -> text", engine="{0}", evaluate=lambda text: text)
     for code in ("text", "bpchar"):
         define(f"octet_length({code}) -> int4", engine="CAST(strlen({0}) AS INTEGER)", evaluate=lambda text: len(text.encode()))
     define("octet_length(bytea) -> int4", engine="CAST(octet_length({0}) AS INTEGER)", evaluate=len)

@@ -134,11 +134,13 @@ class EngineQuery(Operator, frozen=True, kw_only=True, eq=False):
     """A query that runs in stages, in the engine.
 
     stages: plans them at the first call.  results: the types of its columns.  is_correlated: it may need arguments.
+    by_rows: plans the same query for the row executor, if the engine may fail in a sub-query that no row needs (`bind.guards`).
     """
 
     results: tuple[ResultColumn, ...]
     stages: Callable[[], SelectPlan]
     is_correlated: bool
+    by_rows: Callable[[], Operator] | None = None
 
 
 class Adaptive(Operator, frozen=True, kw_only=True, eq=False):

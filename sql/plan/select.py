@@ -33,13 +33,13 @@ from dsdb.sql.bind.scalars.calls import catalog_calls, contains_aggregate
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.plan.block_rows import ordered_by
+from dsdb.sql.plan.engine_rewrites.passes import rewrite_for_engine
 from dsdb.sql.plan.index_paths import IndexPath, index_paths
 from dsdb.sql.plan.join_keys import KeyEdge, edges_to, key_edges
 from dsdb.sql.plan.key_direction import key_direction
 from dsdb.sql.plan.partial import LeafTail, PartialQuery, SplitQuery, split
 from dsdb.sql.plan.repartition import repartition_blocks
 from dsdb.sql.plan.spans import KeyAccess, key_access
-from dsdb.sql.plan.unnesting import write_expansions
 from dsdb.sql.plan.virtual_inputs import VirtualInput, virtual_input
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import ResultColumn
@@ -187,7 +187,7 @@ class BroadcastPlans:
 def plan_select(query: WholeQuery) -> SelectPlan:
     """Plan the stages of a bound query.  This changes its tree and its sources."""
     tree, columns, sources = query.tree, query.columns, query.sources
-    write_expansions(tree)
+    rewrite_for_engine(tree, sources)
     for source in sources:
         source.filters, source.policy = source.conditions(), None
     at_leaves = [source for source in sources if source.is_stored]

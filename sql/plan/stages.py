@@ -18,7 +18,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import conjunction, type_of
 from dsdb.sql.bind.engine_casts import engine_type
 from dsdb.sql.bind.large_values import large_values_as_tables
-from dsdb.sql.bind.render import engine_output, engine_tree, render
+from dsdb.sql.bind.render import engine_output, engine_sql, engine_tree
 from dsdb.sql.bind.rewriting import substitute_parameters
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.catalog.row_layouts import layout_column
@@ -215,7 +215,7 @@ def _partial_outputs(partial: PartialQuery, parameters: Sequence[Datum]) -> exp.
     """Return a partial query over tables that have the names of leaves."""
     outputs: list[exp.Expr] = []
     for output, (name, type_) in zip(partial.query.expressions, partial.columns):
-        printed = render(substitute_parameters(output.this, parameters))
+        printed = engine_sql(substitute_parameters(output.this, parameters))
         outputs.append(exp.alias_(exp.Var(this=f"CAST({printed} AS {engine_type(type_)})"), name))
     query = _engine(partial.query, parameters)
     query.set("expressions", outputs)
@@ -266,7 +266,7 @@ def _output(output: exp.Expr, parameters: Sequence[Datum]) -> exp.Expr:
     node = output.this
     if isinstance(node, exp.Column):
         return exp.alias_(exp.column(node.name), output.alias)
-    return exp.alias_(exp.Var(this=engine_output(render(substitute_parameters(node, parameters)), type_of(node))), output.alias)
+    return exp.alias_(exp.Var(this=engine_output(engine_sql(substitute_parameters(node, parameters)), type_of(node))), output.alias)
 
 
 def gateway_sql(plan: SelectPlan, parameters: Sequence[Datum], *, is_narrow: bool = False) -> str:

@@ -10,7 +10,7 @@ Invariants:
 - In a bound query, such a call is a whole output of an expansion.  That has no other outputs but `*`, and no other clause but FROM.
 - As in PostgreSQL, the calls follow aggregates and windows.  They also follow ORDER BY and DISTINCT ON, unless these need their values.
 
-Not here: running an expansion by rows (`operators.ProjectSet`), and in the engine (`dsdb.sql.plan.unnesting`).
+Not here: running an expansion by rows (`operators.ProjectSet`), and in the engine (`dsdb.sql.plan.engine_rewrites.unnesting`).
 """
 
 from collections.abc import Iterable, Set

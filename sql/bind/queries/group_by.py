@@ -83,13 +83,14 @@ class Grouping(msgspec.Struct, kw_only=True):
     """A bound GROUP BY.
 
     elements: the elements of the clause.  computed: projections of the sub-query below, which compute the columns of keys.
-    is_plain: whether there are no grouping sets.
+    is_plain: whether there are no grouping sets.  volatile: projections one level lower, for values that are used twice.
     """
 
     elements: list[exp.Expr]
     keys: list[GroupKey]
     computed: list[exp.Expr]
     is_plain: bool
+    volatile: list[exp.Expr] = []
 
     def key_of(self, node: exp.Expr) -> GroupKey | None:
         """Return the first key that has this expression."""

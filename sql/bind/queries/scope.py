@@ -18,6 +18,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.queries.row_security import guarded
+from dsdb.sql.bind.rewriting import from_items
 from dsdb.sql.bind.scalars.binder import ScopeColumn, WholeRow
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -342,3 +343,13 @@ def _only(found: list[RelationColumn], name: str, position: int | None) -> Relat
     if len(found) > 1:
         raise AmbiguousColumnError(f'column reference "{name}" is ambiguous', position=position)
     return found[0] if found else None
+
+
+def column_names_of(node: exp.Expr, sources: Mapping[str, BaseSource]) -> list[str]:
+    """Return the engine names of the columns of a bound query, or of an item of FROM.  sources: by input name."""
+    if isinstance(node, exp.Select):
+        inner = [name for item in from_items(node) for name in column_names_of(item, sources)] if node.is_star else []
+        return [*inner, *(output.alias for output in node.expressions if isinstance(output, exp.Alias))]
+    if isinstance(node, exp.Table) and node.name in sources:
+        return list(sources[node.name].positions)
+    return column_names_of(node.this, sources) if isinstance(node, exp.Subquery | exp.SetOperation) else node.alias_column_names

@@ -37,6 +37,7 @@ from dsdb.sql.bind.queries.row_locks import bind_locks, lock_words
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, FromItem, PassedSource, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
 from dsdb.sql.bind.queries.windows import inline_windows
+from dsdb.sql.bind.rewriting import column_names, has_unseen_spellings, is_volatile
 from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.scalars.coerce import refuse_equality
 from dsdb.sql.bind.scalars.operators import compare
@@ -106,7 +107,7 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
             body.set("group", exp.Group(expressions=grouping.elements))
     _set_outputs(state, body, select, items, orders, distinct_on)
     has_sets = has_set_calls([*body.expressions, *orders, *distinct_on])
-    if scope.aggregates or (is_grouped and has_sets):
+    if scope.aggregates or (is_grouped and (has_sets or _may_pass_spellings(body))):
         body = lift_above_groups(body, scope, state.engine_name, state.query_name())
     if has_sets:
         for lock in select.args.get("locks") or ():
@@ -120,6 +121,14 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
     passes = passes and not any(found.bound.find(exp.Window) or contains_aggregate(found.bound) for found in items)
     filterable = [_passed(source, items) for source in item.filterable] if passes else []
     return BoundQuery(tree=body, columns=tuple(found.column for found in items), filterable=tuple(filterable))
+
+
+def _may_pass_spellings(body: exp.Select) -> bool:
+    """Tell whether a sub-query uses a key of GROUP BY for which the engine needs a further column (`engine_rewrites.outer_spellings`)."""
+    keys = body.args["group"].find_all(exp.Column) if body.args.get("group") else ()
+    names = {key.name for key in keys if has_unseen_spellings(type_of(key))}
+    clauses = [*body.expressions, *filter(None, map(body.args.get, ("having", "order")))] if names else []
+    return not names.isdisjoint(column_names(query for clause in clauses for query in clause.find_all(exp.Query)))
 
 
 def filler(name: str) -> exp.Expr:
@@ -144,6 +153,9 @@ def _with_keys(state: QueryState, grouping: Grouping, item: FromItem, conditions
     expansions = Expansions(state)
     rows = exp.Select(expressions=[exp.Star()] * (item.tree is not None))
     set_source(rows, item, conditions)
+    if grouping.volatile:
+        below = rows.select(*grouping.volatile, copy=False).subquery(state.query_name(), copy=False)
+        rows = exp.Select(expressions=[exp.Star()], from_=exp.From(this=below))
     computed = list(map(expansions.without_calls, grouping.computed))
     if expansions.levels:
         for at, key in enumerate(grouping.keys):
@@ -334,12 +346,20 @@ def _add_key(state: QueryState, grouping: Grouping, bound: exp.Expr, *, is_compu
     if isinstance(bound, exp.Column) and not has_spellings and not is_computed:
         key = GroupKey(bound.copy(), bound.copy())
     else:
-        value = equality_key(bound.copy()) if has_spellings else bound.copy()
+        spelled = bound
+        if has_spellings and _is_volatile(bound) and not has_set_calls([bound]):
+            spelled = grouped_column(state.engine_name(), bound)
+            grouping.volatile.append(as_output(bound.copy(), spelled.name))
+        value = equality_key(spelled.copy()) if has_spellings else bound.copy()
         grouped = grouped_column(state.engine_name(), value)
-        key = GroupKey(bound.copy(), grouped, _representative(bound, grouped, grouping) if has_spellings else None)
+        key = GroupKey(bound.copy(), grouped, _representative(spelled, grouped, grouping) if has_spellings else None)
         grouping.computed.append(as_output(value, key.column.name))
     grouping.keys.append(key)
     return key
+
+
+def _is_volatile(value: exp.Expr) -> bool:
+    return any(map(is_volatile, value.walk()))
 
 
 def _representative(bound: exp.Expr, key: exp.Expr, grouping: Grouping) -> exp.Expr:
@@ -367,7 +387,7 @@ def _set_outputs(
         refuse_equality(item.bound)
     if distinct is not None and not distinct_on and not all(item.column.type.has_plain_equality for item in items):
         # Equal DECIMALs can have different digits (1.5 and 1.50).  DISTINCT ON keeps the digits of one of them.
-        distinct_on = [item.bound.copy() for item in items]
+        distinct_on = [_output(item) if _is_volatile(item.bound) else item.bound.copy() for item in items]
     if distinct is not None and not items:
         raise SqlSyntaxError("SELECT DISTINCT must have at least one column", position=position_of(select))
     outputs = [as_output(item.bound, item.column.engine_name) for item in items]

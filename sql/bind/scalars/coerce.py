@@ -292,9 +292,14 @@ _JSON_HINT = "Cast it to jsonb."
 
 
 def with_blanks(node: exp.Expr) -> exp.Expr:
-    """Convert a CHAR column or constant to TEXT but keep its trailing blanks, which a cast would remove: LIKE and concat() include them."""
-    is_char = type_of(node).name is TypeName.CHAR and (isinstance(node, exp.Column) or (is_constant(node) and "parameter" not in node.meta))
-    return mark(node.copy(), TEXT.with_collation(type_of(node).collation), nullable=nullable_of(node)) if is_char else node
+    """Convert a CHAR to TEXT but keep its trailing blanks, which a cast would remove: LIKE and concat() include them."""
+    type_ = type_of(node)
+    if type_.name is not TypeName.CHAR:
+        return node
+    text = TEXT.with_collation(type_.collation)
+    if (isinstance(node, exp.Column) and not type_.has_spellings) or (is_constant(node) and "parameter" not in node.meta):
+        return mark(node.copy(), text, nullable=nullable_of(node))
+    return call(exp.Anonymous(this="WITH_BLANKS", expressions=[node]), "WITH_BLANKS(bpchar)", text, nullable=nullable_of(node))
 
 
 _RELABELLED = (TypeName.TEXT, TypeName.VARCHAR, TypeName.NAME, TypeName.INTERNAL_CHAR)

@@ -20,6 +20,7 @@ from dsdb.sql.bind.bound import TESTED, call_of, constant_of, domain_test, has_v
 from dsdb.sql.bind.rewriting import is_volatile
 from dsdb.sql.bind.scalars.inlining import Evaluator, column, constant, parameter, row_maker, strict_one, strict_two
 from dsdb.sql.bind.scalars.overloads import arguments_of
+from dsdb.sql.bind.volatile_values import with_draws_as_columns
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.functions.casts import cast_function, comparison_key
 from dsdb.sql.functions.domains.checks import TESTED_ITEMS
@@ -38,12 +39,17 @@ def compile_scalar(bound: exp.Expr, columns: Mapping[str, int]) -> Callable[[Seq
 
     Raises: KeyError if `columns` lacks a column.
     """
-    return _compile(bound, columns)
+    rest, draws = with_draws_as_columns(bound)
+    if not draws:
+        return _compile(bound, columns)
+    drawn = row_maker([_compile(draw, columns) for draw in draws.values()])
+    evaluate = _compile(rest, {**columns, **{name: at - len(draws) for at, name in enumerate(draws)}})
+    return lambda row, parameters: evaluate((*row, *drawn(row, parameters)), parameters)
 
 
 def compile_row(scalars: Sequence[exp.Expr], columns: Mapping[str, int]) -> Callable[[Sequence[Datum], Sequence[Datum]], tuple[Datum, ...]]:
     """Do the same as `compile_scalar` for several expressions.  The function returns their values."""
-    return row_maker([_compile(bound, columns) for bound in scalars])
+    return row_maker([compile_scalar(bound, columns) for bound in scalars])
 
 
 def is_evaluable(bound: exp.Expr) -> bool:

@@ -11,6 +11,7 @@ from typing import Any
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call, call_of, constant, constant_of, is_constant, nullable_of, of_literals, session_number, type_of
+from dsdb.sql.bind.rewriting import ORIGIN
 from dsdb.sql.bind.scalars.coerce import (
     adapted_parameters,
     coerce,
@@ -29,7 +30,7 @@ from dsdb.sql.bind.scalars.collations import common_collation, has_collation
 from dsdb.sql.bind.scalars.session_formats import call_in_zone, is_formatted, session_zone
 from dsdb.sql.catalog.kinds.named_types import types_within
 from dsdb.sql.errors import AmbiguousFunctionError, DatatypeMismatchError, FeatureNotSupportedError, SqlError, UndefinedFunctionError
-from dsdb.sql.functions import BY_NAME, NOT_CONSTANT, OVERLOADS, POSTGRES_FUNCTIONS, TYPE_CODES, Overload, choose
+from dsdb.sql.functions import BY_NAME, NOT_CONSTANT, OVERLOADS, POSTGRES_FUNCTIONS, TYPE_CODES, Overload, Volatility, choose
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.ranges.signatures import RANGE_CODES, family_of_call, type_in_family
 from dsdb.sql.functions.registry import type_of_code
@@ -202,8 +203,8 @@ def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None, *,
     may_be_null = overload.may_add_null or overload.reads_catalog or any(nullable_of(argument) for argument in fitted)
     nullable = not overload.never_null and may_be_null
     result = call(node, overload.key, result_type(overload, fitted, common).with_collation(collation), nullable=nullable)
-    if overload.has_effect:
-        result.meta["origin"] = object()
+    if overload.has_effect or overload.volatility is Volatility.VOLATILE:
+        result.meta[ORIGIN] = object()
     if position is not None:
         result.meta["start"] = position - 1
     return result

@@ -24,13 +24,13 @@ from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.execute.dml import bulk_limits
 from dsdb.sql.execute.dml.key_groups import KeySorter
-from dsdb.sql.execute.operators.engine import Trials
+from dsdb.sql.execute.operators.engine import Trials, engine_result
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.locks import unrecorded_run
 from dsdb.sql.execute.operators.next_values import with_numbers, without_numbers
 from dsdb.sql.execute.operators.run import ALL, Collected, Producer, Run
 from dsdb.sql.execute.operators.steps import Step
-from dsdb.sql.execute.query.engine_runs import gathered, row_parts, run_stages, table_of
+from dsdb.sql.execute.query.engine_runs import gathered, row_parts, table_of
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.memory_budget import size_of_rows
@@ -63,6 +63,7 @@ class SourceRows:
         source = without_numbers(mutate.source)
         self._adds_numbers = source is not mutate.source
         self._mutate = mutate
+        self._compile = compile_
         self.columns = tuple(map(ResultColumn, mutate.source.columns, mutate.source_types))
         self._trials = Trials(source, compile_) if isinstance(source, Adaptive) else None
         self._in_engine = source.in_engine if isinstance(source, Adaptive) else source if isinstance(source, EngineQuery) else None
@@ -95,9 +96,10 @@ class SourceRows:
             return rows
         try:
             execution = run.execution.with_parameters(run.values)
-            result = (
-                await run_stages(self._in_engine, execution) if rows is None else Result("", columns=self._in_engine.results, rows=rows)
-            )
+            if rows is None:
+                result = await engine_result(self._in_engine, run, execution, self._compile)
+            else:
+                result = Result("", columns=self._in_engine.results, rows=rows)
             found = await with_numbers(self._mutate.source, await table_of(result, execution), run)
         except NumericOutOfRangeError:
             if self._by_rows is None or self._mutate.write.command == INSERT:

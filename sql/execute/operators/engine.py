@@ -12,11 +12,13 @@ Invariants:
 
 from contextlib import aclosing
 
-from dsdb.sql.errors import NumericOutOfRangeError, OutOfMemoryError
+from dsdb.sql.errors import FeatureNotSupportedError, NumericOutOfRangeError, OutOfMemoryError, SqlError
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Consumer, Meter, OverBudgetError, Producer, Run, collect, give
 from dsdb.sql.execute.query.engine_runs import gathered, row_parts, run_stages, run_strategy, table_of
+from dsdb.sql.execute.query.select import batches_of
 from dsdb.sql.execute.result import Result
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, EngineStep
 from dsdb.sql.plan.tree.engine_parts import ENGINE_COST
 from dsdb.sql.rows.client_tables import GivenTable
@@ -26,6 +28,8 @@ ENGINE_RUNS_MAX = 64
 """The row executor tries a query again after so many runs in the engine, at the latest."""
 FULL_BUDGET_RUNS = 32
 """A query that is expected to exceed its budget gets all of it only after so many runs in the engine, and a part after fewer."""
+_ABOUT_VALUES = ("21", "22", "23")
+"""Classes of SQLSTATEs: a sub-query with several rows, a bad value, a violated domain."""
 
 
 class Trials:
@@ -61,11 +65,29 @@ class Trials:
         return rows
 
 
+async def engine_result(query: EngineQuery, run: Run, execution: Execution, compile_: Compile) -> Result:
+    """Run a query in the engine.  If it fails on a value that the query may not need, the row executor decides."""
+    try:
+        return await run_stages(query, execution)
+    except SqlError as error:
+        if query.by_rows is None or not error.sqlstate.startswith(_ABOUT_VALUES):
+            raise
+        try:
+            found = await gathered(compile_(query.by_rows()), run, query.results)
+        except (FeatureNotSupportedError, OutOfMemoryError):
+            raise error from None
+    if isinstance(found, list):
+        rows = found if query.results else [()] * len(found)
+        return Result(f"SELECT {len(rows)}", columns=query.results, rows=rows, row_count=len(rows))
+    return Result("SELECT", columns=query.results, batches=batches_of(found), row_count=found.num_rows)
+
+
 def compile_engine_query(query: EngineQuery, compile_: Compile) -> Producer:
     """Compile a query in the engine.  It runs to its end first, so that its consumer may lock and write."""
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
-        return await _give_result(await run_stages(query, run.execution.with_parameters(run.values)), run, consume, wanted)
+        result = await engine_result(query, run, run.execution.with_parameters(run.values), compile_)
+        return await _give_result(result, run, consume, wanted)
 
     return produce
 

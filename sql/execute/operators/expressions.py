@@ -14,9 +14,10 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import IS_IN_POLICY, call_of, column, routine_of, type_of, vector_function_of
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.rewriting import is_effect, rewritten, written_at
+from dsdb.sql.bind.rewriting import ORIGIN, is_effect, rewritten, written_at
 from dsdb.sql.bind.scalars.evaluate import compile_branch_number, compile_scalar, is_evaluable
 from dsdb.sql.bind.statements.binder import Compiled
+from dsdb.sql.bind.volatile_values import with_draws_as_columns
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators.batching import call_in_step
 from dsdb.sql.execute.operators.effects import effect_of
@@ -39,7 +40,7 @@ ROUTINE_COST = 10
 """The least work of a call of a user's function, as `Meter` counts it."""
 _ROWS_NEEDED = {SubplanKind.EXISTS: 1, SubplanKind.VALUE: 2}
 _RESULTS = "results of calls"
-"""A further column of the row, with a dict, for a scalar that has copies of a call."""
+"""A further column of the row, with a dict, for a scalar that has copies of a call or of a volatile sub-query."""
 
 
 def positions_of(columns: Sequence[str]) -> dict[str, int]:
@@ -62,7 +63,10 @@ def compile_awaited(node: exp.Expr, columns: Sequence[str], compile_: Compile) -
     """Compile a planned scalar over rows with some columns."""
     if is_immediate(node):
         return _immediate(node, columns)
-    origins = [written_at(each) for each in node.find_all(exp.Anonymous) if is_effect(each)]
+    rest, draws = with_draws_as_columns(node)
+    if draws:
+        return _after(rest, columns, {name: compile_awaited(draw, columns, compile_) for name, draw in draws.items()}, compile_)
+    origins = [each.meta[ORIGIN] for each in node.find_all(exp.Anonymous) if ORIGIN in each.meta]
     if _RESULTS not in columns and len(set(origins)) < len(origins):
         with_results = compile_awaited(node, (*columns, _RESULTS), compile_)
         return lambda row, run: with_results((*row, cast(Any, {})), run)
@@ -71,7 +75,7 @@ def compile_awaited(node: exp.Expr, columns: Sequence[str], compile_: Compile) -
         return compile_awaited(operand, columns, compile_)
 
     if (subplan := subplan_of(node)) is not None:
-        return _subplan(subplan, list(map(part, node.expressions)), positions_of(columns), compile_)
+        return _subplan(subplan, list(map(part, node.expressions)), positions_of(columns), compile_, node.meta.get(ORIGIN))
     if (vector := vector_function_of(node)) is not None:
         return _vector_call(vector, list(map(part, node.expressions)))
     if is_effect(node):
@@ -85,7 +89,7 @@ def compile_awaited(node: exp.Expr, columns: Sequence[str], compile_: Compile) -
         return _case([(part(branch.this), part(branch.args["true"])) for branch in node.args["ifs"]], part(node.args["default"]))
     if isinstance(node, exp.Coalesce):
         return _coalesce(list(map(part, [node.this, *node.expressions])))
-    return _after_operands(node, columns, part)
+    return _after_operands(node, columns, compile_)
 
 
 def _immediate(node: exp.Expr, columns: Sequence[str]) -> Awaited:
@@ -101,7 +105,17 @@ def _immediate(node: exp.Expr, columns: Sequence[str]) -> Awaited:
     return immediate
 
 
-def _after_operands(node: exp.Expr, columns: Sequence[str], part: Callable[[exp.Expr], Awaited]) -> Awaited:
+def _after(node: exp.Expr, columns: Sequence[str], values: Mapping[str, Awaited], compile_: Compile) -> Awaited:
+    """Compile a scalar that reads some values as further columns of the row."""
+    rest = compile_awaited(node, (*columns, *values), compile_)
+
+    async def evaluate(row: Row, run: Run) -> Any:
+        return await rest((*row, *[await value(row, run) for value in values.values()]), run)
+
+    return evaluate
+
+
+def _after_operands(node: exp.Expr, columns: Sequence[str], compile_: Compile) -> Awaited:
     """Compile a node that needs all its operands.  The awaited ones become further columns of the row."""
     operands: dict[str, Awaited] = {}
 
@@ -109,15 +123,10 @@ def _after_operands(node: exp.Expr, columns: Sequence[str], part: Callable[[exp.
         if operand is node or is_immediate(operand):
             return None if operand is node else operand
         name = f"operand {len(operands)}"
-        operands[name] = part(operand)
+        operands[name] = compile_awaited(operand, columns, compile_)
         return column(name, type_of(operand), nullable=True, ordinal=0)
 
-    rest = _immediate(rewritten(node, replace), [*columns, *operands])
-
-    async def evaluate(row: Row, run: Run) -> Any:
-        return await rest((*row, *[await operand(row, run) for operand in operands.values()]), run)
-
-    return evaluate
+    return _after(rewritten(node, replace), columns, operands, compile_)
 
 
 def _call(node: exp.Expr, operands: Sequence[Awaited], results_at: int | None) -> Awaited:
@@ -188,7 +197,7 @@ def _coalesce(operands: Sequence[Awaited]) -> Awaited:
     return evaluate
 
 
-def _subplan(subplan: Subplan, operands: Sequence[Awaited], positions: Mapping[str, int], compile_: Compile) -> Awaited:
+def _subplan(subplan: Subplan, operands: Sequence[Awaited], positions: Mapping[str, int], compile_: Compile, origin: object) -> Awaited:
     produce, wanted = compile_(subplan.plan), _ROWS_NEEDED.get(subplan.kind, ALL)
     names, after = subplan.arguments
     arguments, result_of = picker([positions[name] for name in names]), _result_of(subplan)
@@ -203,11 +212,19 @@ def _subplan(subplan: Subplan, operands: Sequence[Awaited], positions: Mapping[s
             cache[result] = result_of(await collect(produce, run, wanted))
         return cache[result]
 
+    async def shared_by_copies(row: Row, run: Run) -> Any:
+        results: Any = row[positions[_RESULTS]]
+        if origin not in results:
+            results[origin] = await result(row, run)
+        return results[origin]
+
+    once = shared_by_copies if origin is not None and _RESULTS in positions else result
+
     async def compared(row: Row, run: Run) -> Any:
         value = await operands[0](row, run)
-        return (await result(row, run))(value)
+        return (await once(row, run))(value)
 
-    return compared if operands else result
+    return compared if operands else once
 
 
 def _result_of(subplan: Subplan) -> Callable[[Sequence[Row]], Any]:

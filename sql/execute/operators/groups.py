@@ -14,7 +14,7 @@ from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.memory_budget import HeldRows
 from dsdb.sql.plan.operators import Aggregate, Sort
-from dsdb.sql.table.table_rows import Row
+from dsdb.sql.table.table_rows import Row, picker
 from dsdb.sql.worker_thread import evaluate_in_thread
 
 ROWS_AT_ONCE_MAX = 10_000
@@ -129,6 +129,9 @@ def compile_call(node: exp.Expr, columns: Sequence[str], compile_: Compile) -> O
     types = list(map(type_of, operands))
     fold, key_of, numbers_of = overload.fold(types, type_of(call)), equality_key(types), sorter(order)
     arguments, keys = projecting(operands, columns, compile_), projecting([element.this for element in order], columns, compile_)
+    # DISTINCT sorts by the arguments, which must not be evaluated again if they are volatile.
+    places = [operands.index(element.this) for element in order if is_distinct and element.this in operands]
+    keys_of = picker(places) if places and len(places) == len(order) else None
 
     def result(values: Sequence[Row], sort_keys: Sequence[Row]) -> Any:
         if order:
@@ -137,7 +140,8 @@ def compile_call(node: exp.Expr, columns: Sequence[str], compile_: Compile) -> O
 
     async def evaluate(rows: Sequence[Row], run: Run) -> Any:
         rows = rows if passing is None else await passing(rows, run)
-        values, sort_keys = await arguments(rows, run), await keys(rows, run) if order else ()
+        values = await arguments(rows, run)
+        sort_keys = list(map(keys_of, values)) if keys_of else await keys(rows, run) if order else ()
         return await evaluate_in_thread(result, values, sort_keys) if len(rows) > ROWS_AT_ONCE_MAX else result(values, sort_keys)
 
     return evaluate

@@ -18,13 +18,13 @@ from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.bind.statements.binder import Compiled
 from dsdb.sql.catalog.system_tables import is_virtual, shows_catalog
 from dsdb.sql.execute.operators.compiler import compile_operator
-from dsdb.sql.execute.operators.engine import Trials
+from dsdb.sql.execute.operators.engine import Trials, engine_result
 from dsdb.sql.execute.operators.expressions import compile_awaited, compile_single_value
 from dsdb.sql.execute.operators.long_values import LENGTHENING
 from dsdb.sql.execute.operators.next_values import with_numbers, without_numbers
 from dsdb.sql.execute.operators.run import Run, begin_run
 from dsdb.sql.execute.pg_catalog.reader import FETCHING_FUNCTIONS, StatementReader
-from dsdb.sql.execute.query.engine_runs import gathered, row_parts, run_stages, table_of
+from dsdb.sql.execute.query.engine_runs import gathered, row_parts, table_of
 from dsdb.sql.execute.query.select import batches_of
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
@@ -132,13 +132,16 @@ class QueryPlan:
         if is_statement and self.is_reading:
             await execution.check_and_release_catalog()
         assert tree.in_engine is not None, "one of the executors runs it"
-        return await run_stages(tree.in_engine, execution)
+        return await engine_result(tree.in_engine, run, execution, compile_operator)
 
     async def _numbered(self, tree: CompiledTree, run: Run) -> Result:
         """Run a query to its end, and then add the values of nextval() to all its rows."""
         assert tree.in_engine is not None, "as `without_numbers` checks"
         rows = None if tree.trials is None else await tree.trials.rows(run)
-        result = await run_stages(tree.in_engine, run.execution) if rows is None else Result("", columns=tree.in_engine.results, rows=rows)
+        if rows is None:
+            result = await engine_result(tree.in_engine, run, run.execution, compile_operator)
+        else:
+            result = Result("", columns=tree.in_engine.results, rows=rows)
         found = await with_numbers(tree.root, await table_of(result, run.execution), run)
         return self._of_table(pa.Table.from_arrays(found.columns, schema=arrow_schema(self.columns)))
 

@@ -35,6 +35,11 @@ def engine_ordered_set(name: str, fractions: str, ordered: OrderedValues) -> str
     value, key, direction, type_, clause = ordered
     if key == value:
         return f"{ENGINE_NAMES[name]}({fractions}) WITHIN GROUP (ORDER BY {value} {direction}){clause}"
+    if name == "mode":
+        # Equal values count together, so the most frequent key decides, and the first value with that key is the result.
+        most = engine_ordered_set(name, fractions, ordered._replace(value=key))
+        group = f"struct_pack(most := {most}, pairs := list(struct_pack(k := {key}, v := {value})){clause})"
+        return f"list_transform([{group}], lambda g: list_filter(g.pairs, lambda pair: pair.k = g.most)[1].v)[1]"
     pair = f"(CASE WHEN {value} IS NOT NULL THEN struct_pack(k := {key}, v := {value}) END)"
     chosen = engine_ordered_set(name, fractions, ordered._replace(value=pair, key=pair))
     return engine_collected(f"list_transform({chosen}, lambda pair: pair.v)", type_) if name.isupper() else f"struct_extract({chosen}, 'v')"

@@ -13,7 +13,7 @@ from dsdb.sql.functions.casts import CAST_UDFS
 from dsdb.sql.functions.json import access
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import Fold, FoldMaker, FunctionKind, define, type_of_code
-from dsdb.sql.functions.sort_keys import engine_sort_key
+from dsdb.sql.functions.sort_keys import engine_first_of_keys, engine_sort_key
 from dsdb.sql.types.builtin.hstore import as_json
 from dsdb.sql.types.json_text import normalised, quoted
 from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
@@ -100,7 +100,7 @@ def _distinct_aggregate(arguments: Sequence[str], types: Sequence[SqlType], resu
     piece, separator, value, direction = arguments
     found = f"list(DISTINCT {{{{'k': {engine_sort_key(value, types[2])}, 'v': {piece}}}}}){{c}}"
     ordered = f"{'list_sort' if direction == _ASCENDING else 'list_reverse_sort'}({found})"
-    return _of_type(f"('[' || array_to_string(list_transform({ordered}, lambda each : each.v), {separator}) || ']')", result)
+    return _of_type(f"('[' || array_to_string({engine_first_of_keys(ordered)}, {separator}) || ']')", result)
 
 
 def _of_type(text: str, result: SqlType) -> str:

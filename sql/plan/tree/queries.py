@@ -5,12 +5,14 @@ it.  If the row executor can run such a part too, both plans stand below an `Ada
 """
 
 from collections import Counter
+from collections.abc import Callable
 from typing import NamedTuple
 
 import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.cells.parameter_table import parameter_table_of
+from dsdb.sql.bind.guards import has_guarded_query
 from dsdb.sql.bind.queries.expansion import calls_of
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.rewriting import is_volatile, with_clauses, with_columns
@@ -18,6 +20,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.plan.operators import (
     Append,
     CteScan,
+    EngineQuery,
     Estimate,
     Operator,
     Project,
@@ -73,16 +76,22 @@ def plan_query(node: exp.Expr, scope: Scope, request: Request, columns: tuple[Re
             return plan
     request = request._replace(conditions=tuple(filter(scope.suits_engine, request.conditions)))
     query = as_query(node, scope, request)
+
+    def as_in_engine(plan: Operator) -> Operator:
+        return projected(plan, [(output.alias, output.this) for output in query.expressions], scope) if request.is_derived else plan
+
+    def in_engine(estimate: Estimate, by_rows: Callable[[], Operator]) -> EngineQuery:
+        made = engine_query(query, scope, estimate, columns)
+        return msgspec.structs.replace(made, by_rows=by_rows) if has_guarded_query(query) else made
+
     try:
-        by_rows = _by_rows(node, msgspec.structs.replace(scope, is_trial=True), request)
+        trial = _by_rows(node, msgspec.structs.replace(scope, is_trial=True), request)
     except EngineOnlyError:
         if request.order:
             raise NoOrderError from None
-        return filtered(engine_query(query, scope, UNKNOWN, columns), kept, scope)
-    in_engine = engine_query(query, scope, by_rows.estimate, columns)
-    if request.is_derived and scope.planning.options.executor is not Executor.ROWS:
-        by_rows = projected(by_rows, [(output.alias, output.this) for output in query.expressions], scope)
-    return filtered(adaptive(by_rows, in_engine, scope), kept, scope)
+        return filtered(in_engine(UNKNOWN, lambda: as_in_engine(_by_rows(node, scope.with_any_executor(), request))), kept, scope)
+    by_rows = trial if scope.planning.options.executor is Executor.ROWS else as_in_engine(trial)
+    return filtered(adaptive(by_rows, in_engine(trial.estimate, lambda: by_rows), scope), kept, scope)
 
 
 def _by_rows(node: exp.Expr, scope: Scope, request: Request) -> Operator:

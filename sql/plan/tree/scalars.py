@@ -8,8 +8,9 @@ from collections.abc import Collection, Sequence
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, column, is_constant, mark, type_of
-from dsdb.sql.bind.rewriting import is_awaited, is_effect, rewritten, written_at
+from dsdb.sql.bind.rewriting import ORIGIN, is_awaited, is_effect, rewritten, written_at
 from dsdb.sql.bind.scalars.evaluate import is_fixed
+from dsdb.sql.bind.volatile_values import origin_of
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.plan.operators import Estimate, Filter, NextValues, Operator, Project, Subplan, SubplanKind, subplan_of, subplans_in
 from dsdb.sql.plan.tree.scope import ALL_ROWS, EngineOnlyError, Request, Scope, parameter
@@ -67,7 +68,10 @@ def _of_subquery(node: exp.Expr, columns: Collection[str], scope: Scope) -> exp.
         comparison=None if comparison is None else mark(comparison(this=_side("left", node.this), expression=_side("right", query)), BOOL),
     )
     operands = [] if comparison is None else [plan_scalar(node.this, columns, scope).copy()]
-    return mark(exp.Anonymous(this="SubPlan", expressions=operands), type_of(node), subplan=subplan)
+    planned = mark(exp.Anonymous(this="SubPlan", expressions=operands), type_of(node), subplan=subplan)
+    if (origin := origin_of(query)) is not None:
+        planned.meta[ORIGIN] = origin
+    return planned
 
 
 def _side(name: str, value: exp.Expr) -> exp.Expr:

@@ -6,6 +6,7 @@ Invariants:
 - Engine names are unique in a statement.  So a query refers to an outer one exactly if it names one of its columns.
 """
 
+import copy
 import enum
 import itertools
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -16,8 +17,8 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, column, mark, type_of
 from dsdb.sql.bind.cells.parameter_table import parameter_table_of
-from dsdb.sql.bind.queries.scope import BaseSource
-from dsdb.sql.bind.rewriting import column_names, from_items, is_effect, reads_session
+from dsdb.sql.bind.queries.scope import BaseSource, column_names_of
+from dsdb.sql.bind.rewriting import column_names, is_effect, reads_session
 from dsdb.sql.bind.writes.bound_write import write_of
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError
@@ -169,12 +170,7 @@ class Planning:
 
     def names_of(self, node: exp.Expr) -> list[str]:
         """Return the engine names of the columns of a query, or of an item of FROM."""
-        if isinstance(node, exp.Select):
-            inner = [name for item in from_items(node) for name in self.names_of(item)] if node.is_star else []
-            return [*inner, *(output.alias for output in node.expressions if isinstance(output, exp.Alias))]
-        if isinstance(node, exp.Table) and node.name in self.sources:
-            return list(self.sources[node.name].positions)
-        return self.names_of(node.this) if isinstance(node, exp.Subquery | exp.SetOperation) else node.alias_column_names
+        return column_names_of(node, self.sources)
 
 
 class WithQuery(NamedTuple):
@@ -209,6 +205,12 @@ class Scope(msgspec.Struct, frozen=True, kw_only=True):
         arguments = Arguments(tuple(sorted(names)), self.count)
         outer = {**self.outer, **{name: number for number, name in enumerate(arguments.columns, self.count + 1)}}
         return msgspec.structs.replace(self, count=self.count + len(arguments.columns), outer=outer), arguments
+
+    def with_any_executor(self) -> "Scope":
+        """Return the same scope, in which the setting `executor` forces nothing."""
+        planning = copy.copy(self.planning)
+        planning.options = planning.options._replace(executor=Executor.AUTO)
+        return msgspec.structs.replace(self, planning=planning)
 
     def with_cte(self, name: str, query: WithQuery) -> "Scope":
         """Return the scope in which a query of WITH is known."""
