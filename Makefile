@@ -167,6 +167,7 @@ scripts: $(STAMP)
 differential: $(STAMP)
 	$(BIN)/python -m tests.differential.compare_calls $(if $(SEED),--seed $(SEED))
 	$(BIN)/python -m tests.differential.compare_queries --minutes $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED))
+	$(BIN)/python -m tests.differential.pitfalls --minutes $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED))
 
 # make applications [SCRIPTS="django_site polars_frames"]: programs written for PostgreSQL, beside PostgreSQL
 applications: $(VENV)/.installed-uv

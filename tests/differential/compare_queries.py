@@ -12,7 +12,7 @@ import contextlib
 import random
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from tests.differential.difference import difference
 from tests.differential.expressions import Expressions
@@ -38,10 +38,10 @@ class Differences:
         self.found: list[str] = []
         self.counts: Counter[str] = Counter()
 
-    def with_postgres(self, query: Query, label: str = "") -> None:
+    def with_postgres(self, query: Query, label: str = "", *, executors: Sequence[str] = EXECUTORS) -> None:
         """Compare with PostgreSQL.  A query that dsdb refuses (0A000) is only counted."""
         theirs = self.postgres.run(query.over())
-        for executor in self._executors(query.text):
+        for executor in self._executors(query.text, executors):
             ours = self.ours.run(query.over())
             if ours.sqlstate == REFUSED and theirs.sqlstate != REFUSED:
                 self.counts["refused"] += 1
@@ -66,9 +66,9 @@ class Differences:
             return
         self._keep(difference(*outcomes, is_quotient=True), f"{first}\n{second}", f"{label} paths")
 
-    def _executors(self, text: str) -> Iterator[str]:
+    def _executors(self, text: str, executors: Sequence[str] = EXECUTORS) -> Iterator[str]:
         """Switch to each executor that a query runs by."""
-        for executor in [random.Random(text).choice(EXECUTORS)] if self._is_sample else EXECUTORS:
+        for executor in [random.Random(text).choice(executors)] if self._is_sample else executors:
             self.ours.use(executor)
             yield executor
 

@@ -12,11 +12,14 @@ import pytest
 
 from tests.differential.compare_queries import Differences, compare_generated, run_databases
 from tests.differential.edges import STATEMENTS, constant_queries, row_queries
+from tests.differential.pitfalls import KINDS, compare_kind, compare_threaded, make_tables
 from tests.differential.postgres import NoPostgresError
 from tests.differential.queries import Query
 
 GENERATED = 30
 EDGES = 200
+PITFALLS = [pytest.param(range(25), id="few"), pytest.param(range(25, 125), id="many", marks=pytest.mark.long)]
+THREADED = [pytest.param(range(3), id="few"), pytest.param(range(3, 15), id="many", marks=pytest.mark.long)]
 REFUSED_SHARE_MAX = 0.12
 
 
@@ -27,6 +30,7 @@ def databases() -> Iterator[Differences]:
         differences = running.__enter__()
     except NoPostgresError as error:
         pytest.skip(str(error))
+    make_tables(differences)
     yield differences
     running.__exit__(None, None, None)
 
@@ -55,6 +59,25 @@ def test_edge_values_return_the_same(differences: Differences, queries: type[Ite
     for query in random.Random(7).sample(list(queries()), EDGES):
         differences.with_postgres(query)
     assert not differences.found, "\n".join(differences.found)
+
+
+@pytest.mark.parametrize("seeds", PITFALLS)
+@pytest.mark.parametrize("kind", KINDS)
+def test_both_executors_avoid_the_pitfalls(databases: Differences, kind: str, seeds: range) -> None:
+    differences = Differences(databases.postgres, databases.ours)
+    for seed in seeds:
+        compare_kind(differences, kind, seed)
+    assert not differences.found, "\n".join(differences.found)
+    assert not differences.counts["refused"]
+
+
+@pytest.mark.parametrize("seeds", THREADED)
+def test_the_threads_of_the_engine_keep_the_order_of_rows(databases: Differences, seeds: range) -> None:
+    differences = Differences(databases.postgres, databases.ours)
+    for seed in seeds:
+        compare_threaded(differences, seed)
+    assert not differences.found, "\n".join(differences.found)
+    assert not differences.counts["refused"]
 
 
 def test_a_wrong_answer_is_detected(differences: Differences) -> None:
