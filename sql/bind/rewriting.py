@@ -12,7 +12,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import call_of, has_value, mark, type_of, vector_function_of
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.registry import Volatility
-from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.sql_type import INTERVAL, SqlType
 from dsdb.storage.datum import Datum
 
 STATEMENT_PARAMETERS = "parameters of the statement"
@@ -117,7 +117,7 @@ def is_draw(node: exp.Expr) -> bool:
 def has_unseen_spellings(type_: SqlType) -> bool:
     """Tell whether the engine takes different values of a type for the same: '1 month' and '30 days', or 0 and -0."""
     item = type_.element or type_
-    return item.is_float or item.name is TypeName.INTERVAL
+    return item.is_float or item.plain == INTERVAL
 
 
 def from_items(select: exp.Expr) -> list[exp.Expr]:
