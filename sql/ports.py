@@ -257,6 +257,10 @@ class Transaction(Protocol):
     def delete(self, key: bytes) -> None:
         """Buffer a deletion."""
 
+    @property
+    def buffered_writes(self) -> Mapping[bytes, object]:
+        """For each key with a write that is not flushed, an object that its next write replaces."""
+
     def defer(self, command: Notification | ListenChange) -> None:
         """Add a command to `channel_commands`, also if the transaction reads the past.  Raises ProgramLimitError."""
 

@@ -7,7 +7,7 @@ Invariants:
 Not here: all that needs a timestamp: reads, the flush and the commit (`transaction`).
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 import msgspec
 
@@ -106,6 +106,11 @@ class TxnWrites(msgspec.Struct, eq=False):
     def delete(self, key: bytes) -> None:
         """Buffer a deletion."""
         self._write(key, None)
+
+    @property
+    def buffered_writes(self) -> Mapping[bytes, object]:
+        """The latest write of each key that is not flushed."""
+        return self._buffer.by_key
 
     def defer(self, command: Notification | ListenChange) -> None:
         """Keep a LISTEN, UNLISTEN or NOTIFY for the commit."""

@@ -40,6 +40,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.execute.attempt import run_attempt
 from dsdb.sql.execute.catalog_moves import adopt
 from dsdb.sql.execute.cursors.cursor import Cursor
+from dsdb.sql.execute.cursors.fetched_rows import FetchedRows
 from dsdb.sql.execute.ddl.alter.rewrite import BlockNeededError
 from dsdb.sql.execute.discard import drop_temporary
 from dsdb.sql.execute.next_runs import may_run_together
@@ -221,6 +222,8 @@ class StatementExecutor:
 
     def cursor_of(self, result: Result) -> Cursor:
         """Return a cursor over the rows of a result, for a client that reads them in steps."""
+        if result.rest is not None:
+            return Cursor(result.columns, FetchedRows(result, self._services))
         return Cursor(result.columns, self._services.waiting(as_batches(result), result.columns))
 
     async def describe(self, session: SessionState, statement: ParsedStatement, types: Sequence[SqlType]) -> PreparedStatement:

@@ -50,6 +50,8 @@ class Result(msgspec.Struct, eq=False):
     is_binary: bool = False
     runs: int = 1
     """Runs of the statement that this is the result of: its own, and the first ones of the session's `next_runs`."""
+    rest: object = None
+    """Of `QueryPlan.first_part`: the `RowsOnDemand` that follow `rows`; None if there are no more."""
 
     @property
     def has_rows(self) -> bool:

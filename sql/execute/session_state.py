@@ -56,8 +56,14 @@ class SessionState:
     """IP address and port of the client, and those that it connected to; empty without a TCP connection of its own."""
     is_of_owner = False
     """Whether the client is the process that embeds the node."""
+    portal_rows_max = 0
+    """Rows that the client takes first of the running query; 0 for all."""
     product = "dsdb"
     """For `version()`."""
+
+    _settings_bytes = 0
+    """At least the size of the settings, without the values that have holdings of their own."""
+    _settings_memory: Holding | None = None
 
     def __init__(self, *, database: str = DEFAULT_DATABASE, user: str = "root", budget: MemoryBudget | None = None) -> None:
         """budget: for the memory of the node's sessions."""
@@ -86,9 +92,6 @@ class SessionState:
         """Who gave a default, if dsdb did not, in the words of `pg_settings.source`."""
         self.settings = Settings(self.defaults)
         """Each change replaces the whole mapping, so a transaction can keep the earlier one without a copy."""
-        self._settings_memory = Holding(self.memory)
-        # At least the size of the settings, without the values that have holdings of their own.
-        self._settings_bytes = 0
         self.transaction: OpenTransaction | None = None
         self.statement_txn: Transaction | None = None
         """Transaction of the running statement outside a block, for system.transactions."""
@@ -270,6 +273,7 @@ class SessionState:
             holding, size = Holding(self.memory), size - len(value)
             holding.cover_or_fail(sys.getsizeof(value), what)
         self._settings_bytes += size
+        self._settings_memory = self._settings_memory or Holding(self.memory)
         if self._settings_bytes > max(self._settings_memory.size, FREE_BYTES):
             # Most changes replace a value, so count again.
             sizes = [SETTING_BYTES + len(name) + len(old) * (name not in self.settings.holdings) for name, old in self.settings.items()]

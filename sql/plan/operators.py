@@ -281,9 +281,11 @@ class SkipLocked(Unary, frozen=True, kw_only=True, eq=False):
     """Locks those rows that no other transaction has locked, until it has enough for a LIMIT and OFFSET.
 
     candidates: gives the keys of all tables, in the query's order; its parameter limits their number.  source: gives the rows for one
-    candidate, whose values are its parameters.  after: the number of parameters before these.
+    candidate, whose values are its parameters.  after: the number of parameters before these.  order: elements of ORDER BY, over the
+    source's columns.  For a cursor it may also wait for the rows of all its tables.
     """
 
+    order: tuple[exp.Expr, ...]
     candidates: Operator
     tables: tuple[LockedTable, ...]
     limit: exp.Expr | None

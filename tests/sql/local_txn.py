@@ -282,6 +282,10 @@ class LocalTransaction:
                 batch.append((key, after, base))
             yield VersionBatch(*zip(*batch))
 
+    @property
+    def buffered_writes(self) -> dict[bytes, bytes | None]:
+        return self.writes
+
     def put(self, key: bytes, value: bytes) -> None:
         self._write(key, value, False)
 

@@ -56,7 +56,17 @@ from dsdb.session.connection import ClientConnection, ClientGoneError
 from dsdb.session.limits import SessionLimits
 from dsdb.session.link import send_last
 from dsdb.session.postgres.copying import CopyServer
-from dsdb.session.postgres.portals import PART_ROWS, PORTALS_MAX, OpenRows, Portal, bound_parameters, describe_rows, row_form, value_formats
+from dsdb.session.postgres.portals import (
+    PART_ROWS,
+    PORTALS_MAX,
+    OpenRows,
+    Portal,
+    bound_parameters,
+    describe_rows,
+    fetch_statement,
+    row_form,
+    value_formats,
+)
 from dsdb.session.postgres.prepared import Prepared, PreparedStatements
 from dsdb.session.session import Session
 from dsdb.sql.catalog.object_ids import type_oid
@@ -69,6 +79,7 @@ from dsdb.sql.errors import (
     SqlError,
     SqlSyntaxError,
 )
+from dsdb.sql.execute.cursors.fetched_rows import lacking_rows
 from dsdb.sql.execute.cursors.open_cursors import DuplicateCursorError, UndefinedCursorError
 from dsdb.sql.execute.prepared.execute import PreparedCall, check_columns
 from dsdb.sql.execute.result import Parameter, Result
@@ -76,7 +87,7 @@ from dsdb.sql.execute.transactions.session_transaction import failed_transaction
 from dsdb.sql.notifications import Notification
 from dsdb.sql.parse.copy_command import CopyCommand, split_copies
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.parse.session.cursors import FetchStatement
+from dsdb.sql.parse.session.cursors import FetchStatement, Way
 from dsdb.sql.parse.transaction_statements import TransactionStatement, Verb
 from dsdb.sql.scanner import masked
 from dsdb.sql.transaction_status import Begin, TransactionStatus
@@ -467,7 +478,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             self.queue(command_complete(await self._answer(result, portal.binary, is_described=portal.is_described)))
             return
         if portal.tag is None:
-            await self._open_portal(message.portal, portal)
+            await self._open_portal(message.portal, portal, message.rows_max)
             if portal.cursor is None:
                 self.queue(command_complete(portal.tag or ""))
                 return
@@ -480,8 +491,12 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         if self._state.status is TransactionStatus.FAILED:
             # The transaction may have dropped its writes, which the remaining rows would then lack.
             raise failed_transaction()
-        batches = portal.cursor.forward(message.rows_max or sys.maxsize)
-        rows = await self._send_rows(Result("SELECT", columns=portal.cursor.columns, batches=batches), portal.binary)
+        count = message.rows_max or sys.maxsize
+        if lacking_rows(portal.cursor, Way.FORWARD, count) is None:
+            result = Result("SELECT", columns=portal.cursor.columns, batches=portal.cursor.forward(count))
+        else:
+            result = await self.run_statement(fetch_statement(message.portal, count), (), is_last=False)
+        rows = await self._send_rows(Result("SELECT", columns=result.columns, batches=result.batches), portal.binary)
         self.queue(PORTAL_SUSPENDED if rows.sent == message.rows_max else command_complete(portal.tag or rows.tag))
 
     async def _run_portal(self, portal: Portal, *, is_last: bool) -> Result:
@@ -503,9 +518,14 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         call = PreparedCall(statement=prepared.statement, parameters=portal.parameters, columns=prepared.described.columns)
         return await check_columns(call, result)
 
-    async def _open_portal(self, name: str, portal: Portal) -> None:
-        """Run the statement of a portal whose rows are read in steps."""
-        result = await self._run_portal(portal, is_last=False)
+    async def _open_portal(self, name: str, portal: Portal, rows_max: int = 0) -> None:
+        """Run the statement of a portal whose rows are read in steps.  rows_max: of the first step."""
+        is_general = isinstance(portal.prepared.statement, ParsedStatement) and portal.prepared.statement.is_general
+        self._state.portal_rows_max = rows_max if is_general else 0
+        try:
+            result = await self._run_portal(portal, is_last=False)
+        finally:
+            self._state.portal_rows_max = 0
         if portal.is_described:
             self.queue(describe_rows(result.columns if result.has_rows else None, portal.binary))
         if result.has_rows:

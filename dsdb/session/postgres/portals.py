@@ -18,6 +18,9 @@ from dsdb.sql.execute.cursors.cursor import Cursor
 from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.execute.setting_values import Settings
 from dsdb.sql.memory_budget import hold_items
+from dsdb.sql.names import quoted_name
+from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.parse.session.cursors import FetchStatement
 from dsdb.sql.plurals import counted
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.table.table_rows import Row
@@ -126,6 +129,12 @@ class Portal(msgspec.Struct, kw_only=True):
     cursor: Cursor | None = None
     is_described: bool = False
     has_rows: bool = False
+
+
+def fetch_statement(name: str, count: int) -> ParsedStatement:
+    """Return the statement that computes the next rows of a portal whose query has effects."""
+    tree = FetchStatement(name=name, count=count)
+    return ParsedStatement(text=f"FETCH {count} FROM {quoted_name(name)}", tree=tree, key=tree)
 
 
 def is_binary(formats: Sequence[bool], at: int, count: int) -> bool:

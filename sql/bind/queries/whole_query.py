@@ -5,14 +5,15 @@ from collections.abc import Mapping
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, routine_of
+from dsdb.sql.bind.bound import call_of, constant, routine_of
 from dsdb.sql.bind.queries.barriers import lift_policy_queries
+from dsdb.sql.bind.queries.expansion import calls_of
 from dsdb.sql.bind.queries.output_names import result_column
 from dsdb.sql.bind.queries.query import bind_query, cast_query
 from dsdb.sql.bind.queries.reads import check_reads, used_columns
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery
 from dsdb.sql.bind.queries.state import Environment, QueryState, UserName
-from dsdb.sql.bind.rewriting import column_names
+from dsdb.sql.bind.rewriting import column_names, with_clauses
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.bind.scalars.domains import IS_CHECKED
 from dsdb.sql.bind.scalars.variables import KEEPS_OIDS
@@ -22,7 +23,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.functions import OVERLOADS, Volatility
 from dsdb.sql.ports import CatalogSnapshot
 from dsdb.sql.rows.result_columns import ResultColumn, with_origin
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.sql_type import BIGINT, SqlType
 
 
 class Effects(msgspec.Struct, frozen=True, kw_only=True):
@@ -86,6 +87,14 @@ def bind_whole_query(tree: exp.Expr, catalog: CatalogSnapshot, database_id: int,
     check_reads(state, bound)
     keeps_oids = KEEPS_OIDS in tree.meta
     return whole_query(state, cast_query(state, bound, [found.type if keeps_oids else found.type.shown for found in bound.columns]))
+
+
+def with_limit(query: WholeQuery, count: int) -> WholeQuery | None:
+    """Return a query with a LIMIT; None if it cannot simply get one."""
+    tree = query.tree
+    if type(tree) is not exp.Select or tree.args.get("limit") or calls_of(tree):
+        return None
+    return msgspec.structs.replace(query, tree=with_clauses(tree, limit=exp.Limit(expression=constant(count, BIGINT))))
 
 
 def query_state(catalog: CatalogSnapshot, database_id: int, context: BindContext) -> QueryState:

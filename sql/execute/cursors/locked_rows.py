@@ -1,18 +1,25 @@
-"""The rows of a cursor FOR UPDATE.
+"""Opens the query of a cursor that has effects: it locks rows, or makes calls.
 
-DECLARE locks all of them.  As in PostgreSQL, FETCH leaves out a row that the transaction has changed or deleted since.
+If possible these happen when the rows are fetched (`fetched_rows`).  Otherwise opening locks all rows.  As in PostgreSQL, FETCH leaves out
+a row that the transaction has changed or deleted since.
 """
 
 from collections.abc import AsyncIterator
+from typing import cast
 
 import pyarrow as pa
 
 from dsdb.sql.execute.cursors.cursor import RowKeys
+from dsdb.sql.execute.cursors.fetched_rows import FetchedRows
 from dsdb.sql.execute.cursors.waiting_batches import WaitingBatches
+from dsdb.sql.execute.operators.on_demand import RowsOnDemand
+from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.execute.query.query_plan import QueryPlan
+from dsdb.sql.execute.result import as_batches
 from dsdb.sql.execute.services import Execution
+from dsdb.sql.memory_budget import HeldRows
 from dsdb.sql.plan.tree.effects import with_locked_keys
-from dsdb.sql.rows.result_columns import batch_of_rows
+from dsdb.sql.rows.result_columns import batch_of_rows, rows_of_batch
 from dsdb.sql.table.table_rows import Row, rows_of
 
 
@@ -23,18 +30,29 @@ class _InMemory(WaitingBatches):
         """Do nothing."""
 
 
-async def locked_rows(plan: QueryPlan, execution: Execution) -> tuple[list[Row], RowKeys]:
-    """Run a query that locks its rows.  Return them, and their keys."""
+async def open_with_effects(plan: QueryPlan, execution: Execution, *, with_keys: bool) -> tuple[WaitingBatches, RowKeys | None]:
+    """Return the rows of a query.  with_keys: it locks them, and the cursor needs their keys."""
+    services = execution.services
+    if not with_keys:
+        first = await plan.first_part(execution, 0)
+        return FetchedRows(first, services) if first.rest else services.waiting(as_batches(first), first.columns), None
     query, tables = with_locked_keys(plan.query)
-    found = await QueryPlan(query).rows(execution)
+    first = await QueryPlan(query).first_part(execution, 0)
     places = [[query.engine_names.index(name) for name in each.key] for each in tables]
-    keys = [tuple([tuple([row[place] for place in of_table]) for of_table in places]) for row in found]
-    return [row[: len(plan.columns)] for row in found], RowKeys(tuple([each.table for each in tables]), keys)
+    keys = RowKeys(tuple([each.table for each in tables]), [])
+    if first.rest and cast(RowsOnDemand, first.rest).locks_rows:
+        return FetchedRows(first, services, keys, places), keys
+    rows: HeldRows[Row] = HeldRows("the rows that the statement reads need")
+    if first.rest:
+        rows.take(await cast(RowsOnDemand, first.rest).take(ALL, execution))
+    async for batch in as_batches(first):
+        rows.take(rows_of_batch(batch, first.columns))
+    keys.rows.extend([tuple([tuple([row[place] for place in of_table]) for of_table in places]) for row in rows])
+    return await _unchanged_rows([row[: len(plan.columns)] for row in rows], keys, plan, execution)
 
 
-async def locked_batches(plan: QueryPlan, execution: Execution) -> tuple[WaitingBatches, RowKeys]:
-    """Do as `locked_rows`, but return the rows one in a batch, so that each is checked when it is fetched."""
-    rows, found = await locked_rows(plan, execution)
+async def _unchanged_rows(rows: list[Row], found: RowKeys, plan: QueryPlan, execution: Execution) -> tuple[WaitingBatches, RowKeys]:
+    """Return locked rows one in a batch, so that each is checked when it is fetched."""
     encoders = [rows_of(table).key_of for table in found.tables]
     keys = [[key_of(values) for key_of, values in zip(encoders, of_row)] for of_row in found.rows]
     every = list(dict.fromkeys(key for of_row in keys for key in of_row))

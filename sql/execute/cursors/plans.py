@@ -7,7 +7,8 @@ import pyarrow as pa
 
 from dsdb.sql.errors import FeatureNotSupportedError, NoActiveTransactionError, SqlError
 from dsdb.sql.execute.cursors.cursor import Cursor
-from dsdb.sql.execute.cursors.locked_rows import locked_batches
+from dsdb.sql.execute.cursors.fetched_rows import lacking_rows
+from dsdb.sql.execute.cursors.locked_rows import open_with_effects
 from dsdb.sql.execute.cursors.waiting_batches import WaitingBatches
 from dsdb.sql.execute.port_failures import translate_errors
 from dsdb.sql.execute.query.query_plan import QueryPlan
@@ -42,8 +43,9 @@ class DeclarePlan:
             )
         cursors.check_free(options.name)
         query, keys, notices = self._query, None, tuple[Notice, ...]()
-        if isinstance(query, QueryPlan) and query.query.locks_result and not options.is_held and not options.is_scrollable:
-            columns, (batches, keys) = query.columns, await locked_batches(query, execution)
+        if isinstance(query, QueryPlan) and query.has_effects and not options.is_held:
+            with_keys = query.query.locks_result and not options.is_scrollable
+            columns, (batches, keys) = query.columns, await open_with_effects(query, execution, with_keys=with_keys)
         else:
             columns, batches, notices = await self._begin(execution)
         cursor = Cursor(
@@ -87,6 +89,8 @@ class FetchPlan:
         """Move the cursor, and return the rows that it passes, or their number."""
         statement = self._statement
         cursor = execution.session.cursors.find(statement.name)
+        if (compute := lacking_rows(cursor, statement.way, statement.count)) is not None:
+            await compute(execution)
         rows = await fetched(cursor, statement.way, statement.count)
         if not statement.is_move:
             return Result("FETCH", columns=cursor.columns, batches=rows, is_binary=cursor.is_binary)

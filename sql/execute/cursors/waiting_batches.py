@@ -31,8 +31,8 @@ class Watcher(Protocol):
 class WaitingBatches:
     """An iterator over a result's batches."""
 
-    def __init__(self, batches: AsyncIterator[pa.RecordBatch], schema: pa.Schema, spool: Callable[[], Spool]) -> None:
-        """spool: opens the spool for the batches that wait."""
+    def __init__(self, batches: AsyncIterator[pa.RecordBatch] | None, schema: pa.Schema, spool: Callable[[], Spool]) -> None:
+        """batches: None if a subclass adds them.  spool: opens the spool for the batches that wait."""
         self._source: AsyncIterator[pa.RecordBatch] | None = batches
         self._schema = schema
         self._spool = spool

@@ -5,7 +5,7 @@ from typing import Any
 
 from dsdb.sql.execute.dml.mutate import compile_mutate
 from dsdb.sql.execute.dml.statement_writes import compile_snapshot
-from dsdb.sql.execute.operators import engine, groups, joins, locks, next_values, project_set, scans, sets, steps, windows
+from dsdb.sql.execute.operators import candidates, engine, groups, joins, locks, next_values, project_set, scans, sets, steps, windows
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Producer
 from dsdb.sql.plan import operators
@@ -29,7 +29,7 @@ COMPILERS: dict[type[operators.Operator], Callable[[Any, Compile], Producer]] = 
     operators.ReadPresent: scans.compile_read_present,
     operators.With: sets.compile_with,
     operators.LockRows: locks.compile_lock_rows,
-    operators.SkipLocked: locks.compile_skip_locked,
+    operators.SkipLocked: candidates.compile_skip_locked,
     operators.Mutate: compile_mutate,
     operators.Snapshot: compile_snapshot,
     operators.NestedLoop: joins.compile_nested_loop,

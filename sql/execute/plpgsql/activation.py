@@ -132,6 +132,12 @@ Step = Callable[[Activation], Awaitable[Jump | None]]
 """Runs a statement, or several."""
 
 
+def has_extra_check(settings: Mapping[str, str], check: str) -> bool:
+    """Tell whether the settings ask for an additional check."""
+    named = settings["plpgsql.extra_errors"] + settings["plpgsql.extra_warnings"]
+    return check in named or "all" in named
+
+
 def extra_check(settings: Mapping[str, str], check: str, error: SqlError) -> Notice | None:
     """Raise an error if plpgsql.extra_errors names its check.  Return it as a warning if plpgsql.extra_warnings does."""
     for setting in ("extra_errors", "extra_warnings"):

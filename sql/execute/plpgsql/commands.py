@@ -3,7 +3,7 @@
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.errors import SqlError, SqlSyntaxError
 from dsdb.sql.errors.conditions import condition_error
-from dsdb.sql.execute.plpgsql.activation import FOUND_SLOT, Activation, Step
+from dsdb.sql.execute.plpgsql.activation import FOUND_SLOT, Activation, Step, has_extra_check
 from dsdb.sql.execute.plpgsql.queries import Query, query_of, row_type_of_result
 from dsdb.sql.execute.plpgsql.scopes import Scope
 from dsdb.sql.execute.plpgsql.variables import Target, check_assignable, nulls_of, reference_target, row_target
@@ -43,7 +43,9 @@ def _with_into(statement: syntax.Command, into: syntax.Into, scope: Scope) -> St
 
     async def command_into(run: Activation) -> None:
         prepared = await query.prepared(run)
-        result = await prepared.run(run, 2)
+        # As in PostgreSQL, EXECUTE runs to its end, and other queries look for a second row only to report it.
+        is_checked = into.is_strict or has_extra_check(run.frame.execution.session.settings, "too_many_rows")
+        result = await prepared.run(run, 2 if is_checked or not is_static else 1, stops=is_static)
         rows = result.rows
         if rows is None:
             raise SqlSyntaxError("INTO used with a command that cannot return data")

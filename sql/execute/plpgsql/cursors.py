@@ -1,10 +1,13 @@
 """Compiles OPEN, FETCH, MOVE and CLOSE.  A cursor belongs to the session, and a variable of type refcursor has its name."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from itertools import count
+
+import pyarrow as pa
 
 from dsdb.sql.errors import DatatypeMismatchError, NullNotAllowedError, SqlSyntaxError
 from dsdb.sql.execute.cursors.cursor import Cursor
+from dsdb.sql.execute.cursors.fetched_rows import lacking_rows
 from dsdb.sql.execute.cursors.open_cursors import DuplicateCursorError
 from dsdb.sql.execute.cursors.plans import fetched
 from dsdb.sql.execute.plpgsql.activation import FOUND_SLOT, Activation, Step
@@ -106,9 +109,15 @@ def _name_in(run: Activation, variable: Variable) -> str:
     return str(name)
 
 
-async def fetch_row(cursor: Cursor, way: Way, distance: int) -> Row | None:
+async def _fetched(run: Activation, cursor: Cursor, way: Way, distance: int) -> AsyncIterator[pa.RecordBatch]:
+    if (compute := lacking_rows(cursor, way, distance)) is not None:
+        await run.frame.within_statement(compute)
+    return await fetched(cursor, way, distance)
+
+
+async def fetch_row(run: Activation, cursor: Cursor, way: Way, distance: int) -> Row | None:
     """Move a cursor to one row, and return that; None if there is none."""
-    rows = [row async for batch in await fetched(cursor, way, distance) for row in rows_of_batch(batch, cursor.columns)]
+    rows = [row async for batch in await _fetched(run, cursor, way, distance) for row in rows_of_batch(batch, cursor.columns)]
     return rows[0] if rows else None
 
 
@@ -124,9 +133,9 @@ def compile_fetch(statement: syntax.Fetch, scope: Scope) -> Step:
         if times is None:
             raise NullNotAllowedError("relative or absolute cursor position is null")
         if assign is None:
-            run.row_count = sum([batch.num_rows async for batch in await fetched(cursor, statement.way, statement.count * times)])
+            run.row_count = sum([batch.num_rows async for batch in await _fetched(run, cursor, statement.way, statement.count * times)])
         else:
-            type_, row = row_type_of_result(cursor), await fetch_row(cursor, statement.way, statement.count * times)
+            type_, row = row_type_of_result(cursor), await fetch_row(run, cursor, statement.way, statement.count * times)
             await assign(run, type_, nulls_of(type_) if row is None else row)
             run.row_count = int(row is not None)
         run.values[FOUND_SLOT] = run.row_count > 0

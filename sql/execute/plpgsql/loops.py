@@ -108,7 +108,7 @@ def _over_rows(head: syntax.OverRows, scope: Scope) -> Turns:
 
     async def turns(run: Activation) -> AsyncGenerator[None, None]:
         is_empty = True
-        async with aclosing(query.parts(run)) as parts:
+        async with aclosing(query.parts(run, is_loop=True)) as parts:
             async for part in parts:
                 if part.rows is None:
                     raise no_query(part)
@@ -138,7 +138,7 @@ def _over_cursor(head: syntax.OverCursor, scope: Scope) -> tuple[Turns, Scope]:
         cursor.is_held = cursor.is_committed = True
         type_ = row_type_of_result(cursor)
         try:
-            while (row := await fetch_row(cursors.find(name), Way.FORWARD, 1)) is not None:
+            while (row := await fetch_row(run, cursors.find(name), Way.FORWARD, 1)) is not None:
                 await assign(run, type_, row)
                 yield
         finally:

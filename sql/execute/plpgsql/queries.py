@@ -47,17 +47,17 @@ class Source(ABC):
     async def prepared(self, run: Activation) -> "Prepared":
         """Return its statement with the present values."""
 
-    async def run(self, run: Activation, wanted: int = ALL) -> Result:
-        """Run it, for at least so many rows."""
-        return await (await self.prepared(run)).run(run, wanted)
+    async def run(self, run: Activation, wanted: int = ALL, *, stops: bool = False) -> Result:
+        """Do the same as `Frame.run`."""
+        return await (await self.prepared(run)).run(run, wanted, stops=stops)
 
-    async def parts(self, run: Activation) -> AsyncGenerator[Result, None]:
+    async def parts(self, run: Activation, *, is_loop: bool = False) -> AsyncGenerator[Result, None]:
         """Do the same as `Frame.parts`."""
         statement, parameters, line, _ = await self.prepared(run)
         if statement is None:
             yield Result("")
             return
-        async with aclosing(run.frame.parts(statement, parameters)) as parts:
+        async with aclosing(run.frame.parts(statement, parameters, is_loop=is_loop)) as parts:
             yield await _within(run, line, anext(parts))
             async for part in parts:
                 yield part
@@ -78,11 +78,11 @@ class Prepared(NamedTuple):
     line: str | None
     shown: Iterable[tuple[str, Parameter]]
 
-    async def run(self, run: Activation, wanted: int) -> Result:
-        """Run it, for at least so many rows."""
+    async def run(self, run: Activation, wanted: int, *, stops: bool = False) -> Result:
+        """Do the same as `Frame.run`."""
         if self.statement is None:
             return Result("")
-        return await _within(run, self.line, run.frame.run(self.statement, self.parameters, wanted))
+        return await _within(run, self.line, run.frame.run(self.statement, self.parameters, wanted, stops=stops))
 
     async def show_values(self, run: Activation) -> str | None:
         """Return the detail for #print_strict_params."""
@@ -180,7 +180,7 @@ class Expression(Query):
             await self.prepared(run)
             if (found := self.nowait(run)) is not None:
                 return found
-        result = await self.run(run, 2)
+        result = await self.run(run, 2, stops=True)
         rows, columns = result.rows or [], result.columns
         if len(columns) != 1 or len(rows) > 1:
             error: SqlError = CardinalityViolationError("query returned more than one row")

@@ -90,7 +90,7 @@ class Requests:
     async def _execute(self, request: Execute) -> Table:
         given, result = await self._parameters(request), Result("")
         for statement in await _statements(request.text, len(given)):
-            result = await self._frame.run(statement, _own(statement, given), request.limit or ALL)
+            result = await self._frame.run(statement, _own(statement, given), request.limit or ALL, stops=bool(request.limit))
         if request.limit and result.rows is not None and len(result.rows) > request.limit:
             result.rows = HeldRows("the rows of a function's statement need", result.rows[: request.limit])
         self._result, self._sent = result, 0

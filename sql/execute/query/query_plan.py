@@ -13,7 +13,7 @@ from typing import Any
 
 import pyarrow as pa
 
-from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.queries.whole_query import WholeQuery, with_limit
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.bind.statements.binder import Compiled
 from dsdb.sql.catalog.system_tables import is_virtual, shows_catalog
@@ -22,7 +22,8 @@ from dsdb.sql.execute.operators.engine import Trials, engine_result
 from dsdb.sql.execute.operators.expressions import compile_awaited, compile_single_value
 from dsdb.sql.execute.operators.long_values import LENGTHENING
 from dsdb.sql.execute.operators.next_values import with_numbers, without_numbers
-from dsdb.sql.execute.operators.run import Run, begin_run
+from dsdb.sql.execute.operators.on_demand import CutPlan, RowsOnDemand, cut_plan
+from dsdb.sql.execute.operators.run import Producer, Run, begin_run, collect
 from dsdb.sql.execute.pg_catalog.reader import FETCHING_FUNCTIONS, StatementReader
 from dsdb.sql.execute.query.engine_runs import gathered, row_parts, table_of
 from dsdb.sql.execute.query.select import batches_of
@@ -33,10 +34,14 @@ from dsdb.sql.memory_budget import FREE_BYTES, HeldRows
 from dsdb.sql.plan.operators import Adaptive, EngineQuery
 from dsdb.sql.plan.tree.queries import plan_tree
 from dsdb.sql.plan.tree.scope import Executor, Options
+from dsdb.sql.ports import RowWait
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import arrow_schema
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.worker_thread import mark_if_long, run_in_thread_if_heavy
+
+LIMITED_ROWS_MAX = 2
+"""A routine that wants at most so many rows of a query gets a plan with a LIMIT."""
 
 
 def _tree_key(execution: Execution) -> tuple[str, bool, bool, bool]:
@@ -55,6 +60,11 @@ class CompiledTree:
         self.trials = Trials(root, compile_operator) if isinstance(root, Adaptive) else None
         self.in_engine = root.in_engine if isinstance(root, Adaptive) else root if isinstance(root, EngineQuery) else None
         self.by_rows = compile_operator(root) if self.in_engine is None else None
+
+    @cached_property
+    def whole(self) -> Producer:
+        """All operators as one function, for a consumer that wants only some rows."""
+        return self.by_rows or compile_operator(self.root)
 
 
 class QueryPlan:
@@ -75,6 +85,10 @@ class QueryPlan:
         self.is_locking = query.effects.locks
         self.is_reading = any(shows_catalog(table) if is_virtual(table) else not is_given(table) for table in tables)
         self.is_reading |= query.effects.has_routines or query.effects.has_domains or EXPORT_SNAPSHOT in calls
+        self._cut_plans: dict[object, tuple[CompiledTree, CutPlan | None]] = {}
+        """By `_tree_key` and the isolation, each with the tree whose statistics it shares."""
+        self._limited: dict[int, QueryPlan] = {}
+        """The query with a LIMIT, by its count."""
         self._trees: dict[tuple[str, bool, bool, bool], CompiledTree] = {}
         """By `_tree_key`."""
 
@@ -87,15 +101,16 @@ class QueryPlan:
         """Return the operators for a run.  Raises FeatureNotSupportedError."""
         tree = self._known_tree(execution)
         if tree is None:
-            statistics_of = execution.services.statistics.of
-            key = executor, uses_indexes, reads_past, may_approximate = _tree_key(execution)
-            known = {source.table.table_id: statistics_of(source.table) for source in self.query.sources if source.is_stored}
-            options = Options(
-                Executor(executor), uses_indexes, reads_past, lambda table: known[table.table_id], execution.parameters, may_approximate
-            )
             mark_if_long(execution.text)
-            tree = self._trees[key] = await run_in_thread_if_heavy(CompiledTree, self.query, options)
+            tree = self._trees[_tree_key(execution)] = await run_in_thread_if_heavy(CompiledTree, self.query, self._options(execution))
         return tree
+
+    def _options(self, execution: Execution) -> Options:
+        statistics_of = execution.services.statistics.of
+        executor, uses_indexes, reads_past, may_approximate = _tree_key(execution)
+        known = {source.table.table_id: statistics_of(source.table) for source in self.query.sources if source.is_stored}
+        values = execution.parameters
+        return Options(Executor(executor), uses_indexes, reads_past, lambda table: known[table.table_id], values, may_approximate)
 
     def _known_tree(self, execution: Execution) -> CompiledTree | None:
         """Return the operators of an earlier run, unless statistics have changed since."""
@@ -107,12 +122,17 @@ class QueryPlan:
 
     def run(self, execution: Execution) -> Coroutine[Any, Any, Result]:
         """Run it as a statement."""
-        return self.result(execution, is_statement=True)
+        if execution.session.portal_rows_max and self.has_effects and execution.outermost is None and not execution.is_replay:
+            return self.first_part(execution, execution.session.portal_rows_max)
+        return (self.result if self._needs_values else self._result)(execution, is_statement=True)
 
     async def result(self, execution: Execution, *, is_statement: bool = False) -> Result:
         """Run it.  is_statement: nothing follows it, so a query in the engine, which may be long, need not delay schema changes."""
         if self._needs_values:
             await self.fetch_values(execution)
+        return await self._result(execution, is_statement=is_statement)
+
+    async def _result(self, execution: Execution, *, is_statement: bool) -> Result:
         tree, run = self._known_tree(execution) or await self.tree(execution), begin_run(execution)
         if self._makes_long_values:
             run.meter.is_heavy = True
@@ -133,6 +153,45 @@ class QueryPlan:
             await execution.check_and_release_catalog()
         assert tree.in_engine is not None, "one of the executors runs it"
         return await engine_result(tree.in_engine, run, execution, compile_operator)
+
+    async def first_rows(self, execution: Execution, count: int) -> Result:
+        """Run it for its first rows only: later ones are not locked, and make no calls.  The result may have more."""
+        if self._needs_values:
+            await self.fetch_values(execution)
+        tree = self._known_tree(execution) or await self.tree(execution)
+        if not tree.root.estimate.is_single:
+            if count not in self._limited and count <= LIMITED_ROWS_MAX and (limited := with_limit(self.query, count)) is not None:
+                self._limited[count] = QueryPlan(limited)
+            if count in self._limited:
+                return await self._limited[count]._result(execution, is_statement=True)
+            if self.has_effects:
+                return self._of_rows(await collect(tree.whole, begin_run(execution), count))
+        return await self._result(execution, is_statement=True)
+
+    async def first_part(self, execution: Execution, count: int) -> Result:
+        """Run it for a reader that takes so many rows first.  The result has all rows, or the first ones and the `rest`."""
+        if self._needs_values:
+            await self.fetch_values(execution)
+        is_single = (self._known_tree(execution) or await self.tree(execution)).root.estimate.is_single
+        rest = None if is_single and count else await self._on_demand(execution)
+        if rest is None:
+            return await self._result(execution, is_statement=True)
+        result = self._of_rows(await rest.take(count, execution))
+        result.rest = None if rest.is_over else rest
+        return result
+
+    async def _on_demand(self, execution: Execution) -> RowsOnDemand | None:
+        """Open the query, if it has effects that can wait until their rows are fetched."""
+        if not self.has_effects:
+            return None
+        tree, key = await self.tree(execution), (_tree_key(execution), execution.is_weak)
+        if key not in self._cut_plans or self._cut_plans[key][0] is not tree:
+            # A serializable transaction that waited for a row after it has read others would have a conflict.  So it locks all at once.
+            options = self._options(execution)._replace(locks_on_demand=frozenset(RowWait if execution.is_weak else [RowWait.SKIP]))
+            plan = await run_in_thread_if_heavy(lambda: cut_plan(plan_tree(self.query, options).root, compile_operator))
+            self._cut_plans[key] = (tree, plan)
+        cut = self._cut_plans[key][1]
+        return None if cut is None else await RowsOnDemand.open(cut, begin_run(execution))
 
     async def _numbered(self, tree: CompiledTree, run: Run) -> Result:
         """Run a query to its end, and then add the values of nextval() to all its rows."""

@@ -184,10 +184,12 @@ class _Frame(Frame):
     def _computation(self) -> _Computation:
         return cast(_Computation, self.execution)
 
-    async def run(self, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int = ALL) -> Result:
+    async def run(self, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int = ALL, *, stops: bool = False) -> Result:
         return await self._computation.rows(statement, parameters, wanted)
 
-    async def parts(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> AsyncGenerator[Result, None]:
+    async def parts(
+        self, statement: NestedStatement, parameters: Sequence[Parameter], *, is_loop: bool = False
+    ) -> AsyncGenerator[Result, None]:
         yield await self.run(statement, parameters)
 
     def evaluate_nowait(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum] | None:

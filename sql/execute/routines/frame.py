@@ -69,10 +69,15 @@ class TriggerEvent(msgspec.Struct, frozen=True, kw_only=True):
 class NestedRunner(Protocol):
     """Runs nested statements (implemented by `runner`)."""
 
-    async def run(self, frame: "Frame", statement: NestedStatement, parameters: Sequence[Parameter], wanted: int) -> Result:
+    async def run(self, frame: "Frame", statement: NestedStatement, parameters: Sequence[Parameter], wanted: int, stops: bool) -> Result:
         """See `Frame.run`."""
 
-    def parts(self, frame: "Frame", statement: NestedStatement, parameters: Sequence[Parameter]) -> AsyncGenerator[Result, None]:
+    async def within_statement(self, frame: "Frame", work: Callable[[Execution], Awaitable[None]]) -> None:
+        """See `Frame.within_statement`."""
+
+    def parts(
+        self, frame: "Frame", statement: NestedStatement, parameters: Sequence[Parameter], is_loop: bool
+    ) -> AsyncGenerator[Result, None]:
         """See `Frame.parts`."""
 
     async def cursor(
@@ -107,19 +112,27 @@ class Frame(msgspec.Struct, eq=False):
     def _runner(self) -> NestedRunner:
         return cast(NestedRunner, self.execution.services.nested)
 
-    async def run(self, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int = ALL) -> Result:
-        """Run a statement.  If it has rows, the result has `rows`: all, or at least as many as are wanted.  Raises SqlErrors."""
-        return await self._runner.run(self, statement, parameters, wanted)
+    async def run(self, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int = ALL, *, stops: bool = False) -> Result:
+        """Run a statement.  If it has rows, the result has `rows`: all, or at least as many as are wanted.  Raises SqlErrors.
 
-    def parts(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> AsyncGenerator[Result, None]:
-        """Run a statement to its end, then yield its result with a part of the rows at a time; at least once.  Close the generator.
+        stops: a query ends after the wanted rows, and has no effects for others.
+        """
+        return await self._runner.run(self, statement, parameters, wanted, stops)
+
+    async def within_statement(self, work: Callable[[Execution], Awaitable[None]]) -> None:
+        """Compute further rows of an open query, as a statement of their own.  Raises SqlErrors."""
+        await self._runner.within_statement(self, work)
+
+    def parts(self, statement: NestedStatement, parameters: Sequence[Parameter], *, is_loop: bool = False) -> AsyncGenerator[Result, None]:
+        """Run a statement, and yield its result with a part of the rows at a time; at least once.  Close the generator.
 
         Many rows wait in Arrow form, in a file if need be.  The caller may run statements, and commit, between two parts.
+        is_loop: the caller may stop early, so the effects of a query wait until their rows are wanted.
         """
-        return self._runner.parts(self, statement, parameters)
+        return self._runner.parts(self, statement, parameters, is_loop)
 
     async def cursor(self, statement: NestedStatement, parameters: Sequence[Parameter], is_scrollable: bool | None) -> Cursor:
-        """Run a statement to its end, and return a cursor over its rows, for the session's cursors.  Raises SqlErrors."""
+        """Begin a statement, and return a cursor over its rows, for the session's cursors.  Raises SqlErrors."""
         return await self._runner.cursor(self, statement, parameters, is_scrollable)
 
     def evaluate_nowait(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum] | None:

@@ -14,10 +14,12 @@ Invariants:
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from copy import copy
+from functools import cache
+from typing import cast
 
 import pyarrow as pa
 
-from dsdb.sql.bind.routines.nested import KnownScalar, NestedStatement
+from dsdb.sql.bind.routines.nested import KnownScalar, NestedStatement, nested_statements
 from dsdb.sql.bind.scalars.session_formats import enter_formats, leave_formats
 from dsdb.sql.bind.statements.effects import catalog_change, check_reads_only, may_use_rows, must_be_alone
 from dsdb.sql.catalog.catalog import Catalog
@@ -26,10 +28,11 @@ from dsdb.sql.errors.routine_calls import TableInUseError
 from dsdb.sql.execute.attempt import checked_reads, enter_tables, finish_statement
 from dsdb.sql.execute.audited import note_failure, note_statement
 from dsdb.sql.execute.catalog_moves import check_found
-from dsdb.sql.execute.cursors.cursor import Cursor, RowKeys
-from dsdb.sql.execute.cursors.locked_rows import locked_rows
+from dsdb.sql.execute.cursors.cursor import Cursor
+from dsdb.sql.execute.cursors.locked_rows import open_with_effects
 from dsdb.sql.execute.locks.tables import TableChangedError, check_same_tables
 from dsdb.sql.execute.notifications.statements import ChannelPlan
+from dsdb.sql.execute.operators.on_demand import RowsOnDemand
 from dsdb.sql.execute.pg_catalog.reader import StatementReader
 from dsdb.sql.execute.plan_cache import CachedPlan
 from dsdb.sql.execute.planning import StatementPlanner
@@ -67,6 +70,8 @@ PLANNING_WORK = 10
 INLINE_ITEMS_MAX = 20_000
 """Items of the arrays of an expression that is evaluated on the event loop.  Printing them takes some 10 ms."""
 ITEMS_PER_WORK = 100
+LOOP_ROWS = (10, 50)
+"""Rows that a loop computes first, and then at a time, as in PostgreSQL.  One that may commit takes one at a time."""
 
 _REPLAYED = (QueryPlan, ChannelPlan, CallPlan, DoPlan)
 """Plans whose only effects are writes of the transaction, recorded calls, and those of their own nested statements."""
@@ -114,9 +119,13 @@ class NestedStatements:
             return KnownScalar(session.settings, context, UNKNOWN, None, lambda *_: ())
         return KnownScalar(session.settings, context, plan.columns[0].type, plan.scalar, cached.values)
 
-    async def run(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int) -> Result:
+    async def run(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int, stops: bool) -> Result:
         """See `Frame.run`."""
-        result, found = await self._run(frame, statement.parsed, parameters)
+
+        def first_rows(plan: Plan, execution: Execution) -> Awaitable[Result]:
+            return plan.first_rows(execution, wanted) if type(plan) is QueryPlan else plan.run(execution)
+
+        result, found = await self._run(frame, statement.parsed, parameters, first_rows if stops else None)
         if found is not None:
             rows: HeldRows[Row] = HeldRows("the rows of a function's statement need")
             async with aclosing(row_parts(found.slice(0, min(wanted, len(found))), result.columns)) as parts:
@@ -125,12 +134,26 @@ class NestedStatements:
             result.rows = rows
         return result
 
-    async def parts(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter]) -> AsyncGenerator[Result, None]:
+    async def parts(
+        self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], is_loop: bool
+    ) -> AsyncGenerator[Result, None]:
         """See `Frame.parts`."""
-        result, found = await self._run(frame, statement.parsed, parameters)
+        may_commit = frame.nesting.control is not None and not frame.nesting.atomic
+        first_count, count = (1, 1) if may_commit else LOOP_ROWS
+
+        def first_part(plan: Plan, execution: Execution) -> Awaitable[Result]:
+            return plan.first_part(execution, first_count) if type(plan) is QueryPlan and plan.has_effects else plan.run(execution)
+
+        async def next_part(execution: Execution) -> None:
+            result.rows = await rest.take(count, execution)
+
+        result, found = await self._run(frame, statement.parsed, parameters, first_part if is_loop else None)
         if found is None or not len(found):
-            result.rows = result.rows if found is None else []
+            result.rows, rest = result.rows if found is None else [], cast(RowsOnDemand, result.rest)
             yield result
+            while result.rest is not None and not rest.is_over:
+                await self.within_statement(frame, next_part)
+                yield result
             return
         async with aclosing(row_parts(found, result.columns)) as parts:
             del found
@@ -140,20 +163,33 @@ class NestedStatements:
     async def cursor(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], is_scrollable: bool | None) -> Cursor:
         """See `Frame.cursor`."""
         frame.use_cursors()
-        keys: RowKeys | None = None
+        opened: Cursor | None = None
 
         async def run(plan: Plan, execution: Execution) -> Result:
-            nonlocal keys
-            if not isinstance(plan, QueryPlan) or plan.is_writing or not plan.query.locks_result:
+            nonlocal opened
+            if type(plan) is not QueryPlan or not plan.has_effects:
                 return await plan.run(execution)
-            rows, keys = await locked_rows(plan, execution)
-            return Result("SELECT", columns=plan.columns, rows=rows, row_count=len(rows))
+            batches, keys = await open_with_effects(plan, execution, with_keys=plan.query.locks_result)
+            await batches.hold()
+            opened = Cursor(plan.columns, batches, is_scrollable=is_scrollable, statement=statement.text, keys=keys)
+            return Result("SELECT")
 
         result, found = await self._run(frame, statement.parsed, parameters, run)
+        if opened is not None:
+            return opened
         if found is None and result.rows is None:
             raise no_query(result)
         batches = frame.execution.services.waiting(as_batches(result) if found is None else _batches_of(found), result.columns)
-        return Cursor(result.columns, batches, is_scrollable=is_scrollable, statement=statement.text, keys=keys)
+        return Cursor(result.columns, batches, is_scrollable=is_scrollable, statement=statement.text)
+
+    async def within_statement(self, frame: Frame, work: Callable[[Execution], Awaitable[None]]) -> None:
+        """See `Frame.within_statement`."""
+
+        async def run(plan: Plan, execution: Execution) -> Result:
+            await work(execution)
+            return Result("SELECT")
+
+        await self._run(frame, _empty_query(), (), run)
 
     async def _run(
         self, frame: Frame, statement: ParsedStatement, parameters: Sequence[Parameter], run: _RunPlan | None = None
@@ -194,6 +230,11 @@ class NestedStatements:
         finally:
             session.inputs, session.next_runs = of_caller[:2]
             mark_statement(of_caller[2])
+
+
+@cache
+def _empty_query() -> ParsedStatement:
+    return nested_statements("SELECT", is_variable=lambda parts: False)[0].parsed
 
 
 def _take_long_arrays(values: Sequence[Datum], nesting: Nesting) -> bool:

@@ -97,7 +97,7 @@ class SqlBody:
             return await self._values(frame, await frame.run(statement, parameters), ALL)
         if (found := frame.evaluate_nowait(statement, parameters)) is not None and found[0] == self._call.result:
             return found[1]
-        values = await self._values(frame, await frame.run(statement, parameters, 1), 1)
+        values = await self._values(frame, await frame.run(statement, parameters, 1, stops=True), 1)
         return values[0] if values else None
 
     async def _values(self, frame: Frame, result: Result, wanted: int) -> Sequence[Any]:

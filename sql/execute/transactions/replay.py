@@ -270,8 +270,9 @@ def _shown(session: SessionState, result: Result, cursors: int) -> Result:
 
 def _record(session: SessionState, transaction: OpenTransaction, step: Ran, plan: Plan, result: Result) -> None:
     journal, outcome, batches = transaction.journal, step.outcome, result.batches
-    # A cursor FOR UPDATE has batches of its own kind, which read from the attempt at each FETCH.
-    if not isinstance(plan, _REPLAYED) or session.inputs.shape or (batches is not None and type(batches) is not WaitingBatches):
+    # A cursor with locks or calls has batches of its own kind, which use the attempt at each FETCH.
+    is_unfinished = result.rest is not None or (batches is not None and type(batches) is not WaitingBatches)
+    if not isinstance(plan, _REPLAYED) or session.inputs.shape or is_unfinished:
         journal.close()
         return
     is_plain_read = isinstance(plan, QueryPlan) and not plan.has_effects
@@ -280,7 +281,7 @@ def _record(session: SessionState, transaction: OpenTransaction, step: Ran, plan
     outcome.columns, outcome.row_count, outcome.notices = result.columns, result.row_count, result.notices
     if result.rows is not None:
         outcome.rows = tuple(result.rows)
-    elif batches is not None:
+    elif isinstance(batches, WaitingBatches):
         batches.watcher = StreamRecorder(journal, outcome)
     else:
         step.next_runs = session.next_runs[: result.runs - 1]

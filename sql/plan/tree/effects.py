@@ -3,7 +3,7 @@
 SELECT nextval('s'), sum(a) FROM t GROUP BY b      Project nextval('s'), v1  ◀─ SELECT sum(a) AS v1 FROM t GROUP BY b
 SELECT a FROM t WHERE b > 0 LIMIT 5 FOR UPDATE     Project a ◀─ LockRows     ◀─ SELECT a, key FROM t WHERE b > 0 LIMIT 5
 SELECT a FROM t WHERE key = 7 FOR UPDATE           Project a ◀─ a Scan that locks as it reads
-… FOR UPDATE SKIP LOCKED                           Project ◀─ Limit ◀─ Sort ◀─ SkipLocked ◀─ candidates, and the rows of each
+… FOR UPDATE SKIP LOCKED                           Project ◀─ Limit ◀─ SkipLocked ◀─ candidates, and the rows of each
 """
 
 import msgspec
@@ -61,6 +61,9 @@ def plan_locking(select: exp.Expr, scope: Scope) -> Operator:
     unlocked = with_clauses(select, locks=None, expressions=[each.copy() for each in (*select.expressions, *outputs)])
     names = [(name, planning.column(name)) for name in planning.names_of(select)]
     source = scope.plan(unlocked)
+    is_on_demand = any(each.wait in planning.options.locks_on_demand for each in tables)
+    if is_on_demand and not source.estimate.is_single and not scope.has_effects(unlocked) and not any(map(is_volatile, unlocked.walk())):
+        return _skip_locked(select, outputs, tables, scope)
     locking = locking_scan(source, wait, tables[-1].strength)
     if locking is not None:
         return projected(locking, names, scope)
@@ -117,7 +120,10 @@ def _skip_locked(select: exp.Expr, keys: list[exp.Expr], tables: tuple[LockedTab
     found = msgspec.structs.replace(scope, count=scope.count + 1).plan(candidates)
     source = msgspec.structs.replace(scope, count=scope.count + len(keys)).plan(rows, Request())
     limit, offset = (None if count is None else plan_scalar(count, (), scope) for count in (clauses.limit, clauses.offset))
+    # A Sort above would take all rows before it gives the first.  But volatile values must be sorted as they are shown.
+    is_sorted = not any(is_volatile(node) for element in clauses.written_order() for node in element.walk())
     locked = SkipLocked(
+        order=tuple([plan_scalar(element, source.columns, scope) for element in clauses.written_order()]) if is_sorted else (),
         columns=source.columns,
         estimate=found.estimate,
         source=source,
@@ -127,4 +133,4 @@ def _skip_locked(select: exp.Expr, keys: list[exp.Expr], tables: tuple[LockedTab
         offset=offset,
         after=scope.count,
     )
-    return finished(locked, clauses, scope)
+    return finished(locked, clauses, scope, is_sorted=is_sorted)

@@ -26,6 +26,7 @@ from dsdb.sql.functions.sessions.effects import NEXT_VALUE
 from dsdb.sql.plan.estimate import StatisticsOf
 from dsdb.sql.plan.operators import Arguments, Operator
 from dsdb.sql.plan.tree.recursions import needs_lazy_steps
+from dsdb.sql.ports import RowWait
 from dsdb.sql.statistics.table import TableStatistics
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
@@ -55,6 +56,7 @@ class Options(NamedTuple):
 
     uses_indexes: false for reads that are older than an index.  reads_past: the statement is AS OF SYSTEM TIME.
     values: the parameters of the first run, which only suggest a LIMIT.  may_approximate: vector indexes may be used.
+    locks_on_demand: the ways of waiting for which a query locks one row after another, even if it could lock all at once.
     """
 
     executor: Executor
@@ -63,6 +65,7 @@ class Options(NamedTuple):
     statistics_of: StatisticsOf
     values: Sequence[Datum]
     may_approximate: bool = True
+    locks_on_demand: frozenset[RowWait] = frozenset()
 
 
 class Request(NamedTuple):

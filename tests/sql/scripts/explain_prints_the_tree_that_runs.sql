@@ -160,20 +160,18 @@ EXPLAIN (ANALYZE, COSTS OFF, TIMING OFF, SUMMARY OFF) SELECT * FROM orders WHERE
 ---
 QUERY PLAN
 Limit (actual rows=1 loops=1)
-  ->  Sort (actual rows=1 loops=1)
-        Sort Key: placed
-        ->  LockRows (actual rows=1 loops=1)
-              Wait Policy: SKIP LOCKED
-              Candidates
-                ->  Limit (actual rows=5 loops=1)
-                      Executor: rows on the gateway, or the engine if they are many
-                      ->  Index Scan using by_customer on orders (actual rows=5 loops=1)
-                            Index Cond: (customer = 1)
-              For Each Locked Candidate
-                ->  Index Scan using orders_pkey on orders (actual rows=1 loops=1)
-                      Index Cond: (id = $1)
-                      Filter: (customer = 1)
-                      Rows Removed by Filter: 0
+  ->  LockRows (actual rows=1 loops=1)
+        Wait Policy: SKIP LOCKED
+        Candidates
+          ->  Limit (actual rows=5 loops=1)
+                Executor: rows on the gateway, or the engine if they are many
+                ->  Index Scan using by_customer on orders (actual rows=5 loops=1)
+                      Index Cond: (customer = 1)
+        For Each Locked Candidate
+          ->  Index Scan using orders_pkey on orders (actual rows=1 loops=1)
+                Index Cond: (id = $1)
+                Filter: (customer = 1)
+                Rows Removed by Filter: 0
 EXPLAIN
 
 # ANALYZE performs writes, and EXPLAIN alone does not.

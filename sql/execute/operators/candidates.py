@@ -1,0 +1,130 @@
+"""Locks the rows of a query one candidate after another, as far as they are wanted: for SKIP LOCKED, and for cursors FOR UPDATE.
+
+    search for keys, unrecorded ─▶ lock those that are free ─▶ run the query for each of these ─▶ until there are enough
+
+SKIP LOCKED cannot be serializable in what it leaves out: only the rows that it gives count as read.
+
+Invariants:
+- Every row of the answer is locked, and the query gives it after the lock was granted.
+- It locks no more rows than its consumer, LIMIT and OFFSET ask for, but for those that had changed.
+"""
+
+from collections import deque
+from collections.abc import Callable, Sequence
+
+from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.groups import sorter
+from dsdb.sql.execute.operators.locks import check_count, key_finder, key_finders, locker, unrecorded_run
+from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, collect, give
+from dsdb.sql.execute.operators.steps import compile_counts, projecting
+from dsdb.sql.plan.operators import SkipLocked
+from dsdb.sql.ports import RowWait
+from dsdb.sql.table.table_rows import Row
+
+CANDIDATES_MIN = 32
+"""Keys that a search looks for first, when fewer rows are wanted: most of the time some of them are free."""
+GROWTH = 8
+"""Each further search looks for so many times as many."""
+
+
+class CompiledCandidates:
+    """The functions of a `SkipLocked`."""
+
+    def __init__(self, skip: SkipLocked, compile_: Compile) -> None:
+        self.after = skip.after
+        self.search, self._source = compile_(skip.candidates), compile_(skip.source)
+        self.counts = compile_counts(skip.limit, skip.offset, compile_)
+        columns = skip.candidates.columns
+        self.all_keys = key_finder(skip.tables, columns)
+        self._skipping_keys = key_finder([each for each in skip.tables if each.wait is RowWait.SKIP], columns)
+        self._finders, self._lock_others = key_finders(skip.tables, RowWait.SKIP, columns), locker(skip.tables, columns)
+        self._order = projecting([each.this for each in skip.order], skip.source.columns, compile_) if skip.order else None
+        self._sort = sorter(skip.order)
+
+    async def free_rows(self, candidates: Sequence[Row], run: Run) -> dict[Row, list[Row]]:
+        """Lock the candidates that are free, and return the rows that the query still gives for each."""
+        skipped: set[bytes] = set()
+        for strength, finder in self._finders.items() if candidates else ():
+            keys = list(dict.fromkeys(key for row in candidates for key in finder(row)))
+            skipped |= {key for key, (is_locked, _) in zip(keys, await run.execution.lock(keys, RowWait.SKIP, strength)) if not is_locked}
+        free = [row for row in candidates if skipped.isdisjoint(self._skipping_keys(row))]
+        await self._lock_others(free, run)
+        return {row: await collect(self._source, run.with_arguments(row, self.after)) for row in free}
+
+    async def in_order(self, rows: list[Row], run: Run) -> list[Row]:
+        """Sort rows as the query does.  They may have changed since the search."""
+        return rows if self._order is None or len(rows) < 2 else [rows[at] for at in self._sort(await self._order(rows, run))]
+
+
+class Candidates:
+    """The progress of one run.  is_left_out: tells by its keys whether a candidate must not be given."""
+
+    def __init__(self, compiled: CompiledCandidates, is_left_out: Callable[[Sequence[bytes], Run], bool] | None = None) -> None:
+        self._compiled, self._is_left_out = compiled, is_left_out
+        self._missing = 0
+        """Rows that LIMIT and OFFSET still ask for."""
+        self._searched = 0
+        """The most candidates that the last search could give; 0 if it has given all."""
+        self._waiting: deque[Row] = deque()
+        self._has_rows: dict[Row, bool] = {}
+        """The candidates that were tried."""
+        self._locked: list[Row] = []
+        """Rows that were not given yet.  A row of one table is a candidate once for each row that it joins with."""
+
+    @property
+    def is_over(self) -> bool:
+        """Whether there certainly are no more rows."""
+        return self._is_searched_through and not self._locked
+
+    @property
+    def _is_searched_through(self) -> bool:
+        return self._missing <= 0 or not (self._waiting or self._searched)
+
+    async def begin(self, run: Run, wanted: int) -> None:
+        """Search for the first candidates."""
+        limit, offset = await self._compiled.counts(run)
+        self._missing = min(limit + offset, ALL) if limit else 0
+        if self._missing:
+            await self._search(run, max(min(self._missing, wanted), CANDIDATES_MIN))
+
+    async def _search(self, run: Run, count: int) -> None:
+        count = min(count, ALL)
+        with run.execution.txn.unrecorded():
+            found = await collect(self._compiled.search, unrecorded_run(run).with_arguments((count,), self._compiled.after))
+        self._waiting, self._searched = deque([row for row in found if row not in self._has_rows]), count if len(found) >= count else 0
+
+    async def take(self, run: Run, wanted: int) -> list[Row]:
+        """Lock and return the next rows: as many as are wanted, unless they end before."""
+        count, compiled = 0, self._compiled
+        while count < wanted and not self._is_searched_through:
+            if not self._waiting:
+                await self._search(run, self._searched * GROWTH)
+            part = [self._waiting.popleft() for _ in range(min(wanted - count, self._missing, len(self._waiting)))]
+            new = [row for row in dict.fromkeys(part) if row not in self._has_rows]
+            self._has_rows |= dict.fromkeys(new, False)
+            if self._is_left_out is None:
+                check_count(len(self._has_rows))
+            else:
+                new = [row for row in new if not self._is_left_out(compiled.all_keys(row), run)]
+            for candidate, rows in (await compiled.free_rows(new, run)).items():
+                self._has_rows[candidate] = bool(rows)
+                self._locked += rows
+            found = sum(map(self._has_rows.__getitem__, part))
+            count, self._missing = count + found, self._missing - found
+        rows = await compiled.in_order(self._locked, run)
+        self._locked = rows[wanted:]
+        return rows[:wanted]
+
+
+def compile_skip_locked(skip: SkipLocked, compile_: Compile) -> Producer:
+    """Compile FOR UPDATE SKIP LOCKED."""
+    compiled = CompiledCandidates(skip, compile_)
+
+    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        candidates = Candidates(compiled)
+        await candidates.begin(run, wanted)
+        while wanted > 0 and not candidates.is_over:
+            wanted = await give(await candidates.take(run, wanted), run, consume, wanted)
+        return wanted
+
+    return produce
