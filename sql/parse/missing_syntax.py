@@ -48,6 +48,19 @@ def mark_catalog_calls(tree: exp.Expr, tokens: list[Token]) -> None:
             call.meta[IS_BUILT_IN] = True
 
 
+def put_schema_before_call(filtered: exp.Filter) -> None:
+    """Repair `schema.f(…) FILTER (…)`, where sqlglot gives the schema to the FILTER instead of the call."""
+    above = filtered.parent
+    if isinstance(above, exp.Column):
+        names = [above.args[part] for part in ("catalog", "db", "table") if above.args.get(part)]
+    elif isinstance(above, exp.Dot) and filtered.arg_key == "expression":
+        names = [above.this]
+    else:
+        return
+    filtered.set("this", exp.Dot.build([*names, filtered.this]))
+    above.replace(filtered)
+
+
 def with_argument_names(tokens: list[Token]) -> list[Token]:
     """Write each named argument as `"name" => value`, and `VARIADIC name => array` as `"name" => VARIADIC array`."""
     for at in [at for at, token in enumerate(tokens) if token.token_type in _ARROWS and at]:

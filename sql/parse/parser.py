@@ -36,6 +36,7 @@ from dsdb.sql.parse.feed_statements import FeedStatement, parse_feed
 from dsdb.sql.parse.missing_syntax import (
     FOREIGN_TYPES,
     mark_catalog_calls,
+    put_schema_before_call,
     with_argument_names,
     with_array_brackets,
     with_bit_types,
@@ -463,6 +464,8 @@ def _fold(tree: exp.Expr) -> None:
             node.set("this", node.name.removeprefix(NAME_MARK))
         elif isinstance(node, exp.Bracket):
             node.set("offset", 1)
+        elif isinstance(node, exp.Filter):
+            put_schema_before_call(node)
         elif isinstance(node, exp.Anonymous):
             is_quoted = isinstance(node.this, exp.Identifier)
             name = node.name.removeprefix(NAME_MARK)

@@ -108,6 +108,8 @@ def catalog_calls(node: exp.Expr) -> list[exp.Expr]:
 
 def is_windowed(node: exp.Expr) -> bool:
     """Return whether a call has OVER.  Then its arguments are computed after grouping."""
+    if isinstance(node.parent, exp.Dot) and node.arg_key == "expression":
+        node = node.parent  # the call with its schema
     while isinstance(node.parent, exp.Filter | exp.WithinGroup | exp.IgnoreNulls | exp.RespectNulls):
         node = node.parent
     return isinstance(node.parent, exp.Window) and node.arg_key == "this"
