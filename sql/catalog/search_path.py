@@ -30,6 +30,7 @@ from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS, read_only_error
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     FeatureNotSupportedError,
+    InsufficientPrivilegeError,
     InvalidParameterError,
     InvalidSchemaNameError,
     UndefinedColumnError,
@@ -96,6 +97,11 @@ class Names:
             return access.public_rights(self.database_id)
         schema = self.catalog.schema(self.database_id, name)
         return EVERY_RIGHT if schema is None or schema.is_temporary else access.rights(schema)
+
+    def check_usage(self, parts: Sequence[str], access: Access | None) -> None:
+        """Check that a user may look into the schema of a dotted name, if it has one.  Raises InsufficientPrivilegeError."""
+        if len(parts) > 1 and access is not None and not access.role.is_superuser and not self.rights_on(parts[-2], access) & Right.USAGE:
+            raise InsufficientPrivilegeError(f"permission denied for schema {parts[-2]}")
 
     def usable_by(self, access: Access) -> "Names":
         """Return the names without the schemas of the path on which a user lacks USAGE."""

@@ -236,7 +236,10 @@ def _bind_collate(node: exp.Expr, binder: Binder) -> exp.Expr:
     operand = binder.bind(node.this)
     if not type_of(operand).is_collatable and not is_unknown(operand):
         raise DatatypeMismatchError(f"collations are not supported by type {type_of(operand)}", position=position_of(node))
-    collation = find_collation(collation_parts(node.args["expression"]), binder.context.names)
+    parts, names = collation_parts(node.args["expression"]), binder.context.names
+    if names is not None:
+        names.check_usage(parts, binder.context.access)
+    collation = find_collation(parts, names)
     if is_unknown(operand) and _is_beside_other_type(node, binder):
         return operand
     result = collated(coerce(operand, TEXT) if is_unknown(operand) else operand, collation)

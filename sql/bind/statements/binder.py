@@ -71,11 +71,16 @@ class StatementBinder:
             search_path=self.names.path,
             has_schema=lambda name: name in VIRTUAL_SCHEMAS or self.names.schema_id(name) is not None,
             settings=self._session_values,
-            find_type=self.names.type,
+            find_type=self._find_type,
             access=self.access,
             is_seeded=session.random_values is not None,
             names=self.names,
         )
+
+    def _find_type(self, parts: Sequence[str]) -> SqlType | None:
+        """Find a type that the statement names.  Stored texts have ids instead.  Raises InsufficientPrivilegeError."""
+        self.names.check_usage(parts, self.access)
+        return self.names.type(parts)
 
     def _session_values(self) -> Mapping[str, str | None]:
         """Return the values of current_database, current_user and the like."""
@@ -105,7 +110,7 @@ class StatementBinder:
         binder.names = names_of(catalog, self.session)
         binder.context = copy(self.context)
         binder.context.settings = binder._session_values
-        binder.context.find_type, binder.context.names = binder.names.type, binder.names
+        binder.context.find_type, binder.context.names = binder._find_type, binder.names
         binder.access = binder.context.access = Access(catalog, self.session.current_user)
         return binder
 

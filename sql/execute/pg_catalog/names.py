@@ -19,12 +19,12 @@ from dsdb.sql.execute.pg_catalog.shown import USER_OID, Shown, relation_oid
 from dsdb.sql.functions.search.dictionaries import DICTIONARIES, dictionary_named
 from dsdb.sql.names import name_parts, quoted_name
 from dsdb.sql.types.sql_type import array_of
-from dsdb.sql.types.type_ids import TYPE_ENTRIES, entry_of
+from dsdb.sql.types.type_ids import EXTENSION_OF_TYPE, TYPE_ENTRIES, entry_of
 
 
 def relation_id(shown: Shown, text: str) -> int:
     """Return the oid of a named table, view, sequence or index.  Raises UndefinedTableError."""
-    parts = name_parts(text)
+    parts = shown.parts_of(text)
     if len(parts) > 1 and parts[-2] in VIRTUAL_SCHEMAS:
         return virtual_table(parts[-2], parts[-1]).table_id
     found = shown.names.relation(parts)
@@ -63,8 +63,11 @@ def _type_id(shown: Shown, text: str) -> int:
         if (own := shown.user_type(element)) is not None:
             return type_oid(array_of(own))
         return next(entry.array for entry in TYPE_ENTRIES if entry.oid == element)
-    if (found := shown.names.type(name_parts(name))) is not None:
+    parts = shown.parts_of(name)
+    if (found := shown.names.type(parts)) is not None:
         return type_oid(found)
+    if len(parts) > 1 and any(entry.name == parts[-1] and entry.oid in EXTENSION_OF_TYPE for entry in TYPE_ENTRIES):
+        name = parts[-1]  # the type of an extension may have any schema
     try:
         return entry_of(built_in_type(name)).oid
     except (SqlError, ValueError):

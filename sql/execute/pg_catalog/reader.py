@@ -11,7 +11,7 @@ from typing import Any
 from dsdb.sql.bind.routines.configured_calls import configuration_in
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import descriptor_id, object_oid, rule_oid
-from dsdb.sql.errors import FeatureNotSupportedError, SqlError, UndefinedObjectError
+from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError, SqlError, UndefinedObjectError
 from dsdb.sql.execute.notifications.statements import queue_usage
 from dsdb.sql.execute.pg_catalog import definitions
 from dsdb.sql.execute.pg_catalog.access_lists import default_list, listed_rights
@@ -29,7 +29,7 @@ from dsdb.sql.execute.pg_catalog.trigger_rows import constraint_definition, trig
 from dsdb.sql.execute.sequences.functions import current_value, last_value
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.functions.sessions.catalog_functions import PRIVILEGES, VISIBLE
-from dsdb.sql.names import name_parts, quoted_name
+from dsdb.sql.names import quoted_name
 from dsdb.sql.types.builtin.networks import INET
 from dsdb.sql.types.text_format import parse_text
 from dsdb.storage.arrays import map_items
@@ -116,6 +116,8 @@ def _id_or_null(kind: str) -> Callable[[Shown, str], int | None]:
     def find(shown: Shown, text: str) -> int | None:
         try:
             return read_object(shown, kind, text)
+        except InsufficientPrivilegeError:
+            raise
         except SqlError:
             return None
 
@@ -124,7 +126,7 @@ def _id_or_null(kind: str) -> Callable[[Shown, str], int | None]:
 
 def _serial_sequence(shown: Shown, table: str, column: str) -> str | None:
     """Return the name of the sequence that belongs to a column."""
-    found = shown.names.serial_sequence(shown.names.table(name_parts(table)), column)
+    found = shown.names.serial_sequence(shown.names.table(shown.parts_of(table)), column)
     return None if found is None else definitions.full_name(shown, found)
 
 

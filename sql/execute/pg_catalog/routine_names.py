@@ -2,13 +2,14 @@
 
 from dsdb.sql.bind.definitions import routine_text
 from dsdb.sql.bind.definitions.routines import signature_in
+from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.object_ids import descriptor_id, object_oid, type_oid
 from dsdb.sql.catalog.pg_catalog import PG_CATALOG
 from dsdb.sql.errors import AmbiguousFunctionError, UndefinedFunctionError
 from dsdb.sql.execute.pg_catalog.functions_table import FUNCTION_ENTRIES, FUNCTION_NAMES, FunctionEntry, function_oid
 from dsdb.sql.execute.pg_catalog.shown import Shown
-from dsdb.sql.names import name_parts, quoted_name
+from dsdb.sql.names import quoted_name
 from dsdb.sql.types.type_ids import type_text
 
 BUILT_IN = {entry.oid: entry for entry in FUNCTION_ENTRIES}
@@ -23,9 +24,10 @@ def routine_of(shown: Shown, oid: int) -> RoutineDescriptor | None:
 
 def read_function(shown: Shown, text: str) -> int:
     """Return the oid of the only function of a name, for regproc.  Raises UndefinedFunctionError, AmbiguousFunctionError."""
-    parts = name_parts(text)
+    parts = shown.parts_of(text)
     found = [object_oid(each.routine_id) for each in shown.names.routines(parts)]
-    if parts[:-1] in ((), (PG_CATALOG,)) and (built_in := function_oid(parts[-1])) is not None:
+    may_be_built_in = parts[:-1] in ((), (PG_CATALOG,)) or (not found and parts[-1] in EXTENSION_OF_FUNCTION)
+    if may_be_built_in and (built_in := function_oid(parts[-1])) is not None:
         found.append(built_in)
     if len(found) > 1:
         raise AmbiguousFunctionError(f'more than one function named "{text}"')
@@ -37,6 +39,7 @@ def read_function(shown: Shown, text: str) -> int:
 def read_signature(shown: Shown, text: str) -> int:
     """Return the oid of a function with the types of its inputs, for regprocedure.  Raises UndefinedFunctionError, InvalidTextError."""
     parts, types = signature_in(text, shown.names)
+    shown.names.check_usage(parts, shown.access)
     if parts[:-1] in ((), (PG_CATALOG,)):
         for entry in FUNCTION_ENTRIES:
             if entry.name == parts[-1] and entry.arguments == tuple(map(type_oid, types)):

@@ -48,7 +48,7 @@ from dsdb.sql.execute.objects.kinds.domains import DomainConstraint
 from dsdb.sql.execute.objects.kinds.extensions import InstalledExtension
 from dsdb.sql.execute.objects.kinds.graph import KINDS, ObjectGraph
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.names import quoted_name
+from dsdb.sql.names import name_parts, quoted_name
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.sql_type import SqlType, array_of
 from dsdb.sql.types.type_ids import EXTENSION_OF_TYPE, type_text
@@ -140,9 +140,16 @@ class Shown:
         schema = self.names.extension_schema(name)
         return SCHEMA_OIDS[PG_CATALOG] if schema is None else next(oid for oid, known in self.schemas() if known == schema)
 
+    def parts_of(self, text: str) -> tuple[str, ...]:
+        """Split the name of an object that a function is given.  Raises InsufficientPrivilegeError without USAGE on its schema."""
+        parts = name_parts(text)
+        self.names.check_usage(parts, self.access)
+        return parts
+
     def display(self, *, is_pretty: bool = False) -> Display:
         """Return how the session is shown stored expressions and queries."""
-        return Display(self.names, Style.PRETTY if is_pretty else Style.POSTGRES, self.execution.session.settings["timezone"])
+        session = self.execution.session
+        return Display(self.names, Style.PRETTY if is_pretty else Style.POSTGRES, session.settings["timezone"], session)
 
     def role(self, oid: int) -> RoleDescriptor | None:
         """Find a role by oid.  A user without a role acts as `root`."""

@@ -42,5 +42,7 @@ async def end_sessions_of(execution: Execution, database: str) -> None:
 
 
 def _check_are_own(execution: Execution, users: set[str]) -> None:
-    if not users <= {execution.session.user, execution.session.current_user}:
+    """Check that the current role, which is no superuser, has the rights of the users of some sessions, and that none is a superuser."""
+    access = Access(execution.catalog, execution.session.current_user)
+    if any(role is None or role.is_superuser or not access.owns(role.role_id) for role in map(execution.catalog.role, users)):
         raise InsufficientPrivilegeError("must be a member of the role whose session is to be ended, or a superuser")

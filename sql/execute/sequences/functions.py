@@ -14,18 +14,17 @@ from dsdb.sql.execute.locks.tables import take_implicit
 from dsdb.sql.execute.pg_catalog.shown import Shown
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.lock_modes import LockMode
-from dsdb.sql.names import name_parts
 
 
 def _sequence(shown: Shown, named: int | str, rights: Right) -> SequenceDescriptor:
     """Return a sequence by its oid or name, if the user has one of some rights on it."""
-    found = shown.names.sequence(name_parts(named)) if isinstance(named, str) else shown.relation(named)
+    found = shown.names.sequence(shown.parts_of(named)) if isinstance(named, str) else shown.relation(named)
     if found is None:
         raise UndefinedTableError(f"relation with OID {named} does not exist")
     if not isinstance(found, SequenceDescriptor):
         raise WrongObjectTypeError(f'"{found.name}" is not a sequence')
     check_sequence(shown.execution.root, found.sequence_id)
-    shown.access.check(found, rights)
+    shown.access.check_reached(found, rights)
     return found
 
 
@@ -90,6 +89,8 @@ def current_value(shown: Shown, named: int | str) -> int:
 def last_value(shown: Shown) -> int:
     """Run lastval."""
     session = shown.execution.session
-    if session.last_sequence is None:
+    sequence = None if session.last_sequence is None else shown.catalog.sequence_by_id(session.last_sequence)
+    if sequence is None:
         raise ObjectNotInStateError("lastval is not yet defined in this session")
-    return session.sequence_values[session.last_sequence]
+    shown.access.check_reached(sequence, Right.USAGE | Right.SELECT)
+    return session.sequence_values[sequence.sequence_id]
