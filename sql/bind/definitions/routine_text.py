@@ -6,7 +6,6 @@ Invariants:
 
 from collections.abc import Iterator
 
-from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.bind.stored.showing import Display
 from dsdb.sql.catalog.code.routines import DEFAULT_COST, DEFAULT_ROWS, ArgumentMode, RoutineArgument, RoutineDescriptor
 from dsdb.sql.catalog.kinds.named_types import id_of_type
@@ -24,7 +23,9 @@ def type_text(type_: SqlType, names: Names) -> str:
     """Return the name of a type."""
     if type_.domain is None and type_.element is not None:
         return f"{type_text(type_.element, names)}[]"
-    return ".".join(map(quoted_name, names.type_parts(type_))) if id_of_type(type_) else str(type_)
+    if id_of_type(type_):
+        return ".".join(map(quoted_name, names.type_parts(type_)))
+    return ".".join([*map(quoted_name, names.extension_qualifiers(type_.definition.extension)), str(type_)])
 
 
 def routine_name(routine: RoutineDescriptor, names: Names) -> str:
@@ -39,18 +40,18 @@ def qualified_name(routine: RoutineDescriptor, names: Names) -> str:
     return f"{'pg_temp' if is_temporary else quoted_name(names.schema_of(routine))}.{quoted_name(routine.name)}"
 
 
-def default_text(argument: RoutineArgument, names: Names) -> str | None:
+def default_text(argument: RoutineArgument, display: Display) -> str | None:
     """Return the default of an argument; None if it has none."""
-    return None if argument.default is None else Display(names, Style.POSTGRES).free_expression(argument.default)
+    return None if argument.default is None else display.free_expression(argument.default)
 
 
-def arguments_text(routine: RoutineDescriptor, names: Names, *, has_defaults: bool) -> str:
+def arguments_text(routine: RoutineDescriptor, display: Display, *, has_defaults: bool) -> str:
     """Return the list of arguments, without parentheses."""
     texts: list[str] = []
     for argument in [each for each in routine.arguments if each.mode is not ArgumentMode.TABLE]:
         mode = "" if argument.mode is ArgumentMode.IN and not routine.is_procedure else f"{argument.mode.name} "
-        default = f" DEFAULT {default_text(argument, names)}" if has_defaults and argument.default is not None else ""
-        texts.append(f"{mode}{_declared(argument, names)}{default}")
+        default = f" DEFAULT {default_text(argument, display)}" if has_defaults and argument.default is not None else ""
+        texts.append(f"{mode}{_declared(argument, display.names)}{default}")
     return ", ".join(texts)
 
 
@@ -58,25 +59,27 @@ def _declared(argument: RoutineArgument, names: Names) -> str:
     return (f"{quoted_name(argument.name)} " if argument.name else "") + type_text(argument.type, names)
 
 
-def result_text(routine: RoutineDescriptor, names: Names) -> str | None:
+def result_text(routine: RoutineDescriptor, display: Display) -> str | None:
     """Return what follows RETURNS; None for a procedure."""
+    names = display.names
     columns = [_declared(each, names) for each in routine.arguments if each.mode is ArgumentMode.TABLE]
     if columns:
         return f"TABLE({', '.join(columns)})"
     return None if routine.is_procedure else "SETOF " * routine.returns_set + type_text(routine.result, names)
 
 
-def standard_body_text(routine: RoutineDescriptor, names: Names) -> str | None:
+def standard_body_text(routine: RoutineDescriptor, display: Display) -> str | None:
     """Return RETURN … or BEGIN ATOMIC … END; None if the body is a string."""
-    return Display(names, Style.POSTGRES).body(routine) if routine.is_standard_body else None
+    return display.body(routine) if routine.is_standard_body else None
 
 
-def create_routine_text(routine: RoutineDescriptor, names: Names, *, is_for_dump: bool = False) -> str:
+def create_routine_text(routine: RoutineDescriptor, display: Display, *, is_for_dump: bool = False) -> str:
     """Return CREATE OR REPLACE.  is_for_dump: without OR REPLACE, and without a line feed at the end."""
     verb = "CREATE" if is_for_dump else "CREATE OR REPLACE"
-    lines = [f"{verb} {routine.noun.upper()} {qualified_name(routine, names)}({arguments_text(routine, names, has_defaults=True)})"]
+    arguments = arguments_text(routine, display, has_defaults=True)
+    lines = [f"{verb} {routine.noun.upper()} {qualified_name(routine, display.names)}({arguments})"]
     if not routine.is_procedure:
-        lines.append(f" RETURNS {result_text(routine, names)}")
+        lines.append(f" RETURNS {result_text(routine, display)}")
     lines.append(f" LANGUAGE {quoted_name(routine.language)}")
     if options := " ".join(filter(None, _options(routine))):
         lines.append(f" {options}")
@@ -86,7 +89,7 @@ def create_routine_text(routine: RoutineDescriptor, names: Names, *, is_for_dump
     tag = f"${routine.noun}"
     while tag in routine.body:
         tag += "x"
-    lines.append(standard_body_text(routine, names) or f"AS {tag}${routine.body}{tag}$")
+    lines.append(standard_body_text(routine, display) or f"AS {tag}${routine.body}{tag}$")
     return "\n".join(lines) + ("" if is_for_dump else "\n")
 
 

@@ -82,6 +82,11 @@ def with_sequence_ids(tree: exp.Expr) -> exp.Expr:
     return tree
 
 
+def bind_body_statement(tree: exp.Expr, routine: RoutineDescriptor, binder: StatementBinder) -> None:
+    """Bind a statement of a standard body, without rights and policies.  Raises SqlErrors."""
+    _Body(routine, binder).bind(tree)
+
+
 class _Body:
     """Binds the statements of one body."""
 
@@ -107,6 +112,9 @@ class _Body:
         mark_stored_calls(tree)
         with noting() as notes:
             state, used = self.bind(tree)
+        # A write reads the hidden key of its table, but does not depend on it: ADD PRIMARY KEY may replace it.
+        named = map(msgspec.structs.astuple, state.named.values())
+        used -= {name for table, ids in named for name, number in ids.items() if table.column_by_id(number).hidden}
         return text, references_in(tree, state, used | notes.used | _written_columns(tree, state), self._binder)
 
     def bind(self, tree: exp.Expr) -> tuple[QueryState, set[str]]:

@@ -31,6 +31,7 @@ from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.bind.scalars.coerce import coerce, common_type
 from dsdb.sql.bind.scalars.operators import compare
 from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.stored.notes import JoinedColumn, UsingPair, sighting_of
 from dsdb.sql.catalog.dependencies import whole_database
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import SELECT
@@ -387,7 +388,17 @@ def _join(state: QueryState, before: FromItem, left: FromItem, join: exp.Join, e
         visible=(),
         filterable=(*left_filterable[1], *right_filterable[1]),
     )
-    return _with_visible(state, item, left, right, side, pairs)
+    item = _with_visible(state, item, left, right, side, pairs)
+    if (sighting := sighting_of(join)) is not None:
+        sighting.using = [_using_pair(pair, merged, relations, side) for pair, merged in zip(pairs, item.visible)]
+    return item
+
+
+def _using_pair(pair: tuple[RelationColumn, RelationColumn], merged: RelationColumn, relations: Sequence[Relation], side: str) -> UsingPair:
+    aliases = {column.engine_name: (relation.alias,) for relation in relations if relation.alias for column in relation.columns}
+    left, right = [JoinedColumn((*aliases.get(each.engine_name, ()), each.name), each.engine_name, each.type) for each in pair]
+    is_kept = merged.engine_name in (left.engine_name, right.engine_name)
+    return UsingPair(left, right, "" if is_kept else merged.engine_name, side == "RIGHT")
 
 
 def _engine_join(right: exp.Expr, side: str, conditions: Sequence[exp.Expr]) -> exp.Join:

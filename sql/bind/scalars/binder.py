@@ -14,6 +14,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import mark
 from dsdb.sql.bind.scalars.coerce import ParameterTypes, coerce, coerce_condition
+from dsdb.sql.bind.stored.notes import sighting_of
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names
@@ -156,7 +157,11 @@ class Binder:
             raise FeatureNotSupportedError(f"the expression {_sql_excerpt(node)} is not supported", position=position_of(node))
         if not isinstance(node, exp.Query):  # the query binders check their own clauses
             refuse_unread(node)
-        return rule(node, self)
+        bound = rule(node, self)
+        if (sighting := sighting_of(node)) is not None:
+            sighting.type = bound.meta.get("type", sighting.type)
+            sighting.engine_name = bound.name if isinstance(bound, exp.Column) else ""
+        return bound
 
     def bind_as(self, node: exp.Expr, type_: SqlType) -> exp.Expr:
         """Bind a node and implicitly cast it."""

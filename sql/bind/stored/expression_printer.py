@@ -296,7 +296,7 @@ class ExpressionPrinter:
         left, items, query = self.operand(node.this), node.expressions, node.args.get("query")
         if query is not None:
             return Printed(f"{left} {word}IN {self.text(query)}", Level.OPERATOR)
-        if self.style is Style.PLAIN or not _are_typed_alike(items):
+        if self.style is Style.PLAIN or not are_typed_alike(items):
             is_values = len(items) == 1 and isinstance(items[0], exp.Values)
             return Printed(f"{left} {word}IN ({self.query(items[0]) if is_values else self.listed(items)})", Level.OPERATOR)
         symbol = _with_schema("<>" if word else "=", node)
@@ -458,7 +458,7 @@ class ExpressionPrinter:
         return f"{text} {str(frame.args.get(f'{side}_side') or '').upper()}".strip()
 
 
-def _are_typed_alike(items: Sequence[exp.Expr]) -> bool:
+def are_typed_alike(items: Sequence[exp.Expr]) -> bool:
     """Tell whether the items of IN make an array of the type that they are compared as: all are numbers, or all literals with a type."""
     return all(item.is_number for item in items) or all(
         isinstance(item, exp.Cast) and isinstance(item.this, exp.Literal) and item.to.this is not exp.DType.ARRAY for item in items

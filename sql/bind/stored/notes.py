@@ -3,9 +3,12 @@
 The binder copies and rebuilds trees, so nodes are known by their positions.  It takes notes only inside `noting`.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
+from typing import NamedTuple
+
+from sqlglot import exp
 
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.types.sql_type import SqlType
@@ -13,6 +16,44 @@ from dsdb.storage.datum import Kind
 
 SELECTION = "selection"
 """Mark of `(row).field` in a stored text: its key in `Notes.selections`."""
+SIGHTING = "sighting"
+"""Key in the `meta` of a node that is watched (`operand_types`): its `Sighting`."""
+
+
+class JoinedColumn(NamedTuple):
+    """One side of a column of USING.  parts: a dotted name that finds it."""
+
+    parts: tuple[str, ...]
+    engine_name: str
+    type: SqlType
+
+
+class UsingPair(NamedTuple):
+    """A column of USING or NATURAL.  merged: its engine name; empty if it is one of the sides.  keeps_right: the join is a RIGHT JOIN."""
+
+    left: JoinedColumn
+    right: JoinedColumn
+    merged: str
+    keeps_right: bool
+
+
+class Sighting:
+    """What the binder has made of a node.  All copies of the node share it."""
+
+    def __init__(self, type_: SqlType) -> None:
+        self.type = type_
+        self.engine_name = ""
+        """Of the column that the node names, if any."""
+        self.using: Sequence[UsingPair] = ()
+        """The columns of a join."""
+
+    def __deepcopy__(self, memo: object) -> "Sighting":
+        return self
+
+
+def sighting_of(node: exp.Expr) -> Sighting | None:
+    """Return the sighting of a node; None if nobody watches it."""
+    return node._meta.get(SIGHTING) if node._meta else None
 
 
 class Notes:

@@ -11,15 +11,23 @@ Invariants:
 """
 
 import contextlib
-from collections import Counter
+import re
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from sqlglot import ErrorLevel, exp
 
+from dsdb.sql.bind.definitions.queries import bind_alone, row_scope
+from dsdb.sql.bind.definitions.standard_bodies import bind_body_statement
 from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
 from dsdb.sql.bind.queries.references import reference_of
+from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.routines.arguments import call_in
+from dsdb.sql.bind.scalars.binder import Scope
+from dsdb.sql.bind.statements.binder import StatementBinder, value_scope
+from dsdb.sql.bind.statements.session import Session
 from dsdb.sql.bind.stored.expression_printer import IS_DOMAIN_VALUE, IS_JSON_PATH, OF_EXTENSION, QUALIFIERS, Level, Style, symbol_of
+from dsdb.sql.bind.stored.extension_members import mark_extension_members, write_out_operators
 from dsdb.sql.bind.stored.implicit_casts import TAKES_JSON_PATH, put_implicit_casts
 from dsdb.sql.bind.stored.object_names import (
     put_collation_names,
@@ -29,6 +37,7 @@ from dsdb.sql.bind.stored.object_names import (
     stored_types,
     type_of_name,
 )
+from dsdb.sql.bind.stored.operand_types import watch
 from dsdb.sql.bind.stored.printer import expression_text, query_text
 from dsdb.sql.bind.stored.reading import (
     body_statements,
@@ -43,11 +52,13 @@ from dsdb.sql.bind.stored.reading import (
 from dsdb.sql.bind.stored.routine_names import put_routine_names
 from dsdb.sql.bind.stored.writing import identifier
 from dsdb.sql.bind.stored.written_tables import put_written_names
+from dsdb.sql.bind.writes.target_table import Target
+from dsdb.sql.bind.writes.triggers import condition_scope
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.domains import VALUE
-from dsdb.sql.catalog.code.extensions import EXTENSION_OF_CLASS, EXTENSION_OF_OPERATOR
+from dsdb.sql.catalog.code.extensions import EXTENSION_OF_CLASS, EXTENSION_OF_FUNCTION, EXTENSION_OF_OPERATOR
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
-from dsdb.sql.catalog.code.triggers import NEW, OLD, TriggerDescriptor
+from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
@@ -58,30 +69,47 @@ from dsdb.sql.functions.time_zones import moment_in_zone, text_in_zone
 from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.writes.parts import WRITES
-from dsdb.sql.types.sql_type import TEXT, TIMESTAMPTZ, SqlType
+from dsdb.sql.types.sql_type import DEFINITIONS, TEXT, TIMESTAMPTZ, SqlType
 from dsdb.sql.types.time_fields import clock_word
+
+_WITHOUT_OPERANDS = (exp.Column, exp.Identifier, exp.Literal, exp.Boolean, exp.Cast, exp.DataType)
+"""Most defaults and keys have only these nodes, and need no binding."""
+_EXTENSION_OF_NAME = {
+    "regtype": {each.entry.name: each.extension for each in DEFINITIONS.values() if each.extension},
+    "regproc": EXTENSION_OF_FUNCTION,
+    "regdictionary": {"unaccent": "unaccent"},
+}
+"""The extensions of the objects that constants of these types can name."""
+_MEMBER_NAME = re.compile(r"(?P<name>\w+)(?:\[\])?")
+_Bind = Callable[[exp.Expr, StatementBinder], object]
+"""Binds a tree in the context of its definition."""
 
 
 class Display(NamedTuple):
-    """Shows texts to one client.  names: objects that its search_path finds have no schema; zone: the time zone of constants."""
+    """Shows texts to one client.
+
+    names: objects that its search_path finds have no schema; zone: the time zone of constants; session: PostgreSQL's styles need one, to
+    bind the texts.
+    """
 
     names: Names
     style: Style = Style.PLAIN
     zone: str = "UTC"
+    session: Session | None = None
 
     def expression(self, text: str, table: TableDescriptor, level: Level = Level.OR) -> str:
         """Show an expression of a table, in parentheses unless it binds as tightly as `level`."""
-        return expression_text(self._named(stored_tree(text, Use.DEFAULT, table, self.names), table), self.style, level)
+        return expression_text(self._named(stored_tree(text, Use.DEFAULT, table, self.names), _in_row_of(table)), self.style, level)
 
     def free_expression(self, text: str) -> str:
         """Show an expression that belongs to no table, such as the default of an argument."""
         tree = marked_tree(text, Use.DEFAULT, ())
         resolve_types(tree, stored_types(None, self.names))
-        return expression_text(self._named(tree, None), self.style)
+        return expression_text(self._named(tree, _in_scope(QueryScope((), ()))), self.style)
 
     def of_domain(self, text: str, base: SqlType, level: Level = Level.OR) -> str:
         """Show the default or a constraint of a domain over a type."""
-        tree = self._named(stored_tree(text, Use.DEFAULT, None, self.names), None, {(VALUE,): base})
+        tree = self._named(stored_tree(text, Use.DEFAULT, None, self.names), _in_scope(value_scope(base)))
         for column in tree.find_all(exp.Column):
             column.meta[IS_DOMAIN_VALUE] = column.name == VALUE
         return expression_text(tree, self.style, level)
@@ -104,7 +132,7 @@ class Display(NamedTuple):
         """Show a DEFAULT in the spelling that programs know from SHOW COLUMNS: `LOWER('X')`, without types that literals get anyway."""
         if column.identity is not None or column.default is None:
             return self.default(column, table)
-        root = exp.Paren(this=self._named(stored_tree(column.default, Use.DEFAULT, table, self.names), table))
+        root = exp.Paren(this=self._named(stored_tree(column.default, Use.DEFAULT, table, self.names), _in_row_of(table)))
         for cast in list(root.find_all(exp.Cast)):
             is_implied = cast.parent is root or cast.to.sql().lower() in ("text", "regclass")
             if cast.this.is_string and is_implied and not cast.to.find(exp.DataTypeParam):
@@ -134,15 +162,16 @@ class Display(NamedTuple):
         """Show USING or WITH CHECK of a policy; None without the clause."""
         if (policy.check if of_new_rows else policy.using) is None:
             return None
-        return expression_text(self._named(policy_condition(table, policy, self.names, of_new_rows=of_new_rows), table), self.style)
+        tree = policy_condition(table, policy, self.names, of_new_rows=of_new_rows)
+        return expression_text(self._named(tree, lambda copy, binder: bind_alone(copy, row_scope(table, binder), binder)), self.style)
 
     def trigger_condition(self, table: TableDescriptor, trigger: TriggerDescriptor) -> str:
         """Show WHEN of a trigger."""
-        return expression_text(self._named(trigger_condition(table, trigger, self.names), table), self.style)
+        return expression_text(self._named(trigger_condition(table, trigger, self.names), _in_scope(condition_scope(table))), self.style)
 
     def query(self, view: TableDescriptor) -> str:
         """Show the query of a view."""
-        tree = self._named(view_query(view, self.names), None)
+        tree = self._named(view_query(view, self.names), lambda copy, binder: bind_alone(copy, None, binder))
         return query_text(tree if self.style is Style.PLAIN else _with_output_names(tree, view), self.style)
 
     def body(self, routine: RoutineDescriptor) -> str:
@@ -150,24 +179,40 @@ class Display(NamedTuple):
         trees = [each.tree for each in body_statements(routine.body, routine.references) if isinstance(each.tree, exp.Expr)]
         for at, tree in enumerate(trees):
             tree = with_present_types(tree, self.names)
+            self._watch(tree, lambda copy, binder: bind_body_statement(copy, routine, binder), [each.type for each in routine.inputs])
             put_written_names(tree, self.names)
             trees[at] = _with_argument_names(self._named(tree, None), routine)
         if routine.is_return_body:
             return f"RETURN {expression_text(trees[0].expressions[0].unalias(), self.style)}"
         return "BEGIN ATOMIC\n" + "".join([f" {query_text(tree, self.style).lstrip()};\n" for tree in trees]) + "END"
 
-    def _named(self, tree: exp.Expr, table: TableDescriptor | None, others: dict[tuple[str, ...], SqlType] | None = None) -> exp.Expr:
-        """Prepare a tree for the printer.  table: the one whose row an expression has, if any; others: the types of other names."""
+    def _watch(self, tree: exp.Expr, bind: _Bind, parameters: Sequence[SqlType] = ()) -> None:
+        """Find the types of a tree's operands, if the style needs them."""
+        session = self.session
+        if self.style is Style.PLAIN or session is None or all(isinstance(node, _WITHOUT_OPERANDS) for node in tree.walk()):
+            return
+
+        def bind_copy(copy: exp.Expr) -> None:
+            assert isinstance(self.names.catalog, Catalog), "a session sees a whole catalogue"
+            bind(copy, StatementBinder(self.names.catalog, session, (), 0).as_root())
+
+        watch(tree, bind_copy, parameters)
+
+    def _named(self, tree: exp.Expr, bind: _Bind | None) -> exp.Expr:
+        """Prepare a tree for the printer.  bind: None if the tree is watched already."""
+        if bind is not None:
+            self._watch(tree, bind)
         root = exp.Paren(this=tree)
         if self.style is not Style.PLAIN:
-            put_implicit_casts(root, _column_types(root.this, table, self.names) | (others or {}))
-        put_routine_names(root, self.names)
-        tree = next(root.iter_expressions()).pop()
-        if self.style is not Style.PLAIN:
-            for item in [item for select in tree.find_all(exp.Select) for item in select.expressions]:
+            for item in [item for select in root.find_all(exp.Select) for item in select.expressions]:
                 if not isinstance(item, exp.Column | exp.Alias | exp.Star) and (name := output_name(item, None)) != UNNAMED:
                     alias = item.replace(exp.Alias(alias=identifier(name)))
                     alias.set("this", item)
+            mark_extension_members(root)
+            write_out_operators(root, self.names)
+            put_implicit_casts(root)
+        put_routine_names(root, self.names)
+        tree = next(root.iter_expressions()).pop()
         for cast in tree.find_all(exp.Cast) if self.zone != "UTC" else ():
             if cast.this.is_string and type_of_name(cast.to) == TIMESTAMPTZ and clock_word(cast.this.name) is None:
                 cast.this.set("this", text_in_zone(f":{self.zone}", moment_in_zone(":UTC", cast.this.name)))
@@ -181,6 +226,14 @@ class Display(NamedTuple):
         return tree
 
 
+def _in_scope(scope: Scope) -> _Bind:
+    return lambda tree, binder: binder.bind_scalar(tree, scope, "a definition")
+
+
+def _in_row_of(table: TableDescriptor) -> _Bind:
+    return lambda tree, binder: binder.bind_scalar(tree, Target(table, binder.database.name).stored_scope, "a definition")
+
+
 def _qualify_extensions(tree: exp.Expr, names: Names) -> None:
     """Give the types and operators of extensions their schemas, where PostgreSQL needs them."""
     for node in [node for node in tree.walk() if node._meta and OF_EXTENSION in node.meta]:
@@ -191,6 +244,21 @@ def _qualify_extensions(tree: exp.Expr, names: Names) -> None:
             node.meta[QUALIFIERS] = names.extension_qualifiers(extension)
         elif (type_ := type_of_name(node)) is not None:
             node.meta[QUALIFIERS] = names.extension_qualifiers(type_.definition.extension)
+    for cast in [cast for cast in tree.find_all(exp.Cast) if cast.this.is_string]:
+        _qualify_constant(cast, names)
+
+
+def _qualify_constant(cast: exp.Cast, names: Names) -> None:
+    """Put the schema into a constant that names a type, a function or a dictionary of an extension."""
+    call, type_, literal = cast.parent, type_of_name(cast.to), cast.this
+    kind = "" if type_ is None else str(type_)
+    if isinstance(call, exp.Anonymous) and call.name in ("ts_lexize", "unaccent") and (cast.index, len(call.expressions)) == (0, 2):
+        # In dsdb this argument is a text, which PostgreSQL would refuse.  Both take a literal without a type.
+        kind = "regdictionary"
+        cast.replace(literal)
+    if kind in _EXTENSION_OF_NAME and (found := _MEMBER_NAME.fullmatch(literal.name)):
+        qualifiers = names.extension_qualifiers(_EXTENSION_OF_NAME[kind].get(found["name"]))
+        literal.set("this", ".".join([*map(quoted_name, qualifiers), literal.name]))
 
 
 def _cast_json_paths(tree: exp.Expr) -> None:
@@ -213,22 +281,6 @@ def _with_argument_names(tree: exp.Expr, routine: RoutineDescriptor) -> exp.Expr
         if name and node.find_ancestor(exp.Order, exp.Group, exp.Distinct) is None:
             node.replace(_column(routine.name, name) if items else exp.Column(this=identifier(name)))
     return tree
-
-
-def _column_types(tree: exp.Expr, table: TableDescriptor | None, names: Names) -> dict[tuple[str, ...], SqlType]:
-    """Return the types of the columns whose dotted names have one meaning in the whole tree."""
-    tables = list(tree.find_all(exp.Table))
-    inner = {column.name for query in tree.find_all(exp.Query) for column in query.find_all(exp.Column) if not column.table}
-    own = [] if table is None else [column for column in table.columns if column.name not in inner]
-    types: dict[tuple[str, ...], SqlType] = {(column.name,): column.type for column in own}
-    types |= {(row, column.name): column.type for row in (OLD, NEW) for column in own if not tables}
-    uses = Counter([*(alias.name for alias in tree.find_all(exp.TableAlias)), *(node.name for node in tables if not node.alias)])
-    for node in tables:
-        reference = reference_of(node)
-        read = None if reference is None else names.catalog.table_by_id(reference.table_id)
-        if reference is not None and read is not None and uses[node.alias_or_name] == 1 and not node.alias_column_names:
-            types |= {(node.alias_or_name, name): read.column_by_id(number).type for number, name in reference.columns}
-    return types
 
 
 def display_for_dumps(catalog: Catalog, table: TableDescriptor) -> Display:

@@ -7,10 +7,10 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 
 from dsdb.sql.bind.definitions import routine_text
+from dsdb.sql.bind.stored.showing import Display
 from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS, ArgumentMode, RoutineDescriptor
 from dsdb.sql.catalog.object_ids import ROOT_OID, object_oid, role_oid, schema_oid, type_oid
 from dsdb.sql.catalog.pg_catalog import PG_CATALOG
-from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.objects.kinds.members import Routine
 from dsdb.sql.execute.pg_catalog.access_lists import object_list
@@ -81,7 +81,7 @@ def _routine_row(shown: Shown, routine: RoutineDescriptor) -> Fields:
         "proparallel": routine.parallel,
         "prorettype": type_oid(routine.result),
         "prosrc": "" if routine.is_standard_body else routine.body,
-        "prosqlbody": routine_text.standard_body_text(routine, shown.names),
+        "prosqlbody": routine_text.standard_body_text(routine, shown.display()),
         "proconfig": tuple([f"{name}={value}" for name, value in routine_text.shown_settings(routine)]) or None,
         "proacl": object_list(shown, "f", Routine(shown.place, routine)),
     }
@@ -91,7 +91,7 @@ def _argument_fields(shown: Shown, routine: RoutineDescriptor) -> Fields:
     arguments, inputs = routine.arguments, routine.inputs
     has_modes = any(each.mode is not ArgumentMode.IN for each in arguments)
     items = [_item_type(each.type) for each in inputs if each.mode is ArgumentMode.VARIADIC]
-    defaults = [text for each in inputs if (text := routine_text.default_text(each, shown.names)) is not None]
+    defaults = [text for each in inputs if (text := routine_text.default_text(each, shown.display())) is not None]
     return {
         "provariadic": type_oid(items[0]) if items else 0,
         "pronargs": len(inputs),
@@ -121,11 +121,11 @@ def _no_definition(entry: FunctionEntry) -> None:
 
 
 def _by_oid(
-    of_routine: Callable[[RoutineDescriptor, Names], object], of_built_in: Callable[[FunctionEntry], object]
+    of_routine: Callable[[RoutineDescriptor, Display], object], of_built_in: Callable[[FunctionEntry], object]
 ) -> Callable[[Shown, int], object]:
     def evaluate(shown: Shown, oid: int) -> object:
         if (routine := routine_of(shown, oid)) is not None:
-            return of_routine(routine, shown.names)
+            return of_routine(routine, shown.display())
         return of_built_in(BUILT_IN[oid]) if oid in BUILT_IN else None
 
     return evaluate
@@ -134,11 +134,11 @@ def _by_oid(
 def _argument_default(shown: Shown, oid: int, number: int) -> str | None:
     routine = routine_of(shown, oid)
     is_there = routine is not None and 0 < number <= len(routine.arguments)
-    return routine_text.default_text(routine.arguments[number - 1], shown.names) if routine is not None and is_there else None
+    return routine_text.default_text(routine.arguments[number - 1], shown.display()) if routine is not None and is_there else None
 
 
 ROUTINE_FUNCTIONS: Mapping[str, Callable[..., object]] = {
-    "pg_function_is_visible": _by_oid(lambda routine, names: routine in names.routines((routine.name,)), lambda _: True),
+    "pg_function_is_visible": _by_oid(lambda routine, display: routine in display.names.routines((routine.name,)), lambda _: True),
     "pg_get_function_arg_default": _argument_default,
     "pg_get_function_arguments": _by_oid(partial(routine_text.arguments_text, has_defaults=True), built_in_arguments),
     "pg_get_function_identity_arguments": _by_oid(partial(routine_text.arguments_text, has_defaults=False), built_in_arguments),

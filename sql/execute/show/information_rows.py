@@ -71,7 +71,8 @@ class ShownDatabase:
             schemas = [database.database_id, *(schema.schema_id for schema in self.catalog.schemas(database.database_id))]
             relations = [self.catalog.table(schema_id, str(name)) for schema_id in schemas for name in names]
         self.access = execution.access
-        self.display = Display(names_of(self.catalog, execution.session), Style.POSTGRES, execution.session.settings["timezone"])
+        session = execution.session
+        self.display = Display(names_of(self.catalog, session), Style.POSTGRES, session.settings["timezone"], session)
         self.tables = [found for found in relations if isinstance(found, TableDescriptor) and self._may_see(found)]
 
     @cached_property

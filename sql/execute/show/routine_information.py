@@ -71,7 +71,7 @@ def _parameters(shown: ShownDatabase, routine: RoutineDescriptor) -> Iterator[_F
             "parameter_name": argument.name or None,
             "udt_catalog": shown.name,
             "dtd_identifier": str(position),
-            "parameter_default": default_text(argument, shown.display.names) if shown.access.owns(routine.owner_id) else None,
+            "parameter_default": default_text(argument, shown.display) if shown.access.owns(routine.owner_id) else None,
         }
 
 

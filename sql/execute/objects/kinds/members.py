@@ -5,6 +5,8 @@ from typing import Any, ClassVar, Self, TypeVar
 
 from dsdb.sql.bind.definitions.routine_text import create_routine_text, routine_name
 from dsdb.sql.bind.definitions.routines import find_routine
+from dsdb.sql.bind.stored.expression_printer import Style
+from dsdb.sql.bind.stored.showing import Display
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.kinds.member import Member
@@ -74,7 +76,7 @@ class Routine(MemberObject[RoutineDescriptor]):
 
     def definition(self) -> str:
         """Return CREATE FUNCTION or CREATE PROCEDURE."""
-        return create_routine_text(self.held, self.place.names, is_for_dump=True)
+        return create_routine_text(self.held, Display(self.place.names, Style.POSTGRES, session=self.place.session), is_for_dump=True)
 
     def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
         """Rename or move it."""

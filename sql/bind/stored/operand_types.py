@@ -1,0 +1,61 @@
+"""Lets the binder say which types the parts of a stored tree have.  The tree's text alone does not tell them.
+
+    `watch` a tree ─▶ the binder binds a copy, and fills the shared `Sighting` of each node ─▶ `type_seen`
+
+Invariants:
+- A node that the binder has not reached, or that was added later, has the type UNKNOWN.
+"""
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+
+from sqlglot import exp
+
+from dsdb.sql.bind.stored.expression_printer import without_parentheses
+from dsdb.sql.bind.stored.notes import SIGHTING, Sighting, noting, sighting_of
+from dsdb.sql.errors import SqlError
+from dsdb.sql.types.sql_type import UNKNOWN, SqlType
+
+
+def watch(tree: exp.Expr, bind: Callable[[exp.Expr], object], parameters: Sequence[SqlType] = ()) -> None:
+    """Find the types of a tree's nodes.  bind: binds a copy in its context; parameters: the types of `$1` and its like."""
+    for node in tree.walk():
+        node.meta[SIGHTING] = Sighting(parameters[int(node.name) - 1].evaluated if isinstance(node, exp.Parameter) else UNKNOWN)
+    # With notes, the binder leaves calls as they are, and plans no locks.
+    with noting(), suppress(SqlError):
+        bind(tree.copy())
+
+
+def type_seen(node: exp.Expr) -> SqlType:
+    """Return the type of a node.  That of ANY, ALL or a sub-query is the type of the values that it gives."""
+    node = without_parentheses(node)
+    if (values := quantified(node)) is not None:
+        return type_seen(values) if is_query(values) else type_seen(values).element or UNKNOWN
+    if is_query(node):
+        return next(iter(column_types(node)), UNKNOWN)
+    return UNKNOWN if (sighting := sighting_of(node)) is None else sighting.type
+
+
+def is_query(node: exp.Expr) -> bool:
+    """Tell whether a node is a sub-query."""
+    return isinstance(node, exp.Query | exp.Values)
+
+
+def quantified(node: exp.Expr) -> exp.Expr | None:
+    """Return the array or query of ANY, SOME or ALL; None for other nodes."""
+    if isinstance(node, exp.Any | exp.All):
+        return without_parentheses(node.this)
+    return without_parentheses(node.expressions[0]) if isinstance(node, exp.Anonymous) and node.name in ("all", "some") else None
+
+
+def column_types(query: exp.Expr) -> list[SqlType]:
+    """Return the types of a query's columns.  Where its branches differ, the built-in type counts, as `text` does beside `citext`."""
+    if isinstance(query, exp.Subquery | exp.Paren):
+        return column_types(query.this)
+    if isinstance(query, exp.SetOperation):
+        rows = [column_types(query.this), column_types(query.expression)]
+    elif isinstance(query, exp.Values):
+        rows = [list(map(type_seen, row.expressions if isinstance(row, exp.Tuple) else [row])) for row in query.expressions]
+    else:
+        rows = [[type_seen(item.unalias()) for item in query.expressions]]
+    return [min(types, key=lambda type_: (type_ == UNKNOWN, type_.definition.extension is not None)) for types in zip(*rows)]
