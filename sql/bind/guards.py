@@ -27,7 +27,9 @@ def has_guard(condition: exp.Expr) -> bool:
 
 
 def has_guarded_query(tree: exp.Expr) -> bool:
-    """Tell whether a tree has a sub-query that PostgreSQL may leave out for some rows."""
+    """Tell whether a tree has a sub-query that PostgreSQL may leave out for some rows: behind a guard, or beyond a LIMIT."""
+    if tree.find(exp.Limit) is not None and any("type" in query.meta for query in tree.find_all(exp.Subquery, exp.Exists)):
+        return True
     return any(query.find_ancestor(*_LAZY) is not None for query in tree.find_all(exp.Select))
 
 

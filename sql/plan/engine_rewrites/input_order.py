@@ -112,7 +112,7 @@ class _Orders:
             return self._of_query(item.unnest())
         if not isinstance(item, exp.Table) or item.name not in self._ctes or not (keys := self._of_query(self._ctes[item.name])):
             return []
-        outputs = self._ctes[item.name].named_selects
+        outputs = _output_names(self._ctes[item.name])
         for _ in outputs[len(item.alias_column_names) :]:
             item.args["alias"].append("columns", exp.to_identifier(next(self._names)))
         return [_by(key, item.alias_column_names[outputs.index(key.this.name)]) for key in keys]
@@ -126,7 +126,7 @@ class _Orders:
     def _of_select(self, select: exp.Expr) -> Keys:
         if order := select.args.get("order"):
             for key in order.expressions:
-                if not isinstance(key.this, exp.Column) or key.this.name not in select.named_selects:
+                if not isinstance(key.this, exp.Column) or key.this.name not in _output_names(select):
                     key.set("this", self._output(select, key.this.copy()))
             return list(order.expressions)
         keys = self.of_rows(select) if _passes_order(select) else []
@@ -152,19 +152,24 @@ class _Orders:
             return []
         found: Keys = []
         for number, side in enumerate(sides):
-            keys = [(exp.Ordered(this=constant(number, INT)), True)]
+            keys: list[tuple[exp.Expr, bool]] = [(exp.Ordered(this=constant(number, INT)), True)]
             keys += [(key, at == number) for at, order in enumerate(orders) for key in order]
             above = exp.Select(expressions=[as_output(each, each.name) for each in outputs[number]])
             added = [self._output(above, key.this.copy() if is_own else constant(None, type_of(key.this))) for key, is_own in keys]
             found = found or [_by(key, output.name) for (key, _), output in zip(keys, added)]
             side.replace(above)
-            above.set("from_", exp.From(this=side.subquery(next(self._names), copy=False)))
+            above.set("from_", exp.From(this=exp.Subquery(this=side, alias=exp.TableAlias(this=exp.to_identifier(next(self._names))))))
         return found
 
     def _output(self, select: exp.Expr, value: exp.Expr) -> exp.Expr:
         """Add an output to a SELECT, and return its column."""
         select.append("expressions", as_output(value, name := next(self._names)))
         return column(name, type_of(value), nullable=True, ordinal=0)
+
+
+def _output_names(query: exp.Expr) -> list[str]:
+    assert isinstance(query, exp.Query), query
+    return query.named_selects
 
 
 def _by(key: exp.Expr, name: str) -> exp.Expr:

@@ -31,6 +31,12 @@ sum
 0
 SELECT 1
 
+SELECT id, (SELECT w FROM b WHERE who = k) AS w FROM (SELECT * FROM g ORDER BY id) sorted LIMIT 1;
+---
+id | w
+1 | 1
+SELECT 1
+
 SELECT percentile_disc(0.5) WITHIN GROUP (ORDER BY CASE WHEN k = 0 THEN 0 ELSE (SELECT 10 / k) END) FROM g;
 ---
 percentile_disc
