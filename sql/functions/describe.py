@@ -166,7 +166,7 @@ def _generalize(form: _Form, code: str, count: int) -> _Form:
 def _short(code: str) -> str:
     if code.endswith("[]"):
         return f"{_short(code.removesuffix('[]'))}[]"
-    return _SHORT.get(code) or (str(type_of_code(code)) if code.removesuffix("[]") in TYPE_CODES else code)
+    return _SHORT.get(code) or (type_of_code(code).general_name if code.removesuffix("[]") in TYPE_CODES else code)
 
 
 def _call(name: str, arguments: Sequence[str], form: _Form) -> str:
@@ -192,7 +192,7 @@ def describe() -> str:
 
 
 def _shown(code: str) -> str:
-    return str(type_of_code(code)) if code.removesuffix("[]") in TYPE_CODES else "any"
+    return type_of_code(code).general_name if code.removesuffix("[]") in TYPE_CODES else "any"
 
 
 def _row(overload: Overload) -> str:

@@ -22,7 +22,7 @@ from tests.differential.edge_values import TEXTS, VALUES
 ROWS = 56
 COPIES = 3
 _FEW = ("0", "1", "2", "3", "-1", "-2", "5", "40")
-SQL_TYPES = {code: str(SqlType(name)) for code, name in TYPE_CODES.items() if code in (*VALUES, "bpchar", "name")}
+SQL_TYPES = {code: SqlType(name).general_name for code, name in TYPE_CODES.items() if code in (*VALUES, "bpchar", "name")}
 COLUMN_TYPES = {
     "few": "integer",
     **SQL_TYPES,
@@ -235,7 +235,7 @@ def _type_of(code: str) -> SqlType:
 
 
 def _named(name: str) -> SqlType:
-    return next(SqlType(type_) for type_ in TypeName if str(SqlType(type_)) == name.partition("(")[0])
+    return next(SqlType(type_) for type_ in TypeName if SqlType(type_).general_name == name.partition("(")[0])
 
 
 def column_type(column: str) -> SqlType:

@@ -398,7 +398,7 @@ def check_key_types(name: str, columns: Sequence[ColumnDescriptor], parent_colum
         is_cast = column.type.name is not other.type.name and context is CastContext.IMPLICIT
         are_days = column.type.has_date and other.type.has_date
         if not is_same and not is_cast and not are_days and not (column.type.is_integer and other.type.is_integer):
-            types = f"{column.type.plain} and {other.type.plain}"
+            types = f"{column.type.general_name} and {other.type.general_name}"
             raise DatatypeMismatchError(
                 f'foreign key constraint "{name}" cannot be implemented',
                 detail=f'Key columns "{column.name}" and "{other.name}" are of incompatible types: {types}.',

@@ -359,7 +359,7 @@ def checked_compression(name: str, type_: SqlType) -> str:
     if name == "default":
         return ""
     if type_.element is None and entry_of(type_).storage == "p":
-        raise FeatureNotSupportedError(f"column data type {type_.plain} does not support compression")
+        raise FeatureNotSupportedError(f"column data type {type_.general_name} does not support compression")
     if name not in ("pglz", "lz4"):
         raise InvalidParameterError(f'invalid compression method "{name}"')
     return name

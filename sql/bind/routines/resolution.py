@@ -84,7 +84,7 @@ def no_such_routine(call: WrittenCall, given: Sequence[SqlType], kind: str) -> U
 def call_text(call: WrittenCall, given: Sequence[SqlType]) -> str:
     """Return a call with the types of its arguments, as messages show it."""
     labels = [""] * call.unnamed + [f"{name} => " for name in call.names]
-    return f"{'.'.join(call.parts)}({', '.join(f'{label}{type_.plain}' for label, type_ in zip(labels, given))})"
+    return f"{'.'.join(call.parts)}({', '.join(f'{label}{type_.general_name}' for label, type_ in zip(labels, given))})"
 
 
 def _rank(routine: RoutineDescriptor, names: Names) -> int:

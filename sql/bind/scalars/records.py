@@ -149,7 +149,7 @@ def bind_with_field(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -
     try:
         value = coerce_exactly(value, type_)
     except DatatypeMismatchError:
-        message = f'subfield "{arguments[-1].name}" is of type {type_.plain} but expression is of type {type_of(value).plain}'
+        message = f'subfield "{arguments[-1].name}" is of type {type_.general_name} but expression is of type {type_of(value).general_name}'
         raise DatatypeMismatchError(message, hint="You will need to rewrite or cast the expression.", position=position_of(node)) from None
     made = exp.Anonymous(this="ROW_WITH_FIELD", expressions=[row, constant(tuple(places), array_of(INT)), value])
     return call(made, "ROW_WITH_FIELD(each,int4[],each)", type_of(row), nullable=False)

@@ -48,7 +48,7 @@ def _check_fields(ours: RowFields | None, theirs: RowFields | None, position: in
         return
     for number, (one, other) in enumerate(zip(ours.types, theirs.types), start=1):
         if not (one.is_unknown or other.is_unknown) and str(one.plain) != str(other.plain) and not (one.is_row and other.is_row):
-            message = f"cannot compare dissimilar column types {one.plain} and {other.plain} at record column {number}"
+            message = f"cannot compare dissimilar column types {one.general_name} and {other.general_name} at record column {number}"
             raise DatatypeMismatchError(message, position=position)
         _check_fields((one.element or one).fields, (other.element or other).fields, position)
     if len(ours.types) != len(theirs.types):

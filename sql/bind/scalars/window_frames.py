@@ -75,7 +75,7 @@ def _range_offset(offset: exp.Expr, order: exp.Expr | None) -> exp.Expr:
     key = SqlType(type_of(order.expressions[0].this).name)
     wanted = _OFFSET_TYPES.get(key.name)
     if wanted is None or not (is_unknown(offset) or cast_context(type_of(offset), wanted) is CastContext.IMPLICIT):
-        types = f"column type {key} and offset type {type_of(offset).plain}"
+        types = f"column type {key} and offset type {type_of(offset).general_name}"
         raise FeatureNotSupportedError(f"RANGE with offset PRECEDING/FOLLOWING is not supported for {types}")
     return coerce(offset, wanted)
 

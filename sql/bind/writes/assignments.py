@@ -35,7 +35,8 @@ def assigned(bound: exp.Expr, node: exp.Expr | None, column: ColumnDescriptor) -
 
 def _mismatch(column: ColumnDescriptor | RelationColumn, given: object, node: exp.Expr | None) -> DatatypeMismatchError:
     message = (
-        f'column "{column.name}" is of type {column.type if column.type.domain else column.type.plain} but expression is of type {given}'
+        f'column "{column.name}" is of type {column.type if column.type.domain else column.type.general_name} '
+        f"but expression is of type {given}"
     )
     return DatatypeMismatchError(message, hint="You will need to rewrite or cast the expression.", position=position_of(node))
 

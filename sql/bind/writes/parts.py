@@ -54,7 +54,7 @@ def with_part(old: exp.Expr, name: str, type_: SqlType, steps: Sequence[Step], v
         texts = [exp.Cast(this=each, to=parse_type("text")) for each in (hstore_key(subscripts), value)]
         return exp.Anonymous(this="WITH_KEY", expressions=[old, *texts])
     if type_.element is None:
-        message = f"cannot subscript type {type_.plain} because it does not support subscripting"
+        message = f"cannot subscript type {type_.general_name} because it does not support subscripting"
         raise DatatypeMismatchError(message, position=position_of(first))
     return _with_items(old, name, type_.element, steps, value)
 
@@ -83,7 +83,7 @@ def _with_field(old: exp.Expr, name: str, type_: SqlType, steps: Sequence[Step],
     for field in path:
         problem = f'cannot assign to field "{field}" of column "{name}" because'
         if type_.fields is None:
-            raise DatatypeMismatchError(f"{problem} its type {type_.plain} is not a composite type", position=position)
+            raise DatatypeMismatchError(f"{problem} its type {type_.general_name} is not a composite type", position=position)
         if field not in type_.fields.names:
             raise UndefinedColumnError(f"{problem} there is no such column in data type {type_}", position=position)
         name, type_ = field, type_.fields.types[type_.fields.names.index(field)]

@@ -204,7 +204,7 @@ def checked_class(name: str, method: str, type_: SqlType) -> str:
     if not name:
         if default is None and not ACCESS_METHODS[method].is_ordered:
             raise UndefinedObjectError(
-                f'data type {type_.plain} has no default operator class for access method "{method}"',
+                f'data type {type_.general_name} has no default operator class for access method "{method}"',
                 hint="You must specify an operator class for the index or define a default operator class for the data type.",
             )
         return ""
@@ -216,7 +216,7 @@ def checked_class(name: str, method: str, type_: SqlType) -> str:
     is_alike = entry_of(type_).name in _TEXTS and (name.startswith("bpchar") or name == "varchar_ops")
     is_alike |= entry_of(type_).name == "citext" and found.type_oid == entry_of(TEXT).oid
     if not is_alike and found.type_oid not in (entry_of(type_).oid, ordering and ordering.type_oid, default and default.type_oid):
-        raise DatatypeMismatchError(f'operator class "{name}" does not accept data type {type_.plain}')
+        raise DatatypeMismatchError(f'operator class "{name}" does not accept data type {type_.general_name}')
     return "" if found is default else name
 
 

@@ -52,7 +52,7 @@ def assignment(source: SqlType, column: ColumnDescriptor) -> Callable[[Any], Any
     context = cast_context(source, target)
     if context is None or context > CastContext.ASSIGNMENT:
         raise DatatypeMismatchError(
-            f'column "{column.name}" is of type {target.plain} but expression is of type {source.plain}',
+            f'column "{column.name}" is of type {target.general_name} but expression is of type {source.general_name}',
             hint="You will need to rewrite or cast the expression.",
         )
     return assignment_function(source, target) or _same

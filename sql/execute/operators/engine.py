@@ -77,7 +77,7 @@ async def engine_result(query: EngineQuery, run: Run, execution: Execution, comp
         except (FeatureNotSupportedError, OutOfMemoryError):
             raise error from None
     if isinstance(found, list):
-        rows = found if query.results else [()] * len(found)
+        rows: list[Row] = found if query.results else [()] * len(found)
         return Result(f"SELECT {len(rows)}", columns=query.results, rows=rows, row_count=len(rows))
     return Result("SELECT", columns=query.results, batches=batches_of(found), row_count=found.num_rows)
 

@@ -68,7 +68,7 @@ async def _with_part(run: Activation, type_: SqlType, old: Any, path: Sequence[s
     elif type_.element is not None:
         changed = await _with_items(run, type_.element, old or (), path, new)
     else:
-        raise DatatypeMismatchError(f"cannot subscript type {type_.plain} because it does not support subscripting")
+        raise DatatypeMismatchError(f"cannot subscript type {type_.general_name} because it does not support subscripting")
     return changed if type_.domain is None else await run.frame.convert(changed, type_.base, type_)
 
 

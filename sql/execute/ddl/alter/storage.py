@@ -91,7 +91,7 @@ def set_column_storage(action: SetColumnStorage, alteration: Alteration) -> None
     if action.name not in ("plain", "main", "external", "extended"):
         raise InvalidParameterError(f'invalid storage type "{action.name}"')
     if action.name != "plain" and column.type.element is None and entry_of(column.type).storage == "p":
-        raise FeatureNotSupportedError(f"column data type {column.type.plain} can only have storage PLAIN")
+        raise FeatureNotSupportedError(f"column data type {column.type.general_name} can only have storage PLAIN")
     alteration.replace_column(column, storage=action.name)
 
 
