@@ -342,7 +342,7 @@ class BlockWriter(Protocol):
     """Writes many rows at once, as columnar blocks that no other transaction sees before the commit.  Not while the transaction reads."""
 
     can_change: bool
-    """Whether `change` may be called.  Not as long as released nodes may return."""
+    """Whether `change` may be called.  Not as long as nodes of dsdb 0.1 may return."""
 
     async def run_in_thread(self, work: Callable[[], T]) -> T:
         """Call a function in a worker thread; at once where there are no threads, as in simulations."""

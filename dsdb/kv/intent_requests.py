@@ -177,7 +177,7 @@ class LayBlockReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
 class LayChangesRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """Lay the rows of a columnar block as one block intent, wherever their keys lie (rule 48).  The reply is a LayChangesReply.
 
-    Released nodes do not know this request.
+    Nodes of dsdb 0.1 do not know this request.
     """
 
     range_id: RangeId
@@ -201,7 +201,7 @@ class LayChangesReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
 class UnpackBlocksRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """Replace the attempt's block intents that overlap spans by one intent for each row.  The reply is a SpansReply.
 
-    Only released nodes need this, because they cannot read or change the rows of a block intent.
+    Only nodes of dsdb 0.1 need this, because they cannot read or change the rows of a block intent.
     """
 
     range_id: RangeId

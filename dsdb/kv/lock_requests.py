@@ -55,7 +55,7 @@ class LockedReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """Lock keys, then read them.
 
     The reply is a LockedReadReply or a NewerReply.  The error is LockNotAvailable if a key stays locked, or the wait is the
-    victim of a deadlock.  Released nodes ignore the fields from `mode` on.
+    victim of a deadlock.  Nodes of dsdb 0.1 ignore the fields from `mode` on.
     """
 
     range_id: RangeId
@@ -107,7 +107,7 @@ class UnlockRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     range_id: RangeId
     attempts: tuple[AttemptId, ...]
     after: int | None = None
-    """Only undo what was locked after this savepoint.  Released nodes would release all."""
+    """Only undo what was locked after this savepoint.  Nodes of dsdb 0.1 would release all."""
     keys: tuple[bytes, ...] = ()
     keys_after: int = 0
     """If there are keys, only undo what was locked at these after this savepoint.  `after` is NO_SAVEPOINT then, for older nodes."""

@@ -70,7 +70,7 @@ class NodeSequences:
         store.on_lease_changed(lambda range_id, _: self._woken.set() if range_id == SYSTEM_RANGE else None)
 
     def has_older_nodes(self) -> bool:
-        """Tell whether nodes of a released version are in the cluster."""
+        """Tell whether nodes of dsdb 0.1 are in the cluster."""
         return self._has_older_nodes()
 
     async def ask(self, request: SequenceRequest) -> Position:

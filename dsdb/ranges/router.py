@@ -79,7 +79,7 @@ CHANGES_CALL: Method[Request, Reply] = Method(
 """The same for a LaterRequest."""
 LaterRequest = ChangesRequest | LayChangesRequest | MergeStepRequest | ReadFrozenRequest | MergeRequest
 """Requests that nodes of the first release do not know.  They refuse an unknown method, but would close the connection, with all requests
-on it, after an unknown request.  Gateways send a LayChangesRequest only once no node of any release is left."""
+on it, after an unknown request.  Gateways send a LayChangesRequest only once no node of dsdb 0.1 is left."""
 
 DEADLINE_S = 10.0
 """Time after which a request that found no leaseholder fails."""

@@ -77,7 +77,7 @@ class ClusterFormat:
             self.known = format
 
     def can_change_blocks(self) -> bool:
-        """Tell whether block intents may lie among other rows, and lose rows (rule 48): no released node can join or return."""
+        """Tell whether block intents may lie among other rows, and lose rows (rule 48): no node of dsdb 0.1 can join or return."""
         return self.known >= CHANGES_SINCE
 
 

@@ -50,7 +50,7 @@ class SupportGrant(msgspec.Struct, frozen=True, array_like=True, gc=False):
     period: int
     """Random number, drawn anew after the previous promise had ended.  Acknowledgements from earlier periods may have been voted away."""
     held_s: float | None = None
-    """How long the grant has waited for a frame.  None from released nodes."""
+    """How long the grant has waited for a frame.  None from nodes of dsdb 0.1."""
 
 
 class ReplicaNotice(msgspec.Struct, frozen=True, array_like=True, gc=False):

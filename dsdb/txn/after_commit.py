@@ -267,7 +267,7 @@ class TxnCleaner:
         resolve_all = partial(resolve_spans, self._router, self._oracle, job.meta.attempt, job.spans, job.commit_ts)
         has_older_nodes = self._has_older_nodes()
         if await resolve_all() and has_older_nodes:
-            # A released node that runs out of time between block intents forgets the single intents of earlier spans.  Now no block
+            # A node of dsdb 0.1 that runs out of time between block intents forgets the single intents of earlier spans.  Now no block
             # intent is left.
             await resolve_all()
 

@@ -113,7 +113,7 @@ class BlockWriter:
 
     async def change(self, keys: Sequence[bytes], columns: Sequence[pa.Array], actions: npt.NDArray[np.uint8]) -> npt.NDArray[np.int64]:
         """Lay changes as blocks.  Returns the positions of the rows that were left out.  Raises PortError, SqlError."""
-        assert self.can_change, "released nodes do not know such blocks"
+        assert self.can_change, "nodes of dsdb 0.1 do not know such blocks"
         place, laid = self._begun(), actions.copy()
         if buffered := await self._prepare(place, keys):
             laid[[bisect_left(keys, key) for key in buffered]] = RowAction.NOTHING

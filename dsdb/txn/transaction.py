@@ -160,7 +160,7 @@ class KvTransaction(TxnReads, eq=False):
     def block_writer(self, layout: RowLayout) -> BlockWriter | None:
         """Return a writer that lays many rows at once, as columnar blocks.
 
-        None while a reader is open, as long as released nodes may return: its scans could not pass the blocks there.
+        None while a reader is open, as long as nodes of dsdb 0.1 may return: its scans could not pass the blocks there.
         """
         can_change = self._services.can_change_blocks()
         if not can_change and self._buffer.marks:

@@ -2,7 +2,7 @@
 
 Invariants:
 - Flushed writes that were rolled back are overwritten before the next read, flush or commit (rule 29).
-- As long as released nodes may return, the transaction's own blocks are unpacked before it reads or changes their rows (rule 33).
+- As long as nodes of dsdb 0.1 may return, the transaction's own blocks are unpacked before it reads or changes their rows (rule 33).
 
 Not here: all that needs a timestamp: reads, the flush and the commit (`transaction`).
 """
@@ -47,7 +47,7 @@ class TxnServices(msgspec.Struct, frozen=True, kw_only=True):
     worker: Offload | None
     has_older_nodes: Callable[[], bool]
     can_change_blocks: Callable[[], bool]
-    """Whether rule 48 applies.  Not as long as released nodes may return."""
+    """Whether rule 48 applies.  Not as long as nodes of dsdb 0.1 may return."""
     notifier: NotificationSender
     new_attempt: Callable[[], AttemptId]
 

@@ -27,7 +27,7 @@ def check_key_type(type_: SqlType) -> None:
 
 
 def has_byte_keys(table: TableDescriptor) -> bool:
-    """Tell whether a key of a table holds other bytes than its datums (`key_forms`), which released nodes cannot make."""
+    """Tell whether a key of a table holds other bytes than its datums (`key_forms`), which nodes of dsdb 0.1 cannot make."""
     types = (type_ for index in (table.primary, *table.indexes) for type_ in _key_types(table, index))
     return any(type_.is_array or type_.has_key_bytes for type_ in types)
 

@@ -4,7 +4,7 @@
     system_key("sequence_mark", id)     the same position as last value and `is_called`, and the reservation that wrote it
 
 Invariants:
-- This version writes both rows together.  Released nodes write only the first, so the second counts only if it names the same next value.
+- This version writes both rows together.  Nodes of 0.1 write only the first, so the second counts only if it names the same next value.
 """
 
 from collections.abc import Sequence
@@ -47,7 +47,7 @@ def _mark_key(sequence_id: int) -> bytes:
 
 
 async def read_mark(txn: Transaction, sequence_id: int) -> Mark | int | None:
-    """Return a sequence's mark; only its next value if a released node wrote it; None if it is at its start.  Raises PortError."""
+    """Return a sequence's mark; only its next value if a node of dsdb 0.1 wrote it; None if it is at its start.  Raises PortError."""
     return (await read_marks(txn, [sequence_id]))[0]
 
 

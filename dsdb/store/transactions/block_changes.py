@@ -8,7 +8,7 @@ key, or keep the earlier write.
 
 Invariants:
 - A row replaces only a row of an earlier block intent of its attempt, and only if no savepoint or reader's mark lies between them.
-- No command of rule 48 is proposed while a released node could still get it.
+- No command of rule 48 is proposed while a node of dsdb 0.1 could still get it.
 - A block intent is laid even if all its rows are left out, so that a late copy of the request finds it.
 """
 
@@ -90,7 +90,7 @@ def lay(
 
 
 def _require_format(replica: Replica) -> None:
-    """Raise KvError unless this store knows that released nodes cannot return.  Beside them, only late copies of requests come here."""
+    """Raise KvError unless this store knows that nodes of dsdb 0.1 cannot return.  Beside them, only late copies of requests come here."""
     if not replica.context.cluster_format.can_change_blocks():
         raise KvError(Unavailable(f"store {replica.context.store_id} has not learned of cluster version {CHANGES_SINCE} yet"))
 

@@ -3,7 +3,7 @@
     lay      under a latch over the span, which must be empty, at a timestamp above every read of it
     unpack   some rows at a time, under latches on their keys; then the block intent is dropped, under a latch over its span
 
-Each function runs without a wait, as in `intents`.  Gateways ask for unpacking only beside released nodes.
+Each function runs without a wait, as in `intents`.  Gateways ask for unpacking only beside nodes of dsdb 0.1.
 
 Invariants:
 - A block intent is laid only where no version, tombstone, block or intent lies, not even one of its own transaction.

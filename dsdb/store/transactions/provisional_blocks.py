@@ -50,7 +50,7 @@ _last_key_of, _identity_of = attrgetter("last_key"), attrgetter("identity")
 
 
 class _Stored(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
-    """Exclusive block intents are stored as released nodes store them, because replicas compare checksums."""
+    """Exclusive block intents are stored as nodes of dsdb 0.1 store them, because replicas compare checksums."""
 
     meta: TxnMeta
     ts: Timestamp

@@ -1,4 +1,4 @@
-"""Rewrites the sub-queries of a new policy so that they do not use the row, as the nodes of released versions require.
+"""Rewrites the sub-queries of a new policy so that they do not use the row, as the nodes of dsdb 0.1 require.
 
     EXISTS (SELECT FROM members m WHERE m.tenant = docs.tenant AND m.name = current_user)
                         ─▶   tenant IN (SELECT m.tenant FROM members m WHERE m.name = current_user)

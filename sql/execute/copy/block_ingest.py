@@ -252,6 +252,6 @@ async def _lay(writer: BlockWriter, part: Ordered) -> npt.NDArray[np.int64]:
     """Write rows as a block.  Return the places of those that were left out."""
     if writer.can_change:
         return await writer.change(part.keys, () if part.are_all(RowAction.DELETE) else part.columns, part.actions)
-    # Released nodes only take new rows in an empty span.
+    # Nodes of dsdb 0.1 only take new rows in an empty span.
     missed = await writer.write(part.keys, part.columns)
     return np.concatenate([np.arange(begin, end) for begin, end in [(0, 0), *sorted(missed)]])

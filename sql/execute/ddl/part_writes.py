@@ -17,7 +17,7 @@ from dsdb.storage.columnar.blocks.provisional import RowAction
 
 PART_ROWS_MIN = 64
 SINGLE_ROWS_MAX = 1_024
-"""Largest part beside released nodes, which take no blocks among other rows."""
+"""Largest part beside nodes of dsdb 0.1, which take no blocks among other rows."""
 
 T = TypeVar("T")
 

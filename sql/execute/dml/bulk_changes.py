@@ -35,7 +35,7 @@ SLICE_ROWS = 2_048
 
 
 def may_write_columns(writer: TableWriter, execution: Execution, statement: WritingStatement) -> bool:
-    """Tell whether `open_changes` may be used: not under a `Snapshot` beside released nodes, where nothing can be flushed."""
+    """Tell whether `open_changes` may be used: not under a `Snapshot` beside nodes of dsdb 0.1, where nothing can be flushed."""
     return execution.txn is statement.txn or statement.txn.block_writer(writer.rows.layout) is not None
 
 

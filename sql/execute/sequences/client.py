@@ -41,7 +41,7 @@ class IssuerRoute(Protocol):
     """That of this node, which serves only while the node holds the lease."""
 
     def has_older_nodes(self) -> bool:
-        """Tell whether nodes of a released version, which know no issuer, are in the cluster."""
+        """Tell whether nodes of dsdb 0.1, which know no issuer, are in the cluster."""
 
     async def ask(self, request: SequenceRequest) -> Position:
         """Send a request to the issuer, once.  Raises as `SequenceIssuer.serve` does; AmbiguousCommitError if the answer is lost."""
@@ -90,7 +90,7 @@ class Sequences:
         if not count:
             return []
         counting = counting_of(sequence)
-        # Beside released nodes each request costs a transaction, and no order is possible.  So their SERIALs keep their blocks.
+        # Beside nodes of dsdb 0.1 each request costs a transaction, and no order is possible.  So their SERIALs keep their blocks.
         if sequence.cache > 1 and (sequence.asked_cache > 1 or self._route.has_older_nodes()):
             values = await self._take_cached(sequence, counting, count)
         else:

@@ -61,7 +61,7 @@ class Counting(msgspec.Struct, frozen=True, array_like=True):
         return Mark(self.before(stored)) if isinstance(stored, int) else stored
 
     def before(self, next_value: int) -> Position:
-        """Return a position of which only the next value is known, as in backups and from released nodes."""
+        """Return a position of which only the next value is known, as in backups and from nodes of dsdb 0.1."""
         last_value = next_value - self.increment
         is_called = next_value != self.start and self.minimum <= last_value <= self.maximum
         return Position(last_value if is_called else next_value, is_called)

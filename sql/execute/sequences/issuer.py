@@ -9,7 +9,7 @@ Invariants (rule 42):
 - A transaction checks the lease after it has read the mark.  So it conflicts with every transaction of a later issuer that commits first.
 - A transaction continues at a reservation's position, and so may lower the mark, only if the mark still names that reservation.
 
-Beside released nodes no values are reserved, and each node runs these transactions itself, as the released ones do.
+Beside nodes of dsdb 0.1 no values are reserved, and each node runs these transactions itself, as those do.
 
 Not here: how requests reach the issuer (`client`), and the stored rows (`catalog.sequence_rows`).
 """
@@ -106,7 +106,7 @@ class SequenceIssuer:
         return position
 
     async def serve(self, request: SequenceRequest, *, is_shared: bool = False) -> Position:
-        """Serve a request.  is_shared: released nodes write the mark too, so no lease is needed and nothing is reserved.
+        """Serve a request.  is_shared: nodes of dsdb 0.1 write the mark too, so no lease is needed and nothing is reserved.
 
         Raises NotIssuerError, the errors of a transaction.  After AmbiguousCommitError values may be lost, or setval may have acted.
         """
