@@ -125,10 +125,11 @@ class CellColumn:
             self._bind_equal(cells.rows)
             return []
         try:
-            values = [list(map(_value, cells.literals[at])) for at in varying]
+            values = [_values(cells.literals[at]) for at in varying]
         except SqlError:
             return _each_text(cells)
-        if len(groups := cells.divided(zip(*map(self._kinds, values), *_repeated_parameters(cells)))) > 1:
+        kinds = [self._kinds(own) for own in values if not _is_of_one_kind(own)]
+        if len(groups := cells.divided(zip(*kinds, *_repeated_parameters(cells)))) > 1:
             return groups
         try:
             return self._bind_varying(cells, varying, values)
@@ -271,7 +272,9 @@ def _positions_from(start: int) -> Iterator[None]:
 
 def _shapes(texts: Sequence[str]) -> list[_Cells]:
     """Group the cells of a column by their shapes."""
-    parts = list(map(_LITERAL.split, texts))
+    if all(_LITERAL.fullmatch(text) for text in texts):
+        return [_Cells(("", ""), range(len(texts)), [texts])]
+    parts = [_LITERAL.split(text) for text in texts]
     groups: dict[tuple[str, ...], list[int]] = {}
     for row, own in enumerate(parts):
         groups.setdefault(tuple(own[::2]), []).append(row)
@@ -285,10 +288,12 @@ def _each_text(cells: _Cells) -> list[_Cells]:
     return cells.divided(zip(*cells.literals))
 
 
+def _values(texts: Sequence[str]) -> list[Any]:
+    """Return the values of literals, as their constants would have them.  Raises SqlErrors about an escape."""
+    return [text[1:-1].replace("''", "'") if text[0] == "'" else _value(text) for text in texts]
+
+
 def _value(text: str) -> Any:
-    """Return the value of a literal, as its constant would have it.  Raises SqlErrors about an escape."""
-    if text[0] == "'":
-        return text[1:-1].replace("''", "'")
     if text.isdigit():
         return number if (number := int(text)) <= INT64_MAX else Decimal(number)
     if text[0] == "$":
@@ -296,6 +301,12 @@ def _value(text: str) -> Any:
     if text[-1] == "'":
         return unquoted(text)
     return Decimal(format(Decimal(text), "f") if "e" in text or "E" in text else text)
+
+
+def _is_of_one_kind(values: Sequence[Any]) -> bool:
+    """Tell quickly that literals are all strings, all DECIMALs or all INTs, as they usually are."""
+    types = set(map(type, values))
+    return types in ({str}, {Decimal}) or (types == {int} and max(values) < 2**31)
 
 
 def _digits(value: Datum, text: str) -> object:

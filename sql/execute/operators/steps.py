@@ -10,7 +10,7 @@ from typing import Any, TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import routine_of, type_of, vector_function_of
+from dsdb.sql.bind.bound import call_of, routine_of, type_of, vector_function_of
 from dsdb.sql.bind.scalars.evaluate import compile_row, compile_scalar
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
 from dsdb.sql.execute.operators.batching import CALLS_MAX, RUNS_MAX, for_each
@@ -99,8 +99,14 @@ def projecting(scalars: Sequence[exp.Expr], columns: Sequence[str], compile_: Co
         return picked
     if all(map(is_immediate, scalars)):
         make = compile_row(scalars, positions)
-        is_long = long_values_test(scalars, positions)
-        return _immediate(lambda rows, values: [make(row, values) for row in rows], partial(counted_rows, make), is_long)
+
+        def made(rows: Sequence[Row], values: Sequence[Datum]) -> Sequence[Row]:
+            return [make(row, values) for row in rows]
+
+        has_calls = any(call_of(part) for node in scalars for part in node.walk())
+        return _immediate(
+            made, partial(counted_rows, make) if has_calls else made, long_values_test(scalars, positions) if has_calls else None
+        )
     awaited = [compile_awaited(node, columns, compile_) for node in scalars]
 
     async def evaluate(row: Row, run: Run) -> Row:

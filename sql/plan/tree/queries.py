@@ -11,6 +11,7 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.bound import column, type_of
 from dsdb.sql.bind.cells.parameter_table import parameter_table_of
 from dsdb.sql.bind.guards import has_guarded_query
 from dsdb.sql.bind.queries.expansion import calls_of
@@ -125,7 +126,12 @@ def _plan_values(node: exp.Expr, scope: Scope, request: Request) -> Operator:
     assert isinstance(node, exp.Values), node
     if (table := parameter_table_of(node)) is not None:
         source = Values(columns=table.columns, estimate=Estimate(len(table.rows), len(table.rows) / 10), rows=(), table=table.rows)
-        outputs = list(zip(node.alias_column_names, node.expressions[0].expressions))
+        # A projection of columns costs nothing.
+        row = [
+            column(each.name, type_of(each), nullable=True, ordinal=0) if isinstance(each, exp.Var) else each
+            for each in node.expressions[0].expressions
+        ]
+        outputs = list(zip(node.alias_column_names, row))
         return filtered(projected(source, outputs, scope), request.conditions, scope)
     rows = tuple([tuple([plan_scalar(value, (), scope) for value in row.expressions]) for row in node.expressions])
     estimate = with_scalars(Estimate(1.0, len(rows) / 10), [value for row in rows for value in row])._replace(rows=len(rows))
