@@ -171,11 +171,16 @@ class SessionState:
         """Let go of the running statement's rows and transaction, in a copy that a cached plan keeps for its user and settings."""
         self.inputs, self.next_runs, self.transaction, self.statement_txn = NO_INPUTS, (), None, None
         self.query_text = None
+        if self.settings.holdings or self._settings_bytes > FREE_BYTES:
+            # No plan depends on a user's own settings, which may be large.
+            self.settings = self.settings.without_own()
 
     def end(self) -> None:
         """Free what the session has in memory."""
         self.prepared.clear()
         self._prepared_memory.close()
+        for holding in filter(None, [self._settings_memory, *self.settings.holdings.values()]):
+            holding.close()
         self.cursors = OpenCursors()
         self.listener.close()
         while self.at_end:

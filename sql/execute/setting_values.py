@@ -5,6 +5,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from dsdb.sql.bind.scalars.session_formats import formats_of
+from dsdb.sql.execute.setting_kinds import SETTINGS
 from dsdb.sql.memory_budget import Holding
 from dsdb.sql.ports import Isolation
 from dsdb.sql.types.styles.formats import FORMAT_SETTINGS, Formats
@@ -50,6 +51,17 @@ class Settings(dict[str, str]):
         changed = self.with_values({"session_authorization": user, "role": role}, role_ids)
         changed.lasting, changed.roles_version = self.lasting, version
         return changed
+
+    def without_own(self) -> "Settings":
+        """Return the settings that dsdb defines, without their memory."""
+        kept = Settings({name: value for name, value in self.items() if "." not in name or name in SETTINGS})
+        kept.role_ids, kept.roles_version = self.role_ids, self.roles_version
+        return kept
+
+    @cached_property
+    def identity(self) -> object:
+        """Stands for this version of the settings in a cache, which must not keep their values."""
+        return object()
 
     @cached_property
     def of_plans(self) -> tuple[str, ...]:

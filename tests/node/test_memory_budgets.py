@@ -75,7 +75,9 @@ def use(node: Node) -> None:
             client.execute("DO $$ BEGIN FOR i IN 1..20 LOOP PERFORM set_config('a.b', repeat('x', 300000 + i), false); END LOOP; END $$")
             with pytest.raises(Error, match="the settings of the session need"):
                 client.execute("SELECT set_config('a.c' || id, repeat('x', 50000), true) IS NULL FROM t")
-            client.execute("RESET a.b")
+            held = memory.taken_bytes
+            client.execute("SELECT 'a plan that was made beside the large value'; RESET a.b")
+            assert memory.taken_bytes < held
             client.execute("BEGIN; UPDATE t SET a = 2; DECLARE c SCROLL CURSOR FOR SELECT id, repeat('x', 400) FROM t ORDER BY id")
             assert client.execute("FETCH LAST FROM c").fetchall()[0][0] == 4000
             client.execute("COMMIT")

@@ -92,7 +92,7 @@ class NestedStatements:
         is_seeded = session.random_values is not None
         context = (catalog.version, session.temporary.number, session.database, is_seeded, *map(type_of_parameter, parameters))
         try:
-            if known is None or known.settings is not session.settings or known.context != context:
+            if known is None or known.settings is not session.settings.identity or known.context != context:
                 known = statement.last_scalar = self._scalar(frame, statement, parameters, context)
             if known.compute is None:
                 return None
@@ -116,8 +116,8 @@ class NestedStatements:
             session.inputs = inputs
         plan = cached.plan
         if type(plan) is not QueryPlan or plan.scalar is None:
-            return KnownScalar(session.settings, context, UNKNOWN, None, lambda *_: ())
-        return KnownScalar(session.settings, context, plan.columns[0].type, plan.scalar, cached.values)
+            return KnownScalar(session.settings.identity, context, UNKNOWN, None, lambda *_: ())
+        return KnownScalar(session.settings.identity, context, plan.columns[0].type, plan.scalar, cached.values)
 
     async def run(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int, stops: bool) -> Result:
         """See `Frame.run`."""
