@@ -21,9 +21,9 @@ ROWS = 60
 WRITERS = 3
 WRITER_PAUSE_S = 0.08
 _WAITS = (
-    "SELECT pid, state, wait_event, pg_blocking_pids(pid), left(query, 80) FROM pg_stat_activity",
+    "SELECT pid, state, (now() - query_start)::text, wait_event, pg_blocking_pids(pid), left(query, 80) FROM pg_stat_activity",
     "SELECT pid, relation, mode, granted FROM pg_locks",
-    "SELECT * FROM system.jobs WHERE kind <> 'changefeed'",
+    "SELECT * FROM system.jobs WHERE state = 'running' AND kind NOT IN ('changefeed', 'drop')",
 )
 """What the report of a hang shows."""
 

@@ -47,6 +47,7 @@ class Writer:
         """Draw a transaction.  violates: the SQLSTATE of a constraint that its first row shall violate."""
         entry = Entry(violates=violates)
         kinds = [self._insert] * 3 + [self._update, self._update, self._delete, self._upsert, self._insert_many, self._increase]
+        kinds += [self._delete] * (len(self.journal.rows) // 10)
         writes = self._insert_violation(entry) if violates else []
         while len(writes) < statements:
             writes += self.chance.choice(kinds)(entry)
@@ -159,9 +160,12 @@ def write_in_loop(life: Life, journal: Journal, may_write: threading.Event, paus
     chance = life.random(f"writer {journal.number}")
     with life.connect(journal.number, DRIVERS[(journal.number + life.seed) % len(DRIVERS)]) as client:
         writer = Writer(life, journal, client, chance)
-        while not life.is_over.wait(chance.uniform(0, 2 * pause_s)):
+        took_s = 0.0
+        # On a busy machine the pauses grow, or the writers would leave no time for the migration.
+        while not life.is_over.wait(chance.uniform(0, 2 * max(pause_s, min(took_s, 1)))):
             if may_write.is_set():
                 entry, writes = writer.plan(chance.choice((1, 1, 1, 2, 3)))
                 before_end = (lambda: time.sleep(0.1)) if chance.random() < 0.05 else None
                 ending = "ROLLBACK" if chance.random() < 0.05 else "COMMIT"
                 life.counts["looping writer"][writer.run(entry, writes, before_end=before_end, ending=ending)] += 1
+                took_s = entry.ended - entry.sent
