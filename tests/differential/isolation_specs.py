@@ -65,7 +65,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--nodes", type=int, default=3, help="nodes of the cluster, which the clients take in turn")
     parser.add_argument("--cap", type=int, default=20, help="most permutations of a spec")
     given = parser.parse_args(arguments)
-    driver = [sys.executable, given.suite / "isolation.py"]
+    driver = [sys.executable, "-B", given.suite / "isolation.py"]
     try:
         names = chosen_specs(given.suite, given.names)
         with run_servers(given.nodes) as ports:
