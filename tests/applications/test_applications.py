@@ -1,4 +1,4 @@
-"""Django's site and pgbench run unchanged on a node process.  `make applications` runs the other programs."""
+"""Django's sites and pgbench run unchanged on node processes.  `make applications` runs the other programs."""
 
 import subprocess
 import sys
@@ -14,12 +14,16 @@ from tests.differential.postgres import NoPostgresError, find_programs
 
 
 @pytest.fixture(scope="module")
-def server(tmp_path_factory):
-    """Yield the URL of a node, without a database."""
+def programs():
     try:
         find_programs()
     except NoPostgresError as error:
         pytest.skip(str(error))
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory, programs):
+    """Yield the URL of a node, without a database."""
     node = NodeProcess(tmp_path_factory.mktemp("applications") / "store")
     try:
         node.start()
@@ -31,6 +35,14 @@ def server(tmp_path_factory):
 @pytest.mark.long
 def test_a_django_site_migrates_and_serves(server):
     outcome = run.run_script("django_site", Path(sys.executable), server)
+    assert outcome.has_passed, outcome.output
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("programs")
+def test_a_django_site_on_three_nodes_serves_beside_its_migrations_and_pg_dump():
+    with run.run_cluster() as nodes:
+        outcome = run.run_script("django_migrations", Path(sys.executable), *nodes)
     assert outcome.has_passed, outcome.output
 
 
