@@ -127,6 +127,11 @@ def _run_dsdb(life: Life, *arguments: str) -> None:
         raise FaultError(f"dsdb {arguments[0]} fails", done.stderr[-1000:])
 
 
+def _item_of(change: dict) -> Item:
+    n = change.get("n")  # absent if the feed sent the row while that column was moved away
+    return Item(n and int(n), change["code"], change["owner"], change["note"])
+
+
 class Feeds:
     """A changefeed of each table, into receivers that build copies."""
 
@@ -145,9 +150,7 @@ class Feeds:
         """Wait until the copies have all acknowledged writes.  All writers must have ended."""
         began = time.monotonic()
         while True:
-            items = {
-                key: Item(row["n"] and int(row["n"]), row["code"], row["owner"], row["note"]) for key, row in self._copy("items").items()
-            }
+            items = {key: _item_of(change) for key, change in self._copy("items").items()}
             fault = next(self._life.faults_of(Snapshot(items, set(self._copy("events")), since(began))), None)
             if fault is None:
                 self._life.counts["changefeeds"]["ok"] += 1

@@ -7,6 +7,7 @@ The open writer begins and ends before drawn statements, or after the last.  Eit
 for its cue.  Its first row often violates the constraint that the migration adds: then one of the two must fail.
 """
 
+import contextlib
 import random
 import threading
 
@@ -65,6 +66,8 @@ class Migrator:
     def __init__(self, life: Life, journal: Journal, inspector: Client, rows: int) -> None:
         self.life, self.journal, self.inspector, self.rows = life, journal, inspector, rows
         self.shape = Shape()
+        self._until_renamed = contextlib.ExitStack()
+        """Ends when a moved column has its name again."""
         self._writers_journal = life.ledger.new_journal()
 
     def fill(self) -> None:
@@ -82,7 +85,7 @@ class Migrator:
         life.migration = [f"migration {number}"]
         with life.connect(node, "psycopg") as client, life.connect(node + distance, driver) as writers_client:
             writer = Writer(life, self._writers_journal, writers_client, life.random(f"open writer {number}"))
-            with noted_in(life.moves if draft.afterwards else []):
+            with self._until_renamed:
                 outcome = self._run(client, draft, writer, chance)
                 if outcome == "ok" and draft.afterwards:
                     life.ask(self.inspector, draft.afterwards)
@@ -115,6 +118,8 @@ class Migrator:
         for place, sql in enumerate(statements, -(limit in ("lock_timeout", "statement_timeout"))):
             beside.cue(place)
             life.migration.append(f"migration> {sql}")
+            if sql == "COMMIT" and draft.afterwards:
+                self._until_renamed.enter_context(noted_in(life.moves))
             answer = client.run(sql)
             if answer.sqlstate:
                 life.migration.append(f"migration: {answer}")
