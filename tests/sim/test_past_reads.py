@@ -3,6 +3,7 @@
 import itertools
 import logging
 import random
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator
 
 import pytest
@@ -135,6 +136,10 @@ def test_the_future_is_refused_also_where_the_present_is_not_known() -> None:
 @pytest.mark.long
 def test_reads_of_the_past_are_final_under_faults() -> None:
     clients = ("insert", "count", "transfers", "past")
-    model = simulate(6, 1.0, ("crash", "transfer", "split", "delays", "link"), clients=clients, closed_lag_s=0.3)
-    assert model.events["reads of the past"] > 30, model.events
-    assert model.events["store: follower reads"] > 20, model.events
+    events: Counter[str] = Counter()
+    # Any change of the product changes what a seed does, so seeds run until there were enough reads.
+    for seed in range(6, 10):
+        simulate(seed, 1.0, ("crash", "transfer", "split", "delays", "link"), clients=clients, closed_lag_s=0.3, events=events)
+        if events["reads of the past"] > 30 and events["store: follower reads"] > 20:
+            return
+    raise AssertionError(f"too few reads of the past, or by followers: {events}")
