@@ -48,6 +48,8 @@ async def wait_for_holders(wanted: Sequence[Lock], execution: Execution, counts:
     if signals is None or not conflicts:
         return
 
+    left: list[tuple[int, Lock, object]]
+
     async def holders() -> dict[tuple[int, Lock, object], None]:
         found = [each for each in await signals.session_locks(list(conflicts)) if each.pid != locks.pid and counts(each)]
         return {(each.pid, each.lock, counts(each)): None for each in found if each.lock.mode.is_among(conflicts[each.lock.target.number])}
