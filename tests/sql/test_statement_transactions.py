@@ -196,7 +196,7 @@ test_writes_of_a_failed_statement_are_rolled_back = scenario(_statement_is_undon
 async def _catalogue_changed(one: Client, two: Client) -> None:
     await one.run("BEGIN; UPDATE t SET n = 1 WHERE id = 1")
     await two.run("CREATE TABLE u (id INT PRIMARY KEY)")
-    assert (await one.fail("SELECT * FROM u")).sqlstate == "42P01"
+    assert await one.run("SELECT * FROM u") == []
     await one.run("ROLLBACK; BEGIN; UPDATE t SET n = 1 WHERE id = 1")
     await two.run("DROP TABLE u; CREATE TABLE v (id INT PRIMARY KEY)")
     await one.run("COMMIT")
