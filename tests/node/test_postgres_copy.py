@@ -3,11 +3,13 @@
 import logging
 
 import pytest
+import trio
 
 from dsdb.env import Address
 from dsdb.protocol.postgres.frames import message
 from tests.node.hosts import Host, Hosts, simulate
 from tests.session.postgres_client import COPY_DONE, Client, query, text
+from tests.sim.advisory_sessions import open_session
 
 
 def test_copy_reads_and_writes_rows(caplog: pytest.LogCaptureFixture) -> None:
@@ -51,3 +53,26 @@ def test_copy_reads_and_writes_rows(caplog: pytest.LogCaptureFixture) -> None:
 
     with caplog.at_level(logging.ERROR):
         simulate(body)
+
+
+def test_the_deferred_check_of_a_copy_outlives_a_new_version_of_the_catalogue() -> None:
+    async def body(hosts: Hosts) -> None:
+        host = await hosts.start(Host("a", Address("10.0.0.1", 7432)))
+        client, other = [Client(await hosts.network.host("client").connect(host.address)) for _ in range(2)]
+        for each in (client, other):
+            await each.open()
+            await each.ask(query("SET isolation_mode = postgres"))
+        await other.ask(query("CREATE TABLE p (id INT PRIMARY KEY); CREATE TABLE t (id INT REFERENCES p DEFERRABLE INITIALLY DEFERRED)"))
+        await other.ask(query("INSERT INTO p VALUES (1)"))
+        await other.ask(query("BEGIN; SELECT * FROM p FOR UPDATE"))
+
+        async def change_and_unlock() -> None:
+            await trio.sleep(1)
+            await (await open_session(host.node)).run("CREATE TABLE unrelated (id INT)")
+            await other.ask(query("COMMIT"))
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(change_and_unlock)
+            assert await client.ask(query("COPY t FROM STDIN"), message(b"d", b"1\n"), COPY_DONE) == ["G", "C COPY 1", "Z I"]
+
+    simulate(body)

@@ -39,6 +39,7 @@ from dsdb.sql.errors import (
     SqlError,
     UnknownOutcomeError,
 )
+from dsdb.sql.execute.client_inputs import NO_INPUTS
 from dsdb.sql.execute.locks.tables import take_implicit
 from dsdb.sql.execute.notifications.commit import changing_channels, notify_alone
 from dsdb.sql.execute.planning import StatementPlanner
@@ -385,11 +386,15 @@ class SessionTransactions:
 
     async def _run_deferred(self, session: SessionState, transaction: OpenTransaction) -> None:
         """Run the deferred constraints and triggers, as a step of the journal."""
+        # This step can be repeated, although it may follow a COPY that has read its stream.
+        inputs, session.inputs = session.inputs, NO_INPUTS
         try:
             result = await self._run_within(session, _CHECK_CONSTRAINTS, ())
         except BaseException:
             await self.end(session)
             raise
+        finally:
+            session.inputs = inputs
         transaction.is_checked, transaction.last_notices = True, () if result is None else result.notices
 
     async def _commit_with_channels(self, session: SessionState, transaction: OpenTransaction) -> None:
