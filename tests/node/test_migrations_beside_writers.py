@@ -76,7 +76,7 @@ def test_a_migration_waits_for_open_writers_and_sees_their_rows():
         await a.all("BEGIN; INSERT INTO t (id, n) VALUES (3, 30)")
         await work.start("b", b, f"BEGIN; {MOVE}; COMMIT")
         assert await ended(work, 30) == []
-        assert await c.run(WAITS) != []
+        assert await c.run(WAITS) == [(b.state.pid,)]
         await a.all("UPDATE t SET n = 10 WHERE id = 1; COMMIT")
         assert await ended(work) == [("b", "ok")]
         assert await c.run("SELECT id, m FROM t ORDER BY id") == [(1, 10), (2, 0), (3, 30)]
@@ -181,7 +181,7 @@ def test_a_change_by_itself_waits_for_open_writers_while_later_ones_pass():
             a.state.transaction.journal.close()
             await work.start("b", b, text)
             assert await ended(work) == []
-            assert set(await c.run(WAITS)) == {(b.state.pid,)}
+            assert await c.run(WAITS) == [(b.state.pid,)]
             assert await c.value(f"SELECT pg_blocking_pids({b.state.pid})") == (a.state.pid,)
             began = trio.current_time()
             await c.run("UPDATE t SET n = n + 1 WHERE id = 1")
@@ -238,6 +238,19 @@ def test_a_timeout_ends_a_change_behind_a_long_write_without_effect(mode):
         assert await c.run("SELECT * FROM t WHERE n = 30") == [(3, 30)]
 
     scenario(body, mode)
+
+
+def test_a_change_waits_only_for_the_locks_that_it_waits_for_in_postgres():
+    async def body(a, b, c, work):
+        await a.all("CREATE TABLE p (id INT PRIMARY KEY); INSERT INTO p VALUES (0); BEGIN; SELECT * FROM t WHERE id = 1 FOR UPDATE")
+        await b.all("SET lock_timeout = 500; BEGIN; CREATE INDEX ON t (n); ALTER TABLE t ADD FOREIGN KEY (n) REFERENCES p; COMMIT")
+        await a.run("INSERT INTO t VALUES (3, 0)")
+        await b.all("ALTER TABLE t SET (fillfactor = 70); ALTER TABLE t ALTER n SET STATISTICS 10")
+        assert await state_of(b.run("ALTER TABLE t DISABLE TRIGGER ALL")) == "55P03"
+        await a.run("COMMIT")
+        assert await state_of(c.run("INSERT INTO t VALUES (4, 1)")) == "23503"
+
+    scenario(body)
 
 
 def test_a_rollback_to_a_savepoint_frees_the_table_for_a_change():

@@ -9,7 +9,6 @@ from dsdb.sql.bind.definitions.create_table import CreateTable
 from dsdb.sql.bind.definitions.indexes import CreateIndex
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.statements.bound_statement import BoundStatement, Declare, Explain
-from dsdb.sql.bind.statements.effects import only_validates
 from dsdb.sql.bind.writes.bound_write import write_of
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, UPDATE
@@ -24,6 +23,15 @@ from dsdb.sql.parse.objects.kind_statements import AlterObject, DropObjects
 from dsdb.sql.parse.objects.trigger_statements import CreateTriggerStatement
 from dsdb.sql.parse.roles.policy_statements import PolicyStatement
 from dsdb.sql.parse.table_statements import CommentStatement, DropIndexStatement, ReindexStatement
+from dsdb.sql.parse.tables.alter_actions import (
+    AddElement,
+    AlterAction,
+    ClusterOn,
+    SetFiring,
+    SetParameters,
+    SetStatistics,
+    ValidateConstraint,
+)
 from dsdb.sql.parse.tables.lock_statement import LockStatement
 from dsdb.sql.parse.transfer.import_statement import ImportStatement
 from dsdb.sql.parse.view_statements import CreateViewStatement, RefreshStatement
@@ -93,8 +101,8 @@ def _parents(table: TableDescriptor, names: Names, column_ids: set[int] | None =
 
 def _of_command(bound: BoundStatement | None) -> tuple[LockMode, Iterable[TableName]]:
     match bound:
-        case AlterStatement() if only_validates(bound):
-            return LockMode.SHARE_UPDATE_EXCLUSIVE, [bound.name]
+        case AlterStatement():
+            return max(map(_of_action, bound.actions), default=LockMode.ACCESS_EXCLUSIVE), [bound.name]
         case AnalyzeStatement():
             return LockMode.SHARE_UPDATE_EXCLUSIVE, [name for name, _ in bound.tables]
         case CommentStatement(kind="TABLE" | "COLUMN" | "VIEW"):
@@ -105,7 +113,7 @@ def _of_command(bound: BoundStatement | None) -> tuple[LockMode, Iterable[TableN
             return LockMode.SHARE, [bound.name]
         case CreateTriggerStatement():
             return LockMode.SHARE_ROW_EXCLUSIVE, [bound.table]
-        case AlterStatement() | RefreshStatement() | CreateViewStatement(or_replace=True):
+        case RefreshStatement() | CreateViewStatement(or_replace=True):
             return LockMode.ACCESS_EXCLUSIVE, [bound.name]
         case DropObjects():
             return LockMode.ACCESS_EXCLUSIVE, [name.parts if name.kind in _TABLES else name.table for name in bound.names]
@@ -118,6 +126,13 @@ def _of_command(bound: BoundStatement | None) -> tuple[LockMode, Iterable[TableN
         case _ if isinstance(bound, PolicyStatement):
             return LockMode.ACCESS_EXCLUSIVE, [bound.table]
     return LockMode.ACCESS_SHARE, ()
+
+
+def _of_action(action: AlterAction) -> LockMode:
+    if isinstance(action, ValidateConstraint | SetParameters | SetStatistics | ClusterOn):
+        return LockMode.SHARE_UPDATE_EXCLUSIVE
+    adds_foreign_key = isinstance(action, AddElement) and action.column is None and action.element.find(exp.ForeignKey) is not None
+    return LockMode.SHARE_ROW_EXCLUSIVE if adds_foreign_key or isinstance(action, SetFiring) else LockMode.ACCESS_EXCLUSIVE
 
 
 def _table_of(name: TableName, names: Names) -> TableDescriptor | None:

@@ -12,11 +12,12 @@ from typing import NamedTuple
 from dsdb.sql.catalog.descriptors import IMPLICIT_DATABASE
 from dsdb.sql.catalog.object_ids import object_oid, role_oid
 from dsdb.sql.cluster_ports import SessionInfo, StatementInfo, process_id
-from dsdb.sql.execute.locks.lock_rows import OBJECTS, Target, TargetKind, read_queues
+from dsdb.sql.execute.locks.lock_rows import OBJECTS, Lock, Target, TargetKind, read_queues
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields
 from dsdb.sql.execute.pg_catalog.shown import USER_OID, Shown, Wanted
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.show.hidden_values import HIDDEN, Viewer
+from dsdb.sql.lock_modes import LockMode
 from dsdb.sql.ports import LockStrength
 from dsdb.storage.keys import SYSTEM_END, decode_index_prefix
 
@@ -202,12 +203,22 @@ async def _claim_rows(shown: Shown) -> list[Fields]:
     """Return the rows of pg_locks for stored claims, and for schema changes that wait outside a queue, with the locks on their tables."""
     services = shown.execution.services
     queues = await read_queues(services.begin())
-    found = [(target, claim.pid, claim.mode, claim.is_granted) for target, queue in queues.items() for claim in queue]
+    found = [
+        (claim.pid, Lock(target, claim.mode, claim.is_implicit), claim.is_granted) for target, queue in queues.items() for claim in queue
+    ]
     if services.locks.signals is not None and (waits := await services.locks.signals.session_locks(None)):
         held = await services.locks.signals.session_locks([wait.lock.target.number for wait in waits])
-        unstored = [(each.lock.target, each.pid, each.lock.mode, each.is_granted) for each in (*held, *waits)]
-        found = list(dict.fromkeys([*found, *unstored]))
-    return [_place_of(target) | {"pid": pid, "mode": mode.shown, "granted": is_granted} for target, pid, mode, is_granted in found]
+        found = list(dict.fromkeys([*found, *[(each.pid, each.lock, each.is_granted) for each in (*held, *waits)]]))
+    # A schema change claims an implicit lock with its explicit one.  One row shows both, unless only the implicit one waits.
+    explicit = {(pid, lock.target): is_granted for pid, lock, is_granted in found if not lock.is_implicit}
+    return [
+        _place_of(lock.target) | {"pid": pid, "mode": lock.mode.shown, "granted": is_granted}
+        for pid, lock, is_granted in found
+        if not lock.is_implicit
+        or lock.mode < LockMode.SHARE
+        or (pid, lock.target) not in explicit
+        or explicit[pid, lock.target] > is_granted
+    ]
 
 
 def _place_of(target: Target) -> Fields:
