@@ -245,7 +245,7 @@ def test_a_change_waits_only_for_the_locks_that_it_waits_for_in_postgres():
         await a.all("CREATE TABLE p (id INT PRIMARY KEY); INSERT INTO p VALUES (0); BEGIN; SELECT * FROM t WHERE id = 1 FOR UPDATE")
         await b.all("SET lock_timeout = 500; BEGIN; CREATE INDEX ON t (n); ALTER TABLE t ADD FOREIGN KEY (n) REFERENCES p; COMMIT")
         await a.run("INSERT INTO t VALUES (3, 0)")
-        await b.all("ALTER TABLE t SET (fillfactor = 70); ALTER TABLE t ALTER n SET STATISTICS 10")
+        await b.all("ALTER TABLE t SET (fillfactor = 70); ALTER TABLE t ALTER n SET STATISTICS 10; ALTER INDEX t_n_idx RENAME TO by_n")
         assert await state_of(b.run("ALTER TABLE t DISABLE TRIGGER ALL")) == "55P03"
         await a.run("COMMIT")
         assert await state_of(c.run("INSERT INTO t VALUES (4, 1)")) == "23503"

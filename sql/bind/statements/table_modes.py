@@ -101,6 +101,8 @@ def _parents(table: TableDescriptor, names: Names, column_ids: set[int] | None =
 
 def _of_command(bound: BoundStatement | None) -> tuple[LockMode, Iterable[TableName]]:
     match bound:
+        case AlterStatement(kind="INDEX"):
+            return LockMode.SHARE_UPDATE_EXCLUSIVE, [bound.name]
         case AlterStatement():
             return max(map(_of_action, bound.actions), default=LockMode.ACCESS_EXCLUSIVE), [bound.name]
         case AnalyzeStatement():
