@@ -1,6 +1,6 @@
 """Finds flipped bits in RocksDB's files by their checksums, and corrects them.
 
-    table file      footer ─▶ list of meta blocks, index ─▶ each block, with 32 bits of XXH3: flip each bit in turn until they match
+    table file      footer ─▶ list of meta blocks, index ─▶ each block, with 32 bits of XXH3: find the one bit that makes them match
     log, MANIFEST   each fragment, with its CRC-32C: the difference of the checksums names the bit
     CURRENT         gets the name of the only MANIFEST, or of one that differs by a bit
 
@@ -24,10 +24,11 @@ from typing import NamedTuple
 import pyarrow as pa
 import xxhash
 
+from dsdb.storage.engine.flip_search import find_flips, searched_bytes
 from dsdb.storage.engine.log_fragments import correct_fragments
 
-BLOCK_BYTES_MAX = 256 << 10
-"""Larger blocks are not corrected.  The search takes the square of their size: about half a minute for this one."""
+BLOCK_BYTES_MAX = 2 << 20
+"""Larger blocks are not corrected.  For this size the search takes a minute or two, and greater damage passes for one bit in 1 of 256."""
 
 _FOOTER_BYTES = 53
 _FOOTER_END = struct.pack("<IQ", 5, 0x88E241B785F4CFF7)
@@ -139,12 +140,22 @@ def _is_sound(content: bytearray, handle: _Handle) -> bool:
 
 def _correct_blocks(content: bytearray, handles: list[_Handle]) -> bool:
     """Correct each block that can be corrected, and return whether all are sound now."""
-    is_sound = True
-    for handle in handles:
-        if not _is_sound(content, handle):
-            flips = _flips(content, handle.offset, sum(handle) + _TRAILER.size)
-            is_sound &= handle.size <= BLOCK_BYTES_MAX and any(_is_sound(content, handle) for _ in flips)
-    return is_sound
+    damaged = [handle for handle in handles if not _is_sound(content, handle)]
+    return sum(_correct_block(content, handle) for handle in damaged) == len(damaged)
+
+
+def _correct_block(content: bytearray, handle: _Handle) -> bool:
+    """Correct a block if exactly one bit makes its checksum right, and return whether it is sound now."""
+    if handle.size > BLOCK_BYTES_MAX:
+        return False
+    compression, checksum = _TRAILER.unpack_from(content, sum(handle))
+    bits = list(find_flips(bytes(content[handle.offset : sum(handle)]), (checksum ^ compression * _TYPE_FACTOR) & 0xFFFFFFFF))
+    searched = searched_bytes(handle.size)
+    flips = _flips(content, handle.offset + searched, sum(handle) + _TRAILER.size)
+    bits += [bit for bit, _ in enumerate(flips, 8 * searched) if _is_sound(content, handle)]
+    if len(bits) == 1:
+        content[handle.offset + bits[0] // 8] ^= 1 << bits[0] % 8
+    return _is_sound(content, handle)
 
 
 def _unpack(content: bytearray, handle: _Handle) -> bytes:

@@ -6,8 +6,10 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
+import xxhash
 
 from dsdb.storage.engine.bit_errors import FileDamage, correct_files
+from dsdb.storage.engine.flip_search import find_flips, searched_bytes
 from dsdb.storage.engine.port import Family
 from dsdb.storage.engine.rocksdb import RocksEngine
 from dsdb.storage.errors import CorruptionError, DamagedFileError, StorageError
@@ -95,3 +97,26 @@ def test_sound_files_and_greater_damage_stay_as_they_are(crashed: Path, tmp_path
     path.write_bytes(content)
     assert list(correct_files(copy)) == [FileDamage(path.name, [], is_sound=False)]
     assert path.read_bytes() == content
+
+
+@pytest.mark.parametrize("size", [1088, 2048, 2049, 3100, 5000])
+def test_the_search_finds_a_bit_anywhere_in_its_part_of_a_block(size: int) -> None:
+    chance = random.Random(size)
+    block, bits = chance.randbytes(size), 8 * searched_bytes(size)
+    for bit in [0, bits - 1, *chance.sample(range(bits), 20)]:
+        flipped = (int.from_bytes(block, "little") ^ 1 << bit).to_bytes(size, "little")
+        assert list(find_flips(flipped, xxhash.xxh3_64_intdigest(block) & 0xFFFFFFFF)) == [bit]
+
+
+def test_a_flipped_bit_in_a_large_value_is_corrected(tmp_path: Path) -> None:
+    value = random.Random(1).randbytes(270_000)
+    with closing(RocksEngine.open(tmp_path, create=True)) as engine:
+        batch = engine.new_batch()
+        batch.put(Family.DELTA, b"key", value)
+        engine.write(batch)
+    (path,) = tmp_path.glob("*.sst")
+    content = bytearray(path.read_bytes())
+    content[200_000] ^= 4
+    path.write_bytes(content)
+    assert list(correct_files(tmp_path)) == [FileDamage(path.name, [200_000], is_sound=True)]
+    assert read(tmp_path) == {b"key": value}
