@@ -13,7 +13,7 @@ import dsdb
 from dsdb.cli.debug import debug_group
 from dsdb.storage.engine.port import Family
 from dsdb.storage.engine.rocksdb import RocksEngine
-from dsdb.store.replica.stored_state import ReplicaKeys, range_ids
+from dsdb.store.replica.stored_state import ReplicaKeys, log_prefix, range_ids, read_applied
 
 ROWS = 3000
 
@@ -73,3 +73,23 @@ def test_the_rows_beside_a_bad_checksum_are_served_and_saved(store: Path) -> Non
     with dsdb.connect(str(store), autocommit=True) as connection:
         kept = [number for (number,) in connection.execute("SELECT id FROM t WHERE v = md5(id::text) ORDER BY id")]
     assert kept == [*range(1, first + 1), *range(last, ROWS + 1)]
+
+
+@pytest.mark.parametrize("is_applied", [True, False])
+def test_a_damaged_raft_log_needs_consent_only_for_entries_that_are_not_applied(store: Path, is_applied: bool) -> None:
+    with closing(RocksEngine.open(store / "db", create=False)) as engine:
+        range_id = range_ids(engine)[0]
+        index = read_applied(engine, ReplicaKeys(range_id)).index + (-1 if is_applied else 1)
+        batch = engine.new_batch()
+        batch.put(Family.RAFT, log_prefix(range_id) + index.to_bytes(8, "big"), os.urandom(3 << 20))
+        engine.write(batch)
+    path = max((store / "db").glob("*.sst"), key=lambda path: path.stat().st_size)
+    content = bytearray(path.read_bytes())
+    content[len(content) // 2] ^= 4
+    path.write_bytes(content)
+    done = run_salvage(store, "y\n")
+    assert done.exit_code == 0, done.output
+    assert ("No row is lost" if is_applied else "Go on without") in done.output
+    with dsdb.connect(str(store), autocommit=True) as connection:
+        connection.execute("INSERT INTO t VALUES (0, md5('0'))")
+        assert connection.execute("SELECT count(*) FROM t WHERE v = md5(id::text)").fetchall() == [(ROWS + 1,)]

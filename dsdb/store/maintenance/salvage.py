@@ -8,7 +8,9 @@ Invariants:
 - The damaged engine is only read.
 - A replica that has lost data serves again only if it is the only voter of its range, or if the operator accepts it.  Otherwise it stays
   out of service, so that the range replaces it by a complete one.
-- Damage in the state of replicas or in Raft logs is not salvaged, because the store might then break its promises to others.
+- A damaged Raft log is truncated up to its applied index, which loses nothing.
+- Damage in the state of replicas, or in later entries of a range that has other replicas, is not salvaged, because the store might then
+  break its promises to others.
 """
 
 from collections.abc import Collection, Iterator
@@ -21,11 +23,22 @@ from dsdb.storage.columnar.blocks.directory_entry import decode_entry
 from dsdb.storage.engine.port import Engine, Family, Reader, WriteBatch
 from dsdb.storage.engine.readable_rows import Gap, readable_rows
 from dsdb.storage.errors import CorruptionError, DamagedFileError, StoreFormatError, WriteStallError
-from dsdb.storage.keys import KEY_MAX, KEY_MIN, Span, key_after
+from dsdb.storage.keys import KEY_MAX, KEY_MIN, Span, key_after, prefix_end
 from dsdb.storage.versions import SUFFIX_BYTES
 from dsdb.store.identity import read_identity
 from dsdb.store.maintenance.range_checksum import read_through
-from dsdb.store.replica.stored_state import META, ReplicaKeys, range_ids, read_quarantined, read_replicated
+from dsdb.store.replica.stored_state import (
+    META,
+    RAFT,
+    LogStart,
+    ReplicaKeys,
+    encode,
+    log_prefix,
+    range_ids,
+    read_applied,
+    read_quarantined,
+    read_replicated,
+)
 from dsdb.store.snapshots.receiver import finish_installations
 from dsdb.store.transactions.provisional_blocks import ProvisionalBlocks
 
@@ -67,7 +80,9 @@ def salvage(damaged: Reader, new: Engine, accepted: Collection[int]) -> Salvaged
         state = read_replicated(new, ReplicaKeys(range_id))
         if state is None:
             raise CorruptionError(f"range {range_id} has a replica without a descriptor")
-        found = _salvage_range(new, state.descriptor, lost, identity.store_id, is_accepted=range_id in accepted)
+        desc = state.descriptor
+        lost_writes = [] if _salvage_log(damaged, new, desc, gaps[RAFT], identity.store_id) else [desc.span]
+        found = _salvage_range(new, desc, lost_writes or lost, identity.store_id, is_accepted=range_id in accepted)
         if found is not None:
             ranges.append(found)
     new.sync()
@@ -81,10 +96,37 @@ def _copy(damaged: Reader, new: Engine, family: Family) -> Iterator[Gap]:
             for key, value in zip(*found):
                 batch.put(family, key, value)
             _write(new, batch)
-        elif family in (Family.META, Family.RAFT):
-            raise DamagedFileError("the state of its replicas or their Raft logs are damaged")
+        elif family is META:
+            raise DamagedFileError("the state of its replicas is damaged")
         else:
             yield found
+
+
+def _salvage_log(damaged: Reader, new: Engine, desc: RangeDescriptor, gaps: list[Gap], store_id: StoreId) -> bool:
+    """Cut the gaps out of a range's Raft log, and return whether it still has all entries that are not applied yet.
+
+    Raises DamagedFileError if it has not, and other replicas may count on them.
+    """
+    keys, prefix = ReplicaKeys(desc.range_id), log_prefix(desc.range_id)
+    end = prefix_end(prefix)
+    if not any((gap.after is None or gap.after < end) and (gap.before is None or gap.before > prefix) for gap in gaps):
+        return True
+    applied = read_applied(new, keys)
+    # A gap does not tell which entries it hides, so read the needed ones again.
+    try:
+        chunks = list(damaged.scan(RAFT, prefix + (applied.index + 1).to_bytes(8, "big"), end))
+    except CorruptionError:
+        if [replica.store_id for replica in desc.replicas] != [store_id]:
+            raise DamagedFileError(f"the end of the Raft log of range {desc.range_id} is damaged") from None
+        chunks = None
+    batch = new.new_batch()
+    batch.delete_range(RAFT, prefix, end)
+    batch.put(META, keys.log_start, encode(LogStart(applied.index, applied.term)))
+    for chunk in chunks or ():
+        for key, entry in zip(*chunk):
+            batch.put(RAFT, key, entry)
+    _write(new, batch)
+    return chunks is not None
 
 
 def _span_of(gap: Gap, suffix_bytes: int) -> Span:
