@@ -69,7 +69,6 @@ class StoreContext:
         """The columnar blocks in the engine's current state.  For the event loop only; do not keep it across an await."""
         self.delta_rows, self.folded_rows = DeltaRows(engine, self.dead_spans), FoldedRows(self.blocks, self.dead_spans)
         """Readers of rows in the engine's current state; a replica picks one (`Replica.rows`)."""
-        self.merges_ahead = MergesAhead(engine, config, self.pacer)
         self.deadlines = Deadlines()
         self.waits = WaitGraph()
         """Requests that wait for other transactions."""
@@ -77,6 +76,7 @@ class StoreContext:
         """Requests that wait until a log index is applied here."""
         self.disk_health = DiskHealth(clock, engine)
         """Whether this store's disk, and those of other stores, accept writes."""
+        self.merges_ahead = MergesAhead(engine, config, self.pacer, self.disk_health.has_room)
         self.stopping_peers: set[StoreId] = set()
         """Other stores whose nodes are about to end, by their last frames."""
         self.to_report: set[RangeId] = set()

@@ -3,6 +3,7 @@
 import shutil
 import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -11,6 +12,23 @@ from dsdb.cli.processes import NodeProcess
 from tests.storage.test_engine_rocksdb import small_disk
 
 ROWS = "INSERT INTO big SELECT g, (SELECT string_agg(md5((g * 100 + h)::text), '') FROM generate_series(1, 30) h) FROM generate_series"
+
+
+def test_a_delete_near_the_reserve_copies_no_rows(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def stored_bytes() -> int:
+        return sum(path.stat().st_size for path in (tmp_path / "db").glob("*.sst"))
+
+    with dsdb.connect(str(tmp_path), autocommit=True) as connection:
+        connection.execute("CREATE TABLE big (id INT PRIMARY KEY, v TEXT)")
+        connection.execute(f"{ROWS}(1, 10000) g")
+    before = stored_bytes()
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(total=1 << 40, used=(1 << 40) - (300 << 20), free=300 << 20))
+    with dsdb.connect(str(tmp_path), autocommit=True) as connection:
+        connection.execute("DELETE FROM big WHERE id > 1")
+        # This write waits until the rows of the DELETE are merged.
+        connection.execute("INSERT INTO big VALUES (2, ''), (10000, '')")
+        assert connection.execute("SELECT id FROM big ORDER BY id").fetchall() == [(1,), (2,), (10000,)]
+    assert stored_bytes() - before < 2 << 20
 
 
 @pytest.mark.long

@@ -100,7 +100,7 @@ class Twins:
     def merge(self, intents: list[IntentRows], *, is_cut: bool) -> None:
         """Take the steps of a merge, or only the first ones."""
         limits = BlockLimits(self.chance.choice((1, 3, 100)), self.chance.choice((2, 8, 50)))
-        for step in merge_steps(self.blocks, intents, self.ts, SPAN.end, limits):
+        for step in merge_steps(self.blocks, intents, self.ts, SPAN.end, limits, lambda size_bytes: size_bytes % 4 > 0):
             if step is not None:
                 step(batch := self.engine.new_batch())
                 self.engine.write(batch)

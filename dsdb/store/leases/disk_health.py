@@ -2,7 +2,8 @@
 
     free space ──────────────┬── reserve: no new rows ──┬── half of it: no deletions either ──┤ full: no writes at all
 
-The reserve is kept for the system range and for compactions.  So DROP and TRUNCATE still work, and the node can start.
+The reserve is kept for the system range and for compactions.  So DROP and TRUNCATE still work, and the node can start.  The commit of
+a block intent cannot be refused, so the room for its merge counts as used from the time when it is laid.
 
 Invariants:
 - Only an accepted write ends a refusal.
@@ -13,11 +14,13 @@ Not here: how a store reacts (`lease_withdrawal`, `write_admission`).
 
 import enum
 import logging
+from weakref import WeakSet
 
 from dsdb.env.clock import Clock
 from dsdb.kv.ids import StoreId
 from dsdb.storage.engine.port import Engine
 from dsdb.storage.errors import DiskFullError, StorageError
+from dsdb.store.transactions.provisional_blocks import ProvisionalBlocks
 
 log = logging.getLogger("dsdb.store")
 
@@ -29,6 +32,8 @@ TICK_GAP_S = 0.75
 """A store that runs ticks more often than this."""
 RESERVE_BYTES_MAX, RESERVE_PART = 256 << 20, 4
 """The reserve is a quarter of a small disk.  A step of a compaction needs up to 128 MiB."""
+ROOMY_RESERVES = 2.0
+"""With less free space than so many reserves, a store rewrites blocks only where it must."""
 MEASURE_S = 0.05
 """Time between two measurements of the free space, while the store takes writes."""
 PROBE_KEY = b"\xff" * 8192
@@ -69,6 +74,10 @@ class DiskHealth:
         """The last reports of other stores, except UNREPORTED."""
         self.space = DiskState.UNREPORTED
         """LOW or LOWEST while this disk is within its reserve."""
+        self.unmerged: WeakSet[ProvisionalBlocks] = WeakSet()
+        """The block intents of the ranges that have some to merge."""
+        self._merge_bytes = 0
+        """What these merges will write, at the last measurement."""
         self._ticked_at = self._measured_at = clock.now()
         self._measure()
 
@@ -82,17 +91,29 @@ class DiskHealth:
             self._measure()
 
     def _measure(self) -> None:
-        if (found := self._engine.disk_space()) is None:
+        self.unmerged.difference_update([blocks for blocks in self.unmerged if not blocks])
+        self._merge_bytes = sum(blocks.merge_bytes() for blocks in self.unmerged)
+        if (found := self._spare_and_reserve()) is None:
             return
-        reserve, was_low = min(found.total_bytes // RESERVE_PART, RESERVE_BYTES_MAX), bool(self.space)
-        # A flush, or a start after a crash, writes the memtables before it deletes their log.
-        free_bytes = found.free_bytes - found.unflushed_bytes
+        (free_bytes, reserve), was_low = found, bool(self.space)
         if free_bytes >= reserve:
             self.space = DiskState.UNREPORTED
         else:
             self.space = DiskState.LOW if 2 * free_bytes >= reserve else DiskState.LOWEST
         if bool(self.space) != was_low:
             log.warning("the disk has %d MiB to spare, and its reserve is %d MiB", free_bytes >> 20, reserve >> 20)
+
+    def _spare_and_reserve(self) -> tuple[int, int] | None:
+        """Return the free bytes that no accepted write needs, and the size of the reserve; None if they are not known."""
+        if (found := self._engine.disk_space()) is None:
+            return None
+        # A flush, or a start after a crash, writes the memtables before it deletes their log.
+        return found.free_bytes - found.unflushed_bytes - self._merge_bytes, min(found.total_bytes // RESERVE_PART, RESERVE_BYTES_MAX)
+
+    def has_room(self, size_bytes: int, reserves: float = ROOMY_RESERVES) -> bool:
+        """Say whether so many reserves remain once a write is in the log and in a table file.  Any thread may call this."""
+        found = self._spare_and_reserve()
+        return found is None or found[0] - 2 * size_bytes >= reserves * found[1]
 
     @property
     def state(self) -> DiskState:

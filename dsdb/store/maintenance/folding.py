@@ -13,6 +13,7 @@ Invariants:
 - A batch is written only if no data of its range was removed, cut or replaced since the engine snapshot, and only while the engine has all
   applied writes.  New versions and intents do not matter, because they lie above.
 - One write of `fold_batch_versions` versions and one block is the longest time that folding holds the event loop.
+- On a disk that is nearly full, a batch is written only if it frees at least as much as it writes.
 - Rows stay in the delta if the layout of their index is unknown, if they belong to the system range, or if their range is small.
 """
 
@@ -56,6 +57,10 @@ SMALL_SWEEP_PART = 16
 """This fraction of `fold_sweep_versions` is enough to compact the delta of an idle range, and of any range while there is time for it."""
 HISTORIES_AT_ONCE = 2
 """Blocks whose old versions one batch collects."""
+ROOM_RETRY_S = 30.0
+"""Time for which a range is left alone after the disk had no room for one of its batches."""
+LAST_RESERVES = 0.25
+"""This part of the disk's reserve remains even after a batch that frees space, because only a later compaction returns it."""
 
 T = TypeVar("T")
 
@@ -90,7 +95,7 @@ _Work = Callable[[SnapshotBlocks, WriteBatch, Timestamp, Timestamp], _Done]
 class _Pending:
     """A range that may need folding."""
 
-    __slots__ = ("changed_at", "collected", "is_looked_at", "unswept", "writes")
+    __slots__ = ("changed_at", "collected", "is_looked_at", "retry_at", "unswept", "writes")
 
     def __init__(self, now: float) -> None:
         self.changed_at = now
@@ -100,6 +105,8 @@ class _Pending:
         """The range was examined since its last write."""
         self.collected: Timestamp = MIN_TIMESTAMP
         """The threshold up to which its blocks were collected."""
+        self.retry_at: float | None = None
+        """When to examine the range again, if the disk had no room for a batch."""
         self.unswept = 0
         """Versions folded since the delta was last compacted."""
 
@@ -185,7 +192,10 @@ class Folding:
                 continue
             quiet_s = now - pending.changed_at
             written = replica.machine.writes - pending.writes
-            if quiet_s >= config.fold_rest_s:
+            if pending.retry_at is not None:
+                if now >= pending.retry_at:
+                    found.append((range_id, quiet_s >= config.fold_rest_s))
+            elif quiet_s >= config.fold_rest_s:
                 found.append((range_id, True))
             elif (quiet_s >= config.fold_quiet_s and not pending.is_looked_at) or not 0 <= written < config.fold_busy_writes:
                 found.append((range_id, False))
@@ -207,7 +217,7 @@ class Folding:
         pending.is_looked_at = True
         pending.writes = replica.machine.writes
         changed_at = pending.changed_at
-        self._has_more = False
+        self._has_more, pending.retry_at = False, None
         try:
             folded = self.versions_folded
             await self._fold_range(replica, at_rest=at_rest)
@@ -216,7 +226,9 @@ class Folding:
             await self._collect(replica, pending)
         except CorruptionError as error:
             self._context.on_unreadable(range_id, error)
-        if at_rest and self._has_more:
+        if pending.retry_at is not None:
+            pending.collected = MIN_TIMESTAMP
+        elif at_rest and self._has_more:
             pending.changed_at = self._context.clock.now()
         elif at_rest and pending.changed_at == changed_at and range_id not in self._context.to_fold:
             del self._pending[range_id]
@@ -353,11 +365,19 @@ class Folding:
         finally:
             snapshot.release()
         began = pacer.now() if is_paced else began
-        if len(batch) and not await self._write(replica, machine, stamp, batch, done.grown_bytes):
+        if len(batch) and not self._has_room(batch.size_bytes, done.grown_bytes):
+            # Go on, because later blocks may free space.
+            self._pending[replica.range_id].retry_at = context.clock.now() + ROOM_RETRY_S
+            done = done._replace(versions=0)
+        elif len(batch) and not await self._write(replica, machine, stamp, batch, done.grown_bytes):
             self.dropped += 1
             return None
         await pacer.rest(began, share_max=share_max)
         return done
+
+    def _has_room(self, size_bytes: int, grown_bytes: int) -> bool:
+        health = self._context.disk_health
+        return health.has_room(size_bytes, LAST_RESERVES) if size_bytes <= -grown_bytes else health.has_room(size_bytes)
 
     async def _write(self, replica: Replica, machine: StateMachine, stamp: tuple[int, int], batch: WriteBatch, grown: int) -> bool:
         """Write a batch, unless its range has changed."""

@@ -8,7 +8,15 @@ from dsdb.storage import mvcc
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import CorruptionError
 from dsdb.store.replica import merging
-from dsdb.store.replica.commands import Command, CommitCommand, MergeCommand, MergeStepCommand, ResolveCommand, SplitCommand
+from dsdb.store.replica.commands import (
+    Command,
+    CommitCommand,
+    LayChangesCommand,
+    MergeCommand,
+    MergeStepCommand,
+    ResolveCommand,
+    SplitCommand,
+)
 from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.state_machine import CommitParts, StateMachine
 from dsdb.store.transactions.block_merging import BlockMerging, to_merge
@@ -25,6 +33,8 @@ def apply_part(replica: Replica, batch: WriteBatch, entry: Entry, command: Comma
     if replica.damage is not None and isinstance(command, (SplitCommand, MergeStepCommand, MergeCommand)):
         # The other range would get the damaged data without its mark, and serve it.
         raise CorruptionError(replica.damage)
+    if type(command) is LayChangesCommand:
+        replica.context.disk_health.unmerged.add(machine.provisional)
     if type(command) is not ResolveCommand:
         return False
     if machine.merging is None:
@@ -36,7 +46,9 @@ def apply_part(replica: Replica, batch: WriteBatch, entry: Entry, command: Comma
             return True
         intents = ((machine.provisional.rows_of(block), commit_ts) for block, commit_ts in to_merge(machine.provisional, command.items))
         computed = ahead.take(machine, command.items)
-        machine.merging = computed or BlockMerging(context.engine, intents, machine.descriptor.end_key, context.config)
+        machine.merging = computed or BlockMerging(
+            context.engine, intents, machine.descriptor.end_key, context.config, context.disk_health.has_room
+        )
         machine.fold_invalidations += 1
         replica.has_blocks = True
     return machine.merging.take_step(batch)

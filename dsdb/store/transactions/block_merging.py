@@ -9,7 +9,7 @@ Invariants:
 - After a crash, or on a replica that got a Raft snapshot from the middle, all steps run again, and add no version twice.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 
 from dsdb.kv.intent_requests import ResolveItem
@@ -52,8 +52,16 @@ def merge_items(provisional: ProvisionalBlocks, items: Sequence[ResolveItem], bl
 class BlockMerging:
     """The merging for one command."""
 
-    def __init__(self, reader: Reader, intents: Iterable[tuple[IntentRows, Timestamp]], range_end: bytes, config: StoreConfig) -> None:
-        """intents: the rows of the block intents, with their commit timestamps."""
+    def __init__(
+        self,
+        reader: Reader,
+        intents: Iterable[tuple[IntentRows, Timestamp]],
+        range_end: bytes,
+        config: StoreConfig,
+        has_room: Callable[[int], bool],
+    ) -> None:
+        """intents: the rows of the block intents, with their commit timestamps.  has_room: as in `merge_steps`."""
+        self._has_room = has_room
         blocks = Blocks(reader, ColumnCache(CACHE_BYTES), checks_sums=True)
         limits = BlockLimits(max(config.fold_versions_min // 2, 1), config.fold_block_rows)
         self._steps = self._all_steps(blocks, intents, range_end, limits)
@@ -72,7 +80,8 @@ class BlockMerging:
                 runs.append(([intent], commit_ts))
             yield None
         for intents, commit_ts in runs:
-            yield from merge_steps(blocks, intents, commit_ts, min(index_span_of(intents[0].last_key).end, range_end), limits)
+            end = min(index_span_of(intents[0].last_key).end, range_end)
+            yield from merge_steps(blocks, intents, commit_ts, end, limits, self._has_room)
 
     def compute(self) -> None:
         """Do the work of all steps for a single block intent, so that `take_step` only copies their changes.  Raises CorruptionError."""

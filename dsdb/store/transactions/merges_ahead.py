@@ -33,12 +33,14 @@ from dsdb.store.transactions.block_merging import BlockMerging, to_merge
 class _Merge:
     """The merge of one block intent."""
 
-    def __init__(self, engine: Engine, machine: StateMachine, items: Sequence[ResolveItem], config: StoreConfig) -> None:
+    def __init__(
+        self, engine: Engine, machine: StateMachine, items: Sequence[ResolveItem], config: StoreConfig, has_room: Callable[[int], bool]
+    ) -> None:
         self.range_id = machine.descriptor.range_id
         self.inputs = _inputs(machine, items)
         intents = [(machine.provisional.rows_of(block), commit_ts) for block, commit_ts in to_merge(machine.provisional, items)]
         self.snapshot = engine.snapshot()
-        self.merging = BlockMerging(self.snapshot, intents, machine.descriptor.end_key, config)
+        self.merging = BlockMerging(self.snapshot, intents, machine.descriptor.end_key, config, has_room)
         self.is_computed = False
         self.ended = trio.Event()
 
@@ -51,7 +53,8 @@ def _inputs(machine: StateMachine, items: Sequence[ResolveItem]) -> object:
 class MergesAhead:
     """One for each store."""
 
-    def __init__(self, engine: Engine, config: StoreConfig, pacer: Pacer) -> None:
+    def __init__(self, engine: Engine, config: StoreConfig, pacer: Pacer, has_room: Callable[[int], bool]) -> None:
+        self._has_room = has_room
         self._engine = engine
         self._config = config
         self._pacer = pacer
@@ -73,7 +76,7 @@ class MergesAhead:
         merge = self._merges.get(machine)
         if merge is None:
             try:
-                merge = self._merges[machine] = _Merge(self._engine, machine, items, self._config)
+                merge = self._merges[machine] = _Merge(self._engine, machine, items, self._config, self._has_room)
             except StorageError:
                 return None  # the Raft loop finds the damage too, and reports it
             self._send.send_nowait(merge)

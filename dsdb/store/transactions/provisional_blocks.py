@@ -31,6 +31,7 @@ from dsdb.storage.columnar.blocks.directory_entry import BlockEntry, decode_entr
 from dsdb.storage.columnar.blocks.key_run import KeyRun
 from dsdb.storage.columnar.blocks.provisional import IntentRows, RowAction, move_chunks, put_chunks, put_entry, remove_chunks
 from dsdb.storage.columnar.folding.cut_blocks import BlockCutter
+from dsdb.storage.columnar.folding.merge_changes import VERSION_BYTES
 from dsdb.storage.engine.port import Family, Reader, WriteBatch
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span, key_after, prefix_end
@@ -163,6 +164,10 @@ class ProvisionalBlocks:
         """Return the lowest timestamp of a block intent, or MAX_TIMESTAMP if there is none."""
         oldest = self.oldest() if self._blocks else None
         return MAX_TIMESTAMP if oldest is None else oldest.ts
+
+    def merge_bytes(self) -> int:
+        """Return about how much the commit of all block intents writes, if it rewrites no block of wide rows."""
+        return sum(block.size_bytes + VERSION_BYTES * len(block.actions) for block in self._blocks if block.actions)
 
     # ---- Rows ----
 

@@ -37,6 +37,8 @@ DENSE_PART = 16
 later."""
 CHANGE_BYTES, CHANGES_MIN = 512, 128
 """A block of narrow rows, as indexes have, is rewritten sooner: for one change in so many of its bytes, if these are at least so many."""
+VERSION_BYTES = 32
+"""Usual size of a version in the delta, without its value."""
 VERSIONS_AT_ONCE = 1_024
 """Versions that one step puts into the delta: some milliseconds."""
 
@@ -85,10 +87,18 @@ def continues(first: IntentRows, second: IntentRows) -> bool:
     return is_after and first.entry.layouts == second.entry.layouts
 
 
-def merge_steps(blocks: Blocks, intents: Sequence[IntentRows], ts: Timestamp, end: bytes, limits: BlockLimits) -> Iterator[Step]:
+def merge_steps(
+    blocks: Blocks,
+    intents: Sequence[IntentRows],
+    ts: Timestamp,
+    end: bytes,
+    limits: BlockLimits,
+    has_room: Callable[[int], bool] = lambda _: True,
+) -> Iterator[Step]:
     """Yield the steps that write the rows of block intents as versions at `ts`.  end: of the part of their index in their range.
 
     Each intent `continues` the one before.  So a block that two of them change is rewritten only once.
+    has_room: says whether the disk can spare so many bytes.  If not, a block of wide rows stays, and its changes go to the delta.
     Write the batch of each step before taking the next.  Nothing else may write to the range meanwhile.  Raises CorruptionError.
     """
     for entry, of_block in _by_block(blocks, intents, end, limits):
@@ -96,7 +106,8 @@ def merge_steps(blocks: Blocks, intents: Sequence[IntentRows], ts: Timestamp, en
         if entry is not None and entry.max_ts >= ts:
             changes = _not_merged(blocks, changes, ts)
         least = limits.rows_min if entry is None else min(_worth_rewriting(entry), limits.rows_min)
-        if len(changes.keys) >= least:
+        copied_bytes = 0 if entry is None else entry.stored_bytes
+        if len(changes.keys) >= least and (copied_bytes <= VERSION_BYTES * len(changes.keys) or has_room(copied_bytes)):
             in_delta = mvcc.stored_keys(blocks.reader, changes.keys)
             is_single = np.fromiter(map(in_delta.__contains__, changes.keys), np.bool_, len(changes.keys))
             if len(changes.keys) - len(in_delta) >= least:
