@@ -67,14 +67,20 @@ def list_nodes(place: str | None, output_format: str, url: str) -> None:
 
 def address_notes(nodes: Iterable[Mapping[str, object]]) -> Iterator[str]:
     """Explain why nodes have the same address, from the rows of system.nodes in the order of their ids."""
-    earlier: dict[object, object] = {}
+    earlier: dict[object, Mapping[str, object]] = {}
     for node in nodes:
-        if (other := earlier.get(node["address"])) is not None:
+        other = earlier.get(node["address"])
+        if other is not None and other.get("state") == "decommissioning":
             yield (
-                f"Nodes {other} and {node['node_id']} have the same address, with different stores. "
+                f"Node {node['node_id']} has a new store at the address of node {other['node_id']}, which is being decommissioned. "
+                "A node does this by itself after its store was damaged; its log says so."
+            )
+        elif other is not None:
+            yield (
+                f"Nodes {other['node_id']} and {node['node_id']} have the same address, with different stores. "
                 "If a --store was mistyped or a store is lost, decommission the node that will not return."
             )
-        earlier[node["address"]] = node["node_id"]
+        earlier[node["address"]] = node
 
 
 def store_notes(stores: Iterable[Mapping[str, object]]) -> Iterator[str]:

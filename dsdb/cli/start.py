@@ -464,7 +464,7 @@ async def _serve(config: NodeConfig, watchdog: Watchdog, member: Member | None) 
         nursery.start_soon(release_after_growth)
         gc.enable()
         if member is None:
-            _announce(config, node.address, node.http_address, Serves(node.node_id, node.has_founded), is_logged=True)
+            _announce(config, node.address, node.http_address, Serves(node.node_id, node.has_founded, node.replaces), is_logged=True)
         else:
             nursery.start_soon(member.report_state, node)
         await node.ended.wait()
@@ -476,6 +476,11 @@ def _announce(config: NodeConfig, address: Address, http: Address | None, node: 
     tell(f"node {node.node_id} serves at {address}, data {where}", is_logged=is_logged)
     if node.has_founded:
         tell("this is the first node of a new cluster; --join would add it to another one")
+    if node.replaces is not None:
+        tell(
+            f"the store had a damaged file, so node {node.node_id} replaces node {node.replaces} and copies its rows from other nodes. "
+            f"Delete the store's damaged-* directory once `dsdb node ls` shows node {node.replaces} as decommissioned"
+        )
     if http is not None:
         scheme = "http" if config.certs_dir is None else "https"
         tell(f"console, metrics and health at {scheme}://{http}/", is_logged=False)

@@ -93,6 +93,8 @@ class Node:
         """Called when the node begins to wait for `dsdb init`."""
         self.has_founded = False
         """Whether this run has founded a cluster."""
+        self.replaces: NodeId | None = None
+        """The node whose damaged store this run has replaced."""
         self.ended = trio.Event()
         """Set when `run` ends."""
         self.address: Address = config.listen
@@ -213,6 +215,7 @@ class Node:
                 await parts.start(nursery, partial(self._run_store, parts.store))
                 parts.tasks.start_soon(nursery, "latency of statements", Foreground(parts).run)
                 if opened.replaces is not None:
+                    self.replaces = opened.replaces
                     parts.tasks.start_job(nursery, "replaced node", decommission_replaced, parts.administration, opened.replaces)
                 # After `dsdb init` all nodes start at once, and would only wait for each other's answers.
                 if not (self._config.waits_for_init and (opened.is_founder or opened.nodes)):

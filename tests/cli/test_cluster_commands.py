@@ -81,3 +81,6 @@ def test_the_list_of_nodes_points_out_a_shared_address() -> None:
     nodes = [{"node_id": number, "address": address} for number, address in enumerate(["a:1", "b:1", "a:2", "b:1"], 1)]
     [note] = address_notes(nodes)
     assert note.startswith("Nodes 2 and 4 have the same address")
+    nodes[1]["state"] = "decommissioning"
+    [note] = address_notes(nodes)
+    assert note.startswith("Node 4 has a new store at the address of node 2, which is being decommissioned")

@@ -243,6 +243,8 @@ class Case:
         if self._salvaged is not None:
             return "salvage lost rows, and said so" if self._has_lost_rows else "salvage saved all rows"
         if "replaces node" in logged:
+            if "replaces node" not in self.output():
+                raise Failure("the node has not printed that it replaces another")
             return "rejoined as a new node"
         return "repaired its store unaided" if "the store is repaired" in logged else "no effect"
 

@@ -145,7 +145,7 @@ class Member:
     async def report_state(self, node: Node) -> NoReturn:
         """Report that a node serves, and from then on whether it takes new sessions."""
         assert node.parts is not None
-        self._report(Serves(node.node_id, node.has_founded))
+        self._report(Serves(node.node_id, node.has_founded, node.replaces))
         was_refusing = False
         while True:
             await sleep_to_beat(STATE_CHECK_S)

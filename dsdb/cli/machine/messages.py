@@ -53,6 +53,8 @@ class Serves(msgspec.Struct, frozen=True, tag=True):
 
     node_id: int
     has_founded: bool
+    replaces: int | None = None
+    """The node whose damaged store this one has just replaced."""
 
 
 class Refuses(msgspec.Struct, frozen=True, tag=True):
