@@ -289,7 +289,8 @@ def test_a_damaged_block_takes_its_replica_out_of_service() -> None:
         found = engine.first(Family.BLOCK, entry.last_key, entry.last_key + b"\xff")
         assert found is not None
         batch = engine.new_batch()
-        batch.put(Family.BLOCK, found[0], found[1][:-1] + bytes([found[1][-1] ^ 1]))
+        damaged = found[1][:-1] + bytes([found[1][-1] ^ 1])
+        batch.put(Family.BLOCK, found[0], damaged)
         engine.write(batch)
         with trio.fail_after(10):
             while (leader := await cluster.wait_leaseholder(TABLES)).identity.store_id == 3:
@@ -302,7 +303,8 @@ def test_a_damaged_block_takes_its_replica_out_of_service() -> None:
         def is_made_anew() -> bool:
             status = cluster.store(3).range_status(TABLES)
             member = None if status is None else status.descriptor.replica_on(StoreId(3))
-            return status is not None and status.damage is None and member is not None and member != old
+            is_replaced = engine.get(Family.BLOCK, found[0]) != damaged
+            return status is not None and status.damage is None and member == old and is_replaced
 
         await cluster.eventually(is_made_anew, timeout_s=30.0)
         await trio.sleep(1.0)
