@@ -104,4 +104,5 @@ def _fold(left: _Words, right: _Words) -> _Words:
     """Return the exclusive or of the halves of each product of 128 bits."""
     middle = (left >> 32) * (right & _LOW) + ((left & _LOW) * (right & _LOW) >> 32)
     carry = (left & _LOW) * (right >> 32) + (middle & _LOW) >> 32
-    return left * right ^ (left >> 32) * (right >> 32) + (middle >> 32) + carry
+    high: _Words = (left >> 32) * (right >> 32) + (middle >> 32) + carry
+    return left * right ^ high
