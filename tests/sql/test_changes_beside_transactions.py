@@ -19,9 +19,10 @@ READ = "SELECT id FROM t WHERE a = 3 AND b = 'b3'; INSERT INTO u VALUES (1)"
     ("mine", "change", "then", "sqlstate"),
     [
         (WRITE, "ALTER TABLE t ADD c INT NOT NULL DEFAULT 7", "SELECT count(*) FROM t WHERE c = 7", None),
-        (WRITE, "ALTER TABLE t DROP gone", "SELECT b FROM t WHERE id = 500", None),
+        (WRITE, "ALTER TABLE t DROP gone", "", "40001"),
+        ("INSERT INTO t (id, b) VALUES (500, 'new')", "ALTER TABLE t DROP gone", "SELECT b FROM t WHERE id = 500", "40001"),
         (WRITE, "ALTER TABLE t RENAME b TO bb", "SELECT bb FROM t WHERE id = 500", None),
-        (WRITE, "ALTER TABLE t RENAME TO tt", "SELECT b FROM tt WHERE id = 500", None),
+        (WRITE, "ALTER TABLE t RENAME TO tt", "", "40001"),
         (WRITE, "ALTER TABLE t ALTER a SET DEFAULT 5", "SELECT a FROM t WHERE id = 1", None),
         (WRITE, "ALTER TABLE t ALTER gone DROP NOT NULL", "SELECT a FROM t WHERE id = 1", None),
         (WRITE, "DROP INDEX old", "SELECT b FROM t WHERE id = 500", "40001"),

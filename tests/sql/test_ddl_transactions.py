@@ -229,7 +229,8 @@ async def _left_fence(one: Client, two: Client) -> None:
     await one.database.catalogs.change(edit, committed=lambda: None)
     await two.run("CREATE TABLE u (id INT PRIMARY KEY); INSERT INTO u VALUES (1)")
     await two.run("BEGIN; INSERT INTO u VALUES (2); CREATE SEQUENCE prevents_a_replay")
-    assert (await two.fail("SELECT * FROM t")).message == ('could not serialize access: table "t" is being changed by another transaction')
+    assert await two.run("SELECT count(*) FROM t") == [(2,)], "its timestamp precedes the change"
+    assert (await two.fail("DELETE FROM t")).message == ('could not serialize access: table "t" is being changed by another transaction')
     await two.run("ROLLBACK; BEGIN; SELECT * FROM u; TRUNCATE u")
     await two.run("COMMIT")
     with trio.move_on_after(0.1) as scope:

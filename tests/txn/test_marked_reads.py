@@ -176,7 +176,7 @@ def test_beside_older_nodes_nothing_is_flushed_under_a_reader(monkeypatch: pytes
         txn = cluster.begin()
         txn.put(KEYS[0], b"1")
         with monkeypatch.context() as patch:
-            patch.setattr("dsdb.storage.formats.CLUSTER", 99)
+            patch.setattr("dsdb.node.cluster.node_directory.Directory.has_outdated", lambda self, format: True)
             with txn.reader(), pytest.raises(FeatureNotSupportedError, match="until all nodes run the new version"):
                 await txn.flush()
             await txn.flush()
