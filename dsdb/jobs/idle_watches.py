@@ -63,7 +63,7 @@ class IdleWatches:
             editor.before_commit = check
 
         if idle:
-            await self._services.catalogs.change(edit, committed=lambda: None)
+            await self._services.catalogs.change(edit)
 
 
 async def _unused(watches: Sequence[TableWatch], txn: Transaction) -> list[TableWatch]:

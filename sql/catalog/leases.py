@@ -51,6 +51,8 @@ LEASE_DURATION_MS = 10_000
 """Duration of a lease, and so the time for which a dead node can delay a schema change."""
 NOTIFY_SECONDS = 1.0
 """How long a change waits for answers to its requests to renew.  After that it waits for leases to expire."""
+FINISH_S = 3.0
+"""How long a cancelled statement goes on publishing a change that has committed.  After that its client gets 40003."""
 ATTEMPTS_MAX = 20
 """Attempts at a transaction on the catalogue that conflicts with others."""
 UNKNOWN_LEASE = "the catalogue cannot be reached: it is not known whether this node's lease was renewed"
@@ -278,7 +280,7 @@ class CatalogLeases:
                 return
             await trio.sleep(_RETRY_PAUSE_S)
 
-    async def change(self, edit: Callable[[CatalogEditor], Awaitable[T]], *, committed: Callable[[], None]) -> T:
+    async def change(self, edit: Callable[[CatalogEditor], Awaitable[T]], *, committed: Callable[[], None] | None = None) -> T:
         """Change the catalogue in one transaction, and return when every node uses the new version or has lost its lease.
 
         `edit` may run several times.  Raises what it raises, CannotConnectNowError, SerializationError, UnknownOutcomeError.
@@ -292,9 +294,7 @@ class CatalogLeases:
             assert version is not None, "parents were changed"
             await self._publish(version)
         if version is not None:
-            # There is no await between the commit and this call, so a committed change is never reported as cancelled.
-            committed()
-            await self._publish(version)
+            await (self._publish(version) if committed is None else self._finish(version, committed))
         return result
 
     async def _try_change(self, edit: Callable[[CatalogEditor], Awaitable[T]], taken: list[int]) -> tuple[T, int | None, bool]:
@@ -415,8 +415,7 @@ class CatalogLeases:
                 if fenced:
                     await self.lift_fences(owner)
             raise
-        committed()
-        await self._publish(version)
+        await self._finish(version, committed)
 
     async def _lock_version(self, txn: Transaction) -> None:
         """Lock and read the version in a transaction, after all older leases have ended."""
@@ -444,7 +443,7 @@ class CatalogLeases:
                 editor.set_fence(Fence(table.table_id, owner, until, admits_readers and (present is None or present.admits_readers)))
 
         with trio.move_on_after(FENCE_WAIT_S):
-            await self.change(edit, committed=_nothing)
+            await self.change(edit)
             return until
         raise SerializationError(
             f'could not serialize access: statements still use table "{tables[0].name}", which the transaction changes',
@@ -460,7 +459,7 @@ class CatalogLeases:
                     editor.remove_fence(table_id)
 
         try:
-            await self.change(edit, committed=_nothing)
+            await self.change(edit)
         except (PortError, SqlError):
             pass  # the next transaction that waits for them removes them after their time limit
 
@@ -484,6 +483,15 @@ class CatalogLeases:
         """Wait until every node uses a committed version or a later one, or has lost its lease.  Raises PortError, SqlError."""
         if self._drained < version:
             await self._wait_older_gone(version)
+
+    async def _finish(self, version: int, committed: Callable[[], None]) -> None:
+        """Publish a change for which a client waits.  A cancellation comes too late to undo it, so it has no effect for FINISH_S."""
+        # There is no checkpoint between the commit and this call, so a committed change is never reported as cancelled.
+        committed()
+        with trio.move_on_after(FINISH_S, shield=True):
+            await self._publish(version)
+            return
+        await self._publish(version)
 
     async def _publish(self, version: int) -> None:
         """Wait until every node uses a committed version.  Raises UnknownOutcomeError if the cluster cannot be reached."""
@@ -542,10 +550,6 @@ class CatalogLeases:
 
     def _key(self) -> bytes:
         return system_key("catalog_lease", self.node_id)
-
-
-def _nothing() -> None:
-    """Fences are published without a callback."""
 
 
 async def _retried(attempt: Callable[[], Awaitable[T]]) -> T:

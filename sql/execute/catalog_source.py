@@ -51,7 +51,7 @@ class CatalogSource(Protocol):
     async def renew(self) -> None:
         """Fetch the latest catalogue under a new lease."""
 
-    async def change(self, edit: Callable[[CatalogEditor], Awaitable[T]], *, committed: Callable[[], None]) -> T:
+    async def change(self, edit: Callable[[CatalogEditor], Awaitable[T]], *, committed: Callable[[], None] | None = None) -> T:
         """Change the catalogue in a transaction of its own.  `edit` may run several times; `committed` is called after the commit."""
 
     async def check_versions(self, what: str, format: int = ..., *, is_final: bool = ...) -> None:

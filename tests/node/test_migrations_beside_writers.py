@@ -7,6 +7,7 @@ from dsdb.sql.errors import UndefinedTableError
 from dsdb.sql.parse.parser import parse_statements
 from tests.node.hosts import simulate
 from tests.node.test_advisory_locks import Background, state_of, two_nodes
+from tests.session.postgres_client import Client, query
 from tests.sim.advisory_sessions import open_session
 
 REBUILD = "ALTER TABLE t RENAME TO old; CREATE TABLE t (id INT PRIMARY KEY, n INT); INSERT INTO t SELECT * FROM old"
@@ -381,3 +382,25 @@ def test_a_database_with_an_open_transaction_is_dropped_only_by_force_or_with_a_
         await b.run("DROP DATABASE two")
 
     scenario(body)
+
+
+def test_a_timeout_at_any_moment_ends_a_change_without_effect_or_not_at_all():
+    async def run(hosts):
+        _, two = await two_nodes(hosts)
+        client, states = Client(await hosts.network.host("client").connect(two.address)), set()
+        await client.open()
+        for limit_ms in range(2, 150, 6):
+            await client.ask(query(f"SET statement_timeout = {limit_ms}"))
+            changes = {
+                f"a{limit_ms}": [f"ALTER TABLE t ADD a{limit_ms} INT"],
+                f"b{limit_ms}": ["BEGIN", f"ALTER TABLE t ADD b{limit_ms} INT", "COMMIT"],
+            }
+            last = {column: [await client.ask(query(text)) for text in texts][-1][0] for column, texts in changes.items()}
+            await client.ask(query("SET statement_timeout = 0"))
+            for column, answer in last.items():
+                is_there = (await client.ask(query(f"SELECT {column} FROM t")))[0].startswith("T")
+                assert answer in (("C ALTER TABLE", "C COMMIT") if is_there else ("E 57014", "C ROLLBACK")), (column, answer)
+                states.add(answer)
+        assert states >= {"C ALTER TABLE", "C COMMIT", "E 57014"}
+
+    simulate(run)

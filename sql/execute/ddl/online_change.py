@@ -139,6 +139,7 @@ class OnlineChange:
         """Why the change is undone."""
         self._is_ending = False
         """Whether the version that is being published is the last one."""
+        self._is_over = False
         self._left = ""
         """Why the change goes on elsewhere, without this node or its client."""
         self._is_lost = False
@@ -161,7 +162,8 @@ class OnlineChange:
         try:
             await self._run()
         except BaseException:
-            if not self._left:
+            has_succeeded = self._is_own and self._is_over and self._failure is None
+            if not self._left and not (has_succeeded and is_cancelled()):
                 raise
         finally:
             log.info("schema change %d %s", self._job.job_id, self._outcome())
@@ -227,6 +229,7 @@ class OnlineChange:
                     self._failure = self._failure or error
         if not self._is_ending:
             await self._learn_outcome(position.table)
+        self._is_over = True
 
     # ---- Versions ----
 

@@ -83,4 +83,4 @@ async def reopen(table: TableDescriptor, services: Services) -> None:
             editor.replace_table(old, msgspec.structs.replace(old, version=old.version + 1, next_index_id=old.next_index_id + count))
             editor.discarded += [IndexGarbage(old.database_id, old.table_id, old.next_index_id + at) for at in range(count)]
 
-    await services.catalogs.change(edit, committed=lambda: None)
+    await services.catalogs.change(edit)

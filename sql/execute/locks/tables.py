@@ -190,7 +190,7 @@ async def _watches(locks: Sequence[Lock], services: Services, likely_next: Calla
     if len(watches) < len(wanted):
         await services.catalogs.check_versions("LOCK TABLE is", format=3)
         try:
-            watches = await services.catalogs.change(edit, committed=lambda: None)
+            watches = await services.catalogs.change(edit)
         except UnknownOutcomeError as error:
             raise CannotConnectNowError("the table cannot be locked now: the catalogue cannot be reached") from error
     await services.catalogs.wait_in_use(max([watch.version for watch in watches], default=0))

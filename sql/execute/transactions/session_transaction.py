@@ -443,6 +443,9 @@ class SessionTransactions:
                 raise  # it was committed
             await self._replay_or_end(session, transaction, error, began)
             return False
+        except BaseException:
+            await self.end(session)
+            raise
         session.transaction = None
         self._services.commits.add((ts, session.login_user, session.pid, transaction.writers))
         own.finish()
