@@ -6,9 +6,8 @@
 Only the leaseholder of the system range answers the read, so an answer proves that this node reaches a quorum.
 
 Invariants:
-- No session opens before the node has read the cluster settings and the catalogue, which hold the session's defaults.  Without the
-  catalogue no statement could run.
-- After that, a client that does not require a quorum gets its session without a check.  So an operator can look at a cut-off node.
+- No statement runs before the node has read the cluster settings and the catalogue, which hold its session's defaults.
+- A client that does not require a quorum always gets its session.  So an operator can look at a cut-off node.
 - A client waits through a fail-over.  It is refused early only if the node cannot connect to a quorum.
 """
 
@@ -36,10 +35,10 @@ class QuorumCheck:
         self._leases = leases
         self._lost_quorum = lost_quorum
 
-    async def check(self, requires_quorum: bool) -> None:
-        """Return when the node can open a session.  Raises CannotConnectNowError."""
+    async def check(self, requires_quorum: bool) -> bool:
+        """Return whether the node knows the defaults of a session, once it can open one.  Raises CannotConnectNowError."""
         if not requires_quorum and self._has_defaults:
-            return
+            return True
         for limit_s in TRIES_S:
             with trio.move_on_after(limit_s):
                 try:
@@ -48,8 +47,10 @@ class QuorumCheck:
                     await trio.sleep_forever()  # the next try begins when this one's time is over
                 while self._leases.newest is None:  # noqa: ASYNC110 (only while the node starts)
                     await trio.sleep(POLL_S)
-                return
-            if requires_quorum and self._lost_quorum() is not None:
+                return True
+            if not requires_quorum:
+                return False
+            if self._lost_quorum() is not None:
                 break
         reason = self._lost_quorum() or f"the system range has not answered for {sum(TRIES_S):g} seconds"
         hint = f"Connect to another node of the cluster. {_OPERATOR_HINT}" if self._has_defaults else NODES_DOWN_HINT

@@ -13,6 +13,7 @@ Invariants:
 import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 
 import trio
 
@@ -20,6 +21,7 @@ from dsdb import __version__
 from dsdb.env import beats
 from dsdb.protocol.frames import MAGIC_BYTES
 from dsdb.protocol.postgres.messages import error_response, is_postgres
+from dsdb.session.early_sessions import EarlySessionPort
 from dsdb.session.limits import SessionLimits
 from dsdb.session.link import read_some, send_last
 from dsdb.session.log_ins import ANYBODY, Client, LogIns, Prove, RoleSource
@@ -74,8 +76,8 @@ class SessionServer:
         """The cluster's defaults for the settings of new sessions."""
         self.cancel_elsewhere: Callable[[int, int], Awaitable[None]] | None = None
         """Passes a process id and a secret on to the session's node: behind a load balancer, a CancelRequest may reach any."""
-        self.check_quorum: Callable[[bool], Awaitable[None]] | None = None
-        """Waits until the node can serve a new session, or raises CannotConnectNowError.  Takes `Client.requires_quorum`."""
+        self.check_quorum: Callable[[bool], Awaitable[bool]] | None = None
+        """Takes `Client.requires_quorum`, and tells whether the node knows a session's defaults.  Raises CannotConnectNowError."""
         self.slow_statements = SlowStatements()
         self.statement_statistics = StatementStatistics()
         self.outcomes = StatementOutcomes()
@@ -267,13 +269,14 @@ class SessionServer:
         """
         # Before the password, as in PostgreSQL: pg_isready and load balancers give none.
         self._check_accepting()
-        if self.check_quorum is not None:
-            await self.check_quorum(client.requires_quorum)
+        has_defaults = self.check_quorum is None or await self.check_quorum(client.requires_quorum)
         try:
             role = await self.log_ins.check(user, client, prove)
             catalog = await self.log_ins.check_database(database, role)
             session = self._admit(user, database, (catalog and catalog.role_by_id(role.role_id)) or role, catalog, settings)
             session.state.host, session.state.ends = client.host, client.ends
+            if not has_defaults:
+                session.executor = EarlySessionPort(self.slots, partial(self._finish_log_in, session.state, role, client, settings))
             try:
                 await self.log_ins.check_limit(role)
             except BaseException:
@@ -284,6 +287,14 @@ class SessionServer:
             raise
         self._note_log_in(user, database, client, settings.get("application_name", ""), "ok")
         return session
+
+    async def _finish_log_in(self, state: SessionState, role: RoleDescriptor, client: Client, settings: Mapping[str, str]) -> None:
+        """Check an early session against the catalogue, and give it its defaults.  Raises as `open` does."""
+        assert self.check_quorum is not None, "it has found the session early"
+        await self.check_quorum(True)
+        role = role if client.needs_password else await self.log_ins.check(state.login_user, client, None)
+        catalog = await self.log_ins.check_database(state.database, role)
+        begin_settings(state, role, catalog, of_cluster=self.default_settings, of_client=settings)
 
     def _check_accepting(self) -> None:
         """Raise CannotConnectNowError if the node stops or drains.  It is the only error after which libpq tries the next host."""

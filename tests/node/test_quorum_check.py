@@ -38,8 +38,15 @@ def test_the_first_session_after_a_restart_has_the_stored_defaults(client: Clien
         await trio.sleep(1)
         await hosts.start(three)
         with pytest.raises(CannotConnectNowError, match="are down: nodes 1, 2"):
-            await defaults_at(three, client)
+            await defaults_at(three, APPLICATION)
+        early = await three.parts.sessions.open(user="root", database="defaultdb", settings={}, client=OPERATOR)
+        [show] = await early.executor.prepare_in_thread("SHOW isolation_mode")
+        with pytest.raises(CannotConnectNowError, match="are down: nodes 1, 2"):
+            await early.executor.run(early.state, show, ())
         await hosts.start(two)
+        await defaults_at(three, APPLICATION)
+        await early.executor.run(early.state, show, ())
+        assert (early.state.settings["isolation_mode"], early.state.settings["lock_timeout"]) == ("postgres", "7000")
         assert await defaults_at(two, client) == await defaults_at(three, client) == ("postgres", "7000")
 
     simulate(body)
