@@ -1,5 +1,8 @@
 """A cluster of three node processes whose network links can be cut, with helpers to query it and wait for it."""
 
+import contextlib
+import random
+import socket
 import threading
 import time
 from collections.abc import Callable, Mapping
@@ -81,3 +84,13 @@ def wait_until(condition: Callable[[], bool], *, timeout_s: float = PATIENCE_S) 
         if time.monotonic() - began > timeout_s:
             raise TimeoutError(f"not so within {timeout_s:.0f} s")
         threading.Event().wait(0.05)
+
+
+def free_ports(count: int) -> int:
+    """Return the first of consecutive free ports.  They are below those that the kernel hands out, so they stay free over a restart."""
+    while True:
+        first = random.SystemRandom().randrange(25_000, 32_000)
+        with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
+            for port in range(first, first + count):
+                stack.enter_context(socket.socket()).bind(("127.0.0.1", port))
+            return first

@@ -104,7 +104,7 @@ def test_system_tables_leave_out_nodes_that_do_not_answer(cluster: ProcessCluste
         query = "SELECT node_id FROM system.transactions WHERE state = 'idle' ORDER BY node_id"
         assert rows(first, query) == [(cluster.nodes[1].node_id,), (cluster.nodes[2].node_id,)]
         assert first.notices == []
-        assert len(rows(first, "SELECT * FROM system.nodes WHERE is_live")) == 3
+        wait_until(lambda: len(rows(first, "SELECT * FROM system.nodes WHERE is_live")) == 3)
         assert rows(first, "SELECT count(*) FROM system.locks") == [(0,)]
         assert rows(third, "SELECT DISTINCT replicas FROM system.ranges") == [("{1,2,3}",)]
         # A node that hangs delays the query by a second and causes a notice.

@@ -11,7 +11,7 @@ import pytest
 
 import dsdb
 from dsdb.cli.processes import LAUNCHER, NodeProcess
-from tests.cluster.cut_cluster import wait_until
+from tests.cluster.cut_cluster import free_ports, wait_until
 
 DISK_BYTES = 256 << 20
 PLAIN, ENCRYPTED = "a word that everybody may read", "the combination of the safe"
@@ -77,7 +77,7 @@ def test_one_key_encrypts_the_stores_of_all_processes(disk: Path) -> None:
     key = disk.parent / "key"
     key.write_text(os.urandom(32).hex())
     key.chmod(0o600)
-    machine = NodeProcess(disk / "m", options=("--key-file", str(key), "--processes", "2"))
+    machine = NodeProcess(disk / "m", listen=f"127.0.0.1:{free_ports(3)}", options=("--key-file", str(key), "--processes", "2"))
     try:
         write(machine.start(), ENCRYPTED)
         assert (machine.store / "encrypted/processes/2/db/CURRENT").exists()
@@ -97,7 +97,10 @@ def test_debug_commands_read_the_stores_of_all_processes(disk: Path) -> None:
     key = disk.parent / "key"
     key.write_text(os.urandom(32).hex())
     key.chmod(0o600)
-    machine, with_key = NodeProcess(disk / "m", options=("--key-file", str(key), "--processes", "2")), ("--key-file", str(key))
+    machine, with_key = (
+        NodeProcess(disk / "m", listen=f"127.0.0.1:{free_ports(3)}", options=("--key-file", str(key), "--processes", "2")),
+        ("--key-file", str(key)),
+    )
 
     def debug(*words: str) -> str:
         done = subprocess.run([*LAUNCHER, "debug", *words, "--store", str(disk / "m")], capture_output=True, text=True, check=False)

@@ -4,7 +4,6 @@ import json
 import os
 import re
 import signal
-import socket
 import ssl
 import subprocess
 import urllib.error
@@ -24,7 +23,7 @@ import dsdb
 from dsdb.cli.processes import LAUNCHER, NodeProcess
 from dsdb.env.control_groups import usable_cores
 from dsdb.tls.authority import Authority, Validity
-from tests.cluster.cut_cluster import wait_until
+from tests.cluster.cut_cluster import free_ports, wait_until
 
 pytestmark = [pytest.mark.long, pytest.mark.skipif(not Path("/proc/self/stat").exists(), reason="finds processes in /proc")]
 
@@ -37,7 +36,7 @@ def machines(tmp_path: Path) -> Iterator[Machines]:
     with ExitStack() as stack:
 
         def machine(name: str, *options: str, **others: Any) -> NodeProcess:
-            node = NodeProcess(tmp_path / name, options=options, **others)
+            node = NodeProcess(tmp_path / name, options=options, **{"listen": f"127.0.0.1:{free_ports(5)}", **others})
             stack.callback(node.kill)
             return node
 
@@ -194,16 +193,6 @@ def test_both_protocols_pass_the_shared_port_with_tls(machines: Machines, tmp_pa
         assert [gateway_of(connection) for connection in (*native, *postgres)] == [1, 2, 1, 2]
     with pytest.raises(dsdb.OperationalError, match="TLS"):
         rows(machine, "SELECT 1")
-
-
-def free_ports(count: int) -> int:
-    """Return the first of consecutive free ports.  They are below those that the kernel hands out."""
-    for first in range(20_000 + os.getpid() % 1000 * count, 32_000, count):
-        with suppress(OSError), ExitStack() as stack:
-            for port in range(first, first + count):
-                stack.enter_context(socket.socket()).bind(("127.0.0.1", port))
-            return first
-    raise AssertionError("no free ports")
 
 
 def test_three_machines_with_one_command_never_share_a_range_and_survive_the_loss_of_one(machines: Machines) -> None:
