@@ -86,7 +86,9 @@ def _pg_dump(life: Life, chance: random.Random, folder: Path) -> str:
             _check_copy(life, client, life.dumps[-1], "pg_dump's copy")
     except (ToolError, FaultError) as error:
         # PostgreSQL's pg_dump takes its snapshot before its locks, so a migration that commits in between can spoil the dump.
-        if life.is_on_postgres and any(entry.overlaps(life.dumps[-1]) for entry in life.ledger.journals[0].entries):
+        # In both databases, its locks can deadlock with those of a migration of several tables.
+        may_fail = life.is_on_postgres or "deadlock detected" in str(error)
+        if may_fail and any(entry.overlaps(life.dumps[-1]) for entry in life.ledger.journals[0].entries):
             return "spoilt by a migration"
         life.report(*(error.args if isinstance(error, FaultError) else ("pg_dump or the load of its dump fails", str(error))))
         return "failed"

@@ -122,8 +122,8 @@ class Life:
         self.report(f"{who} gets {state}", f"{sql[:300]}\n{answer}")
 
     def _may_deadlock(self, span: Span) -> bool:
-        # In PostgreSQL, pg_dump locks the tables in another order than migrations do.
-        if self.is_on_postgres and any(map(span.overlaps, self.dumps)):
+        # pg_dump locks the tables in another order than migrations do, also in PostgreSQL.
+        if any(map(span.overlaps, self.dumps)):
             return True
         return any(entry.may_deadlock and entry.overlaps(span) for entry in self.ledger.journals[0].entries)
 
