@@ -289,6 +289,18 @@ def test_writers_go_on_while_a_migration_waits_for_a_dump():
     scenario(body)
 
 
+def test_a_reader_keeps_its_snapshot_after_it_has_waited_for_lock_table():
+    async def body(a, b, c, work):
+        await a.all("CREATE TABLE u (id INT); BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SELECT * FROM u")
+        a.state.transaction.journal.close()
+        await b.all(f"BEGIN; LOCK t; {REBUILD}; DROP TABLE old")
+        await work.start("a", a, "SELECT * FROM t", pause_s=0.5)
+        await b.run("COMMIT")
+        assert await ended(work) == [("a", "ok")]
+
+    scenario(body)
+
+
 def test_a_dump_reads_its_snapshot_whenever_it_begins_beside_a_migration():
     async def body(a, b, c, work):
         for pause_ms in range(0, 100, 4):

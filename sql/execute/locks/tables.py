@@ -246,4 +246,7 @@ async def take_implicit(session: SessionState, services: Services, execution: Ex
         await (waiting if execution is None else execution.wait_for_claim(waiting))
         locks.of_transaction.update(dict.fromkeys(unused))
         if execution is not None and not execution.holds_catalog:
-            await check_same_tables([lock.target.number for lock in (*missing, *unused)], execution)
+            # A reader keeps its snapshot, and that snapshot's catalogue.
+            await check_same_tables(
+                [lock.target.number for lock in (*missing, *unused) if lock.mode is not LockMode.ACCESS_SHARE], execution
+            )
