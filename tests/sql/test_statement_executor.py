@@ -266,7 +266,7 @@ def test_statements_succeed_during_a_catalogue_change() -> None:
     with_table(scenario)
 
 
-def test_a_cancelled_statement_has_no_effect_or_says_that_it_committed() -> None:
+def test_a_cancelled_statement_has_no_effect_or_says_that_it_committed(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(database: LocalDatabase, session: SessionState) -> None:
         async def cancelled(sql: str, *, refused: bool) -> bool:
             """Cancel a statement during its commit.  Return whether it succeeded nevertheless."""
@@ -294,10 +294,13 @@ def test_a_cancelled_statement_has_no_effect_or_says_that_it_committed() -> None
         assert not await cancelled("CREATE TABLE u (a INT)", refused=True)
         assert not session.has_committed
         assert (await load_catalog(database.store.begin())).table(FIRST_DATABASE_ID, "u") is None
-        # The cancellation comes while the statement waits for the other nodes.
-        assert not await cancelled("CREATE TABLE u (a INT)", refused=False)
+        # The statement still waits for the other nodes, which takes only a moment.
+        assert await cancelled("CREATE TABLE u (a INT)", refused=False)
         assert session.has_committed
         assert (await load_catalog(database.store.begin())).table(FIRST_DATABASE_ID, "u") is not None
+        monkeypatch.setattr("dsdb.sql.catalog.leases.FINISH_S", 0)
+        assert not await cancelled("CREATE TABLE v (a INT)", refused=False)
+        assert session.has_committed
 
     with_table(scenario)
 
