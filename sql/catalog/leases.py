@@ -30,6 +30,7 @@ version that does not concern them (`execute.catalog_moves`).
 
 import math
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from typing import TypeVar
 
 import msgspec
@@ -42,7 +43,16 @@ from dsdb.sql.catalog.catalog_rows import VERSION_KEY, bootstrap, load_catalog, 
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft, changed_by_others
 from dsdb.sql.errors import CannotConnectNowError, FeatureNotSupportedError, SerializationError, SqlError, UnknownOutcomeError
-from dsdb.sql.ports import AmbiguousCommitError, DeadlineExceededError, PortError, RangeUnavailableError, Transaction, TransactionRetryError
+from dsdb.sql.ports import (
+    AmbiguousCommitError,
+    DeadlineExceededError,
+    PortError,
+    RangeUnavailableError,
+    RowLockedError,
+    Transaction,
+    TransactionRetryError,
+    WriteBlockedError,
+)
 from dsdb.storage import formats
 from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, from_milliseconds
@@ -64,6 +74,8 @@ FENCE_MS = 30_000
 """Time limit of a fence.  Its transaction commits before that, or fails."""
 FENCE_WAIT_S = 15.0
 """How long a transaction waits for other users of a table that it drops or truncates.  Longer than the lease of a dead node."""
+ROW_WAIT_S = 5.0
+"""How long the commit of a draft waits for a row lock that it has lost.  The holder may be waiting for its fence."""
 _FENCE_POLL_S = 0.02
 _FENCE_POLLS = 25
 """Checks of the local catalogue for the end of a fence, before the node renews its lease to look again."""
@@ -406,7 +418,7 @@ class CatalogLeases:
             version = draft.write(txn, catalog)
             until = min(until, await deadline(catalog))
             is_committing = True
-            await txn.commit(deadline=until)
+            await _commit_in_time(txn, until)
         except BaseException:
             with trio.CancelScope(shield=True), trio.move_on_after(_LIFT_S):
                 if not is_committing:
@@ -550,6 +562,18 @@ class CatalogLeases:
 
     def _key(self) -> bytes:
         return system_key("catalog_lease", self.node_id)
+
+
+async def _commit_in_time(txn: Transaction, deadline: Timestamp) -> None:
+    """Commit a draft, for which all other changes wait.  Raises TransactionRetryError if a row stays locked for ROW_WAIT_S."""
+    while True:
+        with suppress(WriteBlockedError):
+            await txn.commit(deadline=deadline, may_wait=False)
+            return
+        try:
+            await txn.lock_writes(ROW_WAIT_S)
+        except RowLockedError as error:
+            raise TransactionRetryError("another transaction has locked a row that the schema change has written") from error
 
 
 async def _retried(attempt: Callable[[], Awaitable[T]]) -> T:

@@ -351,6 +351,22 @@ def test_in_strict_mode_an_open_writer_is_replayed_or_fails(write, migration, ch
     scenario(body, "strict")
 
 
+@pytest.mark.parametrize("rows", [0, 20_000])
+def test_in_strict_mode_a_migration_waits_for_row_locks_before_it_fences_their_holder(rows):
+    async def body(a, b, c, work):
+        await b.run("INSERT INTO t SELECT generate_series(3, 100), 0")
+        await b.all(f"BEGIN; ALTER TABLE t ADD m INT; CREATE TABLE u AS SELECT generate_series(1, {rows}) AS id")
+        # So many rows are not locked.
+        await b.run("UPDATE t SET m = n")
+        await a.all("BEGIN; UPDATE t SET n = 7 WHERE id = 1")
+        await work.start("b", b, "COMMIT", pause_s=0.5)
+        await work.start("a", a, "COMMIT")
+        assert await ended(work, 3) == [("a", "ok"), ("b", "40001")]
+        assert await c.run("SELECT * FROM t WHERE id = 1") == [(1, 7)]
+
+    scenario(body, "strict")
+
+
 def test_in_strict_mode_the_later_of_two_refreshes_is_repeated_or_fails():
     async def body(a, b, c, work):
         await a.all("INSERT INTO t SELECT generate_series(3, 10000), 0; CREATE MATERIALIZED VIEW v AS SELECT * FROM t")

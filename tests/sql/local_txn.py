@@ -211,6 +211,9 @@ class LocalTransaction:
     async def wait_for_large(self) -> None:
         """Return at once: there are no large transactions here."""
 
+    async def lock_writes(self, timeout_s: float | None = None) -> None:
+        """Do nothing: no write here waits for a lock."""
+
     async def flush(self, timeout_s: float | None = None) -> None:
         """Do nothing: all writes stay in memory until the commit."""
 

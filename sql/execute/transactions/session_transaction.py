@@ -519,6 +519,12 @@ class SessionTransactions:
             transaction.end_imports(ImportEnd.SUCCEEDED)
             session.note_commit()
 
+        # Wait for row locks now: behind a fence their holders could not commit.  Weaker levels have locked their rows already.
+        timeout_s = session.lock_timeout_ms / 1000 or None
+        if txn.has_flushed:
+            await txn.flush(timeout_s)
+        elif txn.isolation is Isolation.SERIALIZABLE and any(map(base.table_by_id, transaction.written)):
+            await txn.lock_writes(timeout_s)
         if txn.isolation is not Isolation.SERIALIZABLE:
             # The commit writes the newest version of the catalogue, which a snapshot may not have.
             txn.isolation = Isolation.READ_COMMITTED
