@@ -10,6 +10,7 @@ ingest, folding, backups                     bulk load; folding into columnar bl
 disk                                         how soon the disk of dropped and deleted rows is free
 large_table                                  one table of 50,000,000 rows, from its load to DROP
 queue                                        a table of jobs, while its history grows
-failover, join, hot_split, ranges            nodes that die or join, hot ranges, very many ranges
+scale_out, tpcc                              what more nodes add under four loads; TPC-C beside PostgreSQL
+failover, join, ranges                       nodes that die or join, very many ranges
 lag, tls                                     event-loop lag under full load; the cost of TLS
 """

@@ -6,9 +6,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import dsdb
-from bench.limits.counted_messages import LAUNCHER, read_messages
 from bench.machine import precise_cpu_s
 from bench.ranges import until_it_works
+from bench.scale_out.counts import MESSAGES, kinds_of
+from bench.scale_out.node import launcher, read_counts
 from dsdb.cli.processes import NodeProcess
 
 ZONES = "abc"
@@ -45,7 +46,9 @@ class ZonedCluster:
         join, added = [node.address for node in self.nodes], []
         for number in range(len(self.zones), len(self.zones) + count):
             zone = ZONES[number % len(ZONES)]
-            node = NodeProcess(self._directory / f"node{number + 1}", join=join, launcher=LAUNCHER, options=("--locality", f"zone={zone}"))
+            node = NodeProcess(
+                self._directory / f"node{number + 1}", join=join, launcher=launcher(), options=("--locality", f"zone={zone}")
+            )
             self.zones[node] = zone
             added.append(node)
         self.start(added)
@@ -76,7 +79,7 @@ class ZonedCluster:
 
     def spent(self) -> Spent:
         """Read the clock, and the counters of all nodes."""
-        messages = sum(map(read_messages, self.nodes))
+        messages = sum(kinds_of(read_counts(node), MESSAGES).total() for node in self.nodes)
         return Spent(time.monotonic(), sum(precise_cpu_s(node.pid) for node in self.nodes), messages)
 
     def close(self) -> None:

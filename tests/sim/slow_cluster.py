@@ -1,6 +1,7 @@
-"""Three whole nodes in simulated time, with a fixed round-trip time between them.  Work and disks take no time."""
+"""Whole nodes in simulated time, with a fixed round-trip time between them.  Work and disks take no time."""
 
 import random
+from collections.abc import Sequence
 
 import trio
 
@@ -9,6 +10,7 @@ from dsdb.env import Address, InlineDisk
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
 from dsdb.node.parts import NodeParts
+from dsdb.sql.execute.result import Parameter
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.table.table_rows import Row
@@ -21,12 +23,13 @@ NODES = (1, 2, 3)
 class SlowCluster:
     """Node n has the locality zone=n.  The links take no time until `lengthen`."""
 
-    def __init__(self) -> None:
+    def __init__(self, nodes: int = len(NODES)) -> None:
+        self._numbers = range(1, nodes + 1)
         self.network = SimNetwork(random.Random(1), delay_ms=(0, 0))
         self.parts: dict[int, NodeParts] = {}
 
     async def start(self, nursery: trio.Nursery) -> None:
-        for number in NODES:
+        for number in self._numbers:
             address = Address(f"10.0.0.{number}", 7432)
             join = (Address("10.0.0.1", 7432),) if number > 1 else ()
             node = Node(
@@ -44,13 +47,14 @@ class SlowCluster:
         await self.session(ORACLE).execute(f"ALTER CLUSTER CONFIGURE PLACEMENT (lease_preference = 'zone={ORACLE}')")
 
     async def wait_replicated(self) -> None:
+        replicas = 3 if len(self.parts) >= 3 else 1
         with trio.fail_after(60):
-            while any(len(desc.voters) < len(NODES) for desc in self.parts[ORACLE].store.descriptors()):  # noqa: ASYNC110 (no event)
+            while any(len(desc.voters) < replicas for desc in self.parts[ORACLE].store.descriptors()):  # noqa: ASYNC110 (no event)
                 await trio.sleep(0.1)
 
     def lengthen(self, round_trip_ms: int) -> None:
-        for source in NODES:
-            for target in NODES:
+        for source in self._numbers:
+            for target in self._numbers:
                 self.network.slow(str(source), str(target), (round_trip_ms // 2, round_trip_ms // 2))
 
     def session(self, node: int) -> "Session":
@@ -64,12 +68,12 @@ class Session:
         self._executor = parts.executor
         self._state = SessionState()
 
-    async def execute(self, *texts: str) -> list[Row]:
+    async def execute(self, *texts: str, parameters: Sequence[Parameter] = ()) -> list[Row]:
         """Run statements, and return the rows of the last."""
         rows: list[Row] = []
         for text in texts:
             (statement,) = self._executor.prepare(text)
-            result = await self._executor.run(self._state, statement, [])
+            result = await self._executor.run(self._state, statement, parameters)
             rows = result.rows or []
             if result.batches is not None:
                 rows = [row async for batch in result.batches for row in rows_of_batch(batch, result.columns)]

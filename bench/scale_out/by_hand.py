@@ -1,0 +1,76 @@
+"""A layout that needs no warm-up: each node leads an equal share of the tenants, or else of the tables.  This runs inside a node."""
+
+import contextlib
+from typing import Any
+from unittest.mock import patch
+
+import trio
+
+from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
+from dsdb.kv.errors import KvError
+from dsdb.kv.ids import NodeId, StoreId
+from dsdb.kv.requests import ChangeReplicasRequest, Request, TransferLeaseRequest
+from dsdb.node.parts import NodeParts
+from dsdb.raft.messages import ReplicaId
+from dsdb.sql.table.table_rows import rows_of
+from dsdb.storage.keys import index_prefix, table_prefix
+
+NO_SPLITS = "ALTER CLUSTER CONFIGURE RANGES (load_requests = 0, load_bytes = 0)"
+PATIENCE_S = 60.0
+
+
+def without_moves() -> Any:
+    """Return a patch under which a coordinator in this process plans no moves."""
+    return patch("dsdb.coordinator.coordinator.steps", lambda *_, **__: iter(()))
+
+
+async def lay_out(parts: NodeParts, nodes: int, tenants: int) -> None:
+    """Split the tables, and move each range to its node and the next two.  Raises trio.TooSlowError."""
+    shares = _shares(parts, nodes, tenants)
+    await parts.cluster.split(sorted(shares))
+    for key, share in shares.items():
+        with trio.fail_after(PATIENCE_S):
+            await _move(parts, key, [StoreId((share + step) % nodes + 1) for step in range(min(nodes, 3))])
+
+
+def _shares(parts: NodeParts, nodes: int, tenants: int) -> dict[bytes, int]:
+    """Return the first key of each range, with the number of its share."""
+    catalog = parts.leases.newest
+    assert catalog is not None
+    tables = sorted((table for each in catalog.databases() for table in catalog.tables(each.database_id)), key=lambda table: table.table_id)
+    if not tenants:
+        firsts = {share: tables[share * len(tables) // nodes] for share in range(nodes)}
+        return {table_prefix(table.database_id, table.table_id): share for share, table in firsts.items()}
+    shares = {}
+    for number, table in enumerate(tables):
+        # The first table may be that of the tenants themselves.
+        if number and len(table.primary.columns) == 1:
+            shares[table_prefix(table.database_id, table.table_id)] = number % nodes
+            continue
+        for index in (table.primary, *table.indexes):
+            prefix = index_prefix(table.database_id, table.table_id, index.index_id)
+            shares |= {rows_of(table).key_codec.encode_prefix([1 + share * tenants // nodes], prefix): share for share in range(nodes)}
+    return shares
+
+
+async def _move(parts: NodeParts, key: bytes, stores: list[StoreId]) -> None:
+    """Give a range replicas on some stores, and the lease to the first.  A store has the number of its node."""
+
+    def add(desc: RangeDescriptor) -> Request | None:
+        missing = [store for store in stores if desc.replica_on(store) is None]
+        new = [ReplicaDescriptor(ReplicaId(desc.next_replica_id + at), NodeId(store), store) for at, store in enumerate(missing)]
+        return ChangeReplicasRequest(desc.range_id, desc.generation, add=tuple(new)) if new else None
+
+    def remove(desc: RangeDescriptor) -> Request | None:
+        others = tuple(voter.store_id for voter in desc.voters if voter.store_id not in stores)
+        return ChangeReplicasRequest(desc.range_id, desc.generation, remove=others) if others else None
+
+    for step in (add, lambda desc: TransferLeaseRequest(desc.range_id, stores[0]), remove):
+        while (request := step((await parts.router.lookup(key)).desc)) is not None:
+            with contextlib.suppress(KvError):
+                reply = await parts.router.send(key, lambda _, request=request: request)
+                if isinstance(request, ChangeReplicasRequest):
+                    parts.router.cache.update(reply.descriptor)
+                break
+            await trio.sleep(0.1)
+            parts.router.cache.evict(await parts.router.lookup(key))
