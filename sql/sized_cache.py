@@ -3,12 +3,16 @@
 Large values, such as plans of statements that list many keys, are evicted before all others while they fill more than half of the cache.
 """
 
+from collections.abc import Callable
 from typing import Generic, TypeVar
 
 V = TypeVar("V")
 
 LARGE_PART = 128
 """A value is large if the cache has room for fewer than so many of its size."""
+
+eviction_listeners: list[Callable[[object], None]] = []
+"""They get each key and value that any cache evicts to make room.  A node's garbage collector listens."""
 
 
 class SizedCache(Generic[V]):
@@ -34,7 +38,10 @@ class SizedCache(Generic[V]):
         if size > self._bytes_max // 4:
             return
         while len(self._values) >= self._entries_max or self.size + size > self._bytes_max:
-            self._drop(next(iter(self._large if sum(self._large.values()) > self._bytes_max // 2 else self._values)))
+            oldest = next(iter(self._large if sum(self._large.values()) > self._bytes_max // 2 else self._values))
+            for listener in eviction_listeners:
+                listener((oldest, self.get(oldest)))
+            self._drop(oldest)
         self._values[key], self._sizes[key] = value, size
         self.size += size
         if size > self._bytes_max // LARGE_PART:

@@ -21,7 +21,7 @@ T = TypeVar("T")
 
 RETRY_S = 0.01
 """Pause between two attempts to stop a thread."""
-_UNSAFE_MODULES = ("importlib", "_frozen_importlib", "logging", "threading", "weakref", "trio", "dsdb.sql.memory_budget")
+_UNSAFE_MODULES = ("importlib", "_frozen_importlib", "logging", "threading", "weakref", "trio", "dsdb.env", "dsdb.sql.memory_budget")
 """Modules whose code changes shared state in several steps."""
 _reading_frames = threading.Lock()
 

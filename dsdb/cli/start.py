@@ -29,7 +29,6 @@ import trio
 from dsdb.cli.deployment.node_log import FORMATS, LEVELS, close_log, log_path, open_log, tell
 from dsdb.cli.deployment.option_sources import ConfiguredCommand
 from dsdb.cli.free_memory import release_after_growth
-from dsdb.cli.garbage_collector import SettledHeap
 from dsdb.cli.key_options import key_options, key_source
 from dsdb.cli.machine.layout import checked_count, process_count
 from dsdb.cli.machine.member import Member, end_with_supervisor
@@ -38,6 +37,7 @@ from dsdb.cli.machine.supervisor import EXIT_DAMAGED, Supervisor
 from dsdb.coordinator.coordinator import DEAD_AFTER_S
 from dsdb.env import Address, memory_bytes, parse_address
 from dsdb.env.clock import LoopClock
+from dsdb.env.garbage_collector import COLLECTOR
 from dsdb.env.poller import install_poller
 from dsdb.env.watchdog import STALL_LIMIT_S, Watchdog
 from dsdb.node.cluster.founding import WAITS
@@ -47,6 +47,7 @@ from dsdb.node.node import Node
 from dsdb.node.node_config import DEFAULT_HTTP_PORT, DEFAULT_PORT, QUERY_BYTES, NodeConfig, PythonConfig, StartError
 from dsdb.node.shutdown_notice import describe_shutdown
 from dsdb.node.store_directory import full_disk_at_start
+from dsdb.sql.sized_cache import eviction_listeners
 from dsdb.storage.encryption.encrypted_store import EncryptedStore, check_plain
 from dsdb.storage.encryption.secret_key import KeySource
 from dsdb.storage.errors import DiskError, OpenFilesError, StorageError, full_disk_reason
@@ -460,9 +461,9 @@ async def _serve(config: NodeConfig, watchdog: Watchdog, member: Member | None) 
             nursery.start_soon(_read_certificates_on_hangup, node)
         await nursery.start(node.run)
         watchdog.is_serving = True
-        nursery.start_soon(SettledHeap(node.announce_pause).run)
+        eviction_listeners.append(COLLECTOR.note_evicted)
+        nursery.start_soon(COLLECTOR.run)
         nursery.start_soon(release_after_growth)
-        gc.enable()
         if member is None:
             _announce(config, node.address, node.http_address, Serves(node.node_id, node.has_founded, node.replaces), is_logged=True)
         else:

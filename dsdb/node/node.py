@@ -150,11 +150,6 @@ class Node:
         """Stop the node after draining its sessions.  To stop it at once, cancel `run`."""
         self._stop_asked.set()
 
-    def announce_pause(self) -> None:
-        """Tell other nodes that this one is about to pause, so that they do not take it for dead."""
-        if self.parts is not None:
-            self.parts.store.ticker.announce_pause()
-
     def refresh_certificates(self) -> bool:
         """Reload the certificates if their files have changed.  Return whether the node uses certificates."""
         if self._credentials is not None:

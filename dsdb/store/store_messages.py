@@ -37,7 +37,7 @@ class SupportRequest(msgspec.Struct, frozen=True, array_like=True, gc=False):
     may_wait: bool = False
     """The grant may wait for the next frame to the asking store, whose current promise still lasts a while."""
     will_pause: bool = False
-    """The asking store is about to be silent for a moment but stays alive: the promise lasts longer by that pause."""
+    """Only released versions set it, before they are silent for a moment: the promise lasts longer by that pause."""
 
 
 class SupportGrant(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -88,30 +88,6 @@ def test_leases_of_very_many_ranges_come_back_with_a_store() -> None:
     simulate(3, body, config=StoreConfig(wakes_per_s=WAKES_PER_S))
 
 
-@pytest.mark.parametrize("paused", [1, 2])
-def test_a_pause_that_was_announced_costs_no_lease(paused: int) -> None:
-    """A garbage collection over a million objects takes longer than a promise lasts.  This holds for leaders and for followers."""
-
-    async def body(cluster: Cluster) -> None:
-        range_ids = await split(cluster)
-        before = [cluster.store(1).range_status(range_id) for range_id in range_ids]
-        turns = sum(store.statistics()["turns"] for store in cluster.network.stores.values())
-        cluster.store(paused).ticker.announce_pause()
-        await trio.sleep(0.02)
-        cluster.network.isolate(StoreId(paused), cluster.ids)
-        await trio.sleep(1.5)
-        assert all(store.statistics()["groups_awake"] == 0 for number, store in cluster.network.stores.items() if number != paused)
-        cluster.network.heal()
-        await trio.sleep(0.2)
-        assert led(cluster, range_ids) == RANGES
-        await trio.sleep(3)
-        after = [cluster.store(1).range_status(range_id) for range_id in range_ids]
-        assert [one.raft.term for one in after if one is not None] == [one.raft.term for one in before if one is not None]
-        assert sum(store.statistics()["turns"] for store in cluster.network.stores.values()) - turns < 10, "nothing was to be done"
-
-    simulate(3, body, config=StoreConfig(wakes_per_s=WAKES_PER_S))
-
-
 def test_of_very_many_ranges_those_without_a_lease_close_nothing() -> None:
     """A store closes timestamps of all its ranges together, and checks only a few.  It must leave out those without a lease."""
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 
 from dsdb import __version__
+from dsdb.env.garbage_collector import COLLECTOR
 from dsdb.node.full_disks import describe_refusal
 from dsdb.node.http.job_metrics import job_metrics
 from dsdb.node.http.range_metrics import range_metrics
@@ -56,6 +57,10 @@ def metrics(parts: "NodeParts | None") -> dict[str, tuple[str, float, bool]]:
         "loop_lag_p50_seconds": ("Median lag of the event loop over the last minute", parts.lag.quantile(0.5), False),
         "loop_lag_p99_seconds": ("99th percentile of the event loop's lag over the last minute", parts.lag.quantile(0.99), False),
         "loop_lag_worst_seconds": ("Largest lag of the event loop since the start", parts.lag.worst_s, False),
+        "gc_pause_worst_seconds": ("Longest pause for Python's garbage collector since the start", COLLECTOR.pause_worst_s, False),
+        "gc_pause_cpu_worst_seconds": ("Most processor time of one such pause", COLLECTOR.pause_cpu_worst_s, False),
+        "gc_cpu_seconds": ("Processor time of Python's garbage collector", COLLECTOR.cpu_s, True),
+        "gc_passes": ("Passes of the garbage collector over all objects", float(COLLECTOR.passes), True),
         "background_share": ("Share of the time that background work may take now", parts.tasks.pacer.share, False),
         "background_paused_seconds": ("Time in which background work has yielded to statements", parts.tasks.pacer.paused_s, True),
         "sessions": ("Open sessions", float(sessions.sessions), False),

@@ -14,7 +14,6 @@ Invariants:
 - A store forgets its promises at a restart.  So it does not vote until the longest of them must have ended (`is_barred`).
 - A grant counts only for a request of the store's current run.
 - A period of support belongs to one run.  Runs have no order and frames may be late, so another run waits until the promise has ended.
-- A store that announces a pause does not count it as support.  It may only find its leases intact afterwards.
 
 Sans-I/O: the time is an argument; the caller sends and receives the frames.
 """
@@ -28,7 +27,7 @@ from dsdb.kv.ids import StoreId
 from dsdb.store.store_messages import SupportGrant, SupportRequest
 
 PAUSE_S = 2.0
-"""The longest pause that a store announces.  Garbage collection over all objects of a node with 10,000 ranges takes half a second."""
+"""The pause that a store of a released version announces before it collects garbage."""
 ROUND_TRIPS_KEPT = 8
 """The round-trip time to a store is the least of so many, because a busy store answers late."""
 
@@ -63,12 +62,12 @@ class Liveness:
 
     # ---- Support that this store receives ----
 
-    def request(self, now: float, *, may_wait: bool = False, will_pause: bool = False) -> SupportRequest:
+    def request(self, now: float, *, may_wait: bool = False) -> SupportRequest:
         """Create a request whose support counts from now.
 
-        may_wait: the grant may wait for another frame.  will_pause: this store will be silent after the request.
+        may_wait: the grant may wait for another frame.
         """
-        return SupportRequest(self._incarnation, now, self._duration_s, may_wait, will_pause)
+        return SupportRequest(self._incarnation, now, self._duration_s, may_wait)
 
     def take_grant(self, sender: StoreId, grant: SupportGrant) -> bool:
         """Count a promise.  Return whether it begins a new period, in which nothing is acknowledged yet."""
@@ -115,11 +114,6 @@ class Liveness:
         until = now + duration_s + (PAUSE_S if request.will_pause else 0.0)
         self._promises[sender] = max(self._promises.get(sender, until), until)
         return SupportGrant(request.incarnation, request.sent_at, duration_s, self._periods[sender], 0.0), is_new
-
-    def prolong(self, now: float) -> None:
-        """Extend all current promises over a pause in which this store cannot hear requests."""
-        for store, until in self._promises.items():
-            self._promises[store] = max(until, now + self._duration_s + PAUSE_S)
 
     def promises(self, store: StoreId) -> bool:
         """Return whether a promise to a store stands.  It does until `lapsed` has returned the store."""

@@ -25,7 +25,6 @@ from dsdb.raft.ready import Role, RoleChange
 from dsdb.store.context import StoreContext
 from dsdb.store.leases.closed_timestamp_exchange import ClosedTimestampExchange
 from dsdb.store.leases.lease_withdrawal import LeaseWithdrawal
-from dsdb.store.leases.liveness import PAUSE_S
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.raft_loop.replicas_by_leader import ReplicasByLeader
 from dsdb.store.replica.replica import Replica
@@ -58,7 +57,7 @@ IDLE_REQUESTS = 3
 BUSY_LATE_S = 0.02
 """A tick that is this late shows that the store is not idle, even if its groups are quiet."""
 BUSY_S = 3.0
-"""Time after such a tick, an announced pause, or the waking of a group, until the store counts as idle."""
+"""Time after such a tick, or the waking of a group, until the store counts as idle."""
 PERIOD_BITS = 62
 """Size of the random numbers that name periods of support, so that none is drawn twice."""
 
@@ -87,8 +86,6 @@ class Ticker:
         """When to rebuild `_peers` if it is outdated.  That scans all leaders here."""
         self._unsupporting: set[StoreId] = set()
         """Those of `_peers` whose support for this store had ended at the last check."""
-        self._pause_ends = 0.0
-        """Until then missing support is due to our own announced pause, and our groups do not step down for it."""
         self._scheduled_wakes: list[tuple[float, RangeId]] = []
         """When resting replicas are woken: a heap.  An entry counts only if it matches the replica's `wake_at`."""
         self._urgent_wakes: list[tuple[float, RangeId]] = []
@@ -426,20 +423,8 @@ class Ticker:
             if liveness.supported_until(store) <= now:
                 self._loop.outbox.request(store, liveness.request(now))
 
-    def announce_pause(self) -> None:
-        """Announce that this store will be silent for a moment, so that it keeps its leases, and extend its own promises over the pause."""
-        liveness, now = self._context.liveness, self._context.clock.now()
-        liveness.prolong(now)
-        self._pause_ends = now + PAUSE_S
-        self._busy_until = now + BUSY_S
-        for store in self._needed_peers(now):
-            self._loop.outbox.request(store, liveness.request(now, will_pause=True))
-        self._loop.outbox.flush()
-
     def _wake_unsupported(self, now: float) -> None:
         """Wake the groups led here that have just lost a quorum's support.  They are ticked until they step down."""
-        if now < self._pause_ends:
-            return
         over = {store for store in self._needed_peers(now) if self._context.liveness.supported_until(store) <= now}
         lost, self._unsupporting = over - self._unsupporting, over
         if lost:
