@@ -24,6 +24,7 @@ from typing import Any, NoReturn
 
 import click
 import msgspec
+import pyarrow as pa
 import trio
 
 from dsdb.cli.deployment.node_log import FORMATS, LEVELS, close_log, log_path, open_log, tell
@@ -37,6 +38,7 @@ from dsdb.cli.machine.supervisor import EXIT_DAMAGED, Supervisor
 from dsdb.coordinator.coordinator import DEAD_AFTER_S
 from dsdb.env import Address, memory_bytes, parse_address
 from dsdb.env.clock import LoopClock
+from dsdb.env.control_groups import usable_cores
 from dsdb.env.garbage_collector import COLLECTOR
 from dsdb.env.poller import install_poller
 from dsdb.env.watchdog import STALL_LIMIT_S, Watchdog
@@ -279,6 +281,7 @@ def start_command(
             locality=_locality(locality),
             certs_dir=certs_dir,
             dead_after_s=dead_after,
+            cores=usable_cores(),
             cache_bytes=memory_bytes() // CACHE_PART if cache is None else cache << 20,
             query_bytes=query_memory << 20,
             python=PythonConfig(workers=python_workers, timeout_s=python_timeout, memory_bytes=python_memory << 20) if python else None,
@@ -324,6 +327,7 @@ def run_node(settings: ProcessSettings, member: Member | None = None) -> NoRetur
     if member is not None:
         end_with_supervisor(lambda: _leave(0))
     sys.setswitchinterval(SWITCH_INTERVAL_S)
+    pa.set_cpu_count(config.cores)  # Arrow knows neither quotas nor the other processes
     # Exempt the imported objects: a full collection of them stops the interpreter for 100 ms, every few seconds under load.
     gc.collect()
     gc.freeze()

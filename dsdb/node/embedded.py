@@ -22,6 +22,7 @@ from weakref import WeakValueDictionary
 import trio
 
 from dsdb.env import Address
+from dsdb.env.control_groups import usable_cores
 from dsdb.env.poller import install_poller
 from dsdb.env.watchdog import Watchdog
 from dsdb.node.node import Node
@@ -128,7 +129,7 @@ class EmbeddedNode:
     async def _main(self) -> None:
         install_poller()
         listen = Address("127.0.0.1", 0)
-        config = NodeConfig(store=self._directory, listen=listen, http=None, python=PythonConfig(), owner_token=self.owner_token)
+        config = NodeConfig(store=self._directory, listen=listen, cores=usable_cores(), python=PythonConfig(), owner_token=self.owner_token)
         self._token = trio.lowlevel.current_trio_token()
         self._node = node = Node(config)
         if self._is_stopping:

@@ -57,6 +57,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The address by which the lists of --join name this node, such as a machine's shared port; None: the advertised one."""
     processes: int = 1
     """Number of nodes that run as one machine with this one."""
+    cores: int = 2
+    """Cores that this node may keep busy.  The default is fixed, so that a simulation does not depend on its machine."""
     locality: tuple[tuple[str, str], ...] = ()
     """Where the node is, as (key, value) pairs from the widest tier to the narrowest."""
     dead_after_s: float = DEAD_AFTER_S

@@ -270,7 +270,7 @@ class NodeParts:
 
     def _wire_flow(self, worker: Offload) -> None:
         """Create the query engine, distributed stages, catalogue leases and table statistics."""
-        limits = EngineLimits(memory_bytes_max=self._config.query_bytes, exchange_bytes_max=self._config.query_bytes)
+        limits = EngineLimits.for_node(self._config.cores, self._config.query_bytes)
         python = WorkerPool(python_workers(self._config.python, trusted_code(self._config)), self.identity.node_id)
         self.engine = QueryEngine(limits, spill_directory=new_spill_directory(self._config.store), python=python)
         self.exchange_buffers = ExchangeBuffers(self.engine, self._clock)

@@ -48,6 +48,11 @@ def test_processes_share_the_memory_and_the_machine_but_no_store_or_port() -> No
     ]
 
 
+@pytest.mark.parametrize(("cores", "count", "each"), [(64, 4, 16), (8, 3, 3), (8, 8, 2), (2, 2, 2), (1, 2, 1)])
+def test_processes_share_the_cores(cores: int, count: int, each: int) -> None:
+    assert [one.cores for one in members(NodeConfig(cores=cores), count)] == [each] * count
+
+
 def test_the_operator_may_name_the_machine() -> None:
     assert members(NodeConfig(locality=(("machine", "own"),)), 2)[1].locality == (("machine", "own"), ("process", "2"))
 

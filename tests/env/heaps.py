@@ -52,8 +52,9 @@ def one_pass_frees_exactly_the_dead_objects_of_a_random_graph() -> None:
     chance = random.Random(1)
     edges = [[chance.randrange(20_000) for _ in range(chance.choice([0, 1, 1, 2]))] for _ in range(20_000)]
     things = [Thing() for _ in edges]
+    kinds: list[Any] = [list, tuple, set, dict.fromkeys]
     for number, targets in enumerate(edges):
-        things[number].others = chance.choice([list, tuple, set, dict.fromkeys])(things[each] for each in [number, *targets])
+        things[number].others = chance.choice(kinds)(things[each] for each in [number, *targets])
     reached, waiting = set(), list(range(100))
     while waiting:
         if (number := waiting.pop()) not in reached:

@@ -9,6 +9,7 @@ Invariants:
 - All nodes have the same `machine`, which no other machine has unless the operator names it.
 """
 
+import math
 import os
 import secrets
 import socket
@@ -112,6 +113,8 @@ def member_configs(config: NodeConfig, name: str, shared: Address, addresses: Se
     count = len(addresses)
     locality: Locality = config.locality if MACHINE in dict(config.locality) else (*config.locality, (MACHINE, name))
     python = config.python and msgspec.structs.replace(config.python, workers=max(config.python.workers // count, 1))
+    # The processes seldom all run large queries at once, so each may use two cores.
+    cores = max(math.ceil(config.cores / count), min(config.cores, 2))
     first = _advertised(config, addresses[0])
     return [
         msgspec.structs.replace(
@@ -124,6 +127,7 @@ def member_configs(config: NodeConfig, name: str, shared: Address, addresses: Se
             waits_for_init=config.waits_for_init and number == 1,
             http=config.http if number == 1 else None,
             processes=count,
+            cores=cores,
             locality=(*locality, (PROCESS, str(number))),
             cache_bytes=config.cache_bytes // count,
             rows_cache_bytes=config.rows_cache_bytes // count,

@@ -60,6 +60,9 @@ _INVALIDATED = "database has been invalidated"
 _CLOSED = "already closed"
 """Part of the engine's message for a connection whose database was closed."""
 
+THREAD_BYTES = 128 << 20
+"""Memory that the engine needs for each thread or query.  With less, joins and sorts may fail although they can use files."""
+
 RESULT_BATCH_ROWS = 65_536
 PARALLEL_ROWS_MIN = 100_000
 """A query with fewer rows takes one worker for its functions in Python."""
@@ -104,6 +107,17 @@ class EngineLimits(msgspec.Struct, frozen=True, kw_only=True):
     exchange_bytes_max: int = 1 << 30
     connections: int = 4
     threads: int = 2
+
+    @classmethod
+    def for_node(cls, cores: int, memory_bytes: int) -> "EngineLimits":
+        """Return a thread and two queries for each core.  Beyond the defaults, each needs THREAD_BYTES of the memory."""
+        least, affordable = cls(), memory_bytes // THREAD_BYTES
+        return cls(
+            memory_bytes_max=memory_bytes,
+            exchange_bytes_max=memory_bytes,
+            connections=max(least.connections, min(2 * cores, affordable)),
+            threads=min(cores, max(least.threads, affordable)),
+        )
 
 
 class QueryEngine:
@@ -169,7 +183,9 @@ class QueryEngine:
         for function in functions:
             self.python.check_trust(function.source.name, function.digest)
         is_large = sum(table.num_rows for table in inputs.values()) >= PARALLEL_ROWS_MIN
-        async with engine_workers(self.python, self._limits.threads if is_large else 1) as workers:
+        # With many threads, one query would otherwise take all workers.
+        wanted = min(self._limits.threads, max(2, self.python.limits.count_max // 2)) if is_large else 1
+        async with engine_workers(self.python, wanted) as workers:
             return await self._run(sql, inputs, (functions, workers))
 
     async def _run(self, sql: str, inputs: Mapping[str, pa.Table], calls: _Calls) -> pa.Table:
@@ -335,9 +351,9 @@ class _Database:
 
 
 def _open(limits: EngineLimits, spill_directory: str) -> duckdb.DuckDBPyConnection:
-    root = duckdb.connect(":memory:")
+    # Without this option, the engine would first start a thread for each core of the machine.
+    root = duckdb.connect(":memory:", config={"threads": limits.threads})
     limit_settings = (
-        ("threads", str(limits.threads)),
         ("memory_limit", _size(limits.memory_bytes_max)),
         ("temp_directory", spill_directory),
         ("max_temp_directory_size", _size(limits.spill_bytes_max)),

@@ -47,8 +47,6 @@ PASSING_SHARE_MAX = 0.4
 """If more rows pass a filter, copying them costs more than it saves."""
 CONDITIONS_SHARE = 0.5
 """The share of its rows that a table's own conditions are taken to leave.  It decides only the order of the tables."""
-THREADS_MAX = 4
-"""Threads that filter one table."""
 
 
 class _Filter(NamedTuple):
@@ -90,7 +88,7 @@ async def reduce_scans(
 
 async def _filtered(table: pa.Table, filters: Sequence[_Filter], threads_max: int) -> pa.Table:
     """Filter parts of a table in parallel.  The result keeps the table's place in the statement's memory."""
-    size = max(math.ceil(table.num_rows / min(threads_max, THREADS_MAX)), LARGE_ROWS_MIN)
+    size = max(math.ceil(table.num_rows / threads_max), LARGE_ROWS_MIN)
     begins = range(0, max(table.num_rows, 1), size)
     keys = [(each.column, each.keys) for each in filters]
     parts: dict[int, outcome.Outcome[pa.Table]] = {}
