@@ -5,6 +5,7 @@
     plan.py                                a pure function from the view to moves (`moves`)
         repair.py, balance.py, scatter.py  what it plans: repair first, then balance; scattering on request
         plan_context.py, safety.py         moves under way, and the check that each change of replicas must pass
+    groups/, load/                         ranges that stay together; splits and balance by processor time
     decommission.py                        the check that no range needs a node any more
     placement.py, desired_state.py         constraints of tables, and states of nodes
     status.py, events.py                   what administrators see

@@ -4,6 +4,7 @@
 
 Invariants:
 - Each move lowers the sum of the squared weights by at least a margin.  So moves never go in a circle, and small differences cause none.
+- A group counts as all its ranges.  Only its anchor is moved here, and the others follow (`groups.alignment`).
 - A replica never moves closer to the others of its range, away from the leaseholder's store, or against a placement.
 - Only healthy ranges on reliable stores (`safety`) give up replicas.  The system range never moves for balance: every statement needs
   it, and one range more or less does not fill a store.
@@ -13,6 +14,8 @@ Invariants:
   together, so the range is as safe as before.
 - The system range's lease is neither counted nor moved.  So a small cluster's few leases stay on the same store, next to the oracle, which
   saves each statement a message.
+
+Not here: the balance of processor time (`load`).  The ranges that it has placed do not count here.
 """
 
 import heapq
@@ -98,7 +101,7 @@ def _replica_for(context: PlanContext, source: StoreView, target: StoreView, dif
     on_target = view.replicas_on[target.store_id]
     looked = 0
     for range_id in sorted(view.replicas_on[source.store_id]):
-        if range_id in on_target or range_id in context.busy or range_id in view.faulty or range_id == SYSTEM_RANGE:
+        if range_id in on_target or not context.moves_freely(range_id) or range_id in view.faulty or range_id == SYSTEM_RANGE:
             continue
         looked += 1
         if looked > EXAMINED_MAX:
@@ -107,7 +110,7 @@ def _replica_for(context: PlanContext, source: StoreView, target: StoreView, dif
         is_free = range_view.leaseholder not in (None, source.store_id) and range_view.leaseholder not in context.sending
         if not is_free or range_view.is_changing or is_joint(range_view.desc):
             continue
-        if difference < scale.one + range_view.size_bytes * scale.unit + scale.margin:
+        if difference < sum([scale.one + member.size_bytes * scale.unit for member in view.group_of(range_id)]) + scale.margin:
             continue
         if fits(context, range_view, source, target) and context.is_safe(range_view, add=(target,), remove=(source.store_id,)):
             return range_view
@@ -140,13 +143,11 @@ def balance_leases(context: PlanContext) -> Iterator[None]:
     stores = [store for store in context.view.stores.values() if store.takes_replicas]
     if len(stores) < 2:
         return
-    totals, settings = context.view.totals, context.settings
+    requests, settings = context.requests_per_s, context.settings
     count = float(sum(context.leases[store.store_id] for store in stores))
-    load = sum(totals[store.store_id].requests_per_s for store in stores)
+    load = sum(requests[store.store_id] for store in stores)
     scale = _scale(count, load, settings.load_min, LOAD_WEIGHT, len(stores), settings.lease_part, settings.load_part)
-    weights = {
-        store.store_id: context.leases[store.store_id] * scale.one + totals[store.store_id].requests_per_s * scale.unit for store in stores
-    }
+    weights = {store.store_id: context.leases[store.store_id] * scale.one + requests[store.store_id] * scale.unit for store in stores}
     lowest = min(weights.values())
     for store_id in sorted(weights, key=lambda store_id: (-weights[store_id], store_id)):
         if context.transfers >= settings.transfers_max or weights[store_id] - lowest < scale.one + scale.margin:
@@ -160,7 +161,7 @@ def balance_leases(context: PlanContext) -> Iterator[None]:
         choice = _lease_for(context, store_id, weights, scale)
         if choice is not None:
             range_view, to = choice
-            have, want = totals[store_id].requests_per_s, totals[to].requests_per_s
+            have, want = requests[store_id], requests[to]
             _move_lease(context, range_view, to, f"{_counted(context, store_id, to)}, and {have:.0f} and {want:.0f} requests/s")
 
 
@@ -185,10 +186,11 @@ def _spread_leases(context: PlanContext, source: StoreId, weights: dict[StoreId,
             return
         range_view = context.view.ranges[range_id]
         to = min(_takers(context, range_view, source, weights), key=lambda store_id: (weights[store_id], store_id), default=None)
-        if to is not None and weights[source] - weights[to] >= scale.one + scale.margin:
+        weight = scale.one * len(context.view.groups.get(range_id, (range_id,)))
+        if to is not None and weights[source] - weights[to] >= weight + scale.margin:
             _move_lease(context, range_view, to, _counted(context, source, to))
-            weights[source] -= scale.one
-            weights[to] += scale.one
+            weights[source] -= weight
+            weights[to] += weight
 
 
 def _takers(context: PlanContext, range_view: RangeView, source: StoreId, weights: dict[StoreId, float]) -> list[StoreId]:
@@ -196,7 +198,7 @@ def _takers(context: PlanContext, range_view: RangeView, source: StoreId, weight
     view = context.view
     if (
         range_view.desc.range_id == SYSTEM_RANGE
-        or range_view.desc.range_id in context.busy
+        or not context.moves_freely(range_view.desc.range_id)
         or range_view.is_changing
         or is_joint(range_view.desc)
     ):
@@ -232,7 +234,7 @@ def _lease_for(context: PlanContext, source: StoreId, weights: dict[StoreId, flo
     best: tuple[float, RangeView, StoreId] | None = None
     for range_id in led[:EXAMINED_MAX]:
         range_view = view.ranges[range_id]
-        weight = scale.one + range_view.requests_per_s * scale.unit
+        weight = sum([scale.one + member.requests_per_s * scale.unit for member in view.group_of(range_id)])
         if most < weight + scale.margin or (best is not None and 2 * weight * (most - weight) <= best[0] + 1e-9):
             continue  # no target could be better, so skip the slower search for allowed ones
         for to in _takers(context, range_view, source, weights):

@@ -20,6 +20,7 @@ from dsdb.coordinator.decommission import Decommissions
 from dsdb.coordinator.desired_state import read_node_states, read_range_settings, write_node_state
 from dsdb.coordinator.events import EventSink
 from dsdb.coordinator.health_events import HealthEvents
+from dsdb.coordinator.load.balancer import LoadBalancer
 from dsdb.coordinator.moves import ChangeReplicas, Move, SplitRange, TransferLease, kind_of
 from dsdb.coordinator.placement import Placements
 from dsdb.coordinator.plan import steps
@@ -36,9 +37,11 @@ from dsdb.kv.ids import NodeId, RangeId
 from dsdb.kv.requests import ChangeReplicasRequest, TransferLeaseRequest
 from dsdb.raft.messages import ReplicaId
 from dsdb.ranges import Router
+from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports import PortError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.store.load.range_settings import SplitLimits
 from dsdb.txn import TransactionFactory
 
 log = logging.getLogger("dsdb.coordinator")
@@ -49,6 +52,8 @@ BUSY_INTERVAL_S = 0.1
 """Time between rounds after a change or new moves.  It then doubles up to INTERVAL_S."""
 UNDERWAY_INTERVAL_S = 0.5
 """Longest time between rounds while moves are under way."""
+MEASURING_INTERVAL_S = 2.0
+"""Longest time between rounds while a plan for the load waits for measurements."""
 MOVE_TIMEOUT_S = 330.0
 """Time limit for a change of replicas that has begun, and copies the whole range."""
 CONFIRM_S = 3.0
@@ -78,14 +83,16 @@ class Coordinator:
         is_leader: Callable[[], bool],
         members: Callable[[], Sequence[Member]],
         ask: AskForReport,
-        split: Callable[[bytes], Awaitable[None]],
+        split: Callable[[Sequence[bytes]], Awaitable[None]],
         events: EventSink,
         latest_issued: Callable[[], Timestamp] = lambda: MIN_TIMESTAMP,
+        catalog: Callable[[], Catalog | None] = lambda: None,
         dead_after_s: float = DEAD_AFTER_S,
         settings: Settings | None = None,
         tasks: BackgroundTasks | None = None,
     ) -> None:
-        """split: splits a range at a key; raises PortError.  latest_issued: returns the newest timestamp that this node knows."""
+        """split: splits ranges at keys; raises PortError.  latest_issued, catalog: return the newest that this node knows."""
+        self._catalog = catalog
         self._latest_issued = latest_issued
         self._tasks = tasks or BackgroundTasks(clock)
         self._split = split
@@ -102,6 +109,8 @@ class Coordinator:
         """Runs the moves."""
         self._collector: ReportCollector | None = None
         """The reports since this node became the coordinator; None while another node is."""
+        self._balancer: LoadBalancer | None = None
+        """Belongs to `_collector`."""
         self._health = HealthEvents(events)
         self._decommissions = Decommissions(
             router=router, transactions=transactions, tasks=self._tasks, is_empty=self._is_empty, on_finished=self._on_decommissioned
@@ -155,7 +164,7 @@ class Coordinator:
                     except (KvError, PortError, SqlError) as error:
                         log.info("the coordinator pauses: %s", error)
                 else:
-                    self._collector = None
+                    self._collector = self._balancer = None
                     self._decommissions.follow(nursery, {})
                 ended, self._round_ended = self._round_ended, trio.Event()
                 ended.set()
@@ -168,16 +177,19 @@ class Coordinator:
 
     async def _round(self) -> float:
         """Collect reports, plan, and begin the planned moves.  Return the longest pause before the next round."""
-        if self._collector is None:
+        if self._collector is None or self._balancer is None:
             self._collector = ReportCollector(self._clock, self._ask, dead_after_s=self._dead_after_s)
+            self._balancer = LoadBalancer(self._collector, self._clock, self._catalog, self._split_and_collect, self._events)
             self._health = HealthEvents(self._events)
             self._planned_version = -1
             self._backoffs.clear()
-        collector = self._collector
+        collector, balancer = self._collector, self._balancer
         collector.dead_after_s = self._dead_after_s
         view = collector.view
         states = await read_node_states(self._router)
-        view.set_placements(Placements(await read_range_settings(self._router)))
+        stored = await read_range_settings(self._router)
+        view.set_placements(Placements(stored))
+        balancer.limits = SplitLimits(stored)
         members = self._members()
         unhealthy = [store_id for store_id, store in view.stores.items() if store.state is not StoreState.LIVE]
         await collector.collect(members, states, self._latest_issued())
@@ -188,10 +200,19 @@ class Coordinator:
             return BUSY_INTERVAL_S
         self._warn(view)
         self._health.note(view.stores.values(), collector.silence_s)
+        if len(view.stores) > 1:
+            await balancer.regroup()
         pause_s = await self._plan(view)
         assert self._nursery is not None, "rounds need a running coordinator"
         self._decommissions.follow(self._nursery, states)
-        return pause_s
+        if (work := balancer.next_work(self._underway.keys())) is not None:
+            self._tasks.start_job(self._nursery, "balance of load", work)
+        return min(pause_s, MEASURING_INTERVAL_S) if balancer.is_measuring else pause_s
+
+    async def _split_and_collect(self, keys: Sequence[bytes]) -> None:
+        """Split ranges, and wait until the view shows that.  Raises PortError, SqlError."""
+        await self._split(keys)
+        await self._next_round()
 
     async def _plan(self, view: ClusterView) -> float:
         """Plan and begin moves if anything has changed since the last plan.  Return the longest pause before the next round."""
@@ -271,7 +292,7 @@ class Coordinator:
                 transfer = TransferLeaseRequest(desc.range_id, move.to)
                 await self._router.send(desc.start_key, lambda _: transfer)
             case SplitRange():
-                await self._split(move.key)
+                await self._split((move.key,))
             case never:
                 assert_never(never)
 

@@ -1,6 +1,6 @@
 """Plans moves: a pure function from a view of the cluster and the moves under way to new moves.
 
-    ranges that changed ─ may_need_repair ─▶ faulty ranges ─ repair ─▶ moves; if nothing needed repair: balance replicas, then leases
+    ranges that changed ─ may_need_repair ─▶ faulty ranges ─ repair ─▶ moves ─▶ align groups ─ no moves? ─▶ balance replicas, leases
 
 Invariants:
 - The plan depends only on the view and the moves under way.  A healthy, balanced cluster gets no moves.
@@ -16,6 +16,7 @@ import heapq
 from collections.abc import Collection, Iterator, Sequence
 
 from dsdb.coordinator.balance import balance_leases, balance_replicas
+from dsdb.coordinator.groups.alignment import align_groups
 from dsdb.coordinator.moves import Move
 from dsdb.coordinator.plan_context import PlanContext, Settings
 from dsdb.coordinator.repair import Verdict, drain_leases, may_need_repair, repair
@@ -51,8 +52,14 @@ def steps(
     drain_leases(context)
     yield
     yield from _repair(context)
-    if not context.moves:
+    if view.is_being_cut:
+        found += context.moves
+        return
+    yield from align_groups(context)
+    # The numbers of replicas and leases mislead while only a part of a group has moved.
+    if not context.moves and not view.targets and not any(move.range_id in view.groups for move in underway):
         yield
+        context.ignore_pinned()
         yield from balance_replicas(context)
         yield
         yield from balance_leases(context)

@@ -73,6 +73,8 @@ class PlanContext:
         """Replicas by store after all moves.  A change that the view already shows counts once."""
         self.leases: dict[StoreId, int] = {}
         """Leases by store after all moves."""
+        self.requests_per_s = {store_id: view.totals[store_id].requests_per_s for store_id in view.stores}
+        """Of the ranges that each store leads now."""
         self._through: dict[RangeId, set[StoreId]] = {}
         """Range with a change of replicas → the stores that will have its replicas."""
         self.changes = 0
@@ -94,6 +96,21 @@ class PlanContext:
         self.has_localities = any(store.locality for store in stores)
         for move in underway:
             self._count_move(move)
+
+    def ignore_pinned(self) -> None:
+        """From now on, neither count nor move the ranges that were placed by processor time."""
+        for range_id in sorted(self.view.pinned.keys() & self.view.ranges.keys() - self.busy):
+            found = self.view.ranges[range_id]
+            self.busy.add(range_id)
+            for store_id in self.stores_of(range_id) & self.replicas.keys():
+                self.replicas[store_id] -= 1
+            if found.leaseholder is not None and found.leaseholder in self.requests_per_s:
+                self.leases[found.leaseholder] -= 1
+                self.requests_per_s[found.leaseholder] -= found.requests_per_s
+
+    def moves_freely(self, range_id: RangeId) -> bool:
+        """Say whether a range may be moved for balance: it has no move, and is alone or the anchor of a group that is together."""
+        return range_id not in self.busy and range_id not in self.view.apart and self.view.groups.get(range_id, (range_id,))[0] == range_id
 
     # ---- Moves ----
 
@@ -151,6 +168,14 @@ class PlanContext:
         factor = self.facts(placement).factor_anywhere
         return refusal_of_change(self.view.stores, range_view.desc, placement, factor, add=add, remove=remove) is None
 
+    def may_lead(self, range_view: RangeView, store_id: StoreId) -> bool:
+        """Say whether a store takes leases, and meets the range's lease preference at least as well as its leaseholder."""
+        stores, placement = self.view.stores, self.view.placements.of(range_view.desc)
+        store, holder = stores.get(store_id), stores.get(range_view.leaseholder or StoreId(0))
+        if store is None or holder is None or not store.takes_replicas or not placement.allows(store.locality):
+            return False
+        return placement.prefers(store.locality) or not placement.prefers(holder.locality)
+
     def change(self, range_view: RangeView, reason: str, *, add: Sequence[StoreView] = (), remove: Sequence[StoreId] = ()) -> bool:
         """Plan a change of replicas if `safety` allows it.  Return whether it is planned."""
         assert range_view.leaseholder is not None, range_view
@@ -201,14 +226,15 @@ class PlanContext:
     ) -> tuple[StoreView | None, bool]:
         """Choose a store for a new replica of a range.  Return it, or None if none is free now, and whether one may be free later.
 
-        It is the store whose locality differs most from those in `kept`; then one with a learner of the range; then the most reliable;
-        then the emptiest.  must_lead: choose only among stores that meet the lease preference.
+        It is the store whose locality differs most from those in `kept`; then one with a learner of the range; then one with its group;
+        then the most reliable; then the emptiest.  must_lead: choose only among stores that meet the lease preference.
         """
         hosts = {store.host for store in kept}
         members = {member.store_id for member in range_view.desc.voters}
         learners = {member.store_id for member in range_view.desc.replicas} - members
         best: StoreView | None = None
-        best_key = (0, False)
+        best_key = (0, False, False)
+        mates = {store_id for mate in self.view.groups.get(range_view.desc.range_id, ()) for store_id in self.stores_of(mate)} - members
         is_possible = False
         for store in self.takers:
             store_id = store.store_id
@@ -217,14 +243,16 @@ class PlanContext:
             if must_lead and not placement.prefers(store.locality):
                 continue
             is_possible = True
-            if store_id in self.receiving or (not store.is_reliable and len(members) >= REPLICAS):
+            # A replacement waits for the store to which its group goes, or it would be copied twice.
+            is_taken = store_id in self.receiving and (store_id not in mates or len(members) < REPLICAS)
+            if is_taken or (not store.is_reliable and len(members) >= REPLICAS):
                 continue
-            key = (overlap_with(store, kept) if self.has_localities else 0, store_id not in learners)
+            key = (overlap_with(store, kept) if self.has_localities else 0, store_id not in learners, store_id not in mates)
             if best is None or key < best_key:
                 best, best_key = store, key
-                if key == (0, not learners):
+                if key == (0, not learners, not mates):
                     break
-        return best, is_possible
+        return None if best is None or best.store_id in self.receiving else best, is_possible
 
 
 def _doubt(store: StoreView) -> int:

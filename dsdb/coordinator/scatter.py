@@ -3,6 +3,7 @@
 Invariants:
 - Each move takes from the store with most of the chosen ranges and makes none as full as that, so repeated scattering comes to an end.
 - A range waits while it moves or needs repair, and while its new store is receiving another replica or has only just joined.
+- A range in a group takes the group along.
 - Moves respect placements and never bring replicas closer together.
 """
 
@@ -20,7 +21,8 @@ _GAP = 2
 def scatter(context: PlanContext, range_ids: Sequence[RangeId]) -> dict[RangeId, StoreView | None]:
     """Plan the next moves.  Return the ranges that must wait for a later call, each with the store that it waits for, if any."""
     view = context.view
-    chosen = [view.ranges[range_id] for range_id in sorted(range_ids) if range_id in view.ranges]
+    anchors = {view.group_of(range_id)[0].desc.range_id for range_id in range_ids if range_id in view.ranges}
+    chosen = [view.ranges[range_id] for range_id in sorted(anchors)]
     replicas = {store.store_id: 0 for store in context.takers}
     leases = dict(replicas)
     for range_view in chosen:
@@ -31,7 +33,8 @@ def scatter(context: PlanContext, range_ids: Sequence[RangeId]) -> dict[RangeId,
     left: dict[RangeId, StoreView | None] = {}
     for range_view in chosen:
         is_settled = range_view.leaseholder is not None and not range_view.is_changing and not is_joint(range_view.desc)
-        if not is_settled or range_view.desc.range_id in context.busy or range_view.desc.range_id in view.faulty:
+        is_moving = any(member.desc.range_id in context.busy for member in view.group_of(range_view.desc.range_id))
+        if not is_settled or is_moving or range_view.desc.range_id in view.faulty:
             left[range_view.desc.range_id] = None
         elif (taker := _move_replica(context, range_view, replicas)) is None:
             _move_lease(context, range_view, leases)

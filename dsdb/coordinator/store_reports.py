@@ -18,6 +18,7 @@ from collections.abc import Awaitable, Callable, Sequence
 import msgspec
 import trio
 
+from dsdb.coordinator.load.usage import NodeUsage, UsageHistory
 from dsdb.coordinator.merged_ranges import MergedRanges
 from dsdb.coordinator.placement import Locality
 from dsdb.coordinator.view import ClusterView, DiskUse, NodeState, RangeView, StoreState, StoreView
@@ -57,6 +58,7 @@ class ReportRequest(msgspec.Struct, frozen=True, array_like=True):
     range into which it was merged.  The store checks itself whether to remove it.
     system_range: its descriptor, for a node that was down while all replicas that it knows moved.
     issued: the newest timestamp.  A store that shares no range with others hears of none otherwise, and could close none.
+    samples_per_s: how many transactions the node should sample.  held: those of `ClusterView.held` that the store leads.
     """
 
     life: int
@@ -66,6 +68,8 @@ class ReportRequest(msgspec.Struct, frozen=True, array_like=True):
     strays: tuple[RangeDescriptor, ...] = ()
     system_range: RangeDescriptor | None = None
     issued: Timestamp = MIN_TIMESTAMP
+    samples_per_s: float = 0.0
+    held: tuple[RangeId, ...] = ()
 
 
 class ReportReply(msgspec.Struct, frozen=True, array_like=True):
@@ -75,6 +79,8 @@ class ReportReply(msgspec.Struct, frozen=True, array_like=True):
     capacity_bytes: int
     disk: DiskUse | None = None
     """None for a store in memory, and from earlier versions."""
+    usage: NodeUsage | None = None
+    """None from earlier versions."""
 
 
 REPORT: Method[ReportRequest, ReportReply] = Method(44, "report", MethodKind.CALL, ReportRequest, ReportReply)
@@ -154,6 +160,10 @@ class ReportCollector:
         self._ask = ask
         self.dead_after_s = dead_after_s
         """How long a store may be unhealthy before it is dead.  May change at any time."""
+        self.samples_per_s = 0.0
+        """How many transactions each node should sample.  May change at any time."""
+        self.usage: dict[StoreId, UsageHistory] = {}
+        """Of the stores that answer and report it."""
         self._trackers: dict[StoreId, _Tracker] = {}
         self._holders: dict[RangeId, set[StoreId]] = {}
         self._merged = MergedRanges()
@@ -239,10 +249,14 @@ class ReportCollector:
                 strays = tuple([self._newest_for(range_id) for range_id in sorted(tracker.strays)[:STRAYS_MAX]])
                 system = self.view.ranges.get(SYSTEM_RANGE)
                 system_range = None if system is None else system.desc
-                request = ReportRequest(tracker.life, tracker.up_to, PAGE_RANGES, node_state, strays, system_range, issued)
+                held = tuple(sorted(self.view.held & self.view.leases_on.get(member.store_id, set())))
+                request = ReportRequest(
+                    tracker.life, tracker.up_to, PAGE_RANGES, node_state, strays, system_range, issued, self.samples_per_s, held
+                )
                 reply = await self._ask(member.node_id, request, ANSWER_S)
                 tracker.capacity_bytes = _rounded(reply.capacity_bytes)
                 tracker.disk = reply.disk
+                self._note_usage(member.store_id, reply.usage)
                 self._apply_report(member.store_id, tracker, reply.report)
                 tracker.record_health(reply.report, self._clock.now())
                 if not reply.report.has_more:
@@ -252,9 +266,17 @@ class ReportCollector:
             if not tracker.is_silent and node_state is not NodeState.DECOMMISSIONED:
                 log.info("store %d does not answer: %s", member.store_id, error)
             tracker.is_silent = tracker.is_complete = True
+            self._note_usage(member.store_id, None)
             return
         tracker.is_complete = True
         tracker.answered_ask_at = tracker.asked_at
+
+    def _note_usage(self, store_id: StoreId, usage: NodeUsage | None) -> None:
+        if usage is None:
+            self.usage.pop(store_id, None)
+        else:
+            now = self._clock.now()
+            self.usage.setdefault(store_id, UsageHistory(store_id, now)).add(usage, now)
 
     def _put_store(self, member: Member, node_state: NodeState, cluster_age_s: float) -> None:
         tracker = self._trackers[member.store_id]

@@ -15,6 +15,8 @@ Not here: what is wrong with a range, and what to do about it (`repair`, `balanc
 """
 
 import enum
+from collections.abc import Sequence
+from typing import NamedTuple
 
 import msgspec
 
@@ -119,6 +121,13 @@ class RangeView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     written_bytes_per_s: float = 0.0
 
 
+class Site(NamedTuple):
+    """Where a range or a group is.  voters: ascending."""
+
+    leaseholder: StoreId
+    voters: tuple[StoreId, ...]
+
+
 class StoreTotals:
     """Sums over the replicas and leases of a store."""
 
@@ -149,6 +158,20 @@ class ClusterView:
         """Ranges whose lease has just moved → load before the move (requests and written bytes per second), which counts as the least."""
         self.faulty: set[RangeId] = set()
         """Ranges that need repair, as far as plans have found."""
+        self.groups: dict[RangeId, tuple[RangeId, ...]] = {}
+        """Range in a group of several → all ranges of the group, ascending.  The first is its anchor."""
+        self.apart: set[RangeId] = set()
+        """Anchors of the groups whose ranges may be at different sites."""
+        self.targets: dict[RangeId, tuple[Site, str]] = {}
+        """Anchor, or range without a group → the site to which its load should move, and why."""
+        self.pinned: dict[RangeId, float] = {}
+        """Ranges that were placed by processor time, and until when balancing by numbers ignores them."""
+        self.held: set[RangeId] = set()
+        """Ranges whose leaseholders leave their bounds to the coordinator."""
+        self.is_being_cut = False
+        """The coordinator is splitting groups, so only repairs move ranges."""
+        self.bounds_version = 0
+        """Increases with every change of bounds or placements."""
         self.version = 0
         """Increases with every change."""
 
@@ -156,7 +179,25 @@ class ClusterView:
         """Say whether a store's disk has too little room for further replicas."""
         return store.capacity_bytes > 0 and self.totals[store.store_id].bytes > FULL_PART * store.capacity_bytes
 
+    def group_of(self, range_id: RangeId) -> list[RangeView]:
+        """Return the ranges that move together with a range, itself included.  The anchor is the first."""
+        return [self.ranges[member] for member in self.groups.get(range_id, (range_id,)) if member in self.ranges]
+
     # ---- Updates ----
+
+    def set_groups(self, groups: Sequence[tuple[RangeId, ...]]) -> None:
+        """Replace all groups."""
+        by_range = {range_id: group for group in groups for range_id in group}
+        if by_range != self.groups:
+            self.groups = by_range
+            self.apart = {group[0] for group in groups}
+            self.targets = {anchor: target for anchor, target in self.targets.items() if by_range.get(anchor, (anchor,))[0] == anchor}
+            self.version += 1
+
+    def set_pinned(self, pinned: dict[RangeId, float]) -> None:
+        """Replace the pinned ranges."""
+        self.version += pinned.keys() != self.pinned.keys()
+        self.pinned = pinned
 
     def put_store(self, store: StoreView) -> None:
         """Add or replace a store."""
@@ -175,6 +216,7 @@ class ClusterView:
         """Replace all placements."""
         if placements != self.placements:
             self.placements = placements
+            self.bounds_version += 1
             self.version += 1
             self.unchecked.update(self.ranges)
 
@@ -195,6 +237,10 @@ class ClusterView:
             return
         if known is not None:
             self._count(known, -1)
+        if known is None or known.desc.end_key != range_view.desc.end_key:
+            self.bounds_version += 1
+        if range_id in self.groups:
+            self.apart.add(self.groups[range_id][0])
         self.ranges[range_view.desc.range_id] = range_view
         self._count(range_view, 1)
         self.version += 1
@@ -211,6 +257,7 @@ class ClusterView:
         if known is not None:
             self._count(known, -1)
             self.version += 1
+            self.bounds_version += 1
             self.unchecked.discard(range_id)
             self.faulty.discard(range_id)
 
@@ -239,6 +286,11 @@ class ClusterView:
 def voters_of(desc: RangeDescriptor) -> list[StoreId]:
     """Return the stores of a range's voters.  Use it only while the range's replicas are not changing."""
     return [member.store_id for member in desc.replicas if member.kind is ReplicaKind.VOTER]
+
+
+def site_of(range_view: RangeView) -> Site | None:
+    """Return where a range is; None if it has no leaseholder."""
+    return None if range_view.leaseholder is None else Site(range_view.leaseholder, tuple(sorted(voters_of(range_view.desc))))
 
 
 def is_joint(desc: RangeDescriptor) -> bool:

@@ -19,6 +19,7 @@ import trio
 
 from dsdb.env import Address, Clock, DiskThread, InlineDisk, Network, NodeListener, Offload, SystemClock, TcpNetwork, TlsNetwork
 from dsdb.env.open_files import raise_limit
+from dsdb.env.processor import Processor, ProcessorTimes, system_processor
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import NodeId, RangeId, StoreId
 from dsdb.kv.requests import TransferLeaseRequest
@@ -64,6 +65,7 @@ class Node:
         config: NodeConfig,
         *,
         clock: Clock | None = None,
+        processor: Processor | None = None,
         network: Network | None = None,
         disk: Offload | None = None,
         worker: Offload | None = None,
@@ -78,6 +80,8 @@ class Node:
         self._config = config
         self._engine = engine
         self._clock = clock or SystemClock()
+        # The machine's processor time means nothing by another clock.
+        self._processor: Processor = processor or (system_processor if clock is None else ProcessorTimes)
         self._credentials: NodeCredentials | None = None
         self._network: Network = network or TcpNetwork()
         self._disk = disk or (DiskThread("dsdb-disk") if config.store is not None else InlineDisk())
@@ -194,9 +198,8 @@ class Node:
             self._is_waiting = False
 
     async def _serve(self, opened: OpenStore, listener: NodeListener, task_status: trio.TaskStatus[None]) -> None:
-        parts = NodeParts(
-            self._config, opened, self.address, self._clock, self._network, self._disk, self._worker, self._random, self._credentials
-        )
+        ports = self._clock, self._network, self._disk, self._worker, self._random, self._processor
+        parts = NodeParts(self._config, opened, self.address, *ports, self._credentials)
         parts.store.folding.worker = self._folder
         serve_methods(parts)
         if self._config.store is not None:

@@ -19,9 +19,10 @@ from dsdb.backup.service import NodeBackups
 from dsdb.coordinator import Coordinator, MetaWriter
 from dsdb.coordinator.desired_state import read_leaving_nodes, read_node_states
 from dsdb.coordinator.events import EventLog
-from dsdb.coordinator.store_reports import REPORT, Member, ReportReply, ReportRequest
+from dsdb.coordinator.store_reports import Member
 from dsdb.coordinator.view import NodeState
 from dsdb.env import Address, Clock, Network, Offload
+from dsdb.env.processor import Processor
 from dsdb.env.tasks import BackgroundTasks, Work
 from dsdb.flow import (
     LEADERS,
@@ -53,6 +54,7 @@ from dsdb.node.cluster.range_checks import RangeChecks
 from dsdb.node.cluster.range_descriptions import RangeDescriptions
 from dsdb.node.cluster.read_settings import ClusterSettings
 from dsdb.node.cluster.recovery import Recovery
+from dsdb.node.cluster.reporting import Reporting
 from dsdb.node.cluster.steering import Steering
 from dsdb.node.connections import ConnectionDispatcher
 from dsdb.node.duplicate import DuplicateSearch
@@ -110,6 +112,7 @@ class NodeParts:
         disk: Offload,
         worker: Offload,
         chance: random.Random,
+        processor: Processor,
         credentials: NodeCredentials | None = None,
     ) -> None:
         self.identity = opened.identity
@@ -145,7 +148,7 @@ class NodeParts:
             tasks=self.tasks,
         )
         self._wire_transactions(own, worker)
-        self._wire_cluster(own)
+        self._wire_cluster(own, processor)
         self._wire_flow(worker)
         self._wire_steering()
         self._wire_cluster_view()
@@ -211,18 +214,29 @@ class NodeParts:
             has_older_nodes=self.directory.has_version_0_1,
         )
 
-    def _wire_cluster(self, own: NodeEntry) -> None:
+    def _wire_cluster(self, own: NodeEntry, processor: Processor) -> None:
         """Create the coordinator, the writer of the addressing index, membership and background jobs."""
         self.meta = MetaWriter(self.transactions, is_leaseholder=self._leads)
         self.events = EventLog(self.transactions, self._clock)
+        self.reporting = Reporting(
+            store=self.store,
+            router=self.router,
+            oracle=self.oracle,
+            peers=self.peers,
+            sampler=self.transactions.sampler,
+            processor=processor,
+            measure_disk=partial(measure_disk, self._config.store, self._opened.engine),
+            on_state=lambda state: self.administration.set_own_state(state),
+        )
         self.coordinator = Coordinator(
             router=self.router,
             transactions=self.transactions,
             clock=self._clock,
             is_leader=lambda: self.store.holds_lease(SYSTEM_RANGE),
             members=self.members,
-            ask=self._ask_for_report,
-            split=lambda key: self.cluster.split((key,)),
+            ask=self.reporting.ask,
+            split=lambda keys: self.bounds.splits.split_without_event(keys),
+            catalog=lambda: self.leases.newest,
             events=self.events,
             latest_issued=lambda: self.oracle.latest,
             dead_after_s=self._config.dead_after_s,
@@ -506,22 +520,6 @@ class NodeParts:
         """Say whether a node is live.  Stores without a common range exchange no heartbeats; for them an open connection counts."""
         is_own = entry.node_id == self.identity.node_id
         return is_own or self.store.is_live(entry.store_id) or self.peers.is_connected(entry.node_id)
-
-    async def _ask_for_report(self, node_id: NodeId, request: ReportRequest, timeout_s: float) -> ReportReply:
-        if node_id == self.identity.node_id:
-            return await self.report(request)
-        return await self.peers.call(node_id, REPORT, request, timeout_s=timeout_s)
-
-    async def report(self, request: ReportRequest) -> ReportReply:
-        """Take the coordinator's news, and return the report of this node's store."""
-        self.administration.set_own_state(request.node_state)
-        self.oracle.observe(request.issued)
-        if request.system_range is not None:
-            self.router.cache.update(request.system_range)
-        for descriptor in request.strays:
-            self.store.compare_descriptor(descriptor)
-        report = self.store.reports.report(request.life, request.since, request.count_max)
-        return ReportReply(report, *measure_disk(self._config.store, self._opened.engine, self.store.reports.size_bytes))
 
     def _coordinating_node(self) -> NodeId | None:
         store_id = self.store.leaseholder_hint(SYSTEM_RANGE)

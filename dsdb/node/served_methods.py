@@ -69,7 +69,7 @@ def serve_methods(parts: NodeParts) -> None:
     registry.serve_calls(LED_RANGES, parts.descriptions.serve)
     registry.serve_calls(METRICS, partial(serve_metrics, parts))
     registry.serve_calls(HEALTH, partial(serve_health, parts))
-    registry.serve_calls(REPORT, parts.report)
+    registry.serve_calls(REPORT, parts.reporting.serve)
     registry.serve_calls(UNDERWAY, parts.steering.serve_underway)
     registry.serve_calls(SCATTER, parts.steering.serve_scatter)
     registry.serve_calls(NODES, parts.administration.serve_nodes)

@@ -14,6 +14,7 @@ from dsdb.txn.counters import TxnCounters
 from dsdb.txn.limits import TxnLimits
 from dsdb.txn.locking.row_locks import LockHeartbeats
 from dsdb.txn.notifications.sending import Announcement, NotificationSender
+from dsdb.txn.sampling import TxnSampler
 from dsdb.txn.sender import PATIENCE_S, Sender
 from dsdb.txn.transaction import KvTransaction
 from dsdb.txn.writes import TxnServices
@@ -58,6 +59,7 @@ class TransactionFactory:
         self._oracle = oracle
         self._attempts = attempts
         self.counters = counters
+        self.sampler = TxnSampler()
         self.notifier = NotificationSender(lambda: oracle.latest, announce)
         self._services = TxnServices(
             counters=counters,
@@ -87,7 +89,10 @@ class TransactionFactory:
         spent_s: time that earlier attempts took; it reduces the patience of this one.
         """
         sender = Sender(self._router, self._oracle, max(PATIENCE_S - spent_s, PATIENCE_AGAIN_S) if spent_s else PATIENCE_S)
-        return KvTransaction(self._services, sender, self._attempts.make(), read_ts, start_ts)
+        sampler = self.sampler
+        sampler.countdown -= 1
+        sample = None if sampler.countdown else sampler.begin()
+        return KvTransaction(self._services, sender, self._attempts.make(), read_ts, start_ts, sample)
 
     async def fresh_timestamp(self) -> Timestamp:
         """Take a timestamp from the oracle.  Raises RangeUnavailableError."""

@@ -289,6 +289,8 @@ class TxnReads(TxnWrites, eq=False):
 
     async def _lock(self, rest: list[bytes], ask: _LockAsked, snapshot: ReadSnapshot | None) -> _Locked:
         """Lock keys (ascending), and read them in a snapshot; without one, at fresh timestamps as existence checks.  Raises KvError."""
+        if self._sample is not None:
+            self._sample.note_read(rest)
         found: _Locked = {}
         moves = 0
         while rest:
@@ -401,6 +403,8 @@ class TxnReads(TxnWrites, eq=False):
                 return await self.scan_many(scans, mark)
             for cursor in wanted:
                 snapshot.reads.add(cursor.covered())
+            if self._sample is not None:
+                self._sample.note_read([row[0] for cursor in wanted for row in cursor.rows] or [scans[0][0].start])
         return [cursor.rows for cursor in cursors]
 
     @contextlib.contextmanager
@@ -435,6 +439,8 @@ class TxnReads(TxnWrites, eq=False):
         # The cache has the newest flushed writes, which a reader at a mark may not see.
         if cache and (mark is None or self._flushed is None) and self.has_read(keys):
             return list(map(cache.__getitem__, keys))
+        if self._sample is not None:
+            self._sample.note_read(keys)
         sequence, reply = None if mark is None else mark.sequence, None
         try:
             if self._past is None and len(keys) <= FEW_ITEMS and (len(keys) == 1 or all(map(operator.lt, keys, keys[1:]))):

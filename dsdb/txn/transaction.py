@@ -200,6 +200,8 @@ class KvTransaction(TxnReads, eq=False):
         Cancellation: waits for the outcome, within the transaction's patience, because a commit that may have taken effect must not be
         reported as cancelled.  A wait for the lock of another transaction ends at once.
         """
+        if self._sample is not None:
+            self._sample.note_commit(self._buffer.by_key)
         if self.channel_commands is not None and (notifications := self.channel_commands.take_notifications()):
             return await self._commit_notifying(notifications, deadline, may_wait)
         if not self._buffer.by_key and self._flushed is None:

@@ -31,6 +31,7 @@ from dsdb.txn.port_errors import (
     below_threshold_error,
     port_error,
 )
+from dsdb.txn.sampling import TxnSample
 from dsdb.txn.sender import Sender
 
 WRITE_BYTES = 400
@@ -62,6 +63,8 @@ class TxnWrites(msgspec.Struct, eq=False):
     """Timestamp of a read-only transaction that reads the past."""
     _start_ts: Timestamp | None
     """Age of the transaction, from its first attempt or statement."""
+    _sample: TxnSample | None = None
+    """Records the keys, if this transaction is sampled."""
     _buffer: WriteBuffer = msgspec.field(default_factory=WriteBuffer)
     _flushed: FlushedWrites | None = None
     """Intents laid before the commit, if any."""

@@ -11,6 +11,7 @@ import trio
 
 from dsdb.coordinator.view import StoreState
 from dsdb.env import Address
+from dsdb.env.processor import Processor
 from dsdb.kv.descriptor import ReplicaKind
 from dsdb.kv.errors import KvError
 from dsdb.node.node import Node
@@ -55,6 +56,7 @@ class Host:
     scope: trio.CancelScope = field(default_factory=trio.CancelScope)
     error: BaseException | None = None
     """The error that ended the node."""
+    processor: Processor | None = None
 
     @property
     def parts(self) -> NodeParts:
@@ -91,6 +93,7 @@ class Hosts:
         host.node = Node(
             NodeConfig(store=None, listen=host.address, http=None, join=join, dead_after_s=DEAD_AFTER_S),
             clock=SimClock(),
+            processor=host.processor,
             network=self.network.host(host.name),
             disk=PromptDisk(),
             chance=random.Random(self.chance.getrandbits(64)),

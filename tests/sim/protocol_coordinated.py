@@ -91,8 +91,8 @@ async def coordinate(node: "SimNode", simulation: "Simulation") -> None:
         reply: ReportReply = await node.router._peers.call(node_id, REPORT, request, timeout_s=timeout_s)
         return reply
 
-    async def split(key: bytes) -> None:
-        raise AssertionError(f"no table has a placement, and a split at {key!r} is asked for")
+    async def split(keys: object) -> None:
+        raise AssertionError(f"no table has a placement, and a split at {keys!r} is asked for")
 
     def member(number: int) -> Member:
         locality = ((MACHINE, "m"), (PROCESS, str(number))) if simulation.mix.is_single else ()

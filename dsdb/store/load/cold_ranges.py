@@ -35,6 +35,8 @@ class ColdRanges:
         self._replicas = replicas
         self._since: dict[RangeId, tuple[int, float]] = {}
         """Small range without load → its writes so far, and when it was first seen with them."""
+        self.held: frozenset[RangeId] = frozenset()
+        """Ranges whose bounds a group in use needs."""
         self.rest_s = REST_S
         """May change at any time (`merge_after`)."""
 
@@ -52,7 +54,7 @@ class ColdRanges:
                 writes = replica.machine.writes
                 known = self._since.get(range_id)
                 since[range_id] = known = (writes, now) if known is None or known[0] != writes else known
-                if now - known[1] >= self.rest_s and self._hears_all(replica, now):
+                if now - known[1] >= self.rest_s and range_id not in self.held and self._hears_all(replica, now):
                     found.append(ColdRange(replica.descriptor, replica.machine.applied.size_bytes))
             if number % LOOKED_AT_ONCE == 0:
                 await trio.lowlevel.checkpoint()

@@ -15,7 +15,7 @@ Invariants:
 """
 
 import enum
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 import msgspec
 import trio
@@ -38,6 +38,8 @@ LOOKED_AT_ONCE = 256
 """Ranges visited between two checkpoints: a few milliseconds."""
 LOAD_SUSTAINED_S = 5.0
 """A range is split after it has been hot for this long."""
+LOAD_DEFERRED_S = 20.0
+"""The same at the default limit of requests, if the coordinator samples transactions.  It finds better cuts, so it goes first."""
 CALM = 0.05
 """A range is calm below this part of its limit."""
 CALM_S = 5.0
@@ -87,6 +89,8 @@ class LoadWatch:
         """Ranges that must not be split yet, and until when."""
         self._looked_at = context.clock.now()
         self._looks_at_all = True
+        self._is_sampling = False
+        """The coordinator samples transactions."""
 
     async def run(self) -> None:
         """Measure until cancelled."""
@@ -99,6 +103,11 @@ class LoadWatch:
         """Set the split limits, and check the size of all ranges against them."""
         self._limits = limits
         self._looks_at_all = True
+
+    def defer(self, range_ids: Iterable[RangeId], *, is_sampling: bool) -> None:
+        """Leave the bounds of some ranges to the coordinator: do not merge them, nor split them at the default limit of requests."""
+        self._is_sampling = is_sampling
+        self.cold_ranges.held = frozenset(range_ids)
 
     def in_use(self) -> list[RangeId]:
         """Return the ranges that have a load."""
@@ -218,6 +227,10 @@ class LoadWatch:
             if replica is None or replica.load is None or replica.load.hot_s < LOAD_SUSTAINED_S or range_id in self._large:
                 continue
             requests, used_bytes = replica.load.recent
+            settings = self._limits.of(replica.descriptor.span)
+            is_deferred = range_id in self.cold_ranges.held or (self._is_sampling and replica.load.hot_s < LOAD_DEFERRED_S)
+            if is_deferred and not settings.has_own_load_limits and used_bytes < settings.load_bytes:
+                continue
             reason = f"it serves {requests:.0f} requests and {used_bytes:.0f} bytes a second"
             found.append(SplitCandidate(range_id=range_id, kind=SplitKind.LOAD, reason=reason))
         return found

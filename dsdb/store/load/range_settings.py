@@ -14,7 +14,7 @@ from collections.abc import Mapping
 import msgspec
 
 from dsdb.sql.catalog.placement_constraints import Constraints
-from dsdb.storage.keys import Span, table_prefix
+from dsdb.storage.keys import Span, point_span, table_prefix
 
 CLUSTER_TABLE = 0
 """Stands for the cluster in place of a table id.  Table ids begin at 1."""
@@ -34,6 +34,11 @@ class RangeSettings(msgspec.Struct, frozen=True, kw_only=True):
     """Requests per second."""
     load_bytes: int = LOAD_BYTES
     """Bytes read and written per second."""
+
+    @property
+    def has_own_load_limits(self) -> bool:
+        """Return whether a limit of load differs from the product's.  Then these limits alone decide, and processor time does not."""
+        return (self.load_requests, self.load_bytes) != (LOAD_REQUESTS, LOAD_BYTES)
 
 
 class StoredSettings(msgspec.Struct, frozen=True, kw_only=True):
@@ -81,6 +86,10 @@ class SplitLimits:
             for table_id, said in stored.items()
             if table_id != CLUSTER_TABLE and said.has_split_limits
         )
+
+    def at(self, key: bytes) -> RangeSettings:
+        """Return the limits of a key's table."""
+        return self.of(point_span(key))
 
     def of(self, span: Span) -> RangeSettings:
         """Return the limits of a range."""

@@ -1,0 +1,133 @@
+"""Estimates what sampled transactions cost each node, for any sites of the groups.
+
+    a read      gateway ── a message, unless it leads the range ─▶ each leaseholder
+    a commit    the same ─▶ a command for each range, at its leaseholder and its followers; more if it has several ranges or nodes
+
+Costs are rough microseconds.  Only their ratios matter: they are scaled to the measured processor time, and a plan adds only the
+*difference* between two layouts to what each node has measured.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from typing import TypeAlias
+
+from dsdb.coordinator.groups.grouping import Steps
+from dsdb.coordinator.load.layout import Layout
+from dsdb.coordinator.load.usage import SampledTxn
+from dsdb.coordinator.view import Site
+from dsdb.kv.ids import StoreId
+from dsdb.txn.sampling import Access
+
+GATEWAY_TXN, GATEWAY_READ, GATEWAY_WRITE, GATEWAY_KEY = 100.0, 60.0, 200.0, 5.0
+"""The gateway's work for a transaction, for each read and commit, and for each of their keys."""
+MESSAGE = 40.0
+"""A request and its answer, at each end."""
+READ, READ_KEY = 30.0, 8.0
+"""A read at the leaseholder of a range, and each of its keys."""
+COMMAND, WRITTEN_KEY = 200.0, 20.0
+"""The same for a commit."""
+FOLLOWER_PART = 0.45
+"""The part of a commit's cost at the leaseholder that each follower has too."""
+SEVERAL_RANGES, SEVERAL_NODES = 1.3, 1.7
+"""Factors for a commit in several ranges, and again if these have several leaseholders."""
+TIMESTAMP = 8.0
+"""The oracle's work for a transaction.  It is small because nodes ask for many at once."""
+
+Costs: TypeAlias = defaultdict[StoreId, float]
+
+
+class Flow:
+    """All reads, or all commits, that use the same groups."""
+
+    __slots__ = ("by_gateway", "by_group", "is_write", "per_s")
+
+    def __init__(self, is_write: bool) -> None:
+        self.is_write = is_write
+        self.per_s = 0.0
+        self.by_gateway: Costs = defaultdict(float)
+        """Their rate at each gateway."""
+        self.by_group: defaultdict[int, float] = defaultdict(float)
+        """Their cost at the leaseholder of each group."""
+
+
+class Workload:
+    """The sampled transactions in one layout.  All costs are for a second."""
+
+    def __init__(self) -> None:
+        self.fixed: Costs = defaultdict(float)
+        """The work of gateways, which no move changes."""
+        self.oracle = 0.0
+        self.flows: list[Flow] = []
+        self.flows_of: defaultdict[int, list[Flow]] = defaultdict(list)
+        """The flows that use each group."""
+        self.by_span: defaultdict[int, float] = defaultdict(float)
+        """The cost at the leaseholder of each span in use, if all gateways are elsewhere."""
+        self.by_group: defaultdict[int, float] = defaultdict(float)
+        """The same for each group."""
+
+    def charge(self, group: int, cost: float) -> None:
+        """Add a cost at the leaseholder of a group."""
+        flow = Flow(is_write=False)
+        flow.by_group[group] = cost
+        self.flows.append(flow)
+        self.flows_of[group].append(flow)
+        self.by_group[group] += cost
+
+    def costs(self, sites: Mapping[int, Site], oracle: StoreId) -> Costs:
+        """Return the whole cost of each store."""
+        found = costs_of(self.flows, sites)
+        for store_id, cost in (*self.fixed.items(), (oracle, self.oracle)):
+            found[store_id] += cost
+        return found
+
+
+def workload_of(txns: Sequence[SampledTxn], layout: Layout) -> Steps[Workload]:
+    """Sum up transactions by the groups that they use."""
+    found = Workload()
+    flows: dict[tuple[bool, frozenset[int]], Flow] = {}
+    for txn in txns:
+        found.oracle += txn.per_s * TIMESTAMP
+        found.fixed[txn.gateway] += txn.per_s * GATEWAY_TXN
+        for access in txn.accesses:
+            spans = sorted(set(map(layout.span_of, access.keys)))
+            kind = access.is_write, frozenset([layout.group_at[at] for at in spans])
+            flow = flows.get(kind) or flows.setdefault(kind, Flow(access.is_write))
+            flow.per_s += txn.per_s
+            flow.by_gateway[txn.gateway] += txn.per_s
+            found.fixed[txn.gateway] += txn.per_s * ((GATEWAY_WRITE if access.is_write else GATEWAY_READ) + access.count * GATEWAY_KEY)
+            cost = txn.per_s * cost_in_range(access, len(spans))
+            for at in spans:
+                flow.by_group[layout.group_at[at]] += cost
+                found.by_span[at] += cost + txn.per_s * MESSAGE / len(spans)
+        yield
+    found.flows = list(flows.values())
+    for flow in found.flows:
+        for group in flow.by_group:
+            found.flows_of[group].append(flow)
+    for at, cost in found.by_span.items():
+        found.by_group[layout.group_at[at]] += cost
+    return found
+
+
+def cost_in_range(access: Access, ranges: int = 1) -> float:
+    """Return the cost of an access at the leaseholder of each of its ranges."""
+    if access.is_write:
+        return (COMMAND + WRITTEN_KEY * access.count / ranges) * (SEVERAL_RANGES if ranges > 1 else 1.0)
+    return READ + READ_KEY * access.count / ranges
+
+
+def costs_of(flows: Iterable[Flow], sites: Mapping[int, Site]) -> Costs:
+    """Return what some flows cost each store."""
+    found: Costs = defaultdict(float)
+    for flow in flows:
+        leaseholders = {sites[group].leaseholder for group in flow.by_group}
+        factor = SEVERAL_NODES if flow.is_write and len(leaseholders) > 1 else 1.0
+        for group, cost in flow.by_group.items():
+            leaseholder, voters = sites[group]
+            for store_id in voters if flow.is_write else (leaseholder,):
+                found[store_id] += cost * factor * (1.0 if store_id == leaseholder else FOLLOWER_PART)
+        for gateway, per_s in flow.by_gateway.items():
+            found[gateway] += per_s * MESSAGE * factor * (len(leaseholders) - (gateway in leaseholders))
+        for store_id in sorted(leaseholders):
+            found[store_id] += (flow.per_s - flow.by_gateway.get(store_id, 0.0)) * MESSAGE * factor
+    return found

@@ -1,0 +1,311 @@
+"""Plans how to spread a load: where to split, and the site of each group.  A pure function of measurements, samples and the layout.
+
+    no cuts, and each way to cut ─▶ layout ─▶ move groups while that evens the predicted loads ─▶ drop cuts that divide nothing ─▶ the best
+
+Invariants:
+- A plan lowers the predicted load of a node by a margin, and raises that of no busier one.  The margin grows with the work that it adds.
+- Each split and each move has a price, so a plan has none that gains next to nothing.
+- Sites obey placements and `safety`, and bring no replicas closer together.
+"""
+
+import heapq
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from statistics import fmean, median
+
+import msgspec
+
+from dsdb.coordinator.groups.grouping import Steps
+from dsdb.coordinator.load.cost_model import Costs, Workload, costs_of, workload_of
+from dsdb.coordinator.load.cuts import Cut, Cutter, Demand
+from dsdb.coordinator.load.families import find_used_indexes
+from dsdb.coordinator.load.layout import Layout, layout_after
+from dsdb.coordinator.load.usage import SampledTxn
+from dsdb.coordinator.plan_context import PlanContext, overlap_of
+from dsdb.coordinator.view import RangeView, Site, site_of
+from dsdb.kv.ids import StoreId
+from dsdb.store.load.range_load import PROCESSES_LEAST
+from dsdb.store.load.range_settings import SplitLimits
+
+POWER = 6
+"""The *strain* of the cluster is the sum of (load ÷ mean load) to this power.  So the busiest nodes count most, but not alone."""
+LEASE_PRICE, REPLICA_PRICE, CUT_PRICE = 0.015, 0.05, 0.02
+"""The strain that a change must save.  Evening out two nodes that are 3 % above and below the mean saves 0.027."""
+LATER_WAY = 1.15
+"""A way to cut replaces an earlier one only if its strain is lower by this factor, which is 2 % of the load."""
+ADDED_WORK_PART = 0.3
+"""A plan that adds to the cluster's work must gain this part of the addition on top of the margin."""
+HEAVY_PART = 0.02
+"""A group is moved for its load if it has this part of an average node's.  Lighter ones are balanced by their numbers."""
+SLICE_LEAST = 0.03
+"""The least slice of a group, as a part of a node's mean load."""
+GROUPS_MAX = 6
+"""No slices are cut once there are so many heavy groups for each node."""
+SPLITS_MAX = 2000
+"""Splits of one plan."""
+TARGETS_MAX = 3
+"""How many of the least loaded stores are tried for a new replica."""
+PASSES_MAX = 6
+ERROR_MIN, ERROR_MAX = -0.5, 2.0
+"""Bounds of the correction of a range's cost, as a part of it.  The rest of a store's error is work that no range causes."""
+EVEN = 1.06
+"""Later ways to cut are not tried once a plan leaves the busiest node with at most this part of the mean."""
+
+
+class Situation(msgspec.Struct, frozen=True, kw_only=True):
+    """What a plan starts from.  loads: processor time of the stores that take load; margin: least gain; both as parts of the mean."""
+
+    context: PlanContext
+    layout: Layout
+    limits: SplitLimits
+    txns: Sequence[SampledTxn]
+    loads: Mapping[StoreId, float]
+    oracle: StoreId
+    margin: float
+    may_split: bool = True
+
+
+class Spread(msgspec.Struct, frozen=True, kw_only=True):
+    """A plan: split at `keys`, then move the groups."""
+
+    way: str
+    keys: Sequence[bytes]
+    sites: Mapping[bytes, Site]
+    """A key of each heavy group → its site."""
+    loads: Mapping[StoreId, float]
+    """Predicted, as parts of the present mean."""
+    strain: float
+
+
+def heavy_groups(workload: Workload, layout: Layout, limits: SplitLimits, nodes: int) -> list[int]:
+    """Return the groups that are placed by processor time, the heaviest first."""
+    least = HEAVY_PART * sum(workload.by_group.values()) / nodes
+    found = [group for group, cost in workload.by_group.items() if cost >= least]
+    found = [group for group in found if not limits.of(layout.anchor(group).desc.span).has_own_load_limits]
+    return sorted(found, key=lambda group: (-workload.by_group[group], group))
+
+
+def present_sites(workload: Workload, layout: Layout) -> dict[int, Site]:
+    """Return the sites of the groups in use.  One without a leaseholder is on no store."""
+    return {group: site_of(layout.anchor(group)) or Site(StoreId(0), ()) for group in workload.by_group}
+
+
+def plan_spread(situation: Situation) -> Steps[Spread | None]:
+    """Return the best plan; None if none gains enough."""
+    layout = situation.layout
+    workload = yield from workload_of(situation.txns, layout)
+    forecast = _Forecast(situation, workload)
+    search = _Search(situation, forecast, layout, workload)
+    demand = _demand(search, forecast, workload)
+    yield from search.run()
+    best = _better(None, search.result("", []), situation)
+    if not situation.may_split:
+        return best
+    cutter = Cutter(layout, (yield from find_used_indexes(situation.txns, layout)), demand)
+    yield from cutter.weigh(situation.txns)
+    for way, propose in cutter.ways.items():
+        cuts = [cut for cut in (yield from propose()) if _is_allowed(situation, cut)]
+        best = _better(best, (yield from _plan_with(situation, forecast, way, cuts)), situation)
+        if best is not None and best.keys and max(best.loads.values()) <= EVEN * fmean(best.loads.values()):
+            break
+    return best
+
+
+def _better(best: Spread | None, plan: Spread | None, situation: Situation) -> Spread | None:
+    if plan is None or not _is_worthwhile(situation.loads, plan.loads, situation.margin):
+        return best
+    return plan if best is None or plan.strain * LATER_WAY < best.strain else best
+
+
+def _is_allowed(situation: Situation, cut: Cut) -> bool:
+    layout = situation.layout
+    return not all(map(layout.is_bound, cut.keys)) and not any(situation.limits.at(key).has_own_load_limits for key in cut.keys)
+
+
+def _plan_with(situation: Situation, forecast: "_Forecast", way: str, cuts: list[Cut]) -> Steps[Spread | None]:
+    """Find sites after some cuts.  Drop the cuts whose sides get the same leaseholder, and go on from there."""
+    search: _Search | None = None
+    while cuts and len(keys := _keys_of(cuts)) <= SPLITS_MAX:
+        layout = yield from layout_after(situation.layout, keys, situation.context.view.placements)
+        workload = forecast.correct((yield from workload_of(situation.txns, layout)), layout)
+        search = _Search(situation, forecast, layout, workload, search)
+        yield from search.run()
+        needed = [cut for cut in cuts if any(map(search.divides, cut.keys))]
+        if len(needed) == len(cuts):
+            return search.result(way, cuts)
+        cuts = needed
+    return None
+
+
+def _keys_of(cuts: Sequence[Cut]) -> list[bytes]:
+    return sorted({key for cut in cuts for key in (*cut.keys, *cut.borders)})
+
+
+def _is_worthwhile(before: Mapping[StoreId, float], after: Mapping[StoreId, float], margin: float) -> bool:
+    added = max(sum(after.values()) / sum(before.values()) - 1, 0.0)
+    for old, new in zip(sorted(before.values(), reverse=True), sorted(after.values(), reverse=True)):
+        if old - new >= (margin + ADDED_WORK_PART * added) * max(old, 1.0):
+            return True
+        if new - old > margin / 2:
+            break
+    return False
+
+
+def _demand(search: "_Search", forecast: "_Forecast", workload: Workload) -> Demand:
+    """Divide the excess of each node above the mean among the nodes below it, as slices of its heaviest group."""
+    loads, nodes = forecast.measured, len(forecast.measured)
+    room = {store_id: 1.0 - load for store_id, load in loads.items()}
+    slices: dict[int, list[float]] = {}
+    for store_id in sorted(loads, key=room.__getitem__):
+        group = next((group for group in search.heavy if search.sites[group].leaseholder == store_id), None)
+        if group is None or len(search.heavy) >= GROUPS_MAX * nodes:
+            continue
+        whole = workload.by_group[group] * forecast.scale
+        excess = min(loads[store_id] - 1.0, 0.7 * whole)
+        while excess >= SLICE_LEAST:
+            taker = max(room, key=room.__getitem__)
+            size = max(min(excess, room[taker]), SLICE_LEAST)
+            slices.setdefault(group, []).append(size / whole)
+            room[taker] -= size
+            excess -= size
+    piece = (sum(workload.by_group.values()) + workload.oracle) / nodes
+    return Demand(nodes=nodes, first_piece=max(1.0 - workload.oracle / piece, 0.3), slices=slices)
+
+
+class _Forecast:
+    """Turns costs of the model into loads, as parts of the mean of the measured ones.
+
+    What a store measures beyond the model is charged to the ranges that it leads, and moves with them.  Otherwise a group that costs more
+    than the model says would seem lighter on any other store, and would be passed around for ever.
+    """
+
+    def __init__(self, situation: Situation, workload: Workload) -> None:
+        self.measured = situation.loads
+        sites = present_sites(workload, situation.layout)
+        costs = workload.costs(sites, situation.oracle)
+        # The loads of nearly idle stores are mostly background work.
+        mean_cost = sum(costs.values()) / len(self.measured)
+        ratios = [load / costs[store_id] for store_id, load in self.measured.items() if costs[store_id] > mean_cost / 4]
+        self.scale = min(median(ratios or [1 / mean_cost]), 1 / mean_cost) or 1 / mean_cost
+        led: Costs = defaultdict(float)
+        for at, cost in workload.by_span.items():
+            led[situation.layout.ranges[at].leaseholder or StoreId(0)] += cost
+        self._errors: dict[StoreId | None, float] = {
+            store_id: min(max((load / self.scale - costs[store_id]) / led[store_id], ERROR_MIN), ERROR_MAX)
+            for store_id, load in self.measured.items()
+            if led[store_id]
+        }
+        self._costs = self.correct(workload, situation.layout).costs(sites, situation.oracle)
+
+    def correct(self, workload: Workload, layout: Layout) -> Workload:
+        """Add the errors of the model to a workload, and return it."""
+        errors: defaultdict[int, float] = defaultdict(float)
+        for at, cost in workload.by_span.items():
+            errors[layout.group_at[at]] += cost * self._errors.get(layout.ranges[at].leaseholder, 0.0)
+        for group, cost in errors.items():
+            workload.charge(group, cost)
+        return workload
+
+    def load(self, store_id: StoreId, cost: float) -> float:
+        """Return the load of a store at another cost."""
+        return max(self.measured.get(store_id, 0.0) + (cost - self._costs[store_id]) * self.scale, 0.0)
+
+
+class _Search:
+    """Finds sites for the groups of a layout, by moving one lease or replica at a time while the strain falls."""
+
+    def __init__(self, situation: Situation, forecast: _Forecast, layout: Layout, work: Workload, finer: "_Search | None" = None) -> None:
+        """finer: a search with more cuts, from whose result this one starts."""
+        self._context, self._forecast, self._layout, self._workload = situation.context, forecast, layout, work
+        self._present = present_sites(work, layout)
+        self.sites = dict(self._present)
+        heavy = heavy_groups(work, layout, situation.limits, len(situation.loads))
+        self.heavy = [group for group in heavy if self.sites[group].leaseholder in situation.loads]
+        self._keys = {layout.group_at[at]: layout.starts[at] for at in sorted(work.by_span, key=work.by_span.__getitem__)}
+        """The start of each group's heaviest span."""
+        for group in self.heavy:
+            site = None if finer is None else finer.site_at(self._keys[group])
+            if site is not None and _may_move(self._context, layout.anchor(group), site):
+                self.sites[group] = site
+        self._costs = work.costs(self.sites, situation.oracle)
+
+    def site_at(self, key: bytes) -> Site | None:
+        """Return the site of a key's group; None if it is not in use."""
+        return self.sites.get(self._layout.group_of(key))
+
+    def divides(self, key: bytes) -> bool:
+        """Say whether the spans on the two sides of a bound have different leaseholders."""
+        left, right = self.site_at(self._layout.starts[self._layout.span_of(key) - 1]), self.site_at(key)
+        return left is not None and right is not None and left.leaseholder != right.leaseholder
+
+    def run(self) -> Steps[None]:
+        """Improve the sites."""
+        for _ in range(PASSES_MAX):
+            before = dict(self.sites)
+            for group in self.heavy:
+                yield from self._improve(group)
+            if self.sites == before:
+                return
+
+    def result(self, way: str, cuts: Sequence[Cut]) -> Spread:
+        """Return the plan."""
+        loads = {store_id: self._load(store_id) for store_id in self._forecast.measured}
+        prices = CUT_PRICE * len(cuts) + sum([self._price(group, self.sites[group]) for group in self.heavy])
+        sites = {self._keys[group]: self.sites[group] for group in self.heavy}
+        return Spread(way=way, keys=_keys_of(cuts), sites=sites, loads=loads, strain=sum([load**POWER for load in loads.values()]) + prices)
+
+    def _load(self, store_id: StoreId, added: float = 0.0) -> float:
+        return self._forecast.load(store_id, self._costs[store_id] + added)
+
+    def _price(self, group: int, site: Site) -> float:
+        present = self._present[group]
+        return LEASE_PRICE * (site.leaseholder != present.leaseholder) + REPLICA_PRICE * len(set(site.voters) - set(present.voters))
+
+    def _improve(self, group: int) -> Steps[None]:
+        """Give a group the best of the sites that differ from its own in one store."""
+        flows, own = self._workload.flows_of[group], self.sites[group]
+        before = costs_of(flows, self.sites)
+        best: tuple[float, Site, dict[StoreId, float]] = self._price(group, own) - 1e-9, own, {}
+        for site in self._neighbours(group):
+            self.sites[group] = site
+            after = costs_of(flows, self.sites)
+            change = {store_id: after[store_id] - before[store_id] for store_id in sorted({*own.voters, *site.voters, *after, *before})}
+            strain = sum(
+                [self._load(store_id, added) ** POWER - self._load(store_id) ** POWER for store_id, added in change.items() if added]
+            )
+            if (score := strain + self._price(group, site)) < best[0] and _may_move(self._context, self._layout.anchor(group), site):
+                best = score, site, change
+            yield
+        self.sites[group] = best[1]
+        for store_id, added in best[2].items():
+            self._costs[store_id] += added
+
+    def _neighbours(self, group: int) -> Iterator[Site]:
+        leaseholder, voters = self.sites[group]
+        yield from [Site(store_id, voters) for store_id in voters if store_id != leaseholder]
+        placement = self._context.view.placements.of(self._layout.anchor(group).desc)
+        others = [store for store in self._context.takers if store.store_id not in voters and placement.allows(store.locality)]
+        if len(voters) == 1:
+            others = [store for store in others if store.host == self._context.view.stores[leaseholder].host]
+        for target in heapq.nsmallest(TARGETS_MAX, [store.store_id for store in others if store.is_reliable], key=self._load):
+            for source in voters:
+                changed = tuple(sorted({*voters, target} - {source}))
+                yield Site(target, changed)
+                if source != leaseholder:
+                    yield Site(leaseholder, changed)
+
+
+def _may_move(context: PlanContext, range_view: RangeView, site: Site) -> bool:
+    """Say whether a range may go to a site."""
+    stores, present = context.view.stores, site_of(range_view)
+    if present is None or not stores.keys() >= {*present.voters, *site.voters} or not context.may_lead(range_view, site.leaseholder):
+        return False
+    if site.voters == present.voters:
+        return True
+    before, after = ([stores[store_id] for store_id in one.voters] for one in (present, site))
+    if len(before) == 1 and sum(store.is_process and store.host == before[0].host for store in stores.values()) < PROCESSES_LEAST:
+        return False
+    if len({store.host for store in after}) < len(before) or overlap_of(after) > overlap_of(before):
+        return False
+    add = [store for store in after if store not in before]
+    return context.is_safe(range_view, add=add, remove=[store.store_id for store in before if store not in after])

@@ -1,0 +1,119 @@
+"""What the nodes report about their load: processor time, and samples of the transactions for which they are the gateway.
+
+Processor time depends on where ranges are, so its measurement restarts after moves.  Samples do not, so they stay.
+
+Invariants:
+- The readings and samples of a node have a bounded age and number.
+"""
+
+from collections import deque
+from collections.abc import Sequence
+
+import msgspec
+
+from dsdb.kv.ids import StoreId
+from dsdb.txn.sampling import Access, TxnSample
+
+AGE_MAX_S = 60.0
+"""Older readings and samples are dropped."""
+KEYS_MAX = 8000
+"""Sampled keys that are kept of a node: some hundred transactions, which show the load of a node's ranges to about a twentieth."""
+RATE_S = 6.0
+"""The rate of transactions is that of the present measurement, but at least of this time."""
+READING_S = 1.0
+"""Least time between two readings that are kept."""
+
+
+class NodeUsage(msgspec.Struct, frozen=True, array_like=True):
+    """A node's `ProcessorTimes`, and its samples since its last report."""
+
+    used_s: float
+    busy_s: float
+    samples: list[TxnSample]
+
+
+class NodeLoad(msgspec.Struct, frozen=True):
+    """The rates of a node's `ProcessorTimes`, and the time over which they were measured."""
+
+    used: float = 0.0
+    busy: float = 0.0
+    seconds: float = 0.0
+
+
+class SampledTxn(msgspec.Struct, frozen=True):
+    """A sampled transaction.  per_s: the rate of those that it stands for; is_recent: it is in the newer half of its gateway's samples."""
+
+    gateway: StoreId
+    per_s: float
+    is_recent: bool
+    accesses: Sequence[Access]
+
+
+class _Batch(msgspec.Struct, frozen=True):
+    """The samples of one report.  since: time of the report before it."""
+
+    since: float
+    samples: list[TxnSample]
+    keys: int
+
+
+class UsageHistory:
+    """The recent usage of one node."""
+
+    def __init__(self, store_id: StoreId, now: float) -> None:
+        self._store_id = store_id
+        self._readings: deque[tuple[float, float, float]] = deque()
+        """Time, `used_s` and `busy_s`."""
+        self._batches: deque[_Batch] = deque()
+        self._keys = 0
+        """Keys in all batches."""
+        self._heard_at = now
+
+    def add(self, usage: NodeUsage, now: float) -> None:
+        """Add a report."""
+        readings, batches = self._readings, self._batches
+        if readings and usage.used_s < readings[-1][1]:
+            self.restart()  # the node has restarted
+        if not readings or now - readings[-1][0] >= READING_S:
+            readings.append((now, usage.used_s, usage.busy_s))
+        while now - readings[0][0] > AGE_MAX_S:
+            readings.popleft()
+        if usage.samples:
+            batches.append(_Batch(self._heard_at, usage.samples, sum(map(_keys_of, usage.samples))))
+            self._keys += batches[-1].keys
+        while batches and (now - batches[0].since > AGE_MAX_S or self._keys - batches[0].keys >= KEYS_MAX):
+            self._keys -= batches.popleft().keys
+        self._heard_at = now
+
+    def restart(self) -> None:
+        """Forget the processor time so far."""
+        self._readings.clear()
+
+    def load(self, seconds: float = AGE_MAX_S) -> NodeLoad:
+        """Return the load over about the last `seconds`, or since the restart."""
+        if len(self._readings) < 2:
+            return NodeLoad()
+        end, used_s, busy_s = self._readings[-1]
+        first = next((reading for reading in reversed(self._readings) if end - reading[0] >= seconds), self._readings[0])
+        return NodeLoad((used_s - first[1]) / (end - first[0]), (busy_s - first[2]) / (end - first[0]), end - first[0])
+
+    @property
+    def sample_count(self) -> int:
+        """The number of samples."""
+        return sum([len(batch.samples) for batch in self._batches])
+
+    def transactions(self, keys_max: int = 2 * KEYS_MAX) -> list[SampledTxn]:
+        """Return samples with about `keys_max` keys at most, evenly over time.  Their rates add up to the node's recent one."""
+        if not self._batches:
+            return []
+        step = self._keys // keys_max + 1
+        samples = [sample for batch in self._batches for sample in batch.samples][::-step]
+        oldest = min(self._readings[0][0] if self._readings else self._heard_at, self._heard_at - RATE_S)
+        recent = [batch for batch in self._batches if batch.since >= oldest] or [self._batches[-1]]
+        per_s = sum([sample.weight for batch in recent for sample in batch.samples]) / max(self._heard_at - recent[0].since, READING_S)
+        scale = per_s / sum([sample.weight for sample in samples])
+        return [SampledTxn(self._store_id, one.weight * scale, 2 * at < len(samples), one.accesses) for at, one in enumerate(samples)]
+
+
+def _keys_of(sample: TxnSample) -> int:
+    return sum([len(access.keys) for access in sample.accesses])
