@@ -27,6 +27,7 @@ from dsdb.kv.merge_requests import (
     ReadFrozenReply,
     ReadFrozenRequest,
 )
+from dsdb.storage.encoding.lookups import Lookups
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import Intent
@@ -45,6 +46,8 @@ class ReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """If the values are large, the reply may have only the first ones.  Nodes of the first release ignore this."""
     sequence: int | None = None
     """The attempt's flushed writes above this sequence are hidden (rule 35).  Older nodes ignore this."""
+    lookups: Lookups | None = None
+    """Which keys the gateway will read next, given these rows.  Older nodes ignore this."""
 
 
 class ReadReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -52,6 +55,8 @@ class ReadReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
 
     ts: Timestamp
     values: tuple[bytes | None, ...]
+    ahead: dict[bytes, bytes | None] | None = None
+    """The values at `ts` of some keys that the request's lookups lead to."""
 
 
 class ScanRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -75,6 +80,8 @@ class ScanRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """Span, `rows_max` and `reverse` of further scans, which share `bytes_max`.  Older nodes ignore this."""
     only_keys: bool = False
     """Whether the values in the reply may be empty, which saves building them from blocks."""
+    lookups: Lookups | None = None
+    """As in ReadRequest."""
 
 
 class ScanReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -87,6 +94,8 @@ class ScanReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """The part of the span that is left, or None if the scan is complete."""
     more: "tuple[ScanReply, ...]" = ()
     """The replies to the first of the further scans.  The caller asks again for the others."""
+    ahead: dict[bytes, bytes | None] | None = None
+    """As in ReadReply."""
 
 
 class VouchRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):

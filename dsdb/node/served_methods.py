@@ -33,6 +33,7 @@ from dsdb.node.transport import FRAME, SNAPSHOT, SnapshotInstalled
 from dsdb.oracle.server import serve_timestamps
 from dsdb.ranges import CHANGES_CALL, KV_CALL
 from dsdb.rpc import Declined
+from dsdb.store.requests.read_ahead import ReadAheadServer
 from dsdb.store.store import Store
 from dsdb.store.store_messages import SnapshotHeader, TransportError
 from dsdb.txn.after_commit import HURRY
@@ -43,7 +44,8 @@ from dsdb.txn.notifications.sending import ANNOUNCE
 def serve_methods(parts: NodeParts) -> None:
     """Register the handlers of all methods with the node's RPC server."""
     registry = parts.rpc.registry
-    registry.serve_calls(KV_CALL, parts.store.serve, parts.store.try_start)
+    reading_ahead = ReadAheadServer(parts.store)
+    registry.serve_calls(KV_CALL, reading_ahead.serve, reading_ahead.try_start)
     registry.serve_calls(CHANGES_CALL, parts.store.serve)
     registry.serve_calls(WAITS, parts.deadlocks.serve, parts.deadlocks.try_serve)
     registry.serve_oneway(FOREGROUND, parts.tasks.pacer.hear)

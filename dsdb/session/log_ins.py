@@ -22,6 +22,7 @@ from dsdb.session.failed_log_ins import FailedLogIns
 from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE
 from dsdb.sql.catalog.rights import Access, acting_role
 from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
+from dsdb.sql.catalog_port import CatalogSnapshot
 from dsdb.sql.errors import (
     CannotConnectNowError,
     InvalidAuthorizationError,
@@ -31,7 +32,6 @@ from dsdb.sql.errors import (
     ProtocolViolationError,
     TooManyConnectionsError,
 )
-from dsdb.sql.ports import CatalogSnapshot
 from dsdb.sql.scram import (
     ITERATIONS,
     NONCE_BYTES,

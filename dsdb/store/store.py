@@ -16,7 +16,6 @@ import logging
 import random
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from itertools import islice
 from typing import NoReturn
 
 import trio
@@ -534,7 +533,7 @@ class Store(LoopEvents):
         if self._by_start is None:
             self._by_start = sorted((replica.descriptor.start_key, range_id) for range_id, replica in self._replicas.items())
         first = bisect_right(self._by_start, key, key=lambda entry: entry[0]) - 1
-        for _, range_id in islice(self._by_start, max(first, 0), None):
+        for _, range_id in map(self._by_start.__getitem__, range(max(first, 0), len(self._by_start))):
             if (descriptor := self.descriptor(range_id)) is not None and descriptor.end_key > key:
                 yield descriptor
 

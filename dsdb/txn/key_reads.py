@@ -23,6 +23,7 @@ from dsdb.kv.requests import ReadReply, ReadRequest, Reply
 from dsdb.ranges import CachedRange
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.first_tries import FirstTries
+from dsdb.txn.isolation.rows_ahead import ExpectedLookups
 from dsdb.txn.sender import FEW_ITEMS, Sender
 
 READ_KEYS_MAX = 512
@@ -32,7 +33,7 @@ READS_AT_ONCE = 8
 
 
 async def read_in_one_range(
-    sender: Sender, owner: AttemptId, keys: tuple[bytes, ...], ts: Timestamp | None, sequence: int | None
+    sender: Sender, owner: AttemptId, keys: tuple[bytes, ...], ts: Timestamp | None, sequence: int | None, expected: ExpectedLookups
 ) -> ReadReply | None:
     """Read a few ascending keys with one request, as most reads can.  Return None if they need `KeyReads`.  Raises KvError."""
     router = sender.router
@@ -41,7 +42,8 @@ async def read_in_one_range(
         return None
     if ts is None and (ts := sender.oracle.fresh_nowait()) is None and len(keys) > 1 and entry.leaseholder != sender.oracle.store_id:
         return None
-    request = ReadRequest(entry.desc.range_id, keys, ts, owner, False, True, sequence)
+    lookups = None if expected is None or sender.is_led_locally(entry) else expected()
+    request = ReadRequest(entry.desc.range_id, keys, ts, owner, False, True, sequence, lookups)
     first = router.begin_at(entry, request, sender.patience_s)
     if first is None:
         return None

@@ -44,6 +44,7 @@ from dsdb.txn.change_reads import ChangesAsked, read_changes
 from dsdb.txn.commit_plan import CommitPlan, refresh
 from dsdb.txn.isolation.checks import Check
 from dsdb.txn.isolation.read_snapshot import CACHED_KEYS_MAX, ReadSnapshot, ValueCache
+from dsdb.txn.isolation.rows_ahead import ExpectedLookups, RowsAhead
 from dsdb.txn.isolation.weak_level import WeakLevel
 from dsdb.txn.key_reads import KeyReads, read_in_one_range
 from dsdb.txn.marked_reader import MarkedReader
@@ -79,6 +80,10 @@ class TxnReads(TxnWrites, eq=False):
     """The snapshot that reads use now."""
     _weak: WeakLevel | None = None
     """None under SERIALIZABLE."""
+    _expected: ExpectedLookups = None
+    """For the next read."""
+    _ahead: RowsAhead = msgspec.field(default_factory=RowsAhead)
+    """Not used after a flush, because these rows lack the flushed writes."""
 
     @property
     def start_ts(self) -> Timestamp | None:
@@ -364,6 +369,11 @@ class TxnReads(TxnWrites, eq=False):
             weak.note_writes()
         self._set_read_ts(snapshot, ts)
 
+    def expect_lookups(self, lookups: ExpectedLookups) -> None:
+        """Let the leaseholder of the next read add the rows that its rows lead to."""
+        if self._expected is None and self._flushed is None and self._past is None:
+            self._expected = lookups
+
     def has_read(self, keys: Sequence[bytes]) -> bool:
         """Tell whether `get` would return these keys from the cache, without a request."""
         return all(map(self._snapshot.values.__contains__, keys))
@@ -388,12 +398,14 @@ class TxnReads(TxnWrites, eq=False):
         """Read spans, each with a limit and a direction.  mark: see only the writes up to it."""
         if self._flushed is not None or self._past is not None:
             await self.begin_read([scan[0] for scan in scans])
-        snapshot = self._snapshot
+        snapshot, expected, self._expected = self._snapshot, self._expected, None
         overlay, ts = self._buffer.overlay, snapshot.ts
         cursors = [Cursor(overlay(scan[:1], mark), *scan) for scan in scans]
         if wanted := [cursor for cursor in cursors if cursor.limit != 0 and cursor.span.start < cursor.span.end]:
             try:
-                ts = await SpanScans(self._sender, self.owner, ts, None if mark is None else mark.sequence).run(wanted)
+                ts = await SpanScans(self._sender, self.owner, ts, None if mark is None else mark.sequence, expected, self._ahead).run(
+                    wanted
+                )
             except KvError as error:
                 raise self.port_error(error) from error
             if snapshot.ts is None:
@@ -432,21 +444,23 @@ class TxnReads(TxnWrites, eq=False):
     # ---- Reads, range by range ----
 
     async def _get_stored(self, keys: Sequence[bytes], mark: Mark | None, *, is_recorded: bool = True) -> list[bytes | None]:
+        snapshot, expected, self._expected = self._snapshot, self._expected, None
         if not keys:
             return []
-        snapshot = self._snapshot
         cache = snapshot.values
         # The cache has the newest flushed writes, which a reader at a mark may not see.
         if cache and (mark is None or self._flushed is None) and self.has_read(keys):
             return list(map(cache.__getitem__, keys))
         if self._sample is not None:
             self._sample.note_read(keys)
-        sequence, reply = None if mark is None else mark.sequence, None
+        sequence = None if mark is None else mark.sequence
+        reply = self._ahead.reply_for(keys, snapshot.ts) if self._flushed is None else None
         try:
-            if self._past is None and len(keys) <= FEW_ITEMS and (len(keys) == 1 or all(map(operator.lt, keys, keys[1:]))):
-                reply = await read_in_one_range(self._sender, self.attempt, tuple(keys), snapshot.ts, sequence)
+            if not reply and self._past is None and len(keys) <= FEW_ITEMS and (len(keys) == 1 or all(map(operator.lt, keys, keys[1:]))):
+                reply = await read_in_one_range(self._sender, self.attempt, tuple(keys), snapshot.ts, sequence, expected)
             if reply is not None:
                 ts, values = reply.ts, list(reply.values)
+                self._ahead.take(reply)
             else:
                 known = snapshot.ts if self._past is None else await self.read_timestamp()
                 reads = KeyReads(self._sender, self.owner, keys, known, sequence)

@@ -24,6 +24,7 @@ from dsdb.ranges import CachedRange
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.buffer import Overlay
+from dsdb.txn.isolation.rows_ahead import ExpectedLookups, RowsAhead
 from dsdb.txn.sender import CUTS_MAX, Sender
 
 SCAN_BYTES_MAX = 4 * 1024 * 1024
@@ -78,11 +79,20 @@ _Group: TypeAlias = tuple[CachedRange, list[Cursor]]
 class SpanScans:
     """One read of some spans."""
 
-    __slots__ = ("_owner", "_sender", "_sequence", "_ts")
+    __slots__ = ("_ahead", "_expected", "_owner", "_sender", "_sequence", "_ts")
 
-    def __init__(self, sender: Sender, owner: AttemptId | None, ts: Timestamp | None, sequence: int | None) -> None:
+    def __init__(
+        self,
+        sender: Sender,
+        owner: AttemptId | None,
+        ts: Timestamp | None,
+        sequence: int | None,
+        expected: ExpectedLookups,
+        ahead: RowsAhead,
+    ) -> None:
         """owner: None for a read of the past.  ts: None to take a fresh one.  sequence: as in `ReadRequest`."""
         self._sender, self._owner, self._sequence = sender, owner, sequence
+        self._expected, self._ahead = expected, ahead
         self._ts = sender.oracle.fresh_nowait() if ts is None else ts
 
     async def run(self, cursors: Sequence[Cursor]) -> Timestamp:
@@ -108,6 +118,7 @@ class SpanScans:
                     continue
                 assert isinstance(reply, ScanReply)
                 self._ts = reply.ts
+                self._ahead.take(reply)
                 unfinished += [cursor for cursor, part in zip(asked, (reply, *reply.more)) if cursor.take(part)]
                 unfinished += asked[1 + len(reply.more) :]
             cursors, cuts = unfinished, cuts + 1 if was_split else 0
@@ -151,8 +162,10 @@ class SpanScans:
         ]
         owner, range_id = self._owner, entry.desc.range_id
         only_keys = cursors[0].only_keys and all(each.only_keys for each in cursors)
+        lookups = None if self._expected is None or self._sender.is_led_locally(entry) else self._expected()
+        ts, sequence = self._ts, self._sequence
         return ScanRequest(
-            range_id, span, self._ts, rows_max, SCAN_BYTES_MAX, reverse, owner, owner is None, self._sequence, tuple(more), only_keys
+            range_id, span, ts, rows_max, SCAN_BYTES_MAX, reverse, owner, owner is None, sequence, tuple(more), only_keys, lookups
         )
 
 

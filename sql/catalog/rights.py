@@ -16,8 +16,8 @@ from dsdb.sql.catalog.code.routines import UNTRUSTED_LANGUAGES
 from dsdb.sql.catalog.descriptors import IMPLICIT_DATABASE, DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT, Grant, Right, RoleDescriptor
+from dsdb.sql.catalog_port import CatalogSnapshot
 from dsdb.sql.errors import InsufficientPrivilegeError, InvalidAuthorizationError
-from dsdb.sql.ports import CatalogSnapshot
 
 InSchema: TypeAlias = TableDescriptor | SequenceDescriptor | Member
 Owned: TypeAlias = InSchema | SchemaDescriptor | DatabaseDescriptor

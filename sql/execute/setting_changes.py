@@ -12,6 +12,7 @@ from collections.abc import Mapping
 
 from dsdb.sql.catalog.rights import acting_role, role_ids
 from dsdb.sql.catalog.roles import RoleDescriptor
+from dsdb.sql.catalog_port import CatalogSnapshot
 from dsdb.sql.errors import ActiveTransactionError, InsufficientPrivilegeError, InvalidParameterError, NoActiveTransactionError, SqlError
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.memory_limits import memory_limits
@@ -20,7 +21,7 @@ from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.setting_kinds import OWN_SETTING, SETTINGS
 from dsdb.sql.execute.setting_values import REPLICATION_ROLE, RoleIds
 from dsdb.sql.parse.session.settings import SetStatement
-from dsdb.sql.ports import CatalogSnapshot, DeadlineExceededError
+from dsdb.sql.ports import DeadlineExceededError
 
 _LOG = logging.getLogger(__name__)
 _LOCAL_OUTSIDE = Notice("SET LOCAL can only be used in transaction blocks", NoActiveTransactionError.sqlstate, "WARNING")

@@ -257,6 +257,9 @@ class LocalTransaction:
             rows.reverse()
         return rows[:limit]
 
+    def expect_lookups(self, lookups):
+        lookups()  # no row is on another node, but every plan must be able to tell its lookups
+
     async def scan_many(self, scans):
         return [await self.scan(span, limit=limit, reverse=reverse) for span, limit, reverse, *_ in scans]
 

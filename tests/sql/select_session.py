@@ -116,7 +116,7 @@ ROWS: dict[str, list[str]] = {
 
 
 class FixedCatalog:
-    """Implements `ports.CatalogSnapshot` for fixed tables."""
+    """Implements `catalog.snapshot.CatalogSnapshot` for fixed tables."""
 
     version = 1
     lease_expiration: Any = None

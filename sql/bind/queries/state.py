@@ -30,9 +30,9 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS, virtual_table
+from dsdb.sql.catalog_port import CatalogSnapshot
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidObjectDefinitionError, SqlSyntaxError
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.ports import CatalogSnapshot
 from dsdb.sql.rows.client_tables import given_descriptor, transition_key
 from dsdb.sql.types.sql_type import BOOL, SqlType
 

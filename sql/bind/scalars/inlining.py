@@ -35,6 +35,17 @@ def constant(value: object) -> Evaluator:
     return _leaf(lambda row, parameters: value, "{}", value)
 
 
+def is_leaf(evaluator: Evaluator) -> bool:
+    """Tell whether an evaluator is a column, a parameter or a constant."""
+    return hasattr(evaluator, _TERM)
+
+
+def parameter_position(evaluator: Evaluator) -> int | None:
+    """Return the position of the parameter that an evaluator is; None for other evaluators."""
+    source, position = getattr(evaluator, _TERM, ("", None))
+    return position if source == "parameters[{}]" else None
+
+
 def row_maker(operands: Sequence[Evaluator]) -> Callable[[Sequence[Any], Sequence[Any]], tuple[Any, ...]]:
     """Return a function that evaluates some operands, from left to right, to a tuple."""
     if len(operands) > INLINED_MAX:

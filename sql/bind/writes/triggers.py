@@ -19,8 +19,8 @@ from dsdb.sql.catalog.code.triggers import BEFORE, NEW, OLD, SEARCH_UPDATE, Trig
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import UPDATE
 from dsdb.sql.catalog.stored.texts import Use
+from dsdb.sql.catalog_port import CatalogSnapshot
 from dsdb.sql.errors import UndefinedFunctionError
-from dsdb.sql.ports import CatalogSnapshot
 
 
 class BoundTrigger(NamedTuple):

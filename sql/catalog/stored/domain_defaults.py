@@ -10,8 +10,8 @@ import msgspec
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IdentityKind, TableDescriptor
 from dsdb.sql.catalog.object_ids import descriptor_id, object_oid
+from dsdb.sql.catalog_port import CatalogSnapshot
 from dsdb.sql.errors import UndefinedObjectError
-from dsdb.sql.ports import CatalogSnapshot
 from dsdb.sql.types.sql_type import SqlType
 
 _NEXT_VALUE = re.compile(r"nextval\('(\d+)'::regclass\)")

@@ -14,8 +14,8 @@ from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, SchemaDescriptor, TableDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, parse_search_path
 from dsdb.sql.catalog.stored.texts import ids_in, routine_ids_in
+from dsdb.sql.catalog_port import CatalogSnapshot
 from dsdb.sql.errors import DependentObjectsError
-from dsdb.sql.ports import CatalogSnapshot
 
 _NAME = r'(?:[^\W\d][\w$]*|"(?:[^"]|"")+")'
 _CALL = re.compile(rf"(?:({_NAME})\s*\.\s*)?(?<![\w$])({_NAME})\s*\(")

@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dsdb.sql.bind.bound import type_of
 from dsdb.sql.execute.operators.batching import RUNS_MAX, for_each
 from dsdb.sql.execute.operators.expressions import Compile, positions_of
+from dsdb.sql.execute.operators.read_ahead import reading_ahead
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run, collect, give
 from dsdb.sql.execute.operators.steps import equality_key, filtering, projecting
 from dsdb.sql.functions.casts import comparison_key
@@ -53,12 +54,12 @@ def compile_nested_loop(join: NestedLoop, compile_: Compile) -> Producer:
 
         return source(run, take, wanted)
 
-    return produce
+    return reading_ahead(join, produce)
 
 
 def compile_hash_join(join: HashJoin, compile_: Compile) -> Producer:
     """Compile a hash join."""
-    return _CompiledHashJoin(join, compile_).produce
+    return reading_ahead(join, _CompiledHashJoin(join, compile_).produce)
 
 
 class _CompiledHashJoin:

@@ -17,6 +17,7 @@ from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.inverted_search import InvertedSearch
 from dsdb.sql.execute.operators.matching_rows import lock_ahead, lock_matching
 from dsdb.sql.execute.operators.nearest import compile_nearest
+from dsdb.sql.execute.operators.read_ahead import reading_ahead
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run, give
 from dsdb.sql.execute.operators.steps import filtering
 from dsdb.sql.plan.operators import ReadPresent, Scan
@@ -42,7 +43,7 @@ def compile_scan(scan: Scan, compile_: Compile) -> Producer:
     if scan.nearest is not None:
         return compile_nearest(scan, scan.nearest, compile_)
     compiled = _CompiledScan(scan, compile_)
-    return compiled.by_search if scan.search else compiled.by_keys if scan.access.is_point else compiled.by_spans
+    return compiled.by_search if scan.search else reading_ahead(scan, compiled.by_keys if scan.access.is_point else compiled.by_spans)
 
 
 def compile_read_present(present: ReadPresent, compile_: Compile) -> Producer:

@@ -1,0 +1,106 @@
+"""Serves the requests of other nodes, and adds to a read the rows that its gateway will ask for next.  So a small join is one message.
+
+Invariants:
+- Each added row comes from an ordinary read request of the same attempt at the same timestamp, so rules 3 and 4 hold for it.
+- It never waits or fails for an added row.  It leaves the row out, and the gateway asks for it.
+"""
+
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator
+from typing import Protocol
+
+from msgspec.structs import replace
+
+from dsdb.kv.descriptor import RangeDescriptor
+from dsdb.kv.errors import KvError
+from dsdb.kv.ids import AttemptId, RangeId
+from dsdb.kv.requests import ReadReply, ReadRequest, Reply, Request, ScanReply, ScanRequest
+from dsdb.storage.encoding.lookups import Lookups, compile_chain
+from dsdb.storage.errors import CorruptionError, ValueRangeError
+from dsdb.storage.timestamp import Timestamp
+from dsdb.store.requests.evaluate import Started
+
+ROWS_MAX = 64
+"""A read of more rows gets none added: a further message costs little beside so many."""
+BYTES_MAX = 256 * 1024
+"""Of the added values."""
+
+
+class ServingStore(Protocol):
+    """The methods of `Store` that this module uses."""
+
+    def try_start(self, request: Request) -> Started:
+        """Serve or begin a request that needs no wait."""
+
+    async def serve(self, request: Request) -> Reply:
+        """Serve any request."""
+
+    def descriptors_from(self, key: bytes) -> Iterator[RangeDescriptor]:
+        """Yield the descriptors of the replicas that end after a key."""
+
+    def holds_lease(self, range_id: RangeId) -> bool:
+        """Tell whether the store may serve a range."""
+
+
+class ReadAheadServer:
+    """One for each store."""
+
+    def __init__(self, store: ServingStore) -> None:
+        self._store = store
+
+    def try_start(self, request: Request) -> Started:
+        """Do as `Store.try_start`, and read ahead."""
+        reply = self._store.try_start(request)
+        return self._extended(request, reply) if isinstance(reply, (ReadReply, ScanReply)) else reply
+
+    async def serve(self, request: Request) -> Reply:
+        """Do as `Store.serve`, and read ahead."""
+        reply = await self._store.serve(request)
+        return self._extended(request, reply) if isinstance(reply, (ReadReply, ScanReply)) else reply
+
+    def _extended(self, request: Request, reply: ReadReply | ScanReply) -> Reply:
+        if not isinstance(request, (ReadRequest, ScanRequest)) or request.lookups is None:
+            return reply
+        if isinstance(request, ReadRequest):
+            rows = list(zip(request.keys, reply.values))
+        else:
+            assert isinstance(reply, ScanReply)
+            rows = [row for part in (reply, *reply.more) for row in zip(part.keys, part.values)]
+        if len(rows) > ROWS_MAX:
+            return reply
+        try:
+            return replace(reply, ahead=self._follow(request.lookups, rows, reply.ts, request.attempt))
+        except (KvError, CorruptionError, ValueRangeError):
+            return reply  # the gateway meets the same error if it needs the row
+
+    def _follow(
+        self, lookups: Lookups, first_rows: Iterable[tuple[bytes, bytes | None]], ts: Timestamp, attempt: AttemptId | None
+    ) -> dict[bytes, bytes | None]:
+        codec, (first, *steps) = compile_chain(lookups.chain)
+        given = codec.decode(lookups.given) if lookups.given else ()
+        rows = [given + (first.decode(value) if first.nulls else ()) for key, value in first_rows if value and key.startswith(first.prefix)]
+        found: dict[bytes, bytes | None] = {}
+        size = 0
+        for prefix, positions, encode_key, decode, nulls in steps:
+            keys = [b"" if None in (values := [row[at] for at in positions]) else encode_key(values, prefix) for row in rows]
+            read = self._read(sorted(set(filter(None, keys))), ts, attempt)
+            if (size := size + sum(map(len, filter(None, read.values())))) > BYTES_MAX:
+                break
+            found |= read
+            if nulls:
+                rows = [row + (decode(value) if (value := read.get(key)) else nulls) for row, key in zip(rows, keys)]
+        return found
+
+    def _read(self, keys: list[bytes], ts: Timestamp, attempt: AttemptId | None) -> dict[bytes, bytes | None]:
+        """Read ascending keys, up to the first that this store cannot serve at once."""
+        store, found = self._store, dict[bytes, bytes | None]()
+        while keys:
+            desc = next(store.descriptors_from(keys[0]), None)
+            if desc is None or desc.start_key > keys[0] or not store.holds_lease(desc.range_id):
+                break
+            reply = store.try_start(ReadRequest(desc.range_id, tuple(keys[: bisect_left(keys, desc.end_key)]), ts, attempt, may_cut=True))
+            if not isinstance(reply, ReadReply):
+                break
+            found.update(zip(keys, reply.values))
+            keys = keys[bisect_left(keys, desc.end_key) :]
+        return found

@@ -1,0 +1,133 @@
+"""Tells the transaction which lookups by key follow the first read of a scan or a join, so that one message can bring all rows.
+
+    NestedLoop ◀─ NestedLoop ◀─ Scan of an index      step 0: its entries; step 1: their rows
+        │             └─ Scan by a whole key          step 2
+        └─ Scan by a whole key of a unique index      step 3: the entry; step 4: its row
+
+Invariants:
+- The operators run as they would without it.  A wrong or missing step costs time, and changes no result.
+"""
+
+from collections.abc import Awaitable, Sequence
+from functools import cached_property, partial
+from typing import NamedTuple, TypeAlias
+
+import msgspec
+
+from dsdb.sql.bind.scalars.inlining import Evaluator, is_leaf, parameter_position
+from dsdb.sql.execute.operators.run import Consumer, Producer, Run
+from dsdb.sql.plan.operators import Arguments, HashJoin, NestedLoop, Operator, Scan
+from dsdb.sql.table.table_rows import TableRows, rows_of
+from dsdb.storage.datum import Datum
+from dsdb.storage.encoding.key_codec import KeyCodec
+from dsdb.storage.encoding.lookups import Chain, KeyPart, Lookups, Step, given_codec
+from dsdb.storage.errors import ValueRangeError
+
+SHARE_MIN = 0.25
+"""If a scan's conditions are expected to keep a smaller share of several rows, the joins after it are not read ahead."""
+
+
+class _Column(NamedTuple):
+    """A column of the rows that a step reads."""
+
+    step: int
+    position: int
+
+
+_Source: TypeAlias = _Column | Evaluator
+"""Gives a column of a key its value."""
+_Joined: TypeAlias = tuple[Operator, Arguments | None]
+"""The side of a join that is read second, and what it gets from the first."""
+
+
+def reading_ahead(operator: Operator, source: Producer) -> Producer:
+    """Return an operator's producer, which first announces its lookups if it has any."""
+    first: Operator = operator
+    joins: list[_Joined] = []
+    while isinstance(first, NestedLoop):
+        joins, first = [(first.inner, first.arguments), *joins], first.source
+    if isinstance(first, HashJoin):
+        joins, first = [(first.source, None), *joins], first.inner
+    if not isinstance(first, Scan) or not _is_plain(first) or not (joins or (first.index is not None and not first.is_covering)):
+        return source
+    lookups_for = _LookupPlan(first, joins).lookups_for
+
+    def produce(run: Run, consume: Consumer, wanted: int) -> Awaitable[int]:
+        run.execution.txn.expect_lookups(partial(lookups_for, run.values))
+        return source(run, consume, wanted)
+
+    return produce
+
+
+def _is_plain(scan: Scan) -> bool:
+    return scan.lock is None and scan.search is None and scan.nearest is None
+
+
+class _LookupPlan:
+    """The steps are found at the first read that goes to another node."""
+
+    def __init__(self, first: Scan, joins: Sequence[_Joined]) -> None:
+        self._first, self._joins = first, joins
+        self._steps: list[tuple[TableRows, Sequence[_Source]]] = []
+        """The index that each step reads, and the sources of its key."""
+        self._columns: dict[str, _Column] = {}
+        """By their engine names."""
+
+    def lookups_for(self, parameters: Sequence[Datum]) -> Lookups | None:
+        """Return the lookups of a run; None if there are none."""
+        chain, codec, given = self._compiled
+        if len(self._steps) < 2:
+            return None
+        try:
+            return Lookups(chain, codec.encode([value((), parameters) for value in given]) if given else b"")
+        except ValueRangeError:
+            return None
+
+    @cached_property
+    def _compiled(self) -> tuple[bytes, KeyCodec, list[Evaluator]]:
+        """The encoded chain, the codec of the given values, and their evaluators."""
+        self._find_steps()
+        keys = [list(zip(sources, rows.key_codec.columns)) for rows, sources in self._steps]
+        given = {source: column.kind for key in keys for source, column in key if not isinstance(source, _Column)}
+        columns = sorted({source for key in keys for source, _ in key if isinstance(source, _Column)})
+        places: list[_Source] = [*given, *columns]
+        steps = []
+        for number, ((rows, _), key) in enumerate(zip(self._steps, keys)):
+            parts = tuple([KeyPart(places.index(source), column.kind, column.descending) for source, column in key])
+            needed = tuple([rows.layout.columns[position] for step, position in columns if step == number])
+            steps.append(Step(rows.prefix, parts, (rows.layout, *rows.table.layouts) if needed else (), needed))
+        chain = Chain(tuple(given.values()), tuple(steps))
+        return msgspec.msgpack.encode(chain), given_codec(chain.given), list(given)
+
+    def _find_steps(self) -> None:
+        self._add_scan(self._first, ())
+        share = self._first.share
+        for inner, arguments in self._joins:
+            if not isinstance(inner, Scan) or (share < SHARE_MIN and not self._first.access.is_single):
+                return
+            if _is_plain(inner) and inner.access.is_single and _has_plain_keys(rows_of(inner.access.table)):
+                sources = [source for (value,) in inner.access.equal if (source := self._source_of(value, arguments)) is not None]
+                if len(sources) == len(inner.access.equal):
+                    self._add_scan(inner, sources)
+            share *= inner.share
+
+    def _add_scan(self, scan: Scan, key: Sequence[_Source]) -> None:
+        self._steps.append((rows_of(scan.access.table), key))
+        if scan.index is not None and not scan.is_covering:
+            if not _has_plain_keys(rows := rows_of(scan.table)):
+                return
+            self._steps.append((rows, [_Column(len(self._steps) - 1, position) for position in scan.index.row_key]))
+        self._columns |= {name: _Column(len(self._steps) - 1, position) for position, name in enumerate(scan.columns)}
+
+    def _source_of(self, value: Evaluator, arguments: Arguments | None) -> _Source | None:
+        """Return where a value in the key of a join's inner scan comes from; None if it is computed, or no step reads it."""
+        position = parameter_position(value)
+        if arguments is None or position is None or position < arguments.after:
+            return value if is_leaf(value) else None
+        names, after = arguments
+        return self._columns.get(names[position - after]) if position - after < len(names) else None
+
+
+def _has_plain_keys(rows: TableRows) -> bool:
+    """Tell whether a store can encode an index's keys from the kinds of their columns alone."""
+    return rows.buckets is None and all(column.convert is None and not column.fields for column in rows.key_codec.columns)

@@ -1,0 +1,88 @@
+"""A leaseholder adds to a read the rows that its gateway needs next.  Node 1 leads all rows, and the client uses node 2."""
+
+from collections.abc import Awaitable, Callable
+
+import pytest
+import trio
+
+from bench.scale_out.counts import MESSAGES, counting, kinds_of
+from dsdb.sql.errors import SerializationError
+from tests.sim.simulated_time import run_in_simulated_time
+from tests.sim.slow_cluster import Session, SlowCluster
+
+TABLES = (
+    "CREATE TABLE users (tenant int, id bigint, name text UNIQUE, PRIMARY KEY (tenant, id))",
+    "CREATE TABLE posts (id int PRIMARY KEY, tenant int, author int, editor varchar(9), parent int)",
+    "CREATE INDEX ON posts (author)",
+    "INSERT INTO users SELECT n % 2, n / 2, 'u' || n FROM generate_series(0, 199) n",
+    "INSERT INTO posts SELECT n, n % 2, n / 3, 'u' || n, nullif(n / 2, 5) FROM generate_series(0, 299) n",
+    "ALTER TABLE posts ADD note text",
+    "UPDATE posts SET note = 'of another layout' WHERE id = 9",
+    "ALTER TABLE users SPLIT AT VALUES (1)",
+    "ANALYZE",
+)
+AUTHOR = "SELECT name FROM posts p JOIN users u ON u.tenant = p.tenant AND u.id = p.author WHERE p.id = 9"
+QUERIES = {
+    AUTHOR: [("u7",)],
+    "SELECT editor FROM posts WHERE author = 3 ORDER BY id": [("u9",), ("u10",), ("u11",)],
+    "SELECT name FROM posts p JOIN users u ON u.tenant = 0 AND u.id = p.author WHERE p.id = 9": [("u6",)],
+    "SELECT name, editor FROM posts p, users u WHERE p.id = 1 AND u.tenant = 1 AND u.id = 2": [("u5", "u1")],
+    "SELECT u.id FROM posts p LEFT JOIN users u ON u.name = p.editor WHERE p.id IN (8, 250) ORDER BY p.id": [(4,), (None,)],
+    """SELECT name FROM posts p LEFT JOIN posts q ON q.id = p.parent LEFT JOIN users u ON u.tenant = p.tenant AND u.id = q.author
+        WHERE p.id BETWEEN 8 AND 10 ORDER BY p.id""": [("u2",), ("u3",), (None,)],
+}
+
+
+def run(test: Callable[[Session, Session], Awaitable[None]]) -> None:
+    async def main() -> None:
+        async with trio.open_nursery() as nursery:
+            await (cluster := SlowCluster()).start(nursery)
+            await cluster.wait_replicated()
+            await cluster.session(1).execute(*TABLES)
+            await test(cluster.session(2), cluster.session(1))
+            nursery.cancel_scope.cancel()
+
+    run_in_simulated_time(main)
+
+
+def test_a_lookup_join_is_one_message() -> None:
+    async def test(client: Session, _: Session) -> None:
+        for query, rows in QUERIES.items():
+            await client.execute(query)
+            await trio.sleep(0.013)
+            before = read()
+            assert await client.execute(query) == rows
+            assert kinds_of(read() - before, MESSAGES)["kv"] == 1, query
+
+    with counting() as read:
+        run(test)
+
+
+def test_own_writes_hide_rows_that_were_read_ahead() -> None:
+    async def test(client: Session, _: Session) -> None:
+        assert await client.execute("BEGIN", "UPDATE users SET name = 'own' WHERE name = 'u7'", AUTHOR) == [("own",)]
+        await client._state.transaction.txn.flush()
+        assert await client.execute(AUTHOR) == [("own",)]
+        assert await client.execute("UPDATE posts SET author = 4 WHERE id = 9", AUTHOR) == [("u9",)]
+
+    run(test)
+
+
+def test_the_commit_checks_a_row_that_was_read_ahead_and_used() -> None:
+    async def test(client: Session, other: Session) -> None:
+        await client.execute(AUTHOR, "BEGIN", AUTHOR, "INSERT INTO posts VALUES (1000)")
+        await other.execute("BEGIN", "SELECT * FROM posts WHERE id = 1000", "UPDATE users SET name = 'new' WHERE name = 'u7'", "COMMIT")
+        with pytest.raises(SerializationError):
+            await client.execute("COMMIT")
+
+    run(test)
+
+
+def test_an_unused_row_is_read_again_after_the_timestamp_has_moved() -> None:
+    async def test(client: Session, other: Session) -> None:
+        assert await client.execute(AUTHOR, "BEGIN", f"{AUTHOR} AND p.note IS NULL") == []
+        await other.execute("UPDATE users SET name = name || '!' WHERE name IN ('u0', 'u7')")
+        assert await client.execute("SELECT name FROM users WHERE tenant = 0 AND id = 0 FOR UPDATE") == [("u0!",)]
+        assert await client.execute("SELECT name FROM users WHERE tenant = 1 AND id = 3") == [("u7!",)]
+
+    run(test)
