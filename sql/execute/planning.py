@@ -281,12 +281,12 @@ def parameter_converters(declared: Sequence[SqlType], binder: StatementBinder) -
 
 def _text_parser(type_: SqlType, formats: Formats) -> Callable[[Any], Datum]:
     with in_formats(formats):
-        parse = text_parser(type_)
+        parse, is_array = text_parser(type_), type_.is_array
 
     def read(value: Any) -> Datum:
         if not isinstance(value, str):
             raise IndeterminateTypeError(f"a parameter without a type must be text, not {type(value).__name__}")
-        if not type_.is_array:
+        if not is_array:
             return parse(value)
         with closing(hold_items(value.count(","))):
             return parse_long_array(value, type_) or parse(value)

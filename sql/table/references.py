@@ -252,13 +252,13 @@ class TableReferences:
     def note_updated(self, changes: Sequence[tuple[Row, Row]], changed: ChangedKeys) -> None:
         """Note the keys that changed rows newly refer to, and those that they no longer have."""
         for reference in self._parents:
-            for old, new in changes:
+            for old, new in _changing(changes, reference.child_positions):
                 key = reference.key_of_new(new)
                 if key is not None and key != reference.key_in_child(old):
                     changed.added.setdefault((reference, key), new)
         changed.has_unknown_children |= self._has_unknown_children
         for reference in self._children:
-            if keys := reference.removed_keys(changes):
+            if keys := reference.removed_keys(_changing(changes, reference.parent_positions)):
                 changed.removed.setdefault(reference, {}).update(keys)
 
     def note_deleted(self, rows: Sequence[Row], changed: ChangedKeys) -> None:
@@ -309,6 +309,17 @@ async def note_added(reference: Reference, rows: pa.RecordBatch, added: dict[tup
             if (key := reference.key_of_new(row)) is not None:
                 added.setdefault((reference, key), row)
         await pause(part)
+
+
+def _changing(changes: Sequence[tuple[Row, Row]], positions: Sequence[int]) -> list[tuple[Row, Row]]:
+    """Leave out the changes that keep the very objects at some positions, which saves encoding their keys."""
+    found = []
+    for old, new in changes:
+        for position in positions:
+            if old[position] is not new[position] or new[position] is None:  # MATCH FULL checks each row with a NULL
+                found.append((old, new))
+                break
+    return found
 
 
 def _found(table_id: int, table: TableDescriptor, tables: TableLookup) -> TableDescriptor:

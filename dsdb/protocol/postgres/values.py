@@ -132,6 +132,8 @@ _DIGITS_MAX = {SMALLINT: 4, INT: 9, BIGINT: 18}
 def decode_parameter(data: bytes, type_: SqlType, formats: Formats, *, is_binary: bool, number: int) -> Datum:
     """Decode a parameter.  Raises InvalidBinaryError, and the errors of `parse_text`.  number: of the parameter, for errors."""
     if not is_binary:
+        if type_ is UNKNOWN:
+            return decode_value(data)
         if data.isdigit() and len(data) <= _DIGITS_MAX.get(type_, 0):
             return int(data)
         text = decode_value(data)

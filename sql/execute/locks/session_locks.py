@@ -112,8 +112,8 @@ class SessionLocks:
 
     def locked_tables(self, count: int | None = None) -> set[int]:
         """Return the ids of the tables on which the transaction has more than a reader's lock.  count: only by its first locks."""
-        locks = [lock for lock in islice(self.of_transaction, count) if lock.mode is not LockMode.ACCESS_SHARE]
-        return {lock.target.number for lock in locks if lock.target.kind is TargetKind.TABLE}
+        reading, table = LockMode.ACCESS_SHARE, TargetKind.TABLE
+        return {target.number for target, mode, _ in islice(self.of_transaction, count) if mode is not reading and target.kind is table}
 
     def give_back(self, locks: Iterable[Lock]) -> None:
         """Release locks of the transaction, in the background.  It must have taken them after its last savepoint."""

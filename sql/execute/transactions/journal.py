@@ -106,7 +106,8 @@ class Journal(msgspec.Struct, eq=False):
         size = STEP_BYTES + CHAR_BYTES * len(step.statement.text) + VALUE_BYTES * (step.calls.results + len(step.sequence_values))
         if step.parameters:
             size += _size_of([list(map(value_of_parameter, step.parameters)), *step.next_runs])
-        size += sum([STEP_BYTES + len(notice.message) for notice in step.outcome.notices])
+        for notice in step.outcome.notices:
+            size += STEP_BYTES + len(notice.message)
         if step.outcome.rows:
             size += _size_of(step.outcome.rows)
         if self.take(size):

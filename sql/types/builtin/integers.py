@@ -45,6 +45,8 @@ class _Integer(TypeDefinition):
         self._packed = struct.Struct(form)
 
     def parse(self, text: str, type_: SqlType) -> int:
+        if len(text) < 20 and text.isascii() and text.isdigit() and (value := int(text)) < INTEGER_BOUNDS[self.name]:
+            return value
         word = text.strip(BLANKS)
         if not _INTEGER.fullmatch(word):
             raise invalid_text(text, type_)
