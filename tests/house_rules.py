@@ -45,13 +45,7 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.sql.parse", "dsdb.sql.functions", "dsdb.sql.rows", "dsdb.sql.statistics"), "the binder's sources, each without the others"),
     (("dsdb.sql.table",), "how rows of tables and entries of indexes are stored and written"),
     (("dsdb.sql.catalog", "dsdb.sql.cluster_ports"), "descriptors as they are stored, leased and changed"),
-    (
-        (
-            "dsdb.sql.ports",
-            "dsdb.sql.catalog_port",
-        ),
-        "the Protocols of the layers below sql, in terms of descriptors",
-    ),
+    (("dsdb.sql.ports", "dsdb.sql.catalog_port"), "the Protocols of the layers below sql and of the catalogue, in terms of descriptors"),
     (("dsdb.sql.catalog.descriptors", "dsdb.sql.catalog.placement_constraints"), "plain data about tables"),
     (("dsdb.sql.catalog.policies", "dsdb.sql.catalog.code"), "plain data about row-level security, functions and triggers"),
     (("dsdb.sql.catalog.kinds.member", "dsdb.sql.catalog.kinds.named_types"), "what the descriptors of routines and types have in common"),

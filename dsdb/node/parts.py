@@ -435,7 +435,7 @@ class NodeParts:
             sent_notifications_share=self.transactions.notifier.usage,
             commits=self.activity.commits,
         )
-        self.executor = StatementExecutor(services)
+        self.executor = StatementExecutor(services, self._config.cache_bytes)
         leads, limits = partial(self.store.holds_lease, SYSTEM_RANGE), limits_of_node(self._config.query_bytes)
         self.schema_changes = SchemaChanges(services=services, clock=self._clock, is_leader=leads, tasks=self.tasks)
         self.change_feeds = ChangeFeeds(services=services, clock=self._clock, is_leader=leads, tasks=self.tasks)

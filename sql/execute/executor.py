@@ -91,9 +91,10 @@ _OF_DISKS = (CannotConnectNowError, DiskFullError, UnknownOutcomeError)
 class StatementExecutor:
     """Runs the statements of all sessions of a node."""
 
-    def __init__(self, services: Services) -> None:
+    def __init__(self, services: Services, cache_bytes: int = 0) -> None:
+        """cache_bytes: as for `StatementPlanner`."""
         self._services = services
-        self._planner = StatementPlanner()
+        self._planner = StatementPlanner(cache_bytes)
         self._transactions = SessionTransactions(services, self._planner)
         computed_calls.COMPUTERS[:] = [computer]
         services.nested, services.call_routine = NestedStatements(self._planner), call_routine

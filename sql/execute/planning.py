@@ -116,6 +116,8 @@ from dsdb.storage.datum import Datum
 
 PLANS_MAX = 2_048
 PLANS_BYTES_MAX = 64 << 20
+SCALE_BYTES, SCALE_MAX = 512 << 20, 16
+"""These limits apply once for each SCALE_BYTES of column cache.  A schema for each tenant multiplies an application's plans."""
 COLUMN_BYTES = 1_000
 """Estimated memory of a plan for each column of its tables."""
 
@@ -125,12 +127,14 @@ _UNKNOWN = TypeName.UNKNOWN
 class StatementPlanner:
     """Parses and plans the statements of a node's sessions."""
 
-    def __init__(self) -> None:
-        self._texts = TextCache()
-        self._plans = SizedCache[CachedPlan](bytes_max=PLANS_BYTES_MAX, entries_max=PLANS_MAX)
+    def __init__(self, cache_bytes: int = 0) -> None:
+        """cache_bytes: of the node's column cache, as a measure of its memory."""
+        scale = min(max(round(cache_bytes / SCALE_BYTES), 1), SCALE_MAX)
+        self._texts = TextCache(scale)
+        self._plans = SizedCache[CachedPlan](bytes_max=scale * PLANS_BYTES_MAX, entries_max=scale * PLANS_MAX)
         self._draft_plans = SizedCache[CachedPlan](bytes_max=PLANS_BYTES_MAX // 8, entries_max=PLANS_MAX // 8)
         """Plans of transactions that have changed the catalogue.  They often run the same INSERT many times."""
-        self._descriptions = SizedCache[PreparedStatement](bytes_max=PLANS_BYTES_MAX // 8, entries_max=PLANS_MAX)
+        self._descriptions = SizedCache[PreparedStatement](bytes_max=scale * PLANS_BYTES_MAX // 8, entries_max=scale * PLANS_MAX)
         """Of queries and writes, for one version of the catalogue.  Some drivers ask for it before each run."""
         self.needing_blocks: WeakSet[Plan] = WeakSet()
         """Plans whose functions have needed a transaction block.  Their next runs begin one at once."""
@@ -172,7 +176,7 @@ class StatementPlanner:
         if len(types) > count:
             raise IndeterminateTypeError(f"could not determine data type of parameter ${count + 1}")
         declared = [*[_with_fields(type_, catalog) for type_ in types], *[UNKNOWN] * (count - len(types))]
-        key: object = (statement.text, statement.start, *declared, catalog.version, _context_of(session, ()))
+        key: object = (statement.text, statement.start, *declared, catalog.version, _context_of(session, statement, ()))
         size = TREE_BYTES_PER_CHAR * len(statement.text)
         if statement.literals is not None:
             # Texts that share a plan share its description.
@@ -193,7 +197,7 @@ class StatementPlanner:
         """Return the cached plan of a statement, if there is one.  Raises InvalidAuthorizationError."""
         if session.settings.roles_version != catalog.version:
             follow_roles(session, statement, catalog)
-        context = _context_of(session, parameters)
+        context = _context_of(session, statement, parameters)
         shared = statement.literals and shared_plan(statement.literals, lambda key: self._cached_plan((key, context), catalog))
         return shared or self._cached_plan((statement.key or statement.text, context), catalog)
 
@@ -215,9 +219,12 @@ class StatementPlanner:
         return made
 
 
-def _context_of(session: SessionState, parameters: Sequence[Parameter]) -> object:
+def _context_of(session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> object:
     """Return what a plan depends on besides its statement and the catalogue."""
     types = map(type_of_parameter, parameters)
+    if type(statement.tree) is SetStatement:
+        # Otherwise a session that switches between schemas would fill the cache with a plan for each pair of them.
+        return (session.database, session.user, session.settings["role"], *types)
     settings, is_seeded = session.settings.of_plans, session.random_values is not None
     return (session.database, session.user, session.temporary.number, settings, is_seeded, session.inputs.shape, *types)
 
@@ -226,7 +233,7 @@ def _keyed_plan(
     session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
 ) -> tuple[object, CachedPlan]:
     """Plan a statement.  Return its key in the cache, and the plan."""
-    context, plan = _context_of(session, parameters), partial(_make_plan, session, parameters=parameters, catalog=catalog)
+    context, plan = _context_of(session, statement, parameters), partial(_make_plan, session, parameters=parameters, catalog=catalog)
     key, made = (None, plan(statement)) if statement.literals is None else make_shared_plan(statement, statement.literals, plan)
     return (key or statement.key or statement.text, context), made
 

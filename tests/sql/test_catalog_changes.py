@@ -261,6 +261,25 @@ def test_the_plan_cache_keeps_to_its_size(monkeypatch: pytest.MonkeyPatch) -> No
     assert planner.plan(session, statement, (), catalog) is plans[-1]
 
 
+def test_a_node_with_more_memory_keeps_more_plans(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dsdb.sql.execute.planning.PLANS_MAX", 8)
+    catalog = Catalog(1, [DatabaseDescriptor(database_id=FIRST_DATABASE_ID, name="defaultdb")], [], [])
+    for cache_mib, kept in ((1, 8), (1_500, 24)):
+        planner = StatementPlanner(cache_mib << 20)
+        for number in range(30):
+            planner.plan(SessionState(), planner.prepare(f"SELECT 1 AS a{number}")[0], (), catalog)
+        assert len(planner._plans) == kept
+
+
+def test_set_has_one_plan_for_all_search_paths() -> None:
+    session, planner = SessionState(), StatementPlanner()
+    catalog = Catalog(1, [DatabaseDescriptor(database_id=FIRST_DATABASE_ID, name="defaultdb")], [], [])
+    [statement] = planner.prepare("SET search_path = one")
+    first = planner.plan(session, statement, (), catalog)
+    session.settings = session.settings.with_values({"search_path": "other"}, None)
+    assert planner.plan(session, statement, (), catalog) is first
+
+
 def test_catalogue_statements_are_not_cached() -> None:
     session, planner = SessionState(), StatementPlanner()
     catalog = Catalog(1, [DatabaseDescriptor(database_id=FIRST_DATABASE_ID, name="defaultdb")], [], [])

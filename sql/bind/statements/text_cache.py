@@ -47,9 +47,10 @@ class ParsedText(NamedTuple):
 class TextCache:
     """The parsed texts of a node."""
 
-    def __init__(self) -> None:
-        self._texts = SizedCache[tuple[ParsedStatement, ...]](bytes_max=TEXTS_BYTES_MAX, entries_max=TEXTS_MAX)
-        self._templates = SizedCache[Template](bytes_max=TEXTS_BYTES_MAX, entries_max=TEXTS_MAX)
+    def __init__(self, scale: int = 1) -> None:
+        """scale: multiplies the limits."""
+        self._texts = SizedCache[tuple[ParsedStatement, ...]](bytes_max=scale * TEXTS_BYTES_MAX, entries_max=scale * TEXTS_MAX)
+        self._templates = SizedCache[Template](bytes_max=scale * TEXTS_BYTES_MAX, entries_max=scale * TEXTS_MAX)
         """By fingerprint.  One with fixed literals is also there by its fingerprint and those."""
 
     def get(self, text: str) -> tuple[ParsedStatement, ...] | None:
