@@ -50,13 +50,20 @@ class ReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """Which keys the gateway will read next, given these rows.  Older nodes ignore this."""
 
 
+class ReadAhead(msgspec.Struct, frozen=True, array_like=True):
+    """Values by key, and all keys that have rows in some spans, ascending."""
+
+    values: dict[bytes, bytes | None] = {}
+    spans: dict[Span, tuple[bytes, ...]] = {}
+
+
 class ReadReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """Values in the order of the keys; None if a key does not exist."""
 
     ts: Timestamp
     values: tuple[bytes | None, ...]
-    ahead: dict[bytes, bytes | None] | None = None
-    """The values at `ts` of some keys that the request's lookups lead to."""
+    ahead: ReadAhead | None = None
+    """Some of the rows at `ts` that the request's lookups lead to."""
 
 
 class ScanRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -94,7 +101,7 @@ class ScanReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """The part of the span that is left, or None if the scan is complete."""
     more: "tuple[ScanReply, ...]" = ()
     """The replies to the first of the further scans.  The caller asks again for the others."""
-    ahead: dict[bytes, bytes | None] | None = None
+    ahead: ReadAhead | None = None
     """As in ReadReply."""
 
 

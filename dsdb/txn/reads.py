@@ -399,13 +399,11 @@ class TxnReads(TxnWrites, eq=False):
         if self._flushed is not None or self._past is not None:
             await self.begin_read([scan[0] for scan in scans])
         snapshot, expected, self._expected = self._snapshot, self._expected, None
-        overlay, ts = self._buffer.overlay, snapshot.ts
+        overlay, ts, ahead = self._buffer.overlay, snapshot.ts, self._ahead if self._flushed is None else RowsAhead()
         cursors = [Cursor(overlay(scan[:1], mark), *scan) for scan in scans]
         if wanted := [cursor for cursor in cursors if cursor.limit != 0 and cursor.span.start < cursor.span.end]:
             try:
-                ts = await SpanScans(self._sender, self.owner, ts, None if mark is None else mark.sequence, expected, self._ahead).run(
-                    wanted
-                )
+                ts = await SpanScans(self._sender, self.owner, ts, None if mark is None else mark.sequence, expected, ahead).run(wanted)
             except KvError as error:
                 raise self.port_error(error) from error
             if snapshot.ts is None:

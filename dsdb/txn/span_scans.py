@@ -97,7 +97,7 @@ class SpanScans:
 
     async def run(self, cursors: Sequence[Cursor]) -> Timestamp:
         """Run scans, at least one and none of them empty, to their ends.  Return the timestamp.  Raises KvError."""
-        cuts = 0
+        cursors, cuts = list(filter(self._needs_request, cursors)), 0
         while cursors:
             groups, unfinished = await self._grouped(cursors), []
             if self._ts is None:
@@ -126,6 +126,11 @@ class SpanScans:
                 raise KvError(Unavailable("the range was split too often during a scan"))
         assert self._ts is not None
         return self._ts
+
+    def _needs_request(self, cursor: Cursor) -> bool:
+        """Give a new scan the rows that were read ahead, and tell whether it must go on."""
+        reply = self._ahead.scan_reply_for(cursor.span, cursor.limit, cursor.reverse, self._ts)
+        return reply is None or cursor.take(reply)
 
     async def _grouped(self, cursors: Sequence[Cursor]) -> list[_Group]:
         """Choose the next piece of each scan: the part in its first range, or in its last one if it runs backwards."""

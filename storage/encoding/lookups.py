@@ -35,6 +35,8 @@ class Step(msgspec.Struct, frozen=True, array_like=True):
     key: tuple[KeyPart, ...]
     layouts: tuple[RowLayout, ...]
     columns: tuple[LayoutColumn, ...]
+    is_scan: bool
+    """`key` has only the first columns, and the step reads all rows that begin with them."""
 
 
 class Chain(msgspec.Struct, frozen=True, array_like=True):
@@ -59,6 +61,7 @@ class CompiledStep(NamedTuple):
     encode_key: Callable[[Sequence[Datum], bytes], bytes]
     decode: Callable[[bytes], tuple[Datum, ...]]
     nulls: tuple[None, ...]
+    is_scan: bool
 
 
 def given_codec(kinds: Sequence[Kind]) -> KeyCodec:
@@ -73,5 +76,6 @@ def compile_chain(encoded: bytes) -> tuple[KeyCodec, list[CompiledStep]]:
     for step in chain.steps:
         codec = key_codec(tuple([KeyColumn(kind=part.kind, descending=part.descending) for part in step.key]))
         decode = row_decoder({layout.layout_id: layout for layout in step.layouts}, step.columns, {})
-        steps.append(CompiledStep(step.prefix, [part.position for part in step.key], codec.encode, decode, (None,) * len(step.columns)))
+        positions, nulls = [part.position for part in step.key], (None,) * len(step.columns)
+        steps.append(CompiledStep(step.prefix, positions, codec.encode, decode, nulls, step.is_scan))
     return given_codec(chain.given), steps

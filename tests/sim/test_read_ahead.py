@@ -22,7 +22,10 @@ TABLES = (
     "ANALYZE",
 )
 AUTHOR = "SELECT name FROM posts p JOIN users u ON u.tenant = p.tenant AND u.id = p.author WHERE p.id = 9"
+POSTS = "SELECT editor FROM users u JOIN posts p ON p.author = u.id WHERE u.name = 'u7' ORDER BY p.id"
 QUERIES = {
+    POSTS: [("u9",), ("u10",), ("u11",)],
+    f"{POSTS} DESC LIMIT 2": [("u11",), ("u10",)],
     AUTHOR: [("u7",)],
     "SELECT editor FROM posts WHERE author = 3 ORDER BY id": [("u9",), ("u10",), ("u11",)],
     "SELECT name FROM posts p JOIN users u ON u.tenant = 0 AND u.id = p.author WHERE p.id = 9": [("u6",)],
@@ -68,10 +71,24 @@ def test_own_writes_hide_rows_that_were_read_ahead() -> None:
     run(test)
 
 
-def test_the_commit_checks_a_row_that_was_read_ahead_and_used() -> None:
+def test_own_writes_change_spans_that_were_read_ahead() -> None:
+    async def test(client: Session, _: Session) -> None:
+        await client.execute(POSTS, "BEGIN", "DELETE FROM posts WHERE id = 9", "INSERT INTO posts VALUES (500, 0, 3, 'own')")
+        for _ in range(2):
+            assert await client.execute(f"{POSTS} LIMIT 2") == [("u10",), ("u11",)]
+            assert await client.execute(f"{POSTS} DESC") == [("own",), ("u11",), ("u10",)]
+            await client._state.transaction.txn.flush()
+
+    run(test)
+
+
+@pytest.mark.parametrize(
+    ("query", "change"), [(AUTHOR, "UPDATE users SET name = 'new' WHERE name = 'u7'"), (POSTS, "INSERT INTO posts VALUES (500, 0, 3)")]
+)
+def test_the_commit_checks_what_was_read_ahead_and_used(query: str, change: str) -> None:
     async def test(client: Session, other: Session) -> None:
-        await client.execute(AUTHOR, "BEGIN", AUTHOR, "INSERT INTO posts VALUES (1000)")
-        await other.execute("BEGIN", "SELECT * FROM posts WHERE id = 1000", "UPDATE users SET name = 'new' WHERE name = 'u7'", "COMMIT")
+        await client.execute(query, "BEGIN", query, "INSERT INTO posts VALUES (1000)")
+        await other.execute("BEGIN", "SELECT * FROM posts WHERE id = 1000", change, "COMMIT")
         with pytest.raises(SerializationError):
             await client.execute("COMMIT")
 

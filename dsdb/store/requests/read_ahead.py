@@ -14,9 +14,10 @@ from msgspec.structs import replace
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import AttemptId, RangeId
-from dsdb.kv.requests import ReadReply, ReadRequest, Reply, Request, ScanReply, ScanRequest
+from dsdb.kv.requests import ReadAhead, ReadReply, ReadRequest, Reply, Request, ScanReply, ScanRequest
 from dsdb.storage.encoding.lookups import Lookups, compile_chain
 from dsdb.storage.errors import CorruptionError, ValueRangeError
+from dsdb.storage.keys import prefix_span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.requests.evaluate import Started
 
@@ -75,32 +76,45 @@ class ReadAheadServer:
 
     def _follow(
         self, lookups: Lookups, first_rows: Iterable[tuple[bytes, bytes | None]], ts: Timestamp, attempt: AttemptId | None
-    ) -> dict[bytes, bytes | None]:
+    ) -> ReadAhead | None:
         codec, (first, *steps) = compile_chain(lookups.chain)
         given = codec.decode(lookups.given) if lookups.given else ()
         rows = [given + (first.decode(value) if first.nulls else ()) for key, value in first_rows if value and key.startswith(first.prefix)]
-        found: dict[bytes, bytes | None] = {}
-        size = 0
-        for prefix, positions, encode_key, decode, nulls in steps:
+        found = ReadAhead()
+        for prefix, positions, encode_key, decode, nulls, is_scan in steps:
             keys = [b"" if None in (values := [row[at] for at in positions]) else encode_key(values, prefix) for row in rows]
-            read = self._read(sorted(set(filter(None, keys))), ts, attempt)
-            if (size := size + sum(map(len, filter(None, read.values())))) > BYTES_MAX:
-                break
-            found |= read
+            (self._scan if is_scan else self._read)(sorted(set(filter(None, keys))), ts, attempt, found)
+            if sum(map(len, filter(None, found.values.values()))) > BYTES_MAX:
+                return None
             if nulls:
-                rows = [row + (decode(value) if (value := read.get(key)) else nulls) for row, key in zip(rows, keys)]
+                joined = list(zip(rows, keys))
+                if is_scan:
+                    joined = [(row, key) for row, start in joined for key in (start and found.spans.get(prefix_span(start))) or (b"",)]
+                rows = [row + (decode(value) if (value := found.values.get(key)) else nulls) for row, key in joined[:ROWS_MAX]]
         return found
 
-    def _read(self, keys: list[bytes], ts: Timestamp, attempt: AttemptId | None) -> dict[bytes, bytes | None]:
+    def _read(self, keys: list[bytes], ts: Timestamp, attempt: AttemptId | None, found: ReadAhead) -> None:
         """Read ascending keys, up to the first that this store cannot serve at once."""
-        store, found = self._store, dict[bytes, bytes | None]()
-        while keys:
-            desc = next(store.descriptors_from(keys[0]), None)
-            if desc is None or desc.start_key > keys[0] or not store.holds_lease(desc.range_id):
-                break
-            reply = store.try_start(ReadRequest(desc.range_id, tuple(keys[: bisect_left(keys, desc.end_key)]), ts, attempt, may_cut=True))
+        while keys and (desc := self._led_range(keys[0])) is not None:
+            count = bisect_left(keys, desc.end_key)
+            reply = self._store.try_start(ReadRequest(desc.range_id, tuple(keys[:count]), ts, attempt, may_cut=True))
             if not isinstance(reply, ReadReply):
-                break
-            found.update(zip(keys, reply.values))
-            keys = keys[bisect_left(keys, desc.end_key) :]
-        return found
+                return
+            found.values.update(zip(keys, reply.values))
+            keys = keys[count:]
+
+    def _scan(self, prefixes: list[bytes], ts: Timestamp, attempt: AttemptId | None, found: ReadAhead) -> None:
+        """Do the same for the rows that begin with some prefixes, until they become too many."""
+        rows_left = ROWS_MAX
+        for span in map(prefix_span, prefixes):
+            if rows_left <= 0 or (desc := self._led_range(span.start)) is None or desc.end_key < span.end:
+                return
+            reply = self._store.try_start(ScanRequest(desc.range_id, span, ts, rows_left, BYTES_MAX // len(prefixes), attempt=attempt))
+            if not isinstance(reply, ScanReply) or reply.resume is not None:
+                return
+            found.values.update(zip(reply.keys, reply.values))
+            found.spans[span], rows_left = reply.keys, rows_left - len(reply.keys)
+
+    def _led_range(self, key: bytes) -> RangeDescriptor | None:
+        desc = next(self._store.descriptors_from(key), None)
+        return desc if desc is not None and desc.start_key <= key and self._store.holds_lease(desc.range_id) else None

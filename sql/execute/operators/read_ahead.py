@@ -1,8 +1,8 @@
-"""Tells the transaction which lookups by key follow the first read of a scan or a join, so that one message can bring all rows.
+"""Tells the transaction which lookups follow the first read of a scan or a join, so that one message can bring all rows.
 
     NestedLoop ◀─ NestedLoop ◀─ Scan of an index      step 0: its entries; step 1: their rows
         │             └─ Scan by a whole key          step 2
-        └─ Scan by a whole key of a unique index      step 3: the entry; step 4: its row
+        └─ Scan of a prefix of an index               step 3: its entries; step 4: their rows
 
 Invariants:
 - The operators run as they would without it.  A wrong or missing step costs time, and changes no result.
@@ -23,6 +23,8 @@ from dsdb.storage.encoding.key_codec import KeyCodec
 from dsdb.storage.encoding.lookups import Chain, KeyPart, Lookups, Step, given_codec
 from dsdb.storage.errors import ValueRangeError
 
+SPAN_ROWS_MAX = 24
+"""An inner scan is read ahead if its span is expected to have at most so many rows."""
 SHARE_MIN = 0.25
 """If a scan's conditions are expected to keep a smaller share of several rows, the joins after it are not read ahead."""
 
@@ -95,7 +97,8 @@ class _LookupPlan:
         for number, ((rows, _), key) in enumerate(zip(self._steps, keys)):
             parts = tuple([KeyPart(places.index(source), column.kind, column.descending) for source, column in key])
             needed = tuple([rows.layout.columns[position] for step, position in columns if step == number])
-            steps.append(Step(rows.prefix, parts, (rows.layout, *rows.table.layouts) if needed else (), needed))
+            is_scan = len(parts) < len(rows.key_codec.columns)
+            steps.append(Step(rows.prefix, parts, (rows.layout, *rows.table.layouts) if needed else (), needed, is_scan))
         chain = Chain(tuple(given.values()), tuple(steps))
         return msgspec.msgpack.encode(chain), given_codec(chain.given), list(given)
 
@@ -105,7 +108,7 @@ class _LookupPlan:
         for inner, arguments in self._joins:
             if not isinstance(inner, Scan) or (share < SHARE_MIN and not self._first.access.is_single):
                 return
-            if _is_plain(inner) and inner.access.is_single and _has_plain_keys(rows_of(inner.access.table)):
+            if _is_plain(inner) and _is_short(inner) and _has_plain_keys(rows_of(inner.access.table)):
                 sources = [source for (value,) in inner.access.equal if (source := self._source_of(value, arguments)) is not None]
                 if len(sources) == len(inner.access.equal):
                     self._add_scan(inner, sources)
@@ -126,6 +129,14 @@ class _LookupPlan:
             return value if is_leaf(value) else None
         names, after = arguments
         return self._columns.get(names[position - after]) if position - after < len(names) else None
+
+
+def _is_short(scan: Scan) -> bool:
+    """Tell whether a scan reads one key, or the few rows that begin with some values."""
+    access = scan.access
+    is_prefix = bool(access.equal) and all(len(values) == 1 for values in access.equal)
+    is_bounded = access.lower or access.upper or access.is_present
+    return access.is_single or (is_prefix and not is_bounded and scan.estimate.rows <= SPAN_ROWS_MAX * scan.share)
 
 
 def _has_plain_keys(rows: TableRows) -> bool:
