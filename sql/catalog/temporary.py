@@ -60,6 +60,9 @@ _decode = msgspec.msgpack.Decoder(TemporaryRows).decode
 class SessionCatalog(Catalog):
     """A version of the catalogue with the temporary objects of a session, under the lease of the shared one."""
 
+    # Copies take `__dict__`.  Cached plans have such copies, and must not keep a whole version of the catalogue each.
+    __slots__ = ("_shared",)
+
     def __init__(self, shared: Catalog, objects: Mapping[tuple[str, int], Any]) -> None:
         # ALTER TYPE in other sessions cannot reach these tables.
         merged = shared.with_objects(objects)

@@ -24,6 +24,7 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
+from dsdb.sql.catalog.temporary import SessionCatalog
 from dsdb.sql.execute.planning import StatementPlanner
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.types.sql_type import INT
@@ -245,6 +246,14 @@ def test_a_cached_plan_refers_only_to_its_own_tables_and_survives_changes_of_oth
     if "t1" in text:
         changed = later.later(3, (), {("table", 10): table(12, "t1")})
         assert planner.plan(session, statement, (), changed).plan is not plan.plan
+
+
+def test_a_cached_plan_of_a_session_with_temporary_tables_does_not_keep_the_shared_catalogue() -> None:
+    planner = StatementPlanner()
+    shared = Catalog(1, [DatabaseDescriptor(database_id=FIRST_DATABASE_ID, name="defaultdb")], [table(2, "t1"), table(3, "other")], [])
+    [statement] = planner.prepare("SELECT * FROM t1")
+    plan = planner.plan(SessionState(), statement, (), SessionCatalog(shared, {("table", 4): table(4, "own")}))
+    assert reachable_tables(plan) == {"t1"}
 
 
 def test_the_plan_cache_keeps_to_its_size(monkeypatch: pytest.MonkeyPatch) -> None:
