@@ -125,6 +125,7 @@ def test_health_and_metrics(cluster: ProcessCluster) -> None:
         assert "dsdb_loop_lag_p99_seconds" in text
         assert "dsdb_store_leases" in text
         assert "dsdb_store_leases_lost_total" in text
+        assert "dsdb_gc_pause_worst_seconds" in text
 
 
 def test_a_client_fails_over_to_another_host_of_its_url(cluster: ProcessCluster) -> None:
