@@ -28,6 +28,8 @@ class Snapshot(NamedTuple):
     reads: list[tuple[str, Any]]
     written: list[tuple[int, str]]
     """(sequence, key) of its writes that were not rolled back."""
+    is_newest: bool = False
+    """A locked read without a timestamp.  It need only show the earlier commits that wrote its key."""
 
 
 class Attempt:
@@ -36,7 +38,7 @@ class Attempt:
     __slots__ = (
         *("anchor", "client", "commit_ts", "first_ts", "id", "ignored", "laid", "may_be_staged", "misread", "read_ts", "reads", "seq"),
         *("mark", "spans", "statements", "was_one", "writes"),
-        *("checked", "checks", "latest", "level", "lows", "present", "savepoint", "since", "snapshots"),
+        *("borrowed", "checked", "checks", "latest", "level", "lows", "present", "savepoint", "since", "snapshots"),
     )
 
     def __init__(self, attempt: AttemptId, client: Any) -> None:
@@ -76,6 +78,8 @@ class Attempt:
         """key → low of the checks of written keys that a one-range commit carries."""
         self.latest = self.savepoint = 0
         """The highest timestamp of its reads; the sequence at its savepoint."""
+        self.borrowed = 0
+        """The highest low of its reads without a timestamp."""
         self.since: int | None = None
         """A flush fails on a version above it."""
         self.checked: list[tuple[int, str, Any]] = []

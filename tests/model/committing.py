@@ -4,6 +4,7 @@ from typing import Any
 
 from tests.model.anyone import NEVER, Anyone, Attempt, Steps
 from tests.model.leaseholder import Range
+from tests.model.node_commits import DECLINED, clean_up, commit_node, refuse_node
 from tests.model.state import MISMATCH, TIMEOUT
 
 REFRESH_TRIES_MAX = 6
@@ -124,6 +125,41 @@ class Committing(Anyone):
             attempt.commit_ts = reply[1]
         return reply[0]
 
+    # ---- Commit at a node ----
+
+    def commit_at_node(self, attempt: Attempt) -> Steps:
+        """Send the whole commit to one node, once.  Returns committed, refused, unknown, or None if it has had no effect."""
+        world = self.world
+        ts = (yield "oracle") if world.chance(0.3) else attempt.read_ts
+        attempt.first_ts, attempt.anchor = self.choose_first_ts(ts), next(iter(attempt.writes))
+        checks = dict.fromkeys(attempt.spans, attempt.read_ts) | attempt.lows
+        far = [k for k in attempt.spans if k not in attempt.writes and k not in attempt.lows and world.chance(0.4)]
+        if far and ts > attempt.read_ts and not (yield from self.refresh(attempt, ts, tuple(checks.keys() - far))):
+            return "refused"
+        near = {k: low for k, low in checks.items() if k not in far}
+        reply = yield world.at[attempt.anchor], commit_node, (attempt, ts, near, list(attempt.present), not far)
+        if reply == DECLINED:
+            return None
+        if reply is TIMEOUT or reply[0] != "committed":
+            reply = yield from self.learn_outcome(attempt)
+        if reply is TIMEOUT or reply[0] == "gone":
+            return "unknown"
+        if reply[0] != "committed":
+            return "refused"
+        attempt.commit_ts = reply[1]
+        return "committed"
+
+    def learn_outcome(self, attempt: Attempt) -> Steps:
+        """Find or prevent an unanswered commit at a node."""
+        anchor = attempt.anchor
+        self.world.seen["unanswered commit at a node"] += 1
+        while (reply := (yield from self.ask(anchor, refuse_node, attempt.id, attempt.first_ts, anchor)))[0] == "staging":
+            if "node_recovers" in self.off:
+                yield from self.ask(anchor, Range.end, attempt.id, anchor, attempt.first_ts, "ABORTED", 0, None)
+            else:
+                yield from self.recover(attempt.id, attempt.first_ts, anchor, reply)
+        return reply
+
     # ---- Many-range commit ----
 
     def prewrite(self, attempt: Attempt, key: str, ts: int, value: Any, seq: int = 0) -> Steps:
@@ -227,6 +263,11 @@ class Committing(Anyone):
         """After answering the client, finish the record, resolve the intents and remove the record."""
         off, anchor = self.off, attempt.anchor
         committed = outcome == "committed"
+        if committed and self.world.has_nodes and not attempt.laid:
+            parts = {self.world.at[k]: tuple(self.together([k, *attempt.writes])[1:]) for k in attempt.writes}
+            yield [self.ask(k, Range.learn_commit, attempt.id, attempt.commit_ts) for k in attempt.writes]
+            yield from clean_up(attempt.id, anchor, attempt.commit_ts, parts)
+            return
         say_committed = (attempt.id, anchor, attempt.first_ts, "COMMITTED", attempt.commit_ts, attempt.commit_ts)
         if committed and "resolve_after_record" not in off:
             reply = yield from self.ask(anchor, Range.end, *say_committed)

@@ -154,6 +154,8 @@ class Gateway(Flushing):
             if attempt.laid:
                 outcome = yield from self.commit_flushed(attempt)
                 world.start(self.finish_many(attempt, outcome) if outcome != "unknown" else nothing(), client)
+            elif world.has_nodes and world.chance(0.8) and (ended := (yield from self.commit_at_node(attempt))):
+                outcome = ended
             elif self.is_one(attempt) and world.chance(0.85):
                 outcome = yield from self.commit_one(attempt)
             if outcome == "moved":

@@ -2,7 +2,7 @@
 
 from tests.model.gateway import Client, Gateway
 from tests.model.levels import LEVELS, MixedGateway, mixed_programs
-from tests.model.rules import LEVEL_RULES
+from tests.model.rules import LEVEL_RULES, NEWEST_RULES, NODE_RULES
 from tests.model.verdict import verdict
 from tests.model.workload import programs
 from tests.model.world import World
@@ -16,6 +16,7 @@ def history(
     is_mixed: the clients have different isolation levels, as they also do if a rule about levels is removed.
     """
     world = World(seed, off, trace)
+    world.has_nodes = gateways is Gateway and (seed % 3 == 2 or not off.isdisjoint(NODE_RULES | NEWEST_RULES))
     rng = world.rng
     if is_mixed or not off.isdisjoint(LEVEL_RULES):
         gateway: Gateway = MixedGateway(world)

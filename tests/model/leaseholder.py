@@ -13,7 +13,7 @@ A handler runs under the latches of its keys.  It returns a reply, WAIT (a latch
 from typing import Any
 
 from tests.model.split import Splitting
-from tests.model.state import MISMATCH, NOTHING, WAIT, AttemptId, Command, Intent
+from tests.model.state import MISMATCH, NOTHING, WAIT, AttemptId, Command, Intent, Record, Step
 
 Ignored = dict[AttemptId, int]
 """attempt → timestamp below which its intents may be ignored, because it was pushed or aborted."""
@@ -38,7 +38,7 @@ class Range(Splitting):
         if self.latched(keys):
             return WAIT
         for k in keys:
-            intent = side.intents.get(k)
+            intent = side.undecided(k)
             if intent and intent.attempt != attempt and intent.ts <= ts and ignored.get(intent.attempt, -1) < ts:
                 return "intent", k, intent, side.visible(k, ts)
         if lock is not None:
@@ -47,8 +47,8 @@ class Range(Splitting):
             if holder is not None and holder != lock:
                 return "locked", k, holder
             self.locks[k] = lock
-            if self.versions[k] and self.versions[k][-1][0] > ts:
-                return "newer", self.versions[k][-1][0]
+            if (versions := self.history(k)) and versions[-1][0] > ts:
+                return "newer", versions[-1][0]
         values = {k: side.visible(k, ts) if (value := self.own_value(attempt, k, own)) == NOTHING else value for k in keys}
         if side is self and "read_cache" not in self.off:
             for k in keys:
@@ -83,6 +83,20 @@ class Range(Splitting):
             self.note(key, newest[0], None)
         return "ok", {key: newest[1] if newest else None}
 
+    def read_newest(self, attempt: AttemptId, key: str, known: int, is_existence: bool) -> object:
+        """Return the newest value of a key, and the low of its check (rule 53).  known: any issued timestamp.  Locks do not matter."""
+        if self.lacks((key,)):
+            return MISMATCH
+        if self.latched((key,)):
+            return WAIT
+        if (intent := self.undecided(key)) and "newest_intents" not in self.off:
+            return "intent", key, intent, None
+        low = max([known, *[version[0] for version in self.history(key)]])
+        value = self.visible(key, low)
+        if not (is_existence and value is not None) and "newest_recorded" not in self.off:
+            self.note(key, low, attempt)
+        return "ok", value, low
+
     def unlock(self, attempt: AttemptId) -> tuple:
         """Release an attempt's locks."""
         for k in [k for k, holder in self.locks.items() if holder == attempt]:
@@ -105,10 +119,10 @@ class Range(Splitting):
         for k, existed in spans.items():
             if k not in self.versions or (not existed and "refresh_absent" in off):
                 continue
-            intent = self.intents.get(k)
+            intent = self.undecided(k)
             if intent and intent.attempt == attempt and "refresh_under_own" in off:
                 continue
-            for version in self.versions[k]:
+            for version in self.history(k):
                 if low < version[0] <= high:
                     return ("conflict",)
             if not intent or intent.attempt == attempt or intent.ts > high or ignored.get(intent.attempt, -1) >= high:
@@ -179,9 +193,8 @@ class Range(Splitting):
             return ("gone",)
         if "one_intents" not in self.off:
             for k in writes:
-                intent = self.intents.get(k)
-                if intent:
-                    return "intent", k, intent, None
+                if not self.may_overwrite(k):
+                    return "intent", k, self.intents[k], None
         bound = max(self.bump(k, ts, attempt) for k in writes)
         if bound:
             if not all_local and "one_bump_local" not in self.off:
@@ -242,13 +255,15 @@ class Range(Splitting):
             return WAIT
         intent = self.intents.get(key)
         if intent and intent.attempt != attempt:
-            return "intent", key, intent, None
+            if not self.may_overwrite(key):
+                return "intent", key, intent, None
+            intent = None
         if intent and (intent.seq == seq or (intent.seq > seq and "flush_sequence" not in self.off)):
             return "ok", intent.ts
         if since is not None and not intent:
             if since < self.threshold and "level_flush_gc" not in self.off:
                 return ("below",)
-            if self.versions[key] and self.versions[key][-1][0] > since:
+            if (versions := self.history(key)) and versions[-1][0] > since:
                 return ("conflict",)
         bound = self.bump(key, ts, attempt)
         kept = None
@@ -294,4 +309,46 @@ class Range(Splitting):
             # An intent above the commit timestamp is a late copy of a prewrite whose first intent is already resolved.
             if ts is not None and intent.value != NOTHING and (intent.ts <= ts or "resolve_at_or_below" in self.off):
                 self.put(key, ts, intent.value, attempt)
+        return ("ok",)
+
+    # ---- Commits at a node, and carried clean-up ----
+
+    def apply_part(self, laid: dict[str, Intent], promised: tuple[str, ...]) -> tuple:
+        """Lay intents, and in the anchor's range stage the record."""
+        self.intents.update(laid)
+        if promised:
+            intent = laid[promised[0]]
+            self.records[intent.attempt] = Record("STAGING", intent.ts, promised, intent.anchor, "node_keeps_outcome" not in self.off)
+        return ("ok",)
+
+    def learn_commit(self, attempt: AttemptId, ts: int) -> tuple:
+        """Let reads see the intents of an attempt whose commit is certain, and release its locks."""
+        self.committed[attempt] = ts
+        return self.unlock(attempt)
+
+    def queue(self, step: Step) -> object:
+        """Have a later command carry a step."""
+        if self.lacks(step.keys):
+            return MISMATCH
+        self.learn_commit(step.attempt, step.ts)
+        return step
+
+    def flush_steps(self) -> object:
+        """Propose a command that only carries steps."""
+        return Command((), self.apply_nothing)
+
+    def apply_nothing(self) -> tuple:
+        return ("ok",)
+
+    def apply_step(self, step: Step) -> tuple:
+        if self.lacks(step.keys):
+            return MISMATCH
+        self.world.seen["step carried"] += 1
+        is_staging = step.attempt in self.records and self.records[step.attempt].status == "STAGING"
+        if step.kind == "remove":
+            return ("ok",) if is_staging else self.apply_remove(step.attempt)
+        if step.kind == "end" and is_staging:
+            self.apply_end(step.attempt, "COMMITTED", step.ts)
+        for key in step.keys:
+            self.apply_resolve(step.attempt, key, step.ts)
         return ("ok",)

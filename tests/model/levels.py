@@ -10,6 +10,8 @@ import random
 
 from tests.model.anyone import NEVER, Attempt, Snapshot, Steps
 from tests.model.gateway import Client, Gateway
+from tests.model.leaseholder import Range
+from tests.model.state import TIMEOUT
 from tests.model.workload import Program
 
 SERIALIZABLE, REPEATABLE_READ, READ_COMMITTED = LEVELS = ("serializable", "repeatable read", "read committed")
@@ -81,6 +83,8 @@ class MixedGateway(Gateway):
             for tries in range(STATEMENT_TRIES_MAX):
                 if attempt.level == READ_COMMITTED and (number or tries):
                     yield from self.begin_statement(attempt)
+                if attempt.level == READ_COMMITTED and self.world.has_nodes and not attempt.laid:
+                    attempt.read_ts = 0  # the first plain read takes it
                 mark = self.savepoint(attempt)
                 if (ok := (yield from self.statement(attempt, statement))) is not None:
                     break
@@ -95,6 +99,8 @@ class MixedGateway(Gateway):
         if not attempt.writes:
             attempt.checked.clear()  # nothing depends on them
             return True
+        if attempt.laid:
+            yield from self.stamp(attempt)
         return (not attempt.laid or (yield from self.flush_checked(attempt))) and (yield from self.settle_checks(attempt))
 
     def begin_statement(self, attempt: Attempt) -> Steps:
@@ -103,10 +109,38 @@ class MixedGateway(Gateway):
         if "level_statement" not in self.off:
             attempt.read_ts = attempt.latest = yield "oracle"
 
+    def stamp(self, attempt: Attempt) -> Steps:
+        """Give the statement its timestamp, if it has none yet."""
+        if not attempt.read_ts:
+            attempt.read_ts = attempt.latest = yield "oracle"
+
+    def read_newest(self, attempt: Attempt, op: str, key: str) -> Steps:
+        """Read the newest version of a key without a fresh timestamp (rule 53).  Returns whether it has succeeded."""
+        known, invoked = self.world.issued - self.world.rng.randint(0, 3), self.world.clock
+        reply = yield from self.ask(key, Range.read_newest, attempt.id, key, known, op == "e")
+        if reply is TIMEOUT or reply[0] != "ok":
+            return False
+        _, value, low = reply
+        self.world.seen["newest version read"] += 1
+        is_present = op == "e" and value is not None
+        if op == "g":
+            attempt.snapshots[-1].reads.append((key, value))
+            yield from self.stamp(attempt)
+            part = Attempt(attempt.id, attempt.client)
+            part.spans, part.read_ts, attempt.spans[key] = {key: True}, low, True
+            return "newest_given_back" in self.off or (yield from self.refresh(part, attempt.read_ts))
+        self.check(attempt.present if is_present else attempt.checks, key, low, attempt.seq)
+        attempt.checked.append((attempt.seq, key, PRESENT if is_present else value))
+        attempt.snapshots.insert(0, Snapshot(invoked, [(key, value)], [], is_newest=True))
+        attempt.borrowed = max(attempt.borrowed, low)
+        return True
+
     def statement(self, attempt: Attempt, steps: Program) -> Steps:
         """Run one statement.  Returns True, False for a restart, or None to run the statement again."""
         is_weak, outer = attempt.level != SERIALIZABLE, (attempt.read_ts, attempt.spans)
         for op, keys in steps:
+            if op in "(f":
+                yield from self.stamp(attempt)
             if op in "()":
                 if attempt.level == READ_COMMITTED and op == "(":
                     outer = attempt.read_ts, attempt.spans
@@ -128,12 +162,15 @@ class MixedGateway(Gateway):
             if op in "wdu":
                 attempt.write(keys, None if op == "d" else (attempt.id, keys))
                 attempt.snapshots[-1].written.append((attempt.seq, keys))
-                if is_weak and "level_written" not in self.off:
+                if is_weak and attempt.read_ts and "level_written" not in self.off:
                     self.check(attempt.checks, keys, attempt.read_ts, attempt.seq)
         return True
 
     def read_step(self, attempt: Attempt, op: str, keys: str) -> Steps:
         """Read, and note what the commit must check and what the verdict expects.  Returns whether it has succeeded."""
+        if not attempt.read_ts and op in "ulge" and keys not in attempt.writes:
+            return (yield from self.read_newest(attempt, op, keys))
+        yield from self.stamp(attempt)
         is_weak, before, outer = attempt.level != SERIALIZABLE, len(attempt.reads), (attempt.read_ts, dict(attempt.spans))
         if is_weak and op in "ce":
             attempt.read_ts = yield "oracle"
@@ -214,17 +251,29 @@ class MixedGateway(Gateway):
 
     def settle_checks(self, attempt: Attempt) -> Steps:
         """Refresh all checks up to one timestamp.  From there the attempt commits as a serializable one."""
-        ts = (yield "oracle") if self.world.chance(0.3) else attempt.latest
+        is_behind = attempt.borrowed >= attempt.latest and "newest_commit_above" not in self.off
+        ts = (yield "oracle") if self.world.chance(0.3) or is_behind else attempt.latest
         if "level_commit_latest" in self.off:
             ts = max([low for low, _ in (*attempt.checks.values(), *attempt.present.values())], default=ts)
         if not attempt.laid and self.is_one(attempt) and self.world.chance(0.7):
             attempt.lows = {k: low for k, (low, _) in attempt.checks.items() if k in attempt.writes and k not in attempt.present}
+        elif not attempt.laid and self.world.has_nodes:
+            attempt.lows = {k: low for k, (low, _) in attempt.checks.items() if k not in attempt.present}
         if not (yield from self.refresh_checks(attempt, sorted({*attempt.checks, *attempt.present} - attempt.lows.keys()), ts)):
             return False
         self.world.seen["checks settled"] += 1
-        attempt.read_ts, attempt.spans = ts, dict.fromkeys(attempt.checks, True)
-        attempt.present = {k: check for k, check in attempt.present.items() if k not in attempt.checks}
+        written = [k for k in attempt.present if k in attempt.writes]
+        attempt.read_ts, attempt.spans = ts, dict.fromkeys((*attempt.checks, *written), True)
+        attempt.present = {k: check for k, check in attempt.present.items() if k not in attempt.spans}
         return True
+
+    def commit_one(self, attempt: Attempt) -> Steps:
+        """Refresh the checks that only a commit at a node could have carried, and commit in one range."""
+        if unwritten := [k for k in attempt.lows if k not in attempt.writes]:
+            if not (yield from self.refresh_checks(attempt, unwritten, attempt.read_ts)):
+                return "refused"
+            attempt.lows = {k: low for k, low in attempt.lows.items() if k in attempt.writes}
+        return (yield from super().commit_one(attempt))
 
     def commit_many(self, attempt: Attempt) -> Steps:
         """Refresh the checks that a one-range commit should have carried, and commit in parallel."""

@@ -163,6 +163,8 @@ class Records(RangeState):
 
     def apply_remove(self, attempt: AttemptId) -> tuple:
         record = self.records.pop(attempt, None)
+        if record and record.keeps_outcome:
+            self.outcomes[attempt] = ("committed", record.ts) if record.status == "COMMITTED" else ("refused",)
         if record and "remove_tombstone" not in self.off:
             self.tombs[attempt] = (record.status.lower(), record.ts) if "remove_tombstone_outcome" not in self.off else ("aborted",)
         return ("ok",)

@@ -1,6 +1,28 @@
 """Names of the rules of the commit protocol that the model can remove (`python -m tests.model NAME`)."""
 
+NODE_RULES: dict[str, str] = {
+    "node_checks": "a node that runs a commit makes the checks in all its ranges before it proposes anything",
+    "node_chooses": "... and takes a new timestamp only if the transaction has no check at another node",
+    "node_outcome_first": "... and first looks for a recorded refusal",
+    "node_refusal_latch": "such a refusal waits for a proposed record",
+    "node_recovers": "the gateway recovers an unanswered commit at a node, and never simply aborts it",
+    "node_keeps_outcome": "removing the record of such a commit leaves a replicated outcome",
+    "certain_all_applied": "intents count as versions, and locks pass on, only after all commands of the commit are applied",
+    "carried_after_record": "a write replaces such an intent only after the record says COMMITTED, or in the same command",
+    "carried_confirmed": "each carried step of a clean-up follows only when the one before is known to be applied",
+}
+"""Rules that act in every third history."""
+
+NEWEST_RULES: dict[str, str] = {
+    "newest_intents": "a locked read without a timestamp clears intents at any timestamp",
+    "newest_recorded": "... and is recorded at the low of its check",
+    "newest_commit_above": "... and the commit lies above that low",
+    "newest_given_back": "... and is refreshed up to the statement's timestamp before it gives its check back",
+}
+"""Rules that act in every third history of mixed levels."""
+
 LEVEL_RULES: dict[str, str] = {
+    **NEWEST_RULES,
     "level_statement": "under READ COMMITTED each statement takes a fresh timestamp",
     "level_nested": "... also a nested one, after which the statement around it returns to its own",
     "level_written": "below SERIALIZABLE the commit checks every written key",
@@ -128,5 +150,6 @@ RULES: dict[str, str] = {
     "closed_lease": "... and is promised by a leaseholder alone",
     "closed_issued": "what is closed was issued before",
     "resolved_intents": "a follower does not read at or above an intent that is not resolved",
+    **NODE_RULES,
     **LEVEL_RULES,
 }

@@ -7,7 +7,7 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Generator, Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
@@ -15,6 +15,9 @@ if TYPE_CHECKING:
 
 TIMEOUT, WAIT, MISMATCH = "timeout", "wait", ("mismatch",)
 """No reply in time; a latch is held, so deliver the request again later; the range lacks some of the request's keys."""
+
+PARK = "park"
+"""A task yields this to wait for the result of one of its `Proposals`."""
 
 AttemptId = tuple[Any, int]
 """A client transaction, and the number of the attempt."""
@@ -48,12 +51,30 @@ class Record(NamedTuple):
     keys: tuple[str, ...]
     """Keys of the promised writes at or below ts."""
     anchor: str
+    keeps_outcome: bool = False
+    """Whether its removal leaves an outcome, as a one-range commit does."""
+
+
+class Step(NamedTuple):
+    """A step of the clean-up after a commit, which a later command carries.  kind: end, resolve or remove."""
+
+    kind: str
+    attempt: AttemptId
+    keys: tuple[str, ...]
+    ts: int
+
+
+class Proposals(NamedTuple):
+    """Commands of several ranges, and a generator that gets their results and returns the reply."""
+
+    commands: list[Command]
+    conclude: Generator
 
 
 class Command:
     """A Raft command in the log that is not applied yet.  Its keys are latched until then."""
 
-    __slots__ = ("apply", "args", "closed", "home", "is_split", "keys", "task")
+    __slots__ = ("apply", "args", "closed", "home", "is_split", "keys", "steps", "task")
 
     def __init__(self, keys: Iterable[Any], apply: Callable[..., tuple], *args: Any, home: tuple[str, ...] | None = None) -> None:
         self.keys, self.apply, self.args = tuple(keys), apply, args
@@ -65,6 +86,8 @@ class Command:
         """The task that waits for the reply of `apply`."""
         self.closed = 0
         """The closed timestamp that travels with it."""
+        self.steps: list[tuple[Step, Any]] = []
+        """The steps that it carries without latches, and the tasks that wait for them."""
 
 
 class RangeState:
@@ -111,6 +134,10 @@ class RangeState:
         """attempt → outcome.  Its record must not be created any more."""
         self.locks: dict[str, AttemptId] = {}
         """Unreplicated locks."""
+        self.committed: dict[AttemptId, int] = {}
+        """attempt → its commit timestamp, which is certain.  Its intents count as versions."""
+        self.steps: list[tuple[Step, Any]] = []
+        """The steps for the next command, and the tasks that wait for them."""
         self.closing = self.closed
         """The closed timestamp for the next command."""
 
@@ -160,7 +187,7 @@ class RangeState:
         bound = max(self.low, self.threshold) if "gc_bumps" not in self.off else self.low
         if "closed_bumps" not in self.off and self.closing > bound:
             bound = self.closing
-        versions = self.versions[key]
+        versions = self.history(key)
         if versions and versions[-1][0] > bound and "write_newer" not in self.off:
             bound = versions[-1][0]
         if bound < ts:
@@ -172,10 +199,30 @@ class RangeState:
             bound = entry[0]
         return bound
 
+    def history(self, key: str) -> list[tuple]:
+        """Return the versions of a key, with an intent that is known to be committed."""
+        intent = self.intents.get(key)
+        if intent and intent.ts <= self.committed.get(intent.attempt, -1):
+            return [*self.versions[key], (self.committed[intent.attempt], intent.value, intent.attempt)]
+        return self.versions[key]
+
+    def undecided(self, key: str) -> Intent | None:
+        """Return the intent of a key, unless its attempt is known to be committed."""
+        intent = self.intents.get(key)
+        return None if intent and intent.attempt in self.committed else intent
+
+    def may_overwrite(self, key: str) -> bool:
+        """Return whether a key has no intent, or the next command resolves it first."""
+        intent = self.intents.get(key)
+        if intent and intent.attempt in self.committed and "carried_after_record" in self.off:
+            self.steps.append((Step("resolve", intent.attempt, (key,), self.committed[intent.attempt]), None))
+        steps = [step for step, _ in self.steps if step.kind != "remove" and not self.lacks(step.keys)]
+        return not intent or any(step.attempt == intent.attempt and key in step.keys for step in steps)
+
     def visible(self, key: str, ts: int) -> Any:
-        """Return a key's value at ts, ignoring intents."""
+        """Return a key's value at ts, ignoring undecided intents."""
         found = None
-        for version in self.versions[key]:
+        for version in self.history(key):
             if version[0] > ts:
                 break
             found = version
@@ -212,8 +259,8 @@ class Volatile(NamedTuple):
 class Stale:
     """The state that an old leaseholder still sees (rule lease_fence removed)."""
 
-    visible = RangeState.visible
+    visible, history, undecided = RangeState.visible, RangeState.history, RangeState.undecided
 
     def __init__(self, state: RangeState) -> None:
         self.versions = {k: list(v) for k, v in state.versions.items()}
-        self.intents = dict(state.intents)
+        self.intents, self.committed = dict(state.intents), dict(state.committed)

@@ -107,6 +107,8 @@ def snapshot_violation(
     if any(value is not None and all(value != version for _, version in final[k]) for k, value in snapshot.reads):
         return "dirty"
     others = [other for other in committed if other is not txn and other.writes]
+    if snapshot.is_newest:
+        others = [other for other in others if snapshot.reads[0][0] in other.writes]
     least = max([other.ts for other in others if other.returned < snapshot.invoked], default=0)
     most = txn.ts if txn.writes else NEVER
 

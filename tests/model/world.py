@@ -17,7 +17,8 @@ from collections.abc import Callable, Generator
 from typing import Any
 
 from tests.model.leaseholder import Range
-from tests.model.state import MISMATCH, TIMEOUT, WAIT, Command, Stale
+from tests.model.node_commits import commit_node
+from tests.model.state import MISMATCH, PARK, TIMEOUT, WAIT, Command, Proposals, Stale, Step
 
 STEPS_MAX = 40_000
 """A history with more events has a task that waits for ever."""
@@ -46,6 +47,8 @@ class World:
         self.rnd = self.rng.random
         self.off = off
         self.trace = trace
+        self.has_nodes = False
+        """Whether gateways use rules 51 to 53."""
         self.events: list[tuple] = []
         self.late: list[tuple] = []
         self.clock = 0
@@ -162,6 +165,9 @@ class World:
         if rg.log and self.has_right_begun(rg):
             keep = max(keep, 1)  # another replica has applied it, so it is committed
         log, rg.log = rg.log, []
+        for steps in (rg.steps, *[command.steps for command in log]):
+            self.events += [(RESUME, task, TIMEOUT) for _, task in steps if task]
+            steps[:] = [(step, None) for step, _ in steps]
         for i, command in enumerate(log):
             if command.task:
                 self.events.append((RESUME, command.task, TIMEOUT))
@@ -186,6 +192,9 @@ class World:
     def apply(command: Command) -> tuple:
         """Apply a command to its range.  Returns its reply."""
         rg = command.apply.__self__  # type: ignore[attr-defined]
+        for step, task in command.steps:
+            done = rg.apply_step(step)
+            rg.world.events += [(RESUME, task, done)] if task else []
         if rg.lacks(command.home) and "split_fits_at_apply" not in rg.off:
             return MISMATCH
         result = command.apply(*command.args)
@@ -287,9 +296,9 @@ class World:
         elif kind < 0.75:  # slow: the sender gives up first
             self.late.append((DELIVER, None, rg, handler, args))
             events.append((RESUME, task, TIMEOUT))
-        else:  # delivered twice
+        else:  # delivered twice, as the router repeats all requests but one
             events.append((DELIVER, task, rg, handler, args))
-            self.late.append((DELIVER, None, rg, handler, args))
+            self.late += [(DELIVER, None, rg, handler, args)] * (handler is not commit_node)
 
     def resume(self, task: Task, value: Any) -> None:
         """Resume a generator with its result, and start the next step that it yields."""
@@ -316,7 +325,7 @@ class World:
                 self.start(gen, client, task, i)
         elif request == "oracle":
             self.events.append((ORACLE, task))
-        else:
+        elif request != PARK:
             self.send(task, request)
 
     def run(self) -> None:
@@ -410,11 +419,30 @@ class World:
             shown = f"propose {result.apply.__name__}{result.args}" if type(result) is Command else result
             print(f"{self.clock:5d} {rg.keys} {handler.__name__}{args} -> {shown}")
         if type(result) is Command:
-            result.task, result.closed = task, rg.closing
-            rg.log.append(result)
-            self.events.append((APPLY, rg))
+            self.propose(rg, result, task)
+        elif type(result) is Proposals:
+            node = Task(self.answer(task, result.conclude), None)
+            self.resume(node, None)
+            for command in result.commands:
+                self.propose(command.apply.__self__, command, node)  # type: ignore[attr-defined]
+        elif type(result) is Step:
+            rg.steps.append((result, task))
+            self.late.append((DELIVER, None, rg, Range.flush_steps, ()))
         elif task is not None:
             self.events.append((RESUME, task, result))
+
+    def propose(self, rg: Range, command: Command, task: Task | None) -> None:
+        """Append a command to a range's log, with the steps that wait there."""
+        command.task, command.closed = task, rg.closing
+        if not command.is_split:
+            command.steps, rg.steps = rg.steps, []
+        rg.log.append(command)
+        self.events.append((APPLY, rg))
+
+    def answer(self, task: Task | None, conclude: Generator) -> Generator:
+        """Send the result of a generator to a task."""
+        reply = yield from conclude
+        self.events += [(RESUME, task, reply)] if task else []
 
     def answer_oracle(self, task: Task) -> None:
         """Answer one request to the oracle.  Without the rule oracle_unique, others of the same batch get the same timestamp."""
