@@ -182,6 +182,9 @@ class Transaction(Protocol):
     def read_ts(self) -> Timestamp | None:
         """The timestamp of all reads; None if the first read will fetch a new one."""
 
+    def recent_timestamp(self) -> Timestamp | None:
+        """Return an issued timestamp that is about a second old at most, if the node knows one.  The transaction does not read at it."""
+
     async def read_timestamp(self) -> Timestamp:
         """Return the timestamp of all reads.  The first call fetches it from the oracle."""
 

@@ -20,7 +20,7 @@ Not here: the timestamps at which a txn may write (`dsdb.store`); columnar block
 """
 
 from bisect import bisect_right
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Protocol
 
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, Reader, WriteBatch
@@ -251,12 +251,20 @@ def remove_intent(batch: WriteBatch, key: bytes) -> None:
     batch.delete(DELTA, key + INTENT_SUFFIX)
 
 
-def resolve_intent(reader: Reader, batch: WriteBatch, key: bytes, attempt_id: bytes, commit_ts: Timestamp | None) -> Intent | None:
+def resolve_intent(
+    reader: Reader,
+    batch: WriteBatch,
+    key: bytes,
+    attempt_id: bytes,
+    commit_ts: Timestamp | None,
+    unwritten: Mapping[bytes, Intent | None] | None = None,
+) -> Intent | None:
     """Resolve an attempt's intent: replace it by a version at `commit_ts`, or remove it if that is None (aborted).  Returns the intent.
 
     An intent above `commit_ts` is not part of the commit, and is removed.  So is one that was rolled back.
+    unwritten: the intents that the batch itself writes or removes.
     """
-    intent = get_intent(reader, key)
+    intent = unwritten[key] if unwritten and key in unwritten else get_intent(reader, key)
     if intent is None or intent.attempt_id != attempt_id:
         return None
     remove_intent(batch, key)

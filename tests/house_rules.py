@@ -97,7 +97,7 @@ PURE = (
         "dsdb.store.leases.liveness",
         "dsdb.store.requests.evaluate",
     ),
-    *("dsdb.store.replica.state_machine", "dsdb.store.replica.commands", "dsdb.store.store_messages"),
+    *("dsdb.store.replica.state_machine", "dsdb.store.replica.txn_effects", "dsdb.store.replica.commands", "dsdb.store.store_messages"),
     *("dsdb.store.transactions.intents", "dsdb.store.transactions.txn_records", "dsdb.store.transactions.volatile_txn_state"),
 )
 """Cores without I/O.  They get time and randomness as arguments."""

@@ -1,9 +1,6 @@
 """What does a timestamp cost the oracle?  `python -m bench.limits.oracle [--seconds 2]`.
 
-One node process is the oracle, and does nothing else.  A second node runs in this process, and asks it as statements do:
-
-    own requests   each caller sends its own, as a read of several keys does (`OracleClient.begin_fresh`)
-    rounds         concurrent callers share requests, as most statements do (`OracleClient.fresh`)
+One node process is the oracle, and does nothing else.  A second node runs in this process, and asks it as statements do.
 
 A figure is the CPU time of the oracle's process for one timestamp.  Its inverse is the rate that one core could serve.
 """
@@ -28,15 +25,14 @@ CALLERS = (1, 16, 256)
 SECONDS = 2.0
 
 
-async def cost_us(oracle: OracleClient, pid: int, callers: int, seconds: float, *, in_rounds: bool) -> float:
+async def cost_us(oracle: OracleClient, pid: int, callers: int, seconds: float) -> float:
     """Let callers ask for one timestamp after another; return the oracle's CPU time for each."""
     count, end = 0, trio.current_time() + seconds
 
     async def ask() -> None:
         nonlocal count
         while trio.current_time() < end:
-            call = None if in_rounds else oracle.begin_fresh()
-            await (oracle.fresh() if call is None else call.wait())
+            await oracle.fresh()
             count += 1
 
     before = precise_cpu_s(pid)
@@ -54,12 +50,10 @@ async def measure(server: NodeProcess, seconds: float) -> dict[str, Column]:
     async with trio.open_nursery() as nursery:
         await nursery.start(node.run)
         assert node.parts is not None
-        await cost_us(node.parts.oracle, server.pid, 1, seconds, in_rounds=True)
+        await cost_us(node.parts.oracle, server.pid, 1, seconds)
         for callers in CALLERS:
-            column = columns[f"{callers} at a time"] = {}
-            for name, in_rounds in (("own requests", False), ("rounds", True)):
-                each_us = await cost_us(node.parts.oracle, server.pid, callers, seconds, in_rounds=in_rounds)
-                column[f"CPU for a timestamp, {name}"] = f"{each_us:.{0 if each_us >= 10 else 1}f} µs"
+            each_us = await cost_us(node.parts.oracle, server.pid, callers, seconds)
+            columns[f"{callers} at a time"] = {"CPU for a timestamp": f"{each_us:.{0 if each_us >= 10 else 1}f} µs"}
         nursery.cancel_scope.cancel()
     return columns
 

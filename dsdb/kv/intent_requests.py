@@ -31,6 +31,9 @@ STAGED_VALUES_MAX = 512
 """Writes whose intents a StageRequest may lay itself; they take the leaseholder a millisecond or two."""
 RECORD_SPANS_MAX = 1_024
 """Spans that a record may list: some 60 KB of one command."""
+CLEANUP_WAIT_S = 0.25
+"""Time for which a step of clean-up waits for another command to carry it.  Intents should be gone before their timestamp is closed."""
+
 Rank: TypeAlias = tuple[Timestamp, AttemptId]
 """The age of a transaction: its first timestamp, then its attempt id.  A lower rank is older and goes first (rule 30)."""
 
@@ -284,6 +287,8 @@ class EndTxnRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """The staged timestamp that recovery examined.  None if the transaction's own gateway sends the request."""
     resolve: tuple[bytes, ...] = ()
     """Keys of the anchor's range whose intents the same command resolves, if the record ends as requested."""
+    wait_s: float | None = None
+    """Only after a certain commit: another command may carry this, if it comes within this time (rule 52).  Needs cluster version 4."""
 
 
 class ResolveItem(msgspec.Struct, frozen=True, array_like=True):
@@ -299,6 +304,8 @@ class ResolveRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
 
     range_id: RangeId
     items: tuple[ResolveItem, ...]
+    wait_s: float | None = None
+    """As in EndTxnRequest."""
 
 
 class ResolveSpansRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -319,6 +326,8 @@ class RemoveRecordsRequest(msgspec.Struct, frozen=True, array_like=True, tag=Tru
 
     range_id: RangeId
     attempts: tuple[AttemptId, ...]
+    wait_s: float | None = None
+    """As in EndTxnRequest."""
 
 
 class RemoveRecordsReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

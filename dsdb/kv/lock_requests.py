@@ -80,6 +80,8 @@ class LockedReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """One mode for each key, if the attempt only needs the locks for its writes.  Nothing is read then, and all values are None."""
     further: tuple[bytes, ...] = ()
     """With `write_modes`: keys that follow `keys`.  The first ones that need no wait are locked too, in `mode`, and are not read."""
+    known_ts: Timestamp | None = None
+    """Without `ts`: a recent timestamp, which the leaseholder may borrow instead of asking another node for a fresh one (rule 53)."""
 
 
 class LockedReadReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -93,6 +95,8 @@ class LockedReadReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """How many of the request's further keys are locked."""
     newest: Timestamp | None = None
     """For a request with `write_modes`: the newest version of any locked key.  None from releases that do not know `further`."""
+    is_borrowed: bool = False
+    """The values are the newest ones, but `ts` was not issued to this attempt.  It serves only as the low of their checks."""
 
 
 class NewerReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -111,6 +115,8 @@ class UnlockRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     keys: tuple[bytes, ...] = ()
     keys_after: int = 0
     """If there are keys, only undo what was locked at these after this savepoint.  `after` is NO_SAVEPOINT then, for older nodes."""
+    commit_ts: Timestamp | None = None
+    """The attempts have committed at this timestamp, so their intents count as versions (rule 52)."""
 
 
 class UnlockReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

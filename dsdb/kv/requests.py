@@ -17,7 +17,7 @@ import msgspec
 from dsdb.kv.change_requests import ChangesReply, ChangesRequest
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
 from dsdb.kv.ids import AttemptId, RangeId, StoreId
-from dsdb.kv.intent_requests import IntentReply, IntentRequest
+from dsdb.kv.intent_requests import IntentReply, IntentRequest, TxnMeta
 from dsdb.kv.lock_requests import LockReply, LockRequest
 from dsdb.kv.merge_requests import (
     MergeReply,
@@ -31,6 +31,11 @@ from dsdb.storage.encoding.lookups import Lookups
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import Intent
+
+NODE_COMMIT_ITEMS_MAX = 512
+"""Writes of a NodeCommitRequest, and its checks.  The leaseholder evaluates them without a pause, in some milliseconds."""
+NODE_COMMIT_BYTES_MAX = 512 * 1024
+"""Bytes of its writes."""
 
 
 class ReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -159,7 +164,38 @@ class CommitRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     holds_locks: bool = False
     """Other transactions may be waiting for this one (rule 30)."""
     lows: tuple[tuple[bytes, Timestamp], ...] = ()
-    """Written keys that must have no version above a timestamp before `read_ts` (rule 36).  Older nodes would ignore this."""
+    """Written keys that must have no version above a timestamp before `read_ts` (rule 36).  Only gateways of dsdb 0.3 send this."""
+
+
+class CommitPart(msgspec.Struct, frozen=True, array_like=True):
+    """The writes and checks of a commit in one range.  Each check has the timestamp of its read."""
+
+    range_id: RangeId
+    writes: list[Write] = []
+    """By ascending key."""
+    unchanged: list[tuple[bytes, Timestamp]] = []
+    """Keys that must have no later version."""
+    spans: list[tuple[Span, Timestamp]] = []
+    """The same for spans."""
+    present: list[tuple[bytes, Timestamp]] = []
+    """Keys that must still have rows (rule 38)."""
+
+
+class NodeCommitRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
+    """Commit a transaction in several ranges that one store leads (rule 51); for the range of the anchor.  Needs cluster version 4.
+
+    The reply is a CommitReply or a BumpReply.  After AmbiguousResult or a lost reply, send a RefuseRequest, never this one again.
+    """
+
+    range_id: RangeId
+    meta: TxnMeta
+    ts: Timestamp | None
+    """As in CommitRequest."""
+    parts: tuple[CommitPart, ...]
+    """That of the anchor first."""
+    has_other_checks: bool
+    """The gateway has refreshed further checks up to `ts`, so the leaseholder may not choose another timestamp."""
+    deadline: Timestamp | None
 
 
 class CommitReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -200,6 +236,8 @@ class RefuseRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     range_id: RangeId
     attempt: AttemptId
     first_ts: Timestamp
+    anchor: bytes | None = None
+    """After a NodeCommitRequest.  If the attempt has a record, that is the reply, and nothing is recorded."""
 
 
 class OutcomeReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -331,6 +369,7 @@ Request: TypeAlias = (
     | ScanRequest
     | VouchRequest
     | CommitRequest
+    | NodeCommitRequest
     | RefreshRequest
     | RefuseRequest
     | RaiseMarkRequest

@@ -43,9 +43,8 @@ from dsdb.node.cluster.administration import Administration
 from dsdb.node.cluster.catalog_lease import keep_catalog_lease
 from dsdb.node.cluster.cluster_view import NodeClusterView
 from dsdb.node.cluster.joining import (
-    CATALOG_RENEW,
-    CatalogRenewRequest,
     Membership,
+    ask_to_renew,
     outdated_nodes,
 )
 from dsdb.node.cluster.node_directory import Directory, NodeEntry
@@ -179,7 +178,15 @@ class NodeParts:
         self.oracle = OracleClient(node_id=node_id, issuer=self.issuer, cache=self.router.cache, peers=self.peers, clock=clock)
         self._timestamps.source = self.oracle
         self.txn_counters = TxnCounters()
-        self.cleaner = TxnCleaner(self.router, self.oracle, self.txn_counters, self.tasks, self.peers, self.directory.has_version_0_1)
+        self.cleaner = TxnCleaner(
+            self.router,
+            self.oracle,
+            self.txn_counters,
+            self.tasks,
+            self.peers,
+            self.directory.has_version_0_1,
+            self.store.cluster_format.can_commit_at_nodes,
+        )
         self.lock_heartbeats = LockHeartbeats(self.router, self.oracle, self.tasks)
         self.deadlocks = DeadlockDetector(
             self.store.waits,
@@ -189,7 +196,7 @@ class NodeParts:
             has_older_nodes=self.directory.has_version_0_1,
             sessions=lambda: self.activity.session_parties(),
         )
-        resolver = ConflictResolver(self.router, self.oracle, self.txn_counters, self.cleaner.hurry)
+        resolver = ConflictResolver(self.router, self.oracle, self.txn_counters, self.cleaner)
         self.store.use_pusher(resolver)
         self.store.changes.read_leaving_nodes = partial(read_leaving_nodes, self.router)
         self.janitor = Janitor(self.store.abandoned_txns, self.router, self.oracle, resolver, self.cleaner, self.txn_counters, self.tasks)
@@ -313,7 +320,7 @@ class NodeParts:
             node_id=self.identity.node_id,
             transactions=self.transactions.begin,
             fresh_timestamp=self.transactions.fresh_timestamp,
-            notify=self._ask_to_renew,
+            notify=partial(ask_to_renew, self.peers, self.directory, self.identity.node_id),
             outdated_nodes=lambda format: outdated_nodes(self.directory, self.router, format),
             learn_nodes=lambda: self.membership.learn_all_nodes(self.router),
             on_catalog=lambda catalog: self.store.cluster_format.adopt(catalog.format),
@@ -540,18 +547,6 @@ class NodeParts:
             advertised = Address(advertised.host, address.port)
         own, started_ms = self.identity, self.directory.next_start_ms(self.identity.node_id, self._clock.wall_ms())
         return NodeEntry(own.node_id, own.store_id, advertised.host, advertised.port, started_ms, config.locality, formats.CLUSTER)
-
-    async def _ask_to_renew(self, version: int) -> None:
-        async def ask(node_id: NodeId) -> None:
-            try:
-                await self.peers.call(node_id, CATALOG_RENEW, CatalogRenewRequest(version))
-            except RpcError as error:
-                log.info("node %d did not get a new version of the catalogue: %s", node_id, error)
-
-        async with trio.open_nursery() as nursery:
-            for entry in self.directory.entries():
-                if entry.node_id != self.identity.node_id and self.peers.is_connected(entry.node_id):
-                    nursery.start_soon(ask, entry.node_id)
 
     def hear_announcement(self, commit: Announcement) -> None:
         """Let listeners expect the notifications of a commit.  Reading up to its timestamp then needs no oracle."""

@@ -7,23 +7,25 @@
 Invariants (rule 1):
 - A request is served only by a round that was sent after the request was made.  Timestamps are never cached.
 - Each request gets its own timestamp.
-- A request fails at its own deadline, even if another task sent its round (B22).
+- A request fails at its own deadline, or at the end of the round that it waits for (B22).
 """
 
 import math
+from contextlib import suppress
+from functools import partial
 
 import msgspec
-import outcome
 import trio
 
 from dsdb.env import Clock
 from dsdb.env.pending import Pending
+from dsdb.env.poller import current_poller
 from dsdb.kv.errors import KvError, KvErrorDetail, NotLeaseholder, RangeNotFound, Unavailable
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, StoreId
 from dsdb.oracle.issuer import Issuer
 from dsdb.ranges import RangeCache
 from dsdb.ranges.quorum_loss import why_unavailable
-from dsdb.rpc import CallFailed, Method, MethodKind, NotSent, Peers, ReplyLost
+from dsdb.rpc import CallFailed, Method, MethodKind, NotSent, Peers, ReplyLost, RpcError
 from dsdb.rpc.errors import STOPPING
 from dsdb.storage.timestamp import MIN_TIMESTAMP, TimeLine, Timestamp
 
@@ -33,8 +35,12 @@ CALL_TIMEOUT_S = 1.5
 """Limit for one try of one round."""
 ROUNDS_IN_FLIGHT_MAX = 2
 """A second round may start while the first is in flight.  That halves the wait of requests that just missed the first."""
+RECENT_S = 1.0
+"""Greatest age of a timestamp that counts as recent."""
 PAUSE_S = 0.01
 """Pause between tries while the system range has no leaseholder."""
+RETRYING_MAX = 16
+"""If more requests try again, their pauses grow in proportion."""
 
 
 class IssueRequest(msgspec.Struct, frozen=True, array_like=True):
@@ -54,7 +60,6 @@ class IssueReply(msgspec.Struct, frozen=True, array_like=True):
 ISSUE: Method[IssueRequest, IssueReply] = Method(
     20, "issue", MethodKind.CALL, IssueRequest, IssueReply, error_type=KvErrorDetail, error_exception=KvError
 )
-_ONE = IssueRequest(1)
 
 
 class OracleClient:
@@ -66,13 +71,17 @@ class OracleClient:
         self._cache = cache
         self._peers = peers
         self._clock = clock
-        self._waiting: list[_Waiter] = []
+        self._waiting: list[Pending[Timestamp]] = []
+        """The requests for the next round."""
+        self._retrying = 0
         self._rounds_in_flight = 0
         self._turn = 0
         self._latest = MIN_TIMESTAMP
         """The highest timestamp that this node received or observed, …"""
         self._heard_at = -math.inf
         """… and when, by this node's clock."""
+        self._issued_at = -math.inf
+        """When this node last got a fresh timestamp from another one."""
         self._line: TimeLine | None = None
         """From the last reply of another node."""
 
@@ -102,9 +111,18 @@ class OracleClient:
             self._latest = ts
             self._heard_at = self._clock.now()
 
+    def observe_fresh(self, ts: Timestamp) -> None:
+        """Record a timestamp that was issued just now."""
+        self.observe(ts)
+        self._issued_at = self._clock.now()
+
     def fresh_nowait(self) -> Timestamp | None:
         """Return a fresh timestamp if this node is the oracle, else None."""
         return self._issuer.issue_nowait()
+
+    def recent(self) -> Timestamp | None:
+        """Return an issued timestamp that is about a second old at most, without a message; None if this node knows none."""
+        return self.fresh_nowait() or (self._latest if self._clock.now() - self._issued_at < RECENT_S else None)
 
     def newest_nowait(self) -> Timestamp | None:
         """Return a timestamp at which a read sees everything acknowledged before this call, if this node is the oracle, else None."""
@@ -122,94 +140,90 @@ class OracleClient:
         return None if target == self._node_id else target
 
     def begin_fresh(self) -> Pending[Timestamp] | None:
-        """Ask the oracle on another node once, without waiting.  Return None if there is no connection; after a failure call `fresh`."""
-        target = self.other_node()
-        if target is None:
+        """Ask the oracle on another node once, without waiting.  Return None if it is not known; after a failure call `fresh`."""
+        if not self._waiting and self.other_node() is None:
             return None
-        call = self._peers.begin_call(target, ISSUE, _ONE, deadline=self._clock.now() + CALL_TIMEOUT_S)
-        return None if call is None else call.then(self._take_one)
+        answer: Pending[Timestamp] = Pending()
+        self._waiting.append(answer)
+        if len(self._waiting) == 1:
+            self._send_soon()
+        return answer
 
-    def _take_one(self, reply: IssueReply) -> Timestamp:
+    def _send_soon(self) -> None:
+        """Send a round at the end of this turn of the event loop, so that all its requests share it."""
+        if (poller := current_poller()) is None:
+            self._send_round()
+        else:
+            poller.call_soon(self._send_round)
+
+    def _send_round(self) -> None:
+        if not self._waiting or self._rounds_in_flight >= ROUNDS_IN_FLIGHT_MAX:
+            return
+        answers, self._waiting, target, call = self._waiting, [], self.other_node(), None
+        if target is not None:
+            with suppress(NotSent):
+                call = self._peers.begin_call(target, ISSUE, IssueRequest(len(answers)), deadline=self._clock.now() + CALL_TIMEOUT_S)
+        if call is None:
+            _fail(answers)
+        else:
+            self._rounds_in_flight += 1
+            call.when_settled(partial(self._end_round, answers))
+
+    def _end_round(self, answers: list[Pending[Timestamp]], call: Pending[IssueReply]) -> None:
+        self._rounds_in_flight -= 1
+        try:
+            first = self._take(call.result(), len(answers))
+        except (KvError, RpcError) as error:
+            self._learn(error)
+            answers, self._waiting = answers + self._waiting, []
+            _fail(answers)
+            return
+        for ts, answer in enumerate(answers, first):
+            answer.settle(Timestamp(ts))
+        if self._waiting:
+            self._send_soon()
+
+    def _take(self, reply: IssueReply, count: int) -> Timestamp:
         self._line = reply.line
-        self.observe(reply.first)
+        self.observe_fresh(Timestamp(reply.first + count - 1))
         return reply.first
 
     async def fresh(self, *, timeout_s: float = TIMEOUT_S) -> Timestamp:
         """Return a fresh timestamp.  Raises KvError Unavailable."""
-        ts = self.fresh_nowait()
-        if ts is not None:
+        if (ts := self.fresh_nowait()) is not None:
             return ts
         deadline = self._clock.now() + timeout_s
-        if self._rounds_in_flight >= ROUNDS_IN_FLIGHT_MAX:
-            ready: Timestamp | None = await self._wait_for_round(deadline)
-            if ready is not None:
-                return ready
-        return await self._round(deadline)
-
-    async def _wait_for_round(self, deadline: float) -> Timestamp | None:
-        """Wait until a round brings a timestamp, or return None if this task must send the next round."""
-        waiter = _Waiter(trio.lowlevel.current_task(), deadline)
-        self._waiting.append(waiter)
-
-        def abort(_: object) -> trio.lowlevel.Abort:
-            waiter.task = None  # a later wake-up then finds no task
-            return trio.lowlevel.Abort.SUCCEEDED
-
-        result: Timestamp | None = await trio.lowlevel.wait_task_rescheduled(abort)
-        return result
-
-    async def _round(self, deadline: float) -> Timestamp:
-        """Send a round for this task and all waiting tasks, until this task's deadline."""
-        self._rounds_in_flight += 1
-        waiters, self._waiting = self._waiting, []
-        has_come = False
+        if (answer := self.begin_fresh()) is not None:
+            await answer.wait_settled()
+            if (ts := answer.peek()) is not None:
+                return ts
+        self._retrying += 1
         try:
-            first = await self._ask(1 + len(waiters), deadline, waiters)
-            has_come = True
-            self.observe(Timestamp(first + len(waiters)))
-            for number, waiter in enumerate(waiters, 1):
-                waiter.wake(outcome.Value(Timestamp(first + number)))
-            return first
+            return await self._search(deadline)
         finally:
-            if not has_come:
-                # The round failed or was cancelled.  Waiting tasks with time left keep waiting, and the first of them sends the next round.
-                self._waiting[:0] = waiters
-            self._rounds_in_flight -= 1
-            self._wake_next()
+            self._retrying -= 1
 
-    def _wake_next(self) -> None:
-        """Wake one waiting task to send the next round."""
-        while self._waiting:
-            if self._waiting.pop(0).wake(outcome.Value(None)):
-                return
-
-    async def _ask(self, count: int, deadline: float, waiters: "list[_Waiter]") -> Timestamp:
+    async def _search(self, deadline: float) -> Timestamp:
+        """Look for the oracle, and take one timestamp from it."""
         reason = "the system range is not known"
         while True:
             target = self._target()
             timeout_s = min(CALL_TIMEOUT_S, max(deadline - self._clock.now(), 0.0))
             try:
                 if target == self._node_id:
-                    return await self._issuer.issue(count, timeout_s=timeout_s)
+                    self.observe(ts := await self._issuer.issue(1, timeout_s=timeout_s))
+                    return ts
                 if target is not None:
-                    reply = await self._peers.call(target, ISSUE, IssueRequest(count), timeout_s=timeout_s)
-                    self._line = reply.line
+                    reply = await self._peers.call(target, ISSUE, IssueRequest(1), timeout_s=timeout_s)
                     self._note_leaseholder(target)
-                    return reply.first
-            except KvError as error:
+                    return self._take(reply, 1)
+            except (KvError, NotSent, ReplyLost, CallFailed) as error:
                 self._learn(error)
                 reason = str(error)
-            except (NotSent, ReplyLost, CallFailed) as error:
-                reason = str(error)
-                self._forget_leaseholder()
-            now = self._clock.now()
             reason = self._lost_quorum() or reason
-            for waiter in (*waiters, *self._waiting):
-                if waiter.deadline <= now:
-                    waiter.wake(outcome.Error(KvError(Unavailable(reason))))
-            if now >= deadline:
+            if self._clock.now() >= deadline:
                 raise KvError(Unavailable(reason))
-            await trio.sleep(PAUSE_S)
+            await trio.sleep(PAUSE_S * max(self._retrying / RETRYING_MAX, 1))
             if self._peers.has_stopped:
                 # The cancellation of the node does not reach a commit.
                 raise KvError(Unavailable(STOPPING))
@@ -230,16 +244,16 @@ class OracleClient:
             self._turn += 1
         return replica.node_id
 
-    def _learn(self, error: KvError) -> None:
+    def _learn(self, error: KvError | RpcError) -> None:
         entry = self._cache.by_id(SYSTEM_RANGE)
         if entry is None:
             return
-        match error.detail:
+        match error.detail if isinstance(error, KvError) else None:
             case NotLeaseholder(_, leaseholder, desc):
                 if desc is not None:
                     entry = self._cache.update(desc)
                 entry.leaseholder = leaseholder if leaseholder != entry.leaseholder else None
-            case RangeNotFound():
+            case RangeNotFound() | None:
                 entry.leaseholder = None
 
     def _note_leaseholder(self, node_id: NodeId) -> None:
@@ -247,24 +261,7 @@ class OracleClient:
         if entry is not None and entry.leaseholder is None:
             entry.leaseholder = next((replica.store_id for replica in entry.desc.replicas if replica.node_id == node_id), None)
 
-    def _forget_leaseholder(self) -> None:
-        if entry := self._cache.by_id(SYSTEM_RANGE):
-            entry.leaseholder = None
 
-
-class _Waiter:
-    """A task that waits for a round until its deadline.  `task` is None once it was woken or cancelled."""
-
-    __slots__ = ("deadline", "task")
-
-    def __init__(self, task: trio.lowlevel.Task, deadline: float) -> None:
-        self.task: trio.lowlevel.Task | None = task
-        self.deadline = deadline
-
-    def wake(self, result: "outcome.Outcome[Timestamp | None]") -> bool:
-        """Wake the task with a result.  Return False if it was woken or cancelled before."""
-        task, self.task = self.task, None
-        if task is None:
-            return False
-        trio.lowlevel.reschedule(task, result)
-        return True
+def _fail(answers: list[Pending[Timestamp]]) -> None:
+    for answer in answers:
+        answer.reject(KvError(Unavailable("the oracle has not answered")))

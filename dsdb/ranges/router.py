@@ -238,6 +238,20 @@ class Router:
                 raise KvError(AmbiguousResult(str(error))) from error
             raise
 
+    async def send_once(self, entry: CachedRange, request: Request, first: FirstTry | None, deadline_s: float) -> Reply:
+        """Return the reply of the cached leaseholder, without a second try.  first: from `begin_at`.
+
+        Raises KvError: the range's own error, Unavailable, or AmbiguousResult after a lost reply.
+        """
+        try:
+            if first is not None:
+                return await first.answer.wait() if isinstance(first.answer, Pending) else first.answer
+            search = _Search(self.clock.now() + deadline_s, SentCopies())
+            return await self._ask(search.next_replica(entry), request, search)
+        except RpcError as error:
+            entry.leaseholder = None
+            raise KvError((Unavailable if isinstance(error, NotSent) else AmbiguousResult)(str(error))) from error
+
     async def _send(self, key: bytes, make: Callable[[RangeDescriptor], Request], search: "_Search") -> Reply:
         while True:
             entry = await self._entry(key, search)

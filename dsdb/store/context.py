@@ -8,7 +8,7 @@ from typing import Any, NoReturn
 from dsdb.env.clock import Clock
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.errors import KvError, Unavailable
-from dsdb.kv.ids import RangeId, StoreId
+from dsdb.kv.ids import AttemptId, RangeId, StoreId
 from dsdb.kv.intent_requests import Pusher, TxnMeta
 from dsdb.storage.columnar.blocks.block import Blocks, SnapshotBlocks
 from dsdb.storage.columnar.blocks.provisional import IntentRows
@@ -38,6 +38,9 @@ from dsdb.store.transactions.txn_pusher import TxnPusher
 
 class StoreContext:
     """Shared by all replicas of a store, and created by `Store`."""
+
+    hurry_cleanup: Callable[[AttemptId], None]
+    """Called with a committed attempt whose intent another one is about to replace; set by `Cleanups`."""
 
     def __init__(
         self,
@@ -155,6 +158,12 @@ class _NoTxnPusher:
     async def push(self, meta: TxnMeta, ts: Timestamp, *, abort: bool, pusher: Pusher) -> NoReturn:
         """Refuse."""
         raise KvError(Unavailable("the store cannot ask about other transactions yet"))
+
+    def hurry(self, attempt: AttemptId) -> None:
+        """Do nothing."""
+
+    def clean_up(self, meta: TxnMeta, keys: tuple[bytes, ...], ts: Timestamp) -> None:
+        """Leave it to the janitor."""
 
 
 def _raise_unreadable(_range_id: RangeId, error: StorageError) -> NoReturn:

@@ -15,6 +15,8 @@ from dsdb.storage.errors import StoreFormatError
 _IDENTITY_KEY = b"\x01identity"
 CHANGES_SINCE = 3
 """The first format whose nodes know rule 48."""
+NODE_COMMITS_SINCE = 4
+"""The first format whose nodes know rules 51 and 52."""
 
 
 class StoreIdentity(msgspec.Struct, frozen=True, kw_only=True):
@@ -79,6 +81,10 @@ class ClusterFormat:
     def can_change_blocks(self) -> bool:
         """Tell whether block intents may lie among other rows, and lose rows (rule 48): no node of dsdb 0.1 can join or return."""
         return self.known >= CHANGES_SINCE
+
+    def can_commit_at_nodes(self) -> bool:
+        """Tell whether one node may run a commit in several ranges, and commands may carry clean-up (rules 51 and 52)."""
+        return self.known >= NODE_COMMITS_SINCE
 
 
 def check_identity(engine: Engine, identity: StoreIdentity) -> None:

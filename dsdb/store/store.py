@@ -14,8 +14,7 @@ Invariants:
 
 import logging
 import random
-from bisect import bisect_right
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from typing import NoReturn
 
 import trio
@@ -34,8 +33,7 @@ from dsdb.storage.engine.port import Engine, WriteBatch
 from dsdb.storage.errors import CorruptionError, DamagedFileError, StorageError
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
-from dsdb.store.concurrency.lock_table import LockEntry
+from dsdb.storage.timestamp import Timestamp
 from dsdb.store.concurrency.wait_graph import WaitGraph
 from dsdb.store.context import StoreContext
 from dsdb.store.founding import create_store
@@ -47,7 +45,7 @@ from dsdb.store.leases.intent_scanner import IntentScanner
 from dsdb.store.leases.liveness import Liveness
 from dsdb.store.leases.low_water import LowWaterFetcher
 from dsdb.store.load.range_load import LoadWatch
-from dsdb.store.load.replica_reports import ReplicaReporter, ReplicaStatus, status_of
+from dsdb.store.load.replica_reports import ReplicaReporter
 from dsdb.store.maintenance.consistency_check import ConsistencyChecker
 from dsdb.store.maintenance.disk_reclaim import DiskReclaim
 from dsdb.store.maintenance.folding import Folding
@@ -59,7 +57,7 @@ from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.raft_loop.peer_inbox import Inbox
 from dsdb.store.raft_loop.ticker import PERIOD_BITS, Ticker
 from dsdb.store.replica.commands import ChecksumCommand, MergeCommand, SplitCommand
-from dsdb.store.replica.leaseholder import count_held, list_locks
+from dsdb.store.replica.leaseholder import count_held
 from dsdb.store.replica.merge import RangeMerger
 from dsdb.store.replica.merging import is_frozen
 from dsdb.store.replica.replica import Replica
@@ -75,6 +73,7 @@ from dsdb.store.replica.stored_state import (
     read_quarantined,
     read_replicated,
 )
+from dsdb.store.replica_views import ReplicaViews
 from dsdb.store.requests.describe import describe
 from dsdb.store.requests.evaluate import EvaluationBlocked, Started
 from dsdb.store.requests.request_server import RequestServer
@@ -90,7 +89,7 @@ from dsdb.store.transactions.txn_pusher import TxnPusher
 log = logging.getLogger("dsdb.store")
 
 
-class Store(LoopEvents):
+class Store(ReplicaViews, LoopEvents):
     """All replicas on one disk."""
 
     def __init__(
@@ -223,6 +222,7 @@ class Store(LoopEvents):
                 tasks.start_soon(nursery, "disk space", self._reclaim.run)
                 tasks.start_soon(nursery, "replica checks", self.consistency.run)
                 tasks.start_soon(nursery, "replica repairs", self._repairing.run)
+                tasks.start_soon(nursery, "commits cleaned up", self._serving.cleanups.run)
                 tasks.start_soon(nursery, "rereading", self._serving.column_refresh.run)
                 task_status.started()
         finally:
@@ -462,12 +462,6 @@ class Store(LoopEvents):
         for callback in self._lease_callbacks:
             callback(range_id, held)
 
-    def live_leaseholder_hint(self, range_id: RangeId) -> StoreId | None:
-        """Return the store that probably serves a range; None also if it has been silent for as long as a promise lasts."""
-        store_id = self.leaseholder_hint(range_id)
-        is_live = store_id == self.identity.store_id or (store_id is not None and self._context.liveness.promises(store_id))
-        return store_id if is_live else None
-
     def wake(self, range_ids: Sequence[RangeId]) -> None:
         """Wake some of these replicas before others that wait to be woken.  Call it again for the rest."""
         self.ticker.wake_some_soon(range_ids)
@@ -490,52 +484,9 @@ class Store(LoopEvents):
         """Call a function with a range whose lease began (True) or ended (False) here.  It must not block or raise."""
         self._lease_callbacks.append(callback)
 
-    def holds_lease(self, range_id: RangeId) -> bool:
-        """Return whether this store may serve a range at this moment."""
-        replica = self._replicas.get(range_id)
-        return replica is not None and replica.holds_lease(self._context.clock.now())
-
-    def lease_term(self, range_id: RangeId) -> int | None:
-        """Return the term of the lease that this store holds now, or None."""
-        replica = self._replicas.get(range_id)
-        return replica.lease_term if replica is not None and replica.holds_lease(self._context.clock.now()) else None
-
-    def resolved_ts(self, range_id: RangeId) -> Timestamp:
-        """Return the timestamp up to which the replica here is final (rule 23): it never falls.  MIN_TIMESTAMP without a replica."""
-        replica = self._replicas.get(range_id)
-        return MIN_TIMESTAMP if replica is None else replica.resolved_ts()
-
-    def reads_past(self, range_id: RangeId, ts: Timestamp) -> bool:
-        """Return whether the replica here can answer reads of the past at `ts`, with or without the lease."""
-        replica = self._replicas.get(range_id)
-        return replica is not None and replica.reads_past(ts)
-
     def follower_read_ts(self) -> Timestamp:
         """Return a timestamp a few seconds old at which all replicas should be resolved; MIN_TIMESTAMP if none is known."""
         return self.closed_timestamps.follower_read_ts()
-
-    def leaseholder_hint(self, range_id: RangeId) -> StoreId | None:
-        """Return the store that probably serves a range, if a replica here knows it."""
-        replica = self._replicas.get(range_id)
-        return None if replica is None else replica.leader_store
-
-    def descriptor(self, range_id: RangeId) -> RangeDescriptor | None:
-        """Return the applied descriptor of a replica here."""
-        replica = self._replicas.get(range_id)
-        return None if replica is None else replica.descriptor
-
-    def descriptors(self) -> list[RangeDescriptor]:
-        """Return the applied descriptors of all replicas here, by range id.  May be called from another thread."""
-        return [replica.descriptor for _, replica in sorted(self._replicas.items())]
-
-    def descriptors_from(self, key: bytes) -> Iterator[RangeDescriptor]:
-        """Yield the applied descriptors of the replicas here that end after a key, by start key."""
-        if self._by_start is None:
-            self._by_start = sorted((replica.descriptor.start_key, range_id) for range_id, replica in self._replicas.items())
-        first = bisect_right(self._by_start, key, key=lambda entry: entry[0]) - 1
-        for _, range_id in map(self._by_start.__getitem__, range(max(first, 0), len(self._by_start))):
-            if (descriptor := self.descriptor(range_id)) is not None and descriptor.end_key > key:
-                yield descriptor
 
     def oracle_mark(self) -> Timestamp:
         """Return the applied high-water mark of the oracle.  Raises RangeNotFound if the system range has no replica here."""
@@ -589,11 +540,3 @@ class Store(LoopEvents):
             "syncs": float(self._loop.syncs),
             **self._context.engine.statistics(),
         }
-
-    def locks(self) -> list[tuple[RangeId, LockEntry]]:
-        """Return the row locks held at this store's leaseholders, by range and key.  Times are those of the store's clock."""
-        return list_locks(list(self._replicas.values()))
-
-    def range_status(self, range_id: RangeId) -> ReplicaStatus | None:
-        """Return the state of a replica here."""
-        return None if (replica := self._replicas.get(range_id)) is None else status_of(replica, self._context.clock.now())

@@ -27,6 +27,7 @@ from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError, Unavailable
 from dsdb.kv.ids import AttemptId, NodeId, node_of_attempt
 from dsdb.kv.intent_requests import (
+    CLEANUP_WAIT_S,
     EndTxnRequest,
     RecordReply,
     RemoveRecordsRequest,
@@ -83,7 +84,12 @@ class CleanupJob(msgspec.Struct, frozen=True):
     ended: Callable[[], None] | None = None
     """Called when the job has ended, with success or not."""
     holds_locks: bool = False
-    """Others may queue for its locks, which the clean-up releases."""
+    """Others may queue for its locks, which the clean-up releases beside older nodes."""
+
+    @property
+    def is_small_commit(self) -> bool:
+        """Whether its clean-up may wait for others."""
+        return self.commit_ts is not None and not self.spans and len(self.keys) <= FEW_ITEMS
 
 
 class TxnCleaner:
@@ -97,8 +103,11 @@ class TxnCleaner:
         tasks: BackgroundTasks | None = None,
         peers: Peers | None = None,
         has_older_nodes: Callable[[], bool] = lambda: False,
+        can_commit_at_nodes: Callable[[], bool] = lambda: False,
     ) -> None:
         """peers: for asking other gateways to hurry."""
+        self.can_commit_at_nodes = can_commit_at_nodes
+        """Whether all nodes know rules 51 and 52."""
         self._peers = peers
         self._has_older_nodes = has_older_nodes
         self._tasks = tasks or BackgroundTasks()
@@ -151,13 +160,13 @@ class TxnCleaner:
         """Clean up in the background.  Check `is_full` first."""
         if self._nursery is None:
             return
-        may_wait = job.commit_ts is not None and not job.holds_locks and not job.spans and len(job.keys) <= FEW_ITEMS
+        may_wait = job.is_small_commit and (not job.holds_locks or self.can_commit_at_nodes())
         if not (may_wait and self._batches.offer(job.meta.attempt, job, self._router.clock.now())):
             self._start([job])
             return
         self._counters.finishes_batched += 1
         if len(self._batches.waiting) >= JOBS_MAX:
-            self._start(self._batches.take())
+            self._start(self._batches.take(), CLEANUP_WAIT_S)
         elif not self._is_window_open:
             self._is_window_open = True
             self._tasks.start_job(self._nursery, "commits cleaned up", self._close_window)
@@ -167,7 +176,7 @@ class TxnCleaner:
             await beats.sleep(WINDOW_S)
         finally:
             self._is_window_open = False
-        self._start(self._batches.take())
+        self._start(self._batches.take(), CLEANUP_WAIT_S)
 
     def hurry(self, attempt: AttemptId) -> None:
         """Have an attempt's gateway clean up now, because a transaction has met one of its intents."""
@@ -184,20 +193,20 @@ class TxnCleaner:
             self._counters.finishes_hurried += 1
             self._start(self._batches.take())
 
-    def _start(self, jobs: Sequence[CleanupJob]) -> None:
+    def _start(self, jobs: Sequence[CleanupJob], wait_s: float = 0.0) -> None:
         if jobs and self._nursery is not None:
             self._running += len(jobs)
-            self._tasks.start_job(self._nursery, "commits cleaned up", self._run_in_background, jobs)
+            self._tasks.start_job(self._nursery, "commits cleaned up", self._run_in_background, jobs, wait_s)
 
-    async def _run_in_background(self, jobs: Sequence[CleanupJob]) -> None:
+    async def _run_in_background(self, jobs: Sequence[CleanupJob], wait_s: float) -> None:
         try:
-            await self._run(jobs)
+            await self._run(jobs, wait_s if self.can_commit_at_nodes() and all(job.is_small_commit for job in jobs) else None)
         finally:
             self._running -= len(jobs)
 
-    async def _run(self, jobs: Sequence[CleanupJob]) -> None:
+    async def _run(self, jobs: Sequence[CleanupJob], wait_s: float | None = None) -> None:
         try:
-            for job in await self.resolve_intents(jobs):
+            for job in await self.resolve_intents(jobs, wait_s):
                 if job.has_record:
                     self.remove_later(job.meta)
         except KvError as error:
@@ -241,14 +250,14 @@ class TxnCleaner:
         finally:
             self._running -= 1
 
-    async def resolve_intents(self, jobs: Sequence[CleanupJob]) -> list[CleanupJob]:
+    async def resolve_intents(self, jobs: Sequence[CleanupJob], wait_s: float | None = None) -> list[CleanupJob]:
         """Record the outcomes and resolve the intents.  Return the jobs whose intents are all resolved.
 
-        Raises KvError if that is true of none.
+        Raises KvError if that is true of none.  wait_s: as in EndTxnRequest.
         """
         sender = Sender(self._router, self._oracle)
         left = [(job, job.keys) for job in jobs if job.commit_ts is None or job.is_recorded]
-        endings = [_Ending(job) for job in jobs if job.commit_ts is not None and not job.is_recorded]
+        endings = [_Ending(job, wait_s) for job in jobs if job.commit_ts is not None and not job.is_recorded]
         firsts = [sender.begin(ending.job.meta.anchor, ending.request) for ending in endings]
         asks = [partial(ending.run, sender, first) for ending, first in zip(endings, firsts)]
         results = await sender.round(asks, are_begun=all(firsts[1:])) if asks else []
@@ -256,7 +265,9 @@ class TxnCleaner:
         failures = [result for result in results if isinstance(result, KvError)]
         if failures and not left:
             raise failures[0]
-        await resolve(sender, [ResolveItem(job.meta.attempt, keys, job.commit_ts) for job, keys in left])
+        # Nobody waits for a resolution that a command may carry: readers pass the intents, and the next writer carries it.
+        items = [ResolveItem(job.meta.attempt, keys, job.commit_ts) for job, keys in left]
+        await resolve(sender, items, None if wait_s is None else CLEANUP_WAIT_S)
         self._counters.finishes_failed += len(failures)
         for job, _ in left:
             if job.spans:
@@ -293,13 +304,13 @@ class TxnCleaner:
         attempts: dict[bytes, list[AttemptId]] = {}
         for anchor, attempt in records:
             attempts.setdefault(anchor, []).append(attempt)
-        sender = Sender(self._router, self._oracle)
+        sender, wait_s = Sender(self._router, self._oracle), CLEANUP_WAIT_S if self.can_commit_at_nodes() else None
         try:
             await sender.send_by_range(
                 sorted(attempts),
                 self._router.group_keys_by_range,
                 lambda desc, anchors: RemoveRecordsRequest(
-                    desc.range_id, tuple([attempt for anchor in anchors for attempt in attempts[anchor]])
+                    desc.range_id, tuple([attempt for anchor in anchors for attempt in attempts[anchor]]), wait_s
                 ),
                 items_max=RESOLVE_KEYS_MAX,
             )
@@ -310,8 +321,8 @@ class TxnCleaner:
 class _Ending:
     """Finishes the record of a committed transaction, together with the intents in the record's range."""
 
-    def __init__(self, job: CleanupJob) -> None:
-        self.job = job
+    def __init__(self, job: CleanupJob, wait_s: float | None) -> None:
+        self.job, self._wait_s = job, wait_s
         self._beside = slice(0)
         """The job's keys that the last request resolves."""
 
@@ -319,7 +330,7 @@ class _Ending:
         job = self.job
         first = bisect_left(job.keys, desc.start_key)
         self._beside = slice(first, min(bisect_left(job.keys, desc.end_key), first + RESOLVE_KEYS_MAX))
-        return EndTxnRequest(desc.range_id, job.meta, job.commit_ts, job.commit_ts, job.keys[self._beside])
+        return EndTxnRequest(desc.range_id, job.meta, job.commit_ts, job.commit_ts, job.keys[self._beside], self._wait_s)
 
     async def run(self, sender: Sender, first: FirstTry | None) -> tuple[bytes, ...] | None:
         """Return the keys whose intents are left, or None if another node has cleaned up already.  Raises KvError."""
@@ -333,7 +344,7 @@ class _Ending:
         return None
 
 
-async def resolve(sender: Sender, items: Sequence[ResolveItem]) -> None:
+async def resolve(sender: Sender, items: Sequence[ResolveItem], wait_s: float | None = None) -> None:
     """Turn intents into versions, or remove them, with one request for each range, concurrently (rule 21).  Raises KvError."""
     owners: dict[bytes, list[int]] = {}
     for number, item in enumerate(items):
@@ -345,7 +356,8 @@ async def resolve(sender: Sender, items: Sequence[ResolveItem]) -> None:
         for key in group:
             for number in owners[key]:
                 keys.setdefault(number, []).append(key)
-        return ResolveRequest(desc.range_id, tuple([ResolveItem(items[at].attempt, tuple(keys[at]), items[at].commit_ts) for at in keys]))
+        parts = tuple([ResolveItem(items[at].attempt, tuple(keys[at]), items[at].commit_ts) for at in keys])
+        return ResolveRequest(desc.range_id, parts, wait_s)
 
     if owners:
         await sender.send_by_range(sorted(owners), sender.router.group_keys_by_range, request, items_max=RESOLVE_KEYS_MAX)

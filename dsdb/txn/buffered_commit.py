@@ -4,13 +4,13 @@ Invariants:
 - `finish` continues the first tries.  It never begins a second attempt, so a commit takes effect at most once.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable
 
 import trio
 
 from dsdb.kv.errors import KvError
 from dsdb.kv.requests import CommitReply
-from dsdb.sql.ports import PortError, WriteBlockedError
+from dsdb.sql.ports import PortError
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.after_commit import TxnCleaner
 from dsdb.txn.commit_plan import CommitPlan
@@ -25,11 +25,10 @@ from dsdb.txn.sender import FEW_ITEMS, Sender
 class BufferedCommit(FirstTries):
     """The commit of one attempt."""
 
-    __slots__ = ("_cleaner", "_counters", "_ended", "_many", "_one", "_sender")
+    __slots__ = ("_cleaner", "_counters", "_many", "_one", "_sender")
 
-    def __init__(self, sender: Sender, counters: TxnCounters, cleaner: TxnCleaner, ended: Callable[[bool], None] | None = None) -> None:
-        """ended: is called at the end, with whether the commit has succeeded."""
-        self._sender, self._counters, self._cleaner, self._ended = sender, counters, cleaner, ended
+    def __init__(self, sender: Sender, counters: TxnCounters, cleaner: TxnCleaner) -> None:
+        self._sender, self._counters, self._cleaner = sender, counters, cleaner
         self._many: ParallelCommit | None = None
 
     def begin(self, plan: CommitPlan) -> None:
@@ -41,6 +40,11 @@ class BufferedCommit(FirstTries):
             many = ParallelCommit(self._sender, self._counters, self._cleaner, plan)
             if firsts := many.begin():
                 self._many, self._firsts = many, firsts
+
+    @property
+    def has_intents(self) -> bool:
+        """Whether it is a commit in many ranges."""
+        return self._many is not None
 
     def peek(self) -> Timestamp | None:
         """Return the commit timestamp, if the first tries have committed.  Do not call `peek` or `finish` after that."""
@@ -62,14 +66,7 @@ class BufferedCommit(FirstTries):
             await answer.wait_settled(is_shielded=True)
         if (ts := self.peek()) is not None:
             return ts
-        try:
-            return self._committed(await finish_commit(self._run(), self._counters))
-        except WriteBlockedError:
-            raise  # the transaction keeps its locks for another commit
-        except BaseException:
-            if self._ended is not None:
-                self._ended(False)
-            raise
+        return self._committed(await finish_commit(self._run(), self._counters))
 
     async def _run(self) -> Timestamp:
         if self._many is not None:
@@ -77,12 +74,11 @@ class BufferedCommit(FirstTries):
         if (ts := await self._one.run()) is not None:
             return ts
         # The same attempt id is safe, because no copy of the first request can take effect any more.
-        return await ParallelCommit(self._sender, self._counters, self._cleaner, self._one.plan, self._one.bumped_ts).run()
+        self._many = ParallelCommit(self._sender, self._counters, self._cleaner, self._one.plan, self._one.bumped_ts)
+        return await self._many.run()
 
     def _committed(self, ts: Timestamp) -> Timestamp:
         self._sender.oracle.observe(ts)
-        if self._ended is not None:
-            self._ended(True)
         return ts
 
 

@@ -40,8 +40,6 @@ class CommitPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Other transactions may be waiting for this one."""
     present: tuple[bytes, ...] = ()
     """Keys that had rows at read_ts, and must have rows at the commit timestamp (rule 38).  Ascending; none of them is written."""
-    lows: tuple[tuple[bytes, Timestamp], ...] = ()
-    """Written keys, ascending, that are yet to be refreshed from an earlier timestamp up to read_ts (rule 36)."""
 
 
 async def refresh(sender: Sender, counters: TxnCounters, plan: CommitPlan, spans: tuple[Span, ...] | list[Span], high: Timestamp) -> None:

@@ -12,8 +12,6 @@ Invariants:
 Not here: what a leaseholder does with the intent afterwards (`dsdb.store.transactions.conflicts`).
 """
 
-from collections.abc import Callable
-
 from dsdb.kv.errors import KvError, Unavailable
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import (
@@ -30,6 +28,7 @@ from dsdb.oracle import OracleClient
 from dsdb.ranges import Router
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.transactions.txn_pusher import PushResult
+from dsdb.txn.after_commit import CleanupJob, TxnCleaner
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.sender import Sender
 
@@ -44,9 +43,8 @@ QUERY_KEYS_MAX = 1_024
 class ConflictResolver:
     """Pushes and recovers transactions; implements `dsdb.store.transactions.txn_pusher.TxnPusher`.  One for each node."""
 
-    def __init__(self, router: Router, oracle: OracleClient, counters: TxnCounters, hurry: Callable[[AttemptId], None]) -> None:
-        """hurry: asks an attempt's gateway not to wait with its clean-up."""
-        self._hurry = hurry
+    def __init__(self, router: Router, oracle: OracleClient, counters: TxnCounters, cleaner: TxnCleaner) -> None:
+        self._cleaner = cleaner
         self._router = router
         self._oracle = oracle
         self._counters = counters
@@ -54,13 +52,22 @@ class ConflictResolver:
     async def push(self, meta: TxnMeta, ts: Timestamp, *, abort: bool, pusher: Pusher) -> PushResult:
         """Push the transaction of an intent, and recover it if it is STAGING; see `TxnPusher.push`."""
         self._counters.pushes += 1
-        self._hurry(meta.attempt)
+        self.hurry(meta.attempt)
         sender = Sender(self._router, self._oracle, patience_s=PUSH_S)
         reply = await sender.send(meta.anchor, lambda desc: PushRequest(desc.range_id, meta, ts, abort, pusher))
         assert isinstance(reply, RecordReply)
         if reply.status is TxnStatus.STAGING:
             reply = await self.recover(sender, meta, reply)
         return PushResult(reply.status, reply.ts)
+
+    def hurry(self, attempt: AttemptId) -> None:
+        """Ask an attempt's gateway not to wait with its clean-up."""
+        self._cleaner.hurry(attempt)
+
+    def clean_up(self, meta: TxnMeta, keys: tuple[bytes, ...], ts: Timestamp) -> None:
+        """Take over a clean-up from the store.  If too many run, it is left to the janitor."""
+        if not self._cleaner.is_full:
+            self._cleaner.clean_up_later(CleanupJob(meta, keys, ts))
 
     async def recover(self, sender: Sender, meta: TxnMeta, reply: RecordReply) -> RecordReply:
         """Decide a STAGING transaction (rule 19).  Returns COMMITTED, ABORTED, or GONE (look again).  Raises KvError."""

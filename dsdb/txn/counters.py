@@ -12,6 +12,9 @@ class TxnCounters:
     DESCRIPTIONS: ClassVar[dict[str, str]] = {
         "one_range_commits": "Commits of one range, in one round",
         "parallel_commits": "Commits over several ranges, in one round",
+        "node_commits": "Commits that one node ran in all their ranges, for one request",
+        "node_commits_declined": "Such requests that had no effect, so that the gateway ran the commit",
+        "node_commits_unanswered": "Such requests whose outcome the gateway had to look up",
         "two_round_commits": "Commits over several ranges that were too large for one round",
         "became_many": "Commits of one range that a split turned into commits over several",
         "bumps": "Commits that were bumped to a later timestamp",
@@ -40,6 +43,9 @@ class TxnCounters:
     def __init__(self) -> None:
         self.one_range_commits = 0
         self.parallel_commits = 0
+        self.node_commits = 0
+        self.node_commits_declined = 0
+        self.node_commits_unanswered = 0
         self.two_round_commits = 0
         self.became_many = 0
         self.bumps = 0
@@ -62,6 +68,12 @@ class TxnCounters:
         self.blocks = 0
         self.unpackings = 0
         self.abandoned = 0
+
+    def note_node_commit(self, written_ranges: int) -> None:
+        """Count a commit that one node has run."""
+        self.node_commits += 1
+        self.one_range_commits += written_ranges == 1
+        self.parallel_commits += written_ranges > 1
 
     def note_end(self, error: Exception) -> None:
         """Count a failed commit by its error."""

@@ -40,14 +40,16 @@ async def read_in_one_range(
     entry = router.cache.lookup(keys[0])
     if entry is None or keys[-1] >= entry.end_key:
         return None
-    if ts is None and (ts := sender.oracle.fresh_nowait()) is None and len(keys) > 1 and entry.leaseholder != sender.oracle.store_id:
-        return None
+    if ts is None and (ts := sender.oracle.fresh_nowait()) is None and entry.leaseholder != sender.oracle.store_id:
+        ts = await sender.fresh()
     lookups = None if expected is None or sender.is_led_locally(entry) else expected()
     request = ReadRequest(entry.desc.range_id, keys, ts, owner, False, True, sequence, lookups)
     first = router.begin_at(entry, request, sender.patience_s)
     if first is None:
         return None
-    reply = first.answer
+    reply: object = first.answer
+    if isinstance(reply, Pending):
+        reply = await sender.first_reply(first, reply)
     if type(reply) is not ReadReply:
         try:
             reply = await sender.send(keys[0], partial(_for_range, request), None, first)

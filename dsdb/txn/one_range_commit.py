@@ -182,7 +182,6 @@ class OneRangeCommit:
             plan.deadline,
             plan.start_ts,
             plan.holds_locks,
-            plan.lows,
         )
 
     async def _give_up(self, why: PortError | SqlError) -> Timestamp:

@@ -41,7 +41,7 @@ from dsdb.sql.ports import AmbiguousCommitError, KeyExistsError, PortError, Tran
 from dsdb.storage.keys import point_span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.after_commit import CleanupJob, TxnCleaner
-from dsdb.txn.commit_plan import CommitPlan, refresh, refresh_from_lows
+from dsdb.txn.commit_plan import CommitPlan, refresh
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.key_reads import KeyReads
 from dsdb.txn.port_errors import deadline_exceeded, error_without_effect, lost_error, port_error, unknown_outcome
@@ -125,7 +125,7 @@ class ParallelCommit:
         if ts is None or plan.read_age_s > READ_AGE_MAX_S or (plan.deadline is not None and ts >= plan.deadline):
             return []
         groups = None if self._is_two_round or len(self._keys) > STAGED_VALUES_MAX else sender.router.cached_groups(self._keys)
-        if groups is None or len(groups) < 2 or plan.lows or any(write.must_be_absent for write in plan.writes):
+        if groups is None or len(groups) < 2 or any(write.must_be_absent for write in plan.writes):
             return []
         meta = self._meta = msgspec.structs.replace(self._meta, first_ts=ts)
         entry, beside = groups.pop(sum([entry.end_key <= meta.anchor for entry, _ in groups]))
@@ -153,7 +153,6 @@ class ParallelCommit:
         Raises PortError, SqlError: nothing was written, except for AmbiguousCommitError.
         """
         try:
-            await self._refresh_lows()
             await self._check_absent()
             ts = await self._first_c()
         except KvError as error:
@@ -179,12 +178,6 @@ class ParallelCommit:
         return await self._abort(TransactionRetryError("the commit timestamp was bumped too often"))
 
     # ---- Before ----
-
-    async def _refresh_lows(self) -> None:
-        """Make the checks that a commit in one range should have carried, before the gateway learnt of a split (rule 36)."""
-        plan = self._plan
-        if plan.lows and plan.read_ts is not None:
-            await refresh_from_lows(self._sender, plan.attempt, [(point_span(key), low) for key, low in plan.lows], plan.read_ts)
 
     async def _check_absent(self) -> None:
         """Read the keys that must be absent.  Like other reads they are refreshed."""

@@ -107,7 +107,7 @@ class TxnReads(TxnWrites, eq=False):
         if self._weak is not None and level is Isolation.READ_COMMITTED:
             self._weak.isolation = level
         elif level is not self.isolation and self._past is None:
-            if self._snapshot.ts is not None or (self._weak is not None and self._weak.latest is not None):
+            if self._snapshot.ts is not None or (self._weak is not None and (self._weak.latest or self._weak.borrowed)):
                 raise InvalidTransactionStateError("the isolation level cannot change after the transaction has read")
             self._weak = None if level is Isolation.SERIALIZABLE else WeakLevel(level, self._snapshot, self._buffer)
 
@@ -153,6 +153,7 @@ class TxnReads(TxnWrites, eq=False):
         super().rollback_to(savepoint)
         if self._weak is not None:
             self._weak.checks.rollback_to(savepoint)
+            self._weak.held.clear()
         if self._undo_to is not None:
             self._forget_values()
 
@@ -162,6 +163,10 @@ class TxnReads(TxnWrites, eq=False):
     def read_ts(self) -> Timestamp | None:
         """The timestamp of reads; None if the next read will fetch a new one."""
         return self._past if self._snapshot.ts is None else self._snapshot.ts
+
+    def recent_timestamp(self) -> Timestamp | None:
+        """Return an issued timestamp that is about a second old at most, if the node knows one."""
+        return self._sender.oracle.recent()
 
     async def read_timestamp(self) -> Timestamp:
         """Return the timestamp of reads; the first call takes it from the oracle.  Raises RangeUnavailableError."""
@@ -287,21 +292,43 @@ class TxnReads(TxnWrites, eq=False):
         if self._buffer.written_after(savepoint) or (self._flushed is not None and self._flushed.sequence > savepoint):
             return  # a function has written meanwhile, and may rely on these rows
         keys = sorted(set(keys))
+        if self._weak.borrowed:
+            await self._refresh_borrowed(self._weak, keys, savepoint)
+        for key in keys:
+            self._weak.held.pop(key, None)
         is_locked = self._weak.checks.remove_after(keys, savepoint)
         # A refused request for one key has taken nothing.  Nodes of the first releases would release all locks.
         if (is_locked or len(keys) > 1) and self._locks is not None and not self._services.has_older_nodes():
             await self._locks.unlock_keys(keys, savepoint)
 
+    async def _refresh_borrowed(self, weak: WeakLevel, keys: Sequence[bytes], savepoint: int) -> None:
+        """Make locked reads without a timestamp part of the statement's snapshot, before they lose their checks (rule 53)."""
+        checks = weak.checks.of_keys(keys)
+        if any(check.sequence > savepoint for table in (checks.keys, checks.present) for check in table.values()):
+            try:
+                await checks.refresh(self._sender, self.attempt, weak.statement.ts or await self._take_timestamp(weak.statement))
+            except KvError as error:
+                if isinstance(error.detail, Conflict):
+                    raise StatementRetryError("another transaction changed a row that this statement had read", error.detail.key) from error
+                raise self.port_error(error) from error
+
     async def _lock(self, rest: list[bytes], ask: _LockAsked, snapshot: ReadSnapshot | None) -> _Locked:
-        """Lock keys (ascending), and read them in a snapshot; without one, at fresh timestamps as existence checks.  Raises KvError."""
+        """Lock keys (ascending), and read them in a snapshot; without one, as existence checks.  Raises KvError."""
+        moves, weak = 0, self._weak
+        found = self._locked_before(rest, ask.strength, snapshot, weak) if weak is not None and weak.held else {}
+        rest = [key for key in rest if key not in found] if found else rest
         if self._sample is not None:
             self._sample.note_read(rest)
-        found: _Locked = {}
-        moves = 0
         while rest:
-            current = snapshot or ReadSnapshot()
+            current, known_ts = snapshot or ReadSnapshot(), None
+            if weak is not None and weak.isolation is Isolation.READ_COMMITTED:
+                if snapshot is None and self._snapshot is not weak.statement and not moves:
+                    # For a constraint.  The leaseholder reports a row that was created or removed since the statement began.
+                    current.ts = weak.statement.ts
+                if weak.statement.ts is None and weak.may_borrow and self._flushed is None:
+                    known_ts = self._sender.oracle.recent()
             count, reply = await self._own_locks().read(
-                rest, current.ts, ask.wait, ask.until, LockMode(ask.strength), self._latest_savepoint
+                rest, current.ts, ask.wait, ask.until, LockMode(ask.strength), self._latest_savepoint, known_ts
             )
             if isinstance(reply, NewerReply):
                 moves += 1
@@ -309,16 +336,29 @@ class TxnReads(TxnWrites, eq=False):
                     raise TransactionRetryError("other transactions changed locked rows too often", rest[0])
                 await self._move_read_ts(current, reply.ts, rest[0])
                 continue
-            if current.ts is None:
+            if weak is not None and reply.is_borrowed:
+                weak.borrowed = max(weak.borrowed, reply.ts)
+            elif current.ts is None:
                 self._set_read_ts(current, reply.ts)
             group, rest = rest[:count], rest[count:]
             found.update(zip(group, zip(reply.locked, reply.values)))
             locked, values = list(compress(group, reply.locked)), list(compress(reply.values, reply.locked))
             current.reads.add_keys(locked)
             current.values.keep(locked, values)
-            if self._weak is not None:
-                self._weak.note_locked(locked, values, reply.ts, snapshot)
+            if weak is not None:
+                weak.note_locked(locked, values, reply.ts, snapshot)
+                if weak.may_borrow:
+                    weak.note_held(locked, values, ask.strength)
         return found
+
+    def _locked_before(self, keys: list[bytes], strength: LockStrength, snapshot: ReadSnapshot | None, weak: WeakLevel) -> _Locked:
+        """Read the keys that the transaction has locked before, without a request."""
+        is_query = strength is LockStrength.KEY_SHARE and self._snapshot is weak.statement
+        held = {} if is_query or self._flushed is not None else weak.held_values(keys, strength)
+        if held and snapshot is not None:
+            snapshot.reads.add_keys(held)
+            snapshot.values.keep(held, held.values())
+        return {key: (True, value) for key, value in held.items()}
 
     async def _lock_weakly(self, keys: list[bytes], ask: _LockAsked, weak: WeakLevel) -> _Locked:
         current, statement, is_repeatable = self._snapshot, weak.statement, weak.isolation is Isolation.REPEATABLE_READ
@@ -481,7 +521,7 @@ class TxnReads(TxnWrites, eq=False):
 
     def _set_read_ts(self, snapshot: ReadSnapshot, ts: Timestamp) -> None:
         # Another node may have issued it.  Later transactions of this gateway must still count as younger (rule 30).
-        self._sender.oracle.observe(ts)
+        (self._sender.oracle.observe_fresh if self._past is None else self._sender.oracle.observe)(ts)
         snapshot.ts, snapshot.taken_at_s = ts, self._sender.now()
         if self._weak is not None:
             self._weak.note_timestamp(ts, snapshot.taken_at_s)
@@ -502,7 +542,6 @@ class TxnReads(TxnWrites, eq=False):
             read_age_s=0.0 if snapshot.ts is None else self._sender.now() - snapshot.taken_at_s,
             reads=reads.merged(),
             present=tuple(sorted(reads.present)) if reads.present else (),
-            lows=snapshot.lows,
             deadline=deadline,
             start_ts=self.start_ts,
             holds_locks=self._locks is not None and self._locks.holds_any,

@@ -12,6 +12,7 @@ from typing import TypeAlias, TypeVar
 
 import trio
 
+from dsdb.env.pending import Pending
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import Conflict, KvError, RangeKeyMismatch, Unavailable
 from dsdb.kv.requests import Reply, Request
@@ -60,6 +61,11 @@ class Sender:
     def count_wait(self, began: float) -> None:
         """Count a wait that has just ended as a call."""
         self._lose_patience(self._begin(began))
+
+    async def first_reply(self, first: FirstTry, answer: Pending[Reply]) -> Reply | None:
+        """Wait for the reply to a first try.  Return None if it has failed or was slow; then pass it to `send`."""
+        await answer.wait_settled()
+        return answer.peek() if self.now() - first.began < PATIENCE_LEAST_S else None
 
     async def send(
         self, key: bytes, make: Callable[[RangeDescriptor], Request], copies: SentCopies | None = None, first: FirstTry | None = None

@@ -4,7 +4,7 @@
       ▲                                                                                             │
       └──── a scan goes on in another range, a reply was cut, a range was split, or own deletions have hidden rows ◀──┘
 
-The first request brings the timestamp if it is the only one, or goes to the oracle's node.
+The first request brings the timestamp if it goes to the oracle's node.
 
 Invariants:
 - A scan sees the writes that were buffered when it began, and no later ones.
@@ -16,6 +16,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import TypeAlias
 
+from dsdb.env.pending import Pending
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError, RangeKeyMismatch, Unavailable
 from dsdb.kv.ids import AttemptId
@@ -102,7 +103,7 @@ class SpanScans:
             groups, unfinished = await self._grouped(cursors), []
             if self._ts is None:
                 store = self._sender.oracle.store_id
-                lead = [group for group in groups if len(groups) == 1 or (store is not None and group[0].leaseholder == store)][:1]
+                lead = [group for group in groups if store is not None and group[0].leaseholder == store][:1]
                 if lead:
                     unfinished = [cursor for group in groups if group is not lead[0] for cursor in group[1]]
                     groups = lead
@@ -154,8 +155,10 @@ class SpanScans:
         for entry, cursors in groups:
             request = self._request(entry, cursors)
             first = sender.router.begin_at(entry, request, sender.patience_s)
-            if first is not None and len(groups) == 1 and isinstance(first.answer, ScanReply):
-                return [first.answer]
+            if first is not None and len(groups) == 1:
+                reply = await sender.first_reply(first, first.answer) if isinstance(first.answer, Pending) else first.answer
+                if reply is not None:
+                    return [reply]
             are_begun = are_begun and (first is not None or not asks)
             asks.append(partial(sender.send, request.span.start, partial(_unless_split, request, entry.desc), None, first))
         return await sender.round(asks, are_begun=are_begun)

@@ -3,7 +3,8 @@
     get, scan (`reads`) ──▶ read_ts ──▶ leaseholders; buffered writes are merged in; read spans are recorded
     put, insert, delete (`writes`) ──▶ buffer ── if full ──▶ `flushing`: intents and a PENDING record
     commit ──▶ all writes in one range ──▶ `one_range_commit`: one request
-          ├──▶ writes in several ranges ─▶ `parallel_commit`: one round; intents are resolved after the client has its answer
+          ├──▶ all writes at one node ───▶ `node_commit`: one request, with the checks in that node's ranges
+          ├──▶ writes at several nodes ──▶ `parallel_commit`: one round; intents are resolved after the client has its answer
           └──▶ intents were flushed    ──▶ `flushed_commit`: flush the rest, then commit the record
 
 Invariants:
@@ -21,6 +22,7 @@ from typing import TypeVar
 from dsdb.kv.errors import KvError
 from dsdb.kv.intent_requests import TxnMeta
 from dsdb.kv.lock_requests import LockWait, mode_of_write
+from dsdb.kv.requests import NODE_COMMIT_BYTES_MAX, NODE_COMMIT_ITEMS_MAX
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTransactionStateError
 from dsdb.sql.notifications import Notification
 from dsdb.sql.ports import (
@@ -37,9 +39,11 @@ from dsdb.txn.block_writer import BlockPlace, BlockWriter
 from dsdb.txn.buffered_commit import BufferedCommit, finish_commit
 from dsdb.txn.flushed_commit import FlushedCommit
 from dsdb.txn.flushing import BLOCKED_MAX, FlushedWrites
+from dsdb.txn.isolation.checks import Check, Checks
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
 from dsdb.txn.isolation.weak_level import WeakLevel
 from dsdb.txn.marked_reader import MarkedReader
+from dsdb.txn.node_commit import NodeCommit
 from dsdb.txn.notifications.sending import COMMIT_MS, FIRST_TRY_MS
 from dsdb.txn.port_errors import (
     deadline_exceeded,
@@ -216,8 +220,7 @@ class KvTransaction(TxnReads, eq=False):
             await self.wait_for_large()
         while self._flushed is None:
             try:
-                snapshot = self._snapshot if self._weak is None else await self._before_commit(self._settle(self._weak))
-                committed_at = await self._begin_commit(snapshot, deadline).finish()
+                committed_at = await self._commit_buffer(deadline)
                 if self._locks is not None:
                     await self._locks.wait_released()
                 return committed_at
@@ -299,29 +302,86 @@ class KvTransaction(TxnReads, eq=False):
             raise TransactionRetryError("other transactions locked its rows again and again", error.key) from error
         self._start_ts = self.start_ts
         if error.is_aborted:
-            # The reads stay valid.  To the timestamp caches they are now another attempt's, which only causes a bump and a refresh.
-            if self._locks is not None:
-                self._locks.end()
-            self.attempt, self._locks = self._services.new_attempt(), None
+            self._take_new_attempt()
+
+    def _take_new_attempt(self) -> None:
+        # The reads stay valid.  To the timestamp caches they are now another attempt's, which only causes a bump and a refresh.
+        self._start_ts = self.start_ts
+        if self._locks is not None:
+            self._locks.end()
+        self.attempt, self._locks = self._services.new_attempt(), None
 
     async def _settle(self, weak: WeakLevel) -> ReadSnapshot:
         """Return the reads that the commit must refresh, all at one timestamp.  Raises PortError, SqlError."""
         try:
-            return await weak.settle(self._sender, self._services.counters, self.attempt, may_carry=not self._services.has_older_nodes())
+            return await weak.settle(self._sender, self._services.counters, self.attempt)
         except KvError as error:
             raise self.port_error(error) from error
 
-    def _begin_commit(self, snapshot: ReadSnapshot, deadline: Timestamp | None) -> BufferedCommit:
-        self._is_committing = True
-        commit = BufferedCommit(self._sender, self._services.counters, self._services.cleaner, self._end_commit)
-        commit.begin(self._plan(snapshot, deadline))
-        return commit
+    async def _commit_buffer(self, deadline: Timestamp | None) -> Timestamp:
+        """Commit writes that were not flushed.  After WriteBlockedError the transaction keeps its locks for another commit."""
+        services = self._services
+        try:
+            if (at_node := self._node_commit()) is not None and (ts := await self._commit_at_node(at_node, deadline)) is not None:
+                return ts
+            snapshot = self._snapshot if self._weak is None else await self._before_commit(self._settle(self._weak))
+            self._is_committing = True
+            commit = BufferedCommit(self._sender, services.counters, services.cleaner)
+            commit.begin(self._plan(snapshot, deadline))
+            ts = await commit.finish()
+        except WriteBlockedError:
+            raise
+        except BaseException:
+            self._end_commit(False)
+            raise
+        if self._locks is not None and commit.has_intents and services.cleaner.can_commit_at_nodes():
+            self._locks.announce_commit(sorted(self._buffer.by_key), ts)
+        self._end_commit(True)
+        return ts
 
-    def _end_commit(self, is_committed: bool) -> None:
+    def _node_commit(self) -> NodeCommit | None:
+        """Prepare a commit at one node.  None if the transaction is too large or too widely spread, or one range can check all of it."""
+        buffer, services, snapshot = self._buffer, self._services, self._snapshot
+        is_small = len(buffer.by_key) <= NODE_COMMIT_ITEMS_MAX and buffer.size_bytes <= NODE_COMMIT_BYTES_MAX
+        groups = self._sender.router.cached_groups(sorted(buffer.by_key)) if is_small and services.cleaner.can_commit_at_nodes() else None
+        if not groups or (first := groups[0][0]).leaseholder is None or any(entry.leaseholder != first.leaseholder for entry, _ in groups):
+            return None
+        if self._weak is not None:
+            checks = self._weak.complete_checks()
+        else:
+            spans = snapshot.reads.merged()
+            is_within = not spans or (first.start_key <= spans[0].start and spans[-1].end <= first.end_key)
+            if (len(groups) == 1 and is_within and not snapshot.reads.present) or len(spans) > NODE_COMMIT_ITEMS_MAX:
+                return None
+            checks = Checks()
+            if snapshot.ts is not None:
+                snapshot.reads.note_written(buffer.by_key)
+                checks.add_reads(snapshot.reads, Check(snapshot.ts, 0))
+        if checks.packed or len(checks.keys) + len(checks.spans) + len(checks.present) > NODE_COMMIT_ITEMS_MAX:
+            return None
+        return NodeCommit(self._sender, services.counters, services.cleaner, buffer.writes(), groups, checks)
+
+    async def _commit_at_node(self, commit: NodeCommit, deadline: Timestamp | None) -> Timestamp | None:
+        self._is_committing = True
+        first_try = self._snapshot.ts if self._weak is None else self._weak.commit_ts(self._sender.now())
+        try:
+            ts = await commit.run(self.attempt, self.start_ts, first_try, deadline)
+        except KvError as error:
+            found = self.port_error(error)
+            self._services.counters.note_end(found)
+            raise found from error
+        if ts is not None:
+            self._sender.oracle.observe(ts)
+            self._end_commit(True, commit.released)
+        elif commit.is_refused:
+            self._take_new_attempt()
+        return ts
+
+    def _end_commit(self, is_committed: bool, released: Sequence[bytes] | None = None) -> None:
+        """released: keys of the ranges in which the commit itself releases the locks; by default the written ones."""
         self._is_committing = not is_committed
         if self._locks is not None and self._locks.keys:
-            # The outcome itself releases the locks in the ranges that were written.
-            self._locks.end([write.key for write in self._buffer.writes()] if is_committed else ())
+            self._locks.end(() if not is_committed else list(self._buffer.by_key) if released is None else released)
 
 
 StageTransaction = KvTransaction | MarkedReader

@@ -16,7 +16,7 @@ def history(
     is_mixed: the clients have different isolation levels, as they also do if a rule about levels is removed.
     """
     world = World(seed, off, trace)
-    world.has_nodes = gateways is Gateway and (seed % 3 == 2 or not off.isdisjoint(NODE_RULES | NEWEST_RULES))
+    world.has_nodes = gateways is Gateway and (not off.isdisjoint(NODE_RULES | NEWEST_RULES) if off else seed % 3 == 2)
     rng = world.rng
     if is_mixed or not off.isdisjoint(LEVEL_RULES):
         gateway: Gateway = MixedGateway(world)

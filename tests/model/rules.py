@@ -11,7 +11,7 @@ NODE_RULES: dict[str, str] = {
     "carried_after_record": "a write replaces such an intent only after the record says COMMITTED, or in the same command",
     "carried_confirmed": "each carried step of a clean-up follows only when the one before is known to be applied",
 }
-"""Rules that act in every third history."""
+"""Rules that act in every third history with all rules, and in each history without one of these."""
 
 NEWEST_RULES: dict[str, str] = {
     "newest_intents": "a locked read without a timestamp clears intents at any timestamp",
@@ -19,7 +19,7 @@ NEWEST_RULES: dict[str, str] = {
     "newest_commit_above": "... and the commit lies above that low",
     "newest_given_back": "... and is refreshed up to the statement's timestamp before it gives its check back",
 }
-"""Rules that act in every third history of mixed levels."""
+"""The same for histories of mixed levels."""
 
 LEVEL_RULES: dict[str, str] = {
     **NEWEST_RULES,

@@ -15,6 +15,9 @@ SEEDS = range(2500)
 
 AT_LEAST = {
     "collected": 40,
+    "commit at a node": 150,
+    "step carried": 500,
+    "unanswered commit at a node": 80,
     "forgotten verdicts": 150,
     "flush": 2000,
     "flushed commit": 400,
@@ -52,6 +55,13 @@ CAUGHT_WITHIN_HISTORIES = {
     "mark_kept": 200,
     "mark_layers": 200,
     "full_verdicts": 1000,
+    "node_checks": 200,
+    "node_recovers": 600,
+    "certain_all_applied": 200,
+    "carried_after_record": 400,
+    "carried_confirmed": 200,
+    "newest_intents": 400,
+    "newest_given_back": 600,
     "level_statement": 600,
     "level_nested": 600,
     "level_written": 200,

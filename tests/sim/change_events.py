@@ -14,7 +14,7 @@ from dsdb.storage.columnar.blocks.provisional import RowAction
 from dsdb.storage.columnar.folding import merge_changes
 from dsdb.storage.columnar.point_reads import key_states
 from dsdb.storage.mvcc import get_intent
-from dsdb.store.replica.state_machine import StateMachine
+from dsdb.store.replica.txn_effects import TxnEffects
 from dsdb.store.requests import evaluate
 from dsdb.store.transactions import block_changes, block_merging
 from dsdb.store.transactions.provisional_blocks import ProvisionalBlocks
@@ -55,7 +55,7 @@ class ChangeEvents:
         self._may_change = may_change
         self._has_unpacked = not may_change()
         hooks.wrap(block_changes, "lay", self._lay)
-        hooks.wrap(StateMachine, "_apply_intents", self._apply)
+        hooks.wrap(TxnEffects, "_apply_intents", self._apply)
         hooks.wrap(ProvisionalBlocks, "take_back", self._take_back)
         hooks.wrap(evaluate, "intents_seen_by", self._seen)
         for module in (evaluate, block_changes):

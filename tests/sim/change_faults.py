@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any
 import trio
 
 from dsdb.kv.intent_requests import LayChangesRequest, PrewriteRequest, RollBackRequest
+from dsdb.storage import formats
 from dsdb.storage.columnar.folding import merge_changes
 from dsdb.storage.errors import WriteStallError
 from dsdb.store.identity import CHANGES_SINCE
@@ -71,7 +72,7 @@ class ChangeFaults:
         self._simulation = simulation
         self._chance = random.Random(f"changes {simulation.seed}")
         self._pauses_s = self._chance.choice(PAUSES_S)
-        self.format = CHANGES_SINCE - 1 if {RELEASED, UPGRADE} & set(simulation.mix.faults) else CHANGES_SINCE
+        self.format = CHANGES_SINCE - 1 if {RELEASED, UPGRADE} & set(simulation.mix.faults) else formats.CLUSTER
         """The version of the cluster."""
         self._resume_at: dict[Any, float] = {}
         """Merge → time of its next step."""
@@ -223,7 +224,7 @@ class ChangeFaults:
     async def _upgrade(self, _: "Host") -> None:
         self._simulation.clients.burst(0.2)
         await trio.sleep(0.1)
-        self.format = CHANGES_SINCE
+        self.format = formats.CLUSTER
         for host in self._simulation.hosts:
             if host.node is not None:
                 self.started(host.node)

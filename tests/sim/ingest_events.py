@@ -14,7 +14,7 @@ from dsdb.storage.columnar.folding.cut_blocks import BlockCutter
 from dsdb.store.maintenance.folding import Folding
 from dsdb.store.replica.commands import EndTxnCommand, LayBlockCommand
 from dsdb.store.replica.split import RangeSplitter
-from dsdb.store.replica.state_machine import StateMachine
+from dsdb.store.replica.txn_effects import TxnEffects
 from dsdb.store.snapshots import receiver
 from dsdb.store.transactions import block_intents, intents
 from dsdb.store.transactions.abandoned_txns import AbandonedTxns
@@ -74,9 +74,9 @@ class IngestEvents:
         self._ended: set[tuple[bytes, bytes]] = set()
         """Attempt and first key of the block intents that at least one replica has resolved."""
         self._aborted: set[bytes] = set()
-        hooks.wrap(StateMachine, "_put_record", self._put_record)
-        hooks.wrap(StateMachine, "_record", self._record)
-        hooks.wrap(StateMachine, "_resolve_blocks", self._resolve)
+        hooks.wrap(TxnEffects, "_put_record", self._put_record)
+        hooks.wrap(TxnEffects, "_record", self._record)
+        hooks.wrap(TxnEffects, "_resolve_blocks", self._resolve)
         hooks.wrap(ProvisionalBlocks, "end", self._end)
         hooks.wrap(ProvisionalBlocks, "hand_over", self._hand_over)
         hooks.wrap(block_intents, "lay", self._lay)

@@ -5,8 +5,10 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from dsdb.kv.lock_requests import LockedReadReply
 from dsdb.sql.ports import Isolation
-from dsdb.store.requests import evaluate
+from dsdb.store.requests import lock_request_server
+from dsdb.store.requests.node_commits import _Commit
 from dsdb.store.transactions import intents
 from dsdb.txn import commit_plan
 from dsdb.txn.isolation import checks
@@ -31,9 +33,9 @@ def checks_begin_at_the_last_statement(patch: pytest.MonkeyPatch) -> None:
 
 
 def commits_ignore_the_checks_they_carry(patch: pytest.MonkeyPatch) -> None:
-    """A leaseholder does not make the checks that a one-range commit carries (rule 36)."""
-    evaluate_commit = evaluate.evaluate_commit
-    patch.setattr(evaluate, "evaluate_commit", lambda replica, request, *args: evaluate_commit(replica, replace(request, lows=()), *args))
+    """A leaseholder does not make the checks of keys that a commit carries (rules 36 and 51)."""
+    check = _Commit._check
+    patch.setattr(_Commit, "_check", lambda self, part, *args: check(self, replace(part, unchanged=[]), *args))
 
 
 def checked_reads_are_forgotten(patch: pytest.MonkeyPatch) -> None:
@@ -89,6 +91,18 @@ def existence_is_not_refreshed(patch: pytest.MonkeyPatch) -> None:
     """A key that was found to exist is not read again at the commit timestamp (rule 38)."""
     for module in (commit_plan, checks):
         patch.setattr(module, "refresh_present", _nothing)
+    patch.setattr(Checks, "needed_present", lambda self: [])
+
+
+def borrowed_timestamps_serve_statements(patch: pytest.MonkeyPatch) -> None:
+    """The timestamp that a locked read has borrowed becomes that of its statement, and of the commit (rule 53)."""
+    read = lock_request_server.read_locked
+
+    def as_own(*args: Any) -> Any:
+        reply = read(*args)
+        return replace(reply, is_borrowed=False) if isinstance(reply, LockedReadReply) else reply
+
+    patch.setattr(lock_request_server, "read_locked", as_own)
 
 
 FAULTS = ("storm", "split", "crash")
@@ -99,6 +113,7 @@ MUTANTS = (
     Mutant(rollbacks_forget_earlier_checks, FAULTS, ("levels",)),
     Mutant(repeatable_reads_take_new_snapshots, FAULTS, ("levels",)),
     Mutant(statements_keep_nested_snapshots, FAULTS, ("levels",)),
+    Mutant(borrowed_timestamps_serve_statements, FAULTS, ("levels",)),
     Mutant(flushes_do_not_check, FAULTS, ("levels",)),
     Mutant(flushes_skip_earlier_statements, FAULTS, ("levels",)),
     Mutant(checked_reads_are_forgotten, FAULTS, ("references",)),

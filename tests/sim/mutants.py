@@ -25,6 +25,7 @@ from tests.sim import (
     level_mutants,
     lock_mutants,
     merge_mutants,
+    node_commit_mutants,
     node_mutants,
     notify_mutants,
     protocol_mutants,
@@ -72,6 +73,7 @@ def planted(first: int = 1) -> Iterator[Planted]:
         *level_mutants.MUTANTS,
         *lock_mutants.MUTANTS,
         *merge_mutants.MUTANTS,
+        *node_commit_mutants.MUTANTS,
     ):
         find = lambda limit_s, mutant=mutant: protocol_mutants.find(mutant, limit_s, first)  # noqa: E731
         yield Planted(f"protocol: {_name(mutant.plant)}", mutant.plant.__doc__ or "", find, mutant.run)

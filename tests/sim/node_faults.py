@@ -43,7 +43,7 @@ from dsdb.kv.intent_requests import (
     RollBackRequest,
     StageRequest,
 )
-from dsdb.kv.requests import CommitRequest, RefuseRequest, TransferLeaseRequest
+from dsdb.kv.requests import CommitRequest, NodeCommitRequest, RefuseRequest, TransferLeaseRequest
 from dsdb.rpc import Peers, ReplyLost
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports import PortError
@@ -111,6 +111,7 @@ _COPIED = (
     RollBackRequest,
     ResolveSpansRequest,
     CommitRequest,
+    NodeCommitRequest,
     RefuseRequest,
     PrewriteRequest,
     StageRequest,

@@ -42,7 +42,7 @@ from dsdb.store.concurrency.timestamp_cache import TimestampCache
 from dsdb.store.leases.closed_timestamp_exchange import ClosedTimestampExchange
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.raft_loop.ticker import Ticker
-from dsdb.store.replica import state_machine
+from dsdb.store.replica import txn_effects
 from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.state_machine import StateMachine
 from dsdb.store.requests import evaluate
@@ -103,7 +103,7 @@ def leases_start_without_low_water(patch: pytest.MonkeyPatch) -> None:
 def outcomes_are_ignored(patch: pytest.MonkeyPatch) -> None:
     """A commit that the gateway sends twice is applied twice."""
     patch.setattr(evaluate, "recorded_outcome", lambda replica, request: None)
-    patch.setattr(state_machine, "read_outcomes", lambda engine, keys: NoOutcomes())
+    patch.setattr(txn_effects, "read_outcomes", lambda engine, keys: NoOutcomes())
 
 
 def leases_are_not_checked(patch: pytest.MonkeyPatch) -> None:
@@ -297,10 +297,10 @@ def intents_are_resolved_before_the_record(patch: pytest.MonkeyPatch) -> None:
     """Intents become versions before the record is final, so recovery does not find them (rule 20)."""
     settle = TxnCleaner.resolve_intents
 
-    async def too_soon(self: TxnCleaner, jobs: Any) -> Any:
+    async def too_soon(self: TxnCleaner, jobs: Any, wait_s: float | None = None) -> Any:
         items = [ResolveItem(job.meta.attempt, job.keys, job.commit_ts) for job in jobs if job.commit_ts and not job.is_recorded]
         await after_commit.resolve(parallel_commit.Sender(self._router, self._oracle), items)
-        return await settle(self, jobs)
+        return await settle(self, jobs, wait_s)
 
     patch.setattr(TxnCleaner, "resolve_intents", too_soon)
 
@@ -309,8 +309,8 @@ def late_intents_become_versions(patch: pytest.MonkeyPatch) -> None:
     """An intent above the commit timestamp becomes a second version at its own timestamp (rule 21)."""
     resolve = mvcc.resolve_intent
 
-    def all_of_them(reader: Any, batch: Any, key: bytes, attempt_id: bytes, commit_ts: Timestamp | None) -> Any:
-        intent = resolve(reader, batch, key, attempt_id, commit_ts)
+    def all_of_them(reader: Any, batch: Any, key: bytes, attempt_id: bytes, commit_ts: Timestamp | None, unwritten: Any) -> Any:
+        intent = resolve(reader, batch, key, attempt_id, commit_ts, unwritten)
         if intent is not None and commit_ts is not None and intent.ts > commit_ts:
             mvcc.put(batch, key, intent.ts, intent.value)
         return intent

@@ -16,6 +16,7 @@
 | slow disk | syncs take up to 0.5 s |
 | transfer, storm, oracle | a lease moves; leases move many times while messages are slow; the lease of the system range moves |
 | split, splits | a range is split; ranges are split while messages and syncs are slow |
+| gather | one host gets all leases of rows, so that it runs whole commits; then it dies, loses messages or leases, or a range splits |
 | lag | the replicas of a host stand still while it serves clients, and their ranges split or merge; only with `--add lag` |
 
 `protocol_aims` and `change_faults` have faults that strike at one step of a transaction.  `protocol_members` has faults of Raft snapshots,
@@ -72,6 +73,8 @@ VERSION_SEEDS = {4: (RELEASED,), 7: (UPGRADE,) * 4}
 """Of every eight seeds with ingests, these begin at the version of the released nodes."""
 BUSY_SEEDS = (0, 3)
 """Of every eight seeds with ingests, these pace their background work."""
+GATHER_SEEDS = (5, 6)
+"""Of every eight seeds, these also have the fault `gather`."""
 QUEUE_SEED = 9
 """Of every sixteen seeds, this one also has clients that scan over deleted rows."""
 
@@ -147,6 +150,7 @@ def draw(
     closed_lag_s = chance.choice((0.05, 0.3, 3.0))
     # Draw these last, so that they do not change the earlier draws.
     own_aimed = AIMED_AT_PARALLEL_COMMITS if staged_keys is None and flush_keys is None else AIMED_AT_FLUSHES
+    own_faults += ("gather",) * 6 * (seed % 8 in GATHER_SEEDS)
     own_elastic = tuple(chance.sample(ELASTIC, chance.randint(1, len(ELASTIC)))) * 3 if elastic else ()
     own_blocks = (*AIMED_AT_BLOCKS, *AIMED_AT_CHANGES, *VERSION_SEEDS.get(seed % 8, ()), *[BUSY] * 6 * (seed % 8 in BUSY_SEEDS))
     return Mix(
@@ -200,6 +204,7 @@ class Faults:
             "split": self._split,
             "splits": self._split_often,
             "lag": self._lag,
+            "gather": self._gather,
         }
         self._strike |= Aims(simulation, self._crash).faults
         self._strike |= simulation.change_faults.faults(self._crash, self._storm)
@@ -452,6 +457,15 @@ class Faults:
 
     async def _move_oracle(self, host: "Host") -> None:
         await self._transfer(host, SYSTEM_RANGE)
+
+    async def _gather(self, host: "Host") -> None:
+        for desc in [] if host.node is None else host.node.store.descriptors():
+            if desc.range_id != SYSTEM_RANGE:
+                await self._transfer(host, desc.range_id)
+        self._simulation.clients.burst(0.8)
+        await trio.sleep(self._chance.uniform(0.3, 0.8))
+        if host.node is not None and not host.node.is_frozen:
+            await self._strike[self._chance.choice(("power", "crash", "resets", "late", "link", "storm", "split"))](host)
 
     async def _storm(self, host: "Host") -> None:
         self._slow(host)

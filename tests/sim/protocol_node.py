@@ -179,10 +179,10 @@ class SimNode:
         self.oracle = OracleClient(node_id=node_id, issuer=self.issuer, cache=router.cache, peers=peers, clock=clock)
         timestamps.source = self.oracle
         self.counters = TxnCounters()
-        self.cleaner = TxnCleaner(router, self.oracle, self.counters)
+        self.cleaner = TxnCleaner(router, self.oracle, self.counters, can_commit_at_nodes=store.cluster_format.can_commit_at_nodes)
         self.heartbeats = LockHeartbeats(router, self.oracle)
         self.deadlocks = DeadlockDetector(store.waits, node_id, peers, nodes=lambda: map(NodeId, sorted(network.processes)))
-        resolver = ConflictResolver(router, self.oracle, self.counters, self.cleaner.hurry)
+        resolver = ConflictResolver(router, self.oracle, self.counters, self.cleaner)
         store.use_pusher(resolver)
         self.janitor = Janitor(store.abandoned_txns, router, self.oracle, resolver, self.cleaner, self.counters)
         self.transactions = TransactionFactory(

@@ -36,6 +36,7 @@ from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.commands import CommitCommand, EndTxnCommand
 from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.state_machine import StateMachine
+from dsdb.store.replica.txn_effects import TxnEffects
 from dsdb.store.requests import evaluate
 from dsdb.store.transactions import intents
 from dsdb.store.transactions.conflicts import IntentClearer
@@ -216,7 +217,7 @@ class Hooks:
             return wrapped
 
         self.wrap(RaftLoop, "_apply", apply)
-        self.wrap(StateMachine, "_apply_commit", apply_commit)
+        self.wrap(TxnEffects, "_apply_commit", apply_commit)
 
     def delay_versions(self, chance: random.Random) -> None:
         """Let nodes use an older version of the catalogue for a while after each change, beside others with the newest one."""
@@ -360,8 +361,8 @@ class Hooks:
             return wrapped
 
         def resolve_intent(original: Any) -> Any:
-            def wrapped(reader: Any, batch: Any, key: Any, attempt: Any, commit_ts: Any) -> Any:
-                intent = original(reader, batch, key, attempt, commit_ts)
+            def wrapped(reader: Any, batch: Any, key: Any, attempt: Any, commit_ts: Any, unwritten: Any) -> Any:
+                intent = original(reader, batch, key, attempt, commit_ts, unwritten)
                 self._count("intent of nothing resolved", intent is not None and intent.is_rolled_back and commit_ts is not None)
                 return intent
 
@@ -478,9 +479,9 @@ class Hooks:
 
             return wrapped
 
-        self.wrap(StateMachine, "_apply_intents", apply_intents)
+        self.wrap(TxnEffects, "_apply_intents", apply_intents)
         self.wrap(StateMachine, "_apply_split", apply_split)
-        self.wrap(StateMachine, "_resolve", resolve_intents)
+        self.wrap(TxnEffects, "_resolve", resolve_intents)
         self.wrap(Replica, "start_lease", start_lease)
         self.wrap(ParallelCommit, "run", run)
         self.wrap(ParallelCommit, "begin", begin)

@@ -8,6 +8,7 @@ import random
 from collections import Counter
 from collections.abc import Awaitable, Callable
 
+import pytest
 import trio
 
 from bench.ledger.counted_node import Counters
@@ -18,6 +19,7 @@ from dsdb.sql.execute.result import Parameter
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.types.sql_type import INT
 from dsdb.storage.engine.memory import MemoryEngine
+from dsdb.txn import KvTransaction
 from tests.sim.network import SimClock, SimNetwork
 from tests.sim.simulated_time import run_in_simulated_time
 
@@ -32,7 +34,7 @@ MOST = {
     "point read": {"leaseholder": (1, 0, 0, 0, 1), "others": (1, 0, 0, 0, 3)},
     "insert": {"leaseholder": (2, 1, 2, 1, 3), "others": (2, 0, 1, 1, 4)},
     "update": {"leaseholder": (3, 1, 2, 1, 4), "others": (3, 0, 1, 1, 6)},
-    "transfer": {"leaseholder": (6, 3, 2, 1, 7), "others": (6, 0, 1, 1, 10)},
+    "transfer": {"leaseholder": (4, 2, 2, 1, 7), "others": (4, 0, 1, 1, 10)},
 }
 """By statement and host, in the order of NAMES.  One host leads all ranges; the client is at another one, and the third only follows."""
 SHARED = (0.6, 0.2, 0.5, 0.4, 0.9)
@@ -155,12 +157,14 @@ def test_cost_of_small_statements() -> None:
     assert run_in_simulated_time(main) == found, "the counts depend on chance, so this test would fail now and then"
 
 
-def test_a_reader_at_another_node_does_not_wait_for_a_batch_of_clean_ups() -> None:
+def test_a_reader_at_another_node_does_not_wait_for_a_batch_of_clean_ups(monkeypatch: pytest.MonkeyPatch) -> None:
     async def main() -> None:
         cluster = Cluster()
         async with trio.open_nursery() as nursery:
             await cluster.start(nursery)
             await cluster.fill()
+            # The gateway runs these commits, as it does if their ranges have different leaseholders.
+            monkeypatch.setattr(KvTransaction, "_node_commit", lambda self: None)
             await cluster.execute("SELECT * FROM accounts WHERE id = $1", 0, node=2)
             for number in range(3):
                 await cluster.transfer(number)

@@ -159,6 +159,9 @@ class LocalTransaction:
             self._read_spans += [point_span(key) for key, is_there in stored if not is_there]
         return found
 
+    def recent_timestamp(self) -> None:
+        return None
+
     async def read_timestamp(self) -> Timestamp:
         if self._read_ts is None:
             self._read_ts = self.store.timestamp()

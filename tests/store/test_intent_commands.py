@@ -121,20 +121,20 @@ def test_what_an_old_leaseholder_asks_of_intents_and_records_does_nothing_and_sa
         assert bench.machine.records[ONE].status is STAGING
 
 
-def test_what_reads_the_engine_waits_for_what_the_batch_holds() -> None:
+def test_a_resolution_sees_the_intents_of_its_batch_and_waits_for_a_cleared_span() -> None:
     bench = Bench()
     batch = bench.engine.new_batch()
     bench.machine.begin_batch()
     assert not bench.machine.needs_written_state(resolve(60, K))
     bench.machine.apply(batch, 11, TERM, prewrite(60, K))
-    assert bench.machine.needs_written_state(resolve(60, K))
-    assert bench.machine.needs_written_state(end(60, K))
-    assert not bench.machine.needs_written_state(resolve(60, L))
-    assert not bench.machine.needs_written_state(prewrite(60, K))
+    assert not bench.machine.needs_written_state(resolve(60, K))
+    bench.machine.apply(batch, 12, TERM, resolve(60, K))
     bench.engine.write(batch)
+    version, intent = mvcc.newest_and_intent(bench.engine, K)
+    assert (version.ts, intent) == (60, None)
     bench.machine.begin_batch()
     assert not bench.machine.needs_written_state(resolve(60, K))
-    bench.machine.apply(bench.engine.new_batch(), 12, TERM, ClearSpanCommand(1, TERM, Span(b"a", b"z")))
+    bench.machine.apply(bench.engine.new_batch(), 13, TERM, ClearSpanCommand(1, TERM, Span(b"a", b"z")))
     assert bench.machine.needs_written_state(resolve(60, K))
 
 

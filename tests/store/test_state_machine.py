@@ -27,8 +27,9 @@ from dsdb.store.replica.commands import (
     decode_command,
     encode_command,
 )
-from dsdb.store.replica.state_machine import Result, StateMachine
+from dsdb.store.replica.state_machine import StateMachine
 from dsdb.store.replica.stored_state import ReplicaKeys, ReplicatedState, read_replicated
+from dsdb.store.replica.txn_effects import Result
 
 TERM = 6
 ONE, TWO = AttemptId(b"1" * 16), AttemptId(b"2" * 16)

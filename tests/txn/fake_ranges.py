@@ -96,6 +96,11 @@ class Oracle:
     def observe(self, ts: int) -> None:
         assert ts <= self.latest, f"{ts} was never issued"
 
+    observe_fresh = observe
+
+    def recent(self) -> None:
+        return None
+
     def fresh_nowait(self) -> Any:
         return self.issue() if self._chance.random() < 0.3 else None
 
@@ -579,7 +584,7 @@ class Gateway:
             self.router.cache.update(one.desc, STORE)
         oracle: Any = cluster.oracle
         self.cleaner = TxnCleaner(self.router, oracle, self.counters)
-        self.resolver = ConflictResolver(self.router, oracle, self.counters, self.cleaner.hurry)
+        self.resolver = ConflictResolver(self.router, oracle, self.counters, self.cleaner)
         self.transactions = TransactionFactory(
             router=self.router,
             oracle=oracle,

@@ -212,11 +212,9 @@ async def carried_checks(cluster: Cluster) -> None:
                     await change(cluster, [A])
             refreshes = counters.refreshes
             if is_split:
-                snapshot = await txn._settle(txn._weak)
                 await router.send(NEAR_A, lambda desc: SplitRequest(desc.range_id, NEAR_A, RangeId(600)))
-                assert snapshot.lows
                 with pytest.raises(TransactionRetryError):
-                    await txn._begin_commit(snapshot, None).finish()
+                    await txn.commit()
             else:
                 await txn.commit()
                 assert counters.refreshes == refreshes

@@ -372,3 +372,18 @@ async def serve_catalog_renew(leases: CatalogLeases, request: CatalogRenewReques
     except (PortError, SqlError) as error:
         raise Declined(str(error)) from error
     return CatalogRenewReply()
+
+
+async def ask_to_renew(peers: Peers, directory: Directory, own: NodeId, version: int) -> None:
+    """Tell all connected nodes of a new version of the catalogue, and wait for their answers."""
+
+    async def ask(node_id: NodeId) -> None:
+        try:
+            await peers.call(node_id, CATALOG_RENEW, CatalogRenewRequest(version))
+        except RpcError as error:
+            log.info("node %d did not get a new version of the catalogue: %s", node_id, error)
+
+    async with trio.open_nursery() as nursery:
+        for entry in directory.entries():
+            if entry.node_id != own and peers.is_connected(entry.node_id):
+                nursery.start_soon(ask, entry.node_id)

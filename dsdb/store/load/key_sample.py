@@ -19,7 +19,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 from dsdb.kv.intent_requests import PrewriteRequest, StageRequest
 from dsdb.kv.lock_requests import LockedReadRequest
-from dsdb.kv.requests import CommitRequest, ReadRequest, ScanRequest, VouchRequest
+from dsdb.kv.requests import CommitPart, CommitRequest, ReadRequest, ScanRequest, VouchRequest
 from dsdb.storage.keys import Span, key_after
 
 SAMPLES = 256
@@ -34,7 +34,7 @@ HALF_SIDE_LEAST = 0.1
 ACROSS_MOST = 0.3
 """Most requests that may lie across the key, as a part.  Each of them costs more after a split."""
 DIVIDED_COMMIT = 8
-"""A commit with writes on both sides of the key counts as so many requests: all replicas apply five commands of Raft instead of one."""
+"""A commit with writes on both sides of the key counts as so many requests: all replicas lay and resolve intents, and keep a record."""
 SHORT_ROWS = 100
 """A scan with at most this row limit counts as a read of its first key."""
 
@@ -75,6 +75,9 @@ class KeySample:
         self._wait = self._chance.randrange(2 * self._gap) + 1
         if isinstance(request, CommitRequest):
             self._parts.append(_of_commit(request))
+        elif isinstance(request, CommitPart) and request.writes:
+            written = _of_keys([write.key for write in request.writes])
+            self._parts.append(Part(written, written))
         elif (span_of := _SPANS.get(type(request))) is not None:
             self._parts.append(Part(span_of(request)))
 

@@ -55,8 +55,8 @@ from dsdb.store.replica.commands import (
 from dsdb.store.replica.config_entries import apply_config_entry
 from dsdb.store.replica.merging import may_absorb
 from dsdb.store.replica.replica import Proposal, Replica
-from dsdb.store.replica.state_machine import Result, is_error
 from dsdb.store.replica.stored_state import META, encode, put_departing
+from dsdb.store.replica.txn_effects import Result, is_error
 from dsdb.store.store_messages import RaftEnvelope, ReplicaNotice, Transport
 
 log = logging.getLogger("dsdb.store")

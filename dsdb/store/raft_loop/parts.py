@@ -18,7 +18,8 @@ from dsdb.store.replica.commands import (
     SplitCommand,
 )
 from dsdb.store.replica.replica import Replica
-from dsdb.store.replica.state_machine import CommitParts, StateMachine
+from dsdb.store.replica.state_machine import StateMachine
+from dsdb.store.replica.txn_effects import CommitParts
 from dsdb.store.transactions.block_merging import BlockMerging, to_merge
 
 PART_WRITES = 512

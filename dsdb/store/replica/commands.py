@@ -17,6 +17,16 @@ from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 
 
+class Cleanup(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """Clean-up after other transactions, which a command applies before its own effects (rule 52).  Needs cluster version 4."""
+
+    ended: tuple[ResolveItem, ...]
+    """STAGING records that become COMMITTED, and their intents in this range."""
+    resolved: tuple[ResolveItem, ...]
+    removed: tuple[AttemptId, ...]
+    """Finished records."""
+
+
 class CommitCommand(msgspec.Struct, frozen=True, array_like=True, tag=1, gc=False):
     """Write versions at `ts` and record the attempt's outcome, unless it has one (rule 9)."""
 
@@ -33,6 +43,7 @@ class CommitCommand(msgspec.Struct, frozen=True, array_like=True, tag=1, gc=Fals
     values: tuple[bytes | None, ...]
     closed: Timestamp = MIN_TIMESTAMP
     """Closed by the leaseholder: all writes at or below it that the range will ever have are in the log up to this command (rule 23)."""
+    cleanup: Cleanup | None = None
 
 
 class RefuseCommand(msgspec.Struct, frozen=True, array_like=True, tag=2, gc=False):
@@ -127,6 +138,7 @@ class PrewriteCommand(msgspec.Struct, frozen=True, array_like=True, tag=8, gc=Fa
     """Positions in `keys` whose intents hold no write any more."""
     replaced: tuple[BlockRows, ...] = ()
     """Rows of the attempt's block intents that these intents replace (rule 48)."""
+    cleanup: Cleanup | None = None
 
 
 class StageCommand(msgspec.Struct, frozen=True, array_like=True, tag=9, gc=False):
@@ -147,6 +159,9 @@ class StageCommand(msgspec.Struct, frozen=True, array_like=True, tag=9, gc=False
     closed: Timestamp = MIN_TIMESTAMP
     """As in CommitCommand."""
     spans: tuple[Span, ...] = ()
+    floor: Timestamp | None = None
+    """Only for a commit at a node, whose record leaves an outcome (rule 51): as in CommitCommand."""
+    cleanup: Cleanup | None = None
 
 
 class EndTxnCommand(msgspec.Struct, frozen=True, array_like=True, tag=10, gc=False):
@@ -167,6 +182,7 @@ class ResolveCommand(msgspec.Struct, frozen=True, array_like=True, tag=11, gc=Fa
     generation: int
     lease_term: int
     items: tuple[ResolveItem, ...]
+    cleanup: Cleanup | None = None
 
 
 class RemoveRecordsCommand(msgspec.Struct, frozen=True, array_like=True, tag=12, gc=False):
@@ -273,6 +289,8 @@ INTENT_COMMANDS = (
     *(RemoveRecordsCommand, BeginTxnCommand, LayBlockCommand, DropBlockCommand, LayChangesCommand, RollBackBlockCommand),
 )
 """The same for isinstance."""
+CARRIERS = (CommitCommand, PrewriteCommand, StageCommand, ResolveCommand)
+"""The commands that carry a `Cleanup`."""
 OtherCommand: TypeAlias = (
     RefuseCommand
     | RaiseMarkCommand

@@ -8,8 +8,8 @@ from dsdb.storage.engine.port import WriteBatch
 from dsdb.store.replica.commands import BecomeOnlyMemberCommand, ChangeReplicasCommand, Command, decode_command
 from dsdb.store.replica.merging import is_frozen
 from dsdb.store.replica.replica import Replica
-from dsdb.store.replica.state_machine import Result
 from dsdb.store.replica.stored_state import META
+from dsdb.store.replica.txn_effects import Result
 
 JUMP = 1_000
 """Added to generation and next replica id when a replica becomes the only member: lost members may have used the next ones."""

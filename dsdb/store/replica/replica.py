@@ -15,7 +15,10 @@ Not here: the checks of a request (`requests/evaluate`); when the effects of the
 
 import logging
 import math
+from collections.abc import Sequence
 from functools import cached_property
+
+from msgspec.structs import replace
 
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import (
@@ -47,6 +50,7 @@ from dsdb.store.leases.write_admission import refusal_by_disks
 from dsdb.store.load.key_sample import KeySample
 from dsdb.store.load.load_averages import RangeLoad
 from dsdb.store.replica.commands import (
+    CARRIERS,
     ChangeReplicasCommand,
     Command,
     CommitCommand,
@@ -59,7 +63,7 @@ from dsdb.store.replica.commands import (
 )
 from dsdb.store.replica.leaseholder import Leaseholder
 from dsdb.store.replica.replica_log import ReplicaLog
-from dsdb.store.replica.state_machine import Result, StateMachine, is_error
+from dsdb.store.replica.state_machine import StateMachine
 from dsdb.store.replica.stored_state import (
     ReplicaKeys,
     ReplicatedState,
@@ -67,8 +71,10 @@ from dsdb.store.replica.stored_state import (
     read_applied,
     read_hard_state,
 )
+from dsdb.store.replica.txn_effects import Result, is_error
 from dsdb.store.snapshots.chunks import StagedSnapshot
 from dsdb.store.store_messages import ReplicaNotice
+from dsdb.store.transactions.cleanup_queue import Step
 
 log = logging.getLogger("dsdb.store")
 
@@ -76,13 +82,15 @@ log = logging.getLogger("dsdb.store")
 class Proposal:
     """A command that was proposed and is not applied yet."""
 
-    __slots__ = ("command", "latch", "term", "waiter")
+    __slots__ = ("command", "latch", "steps", "term", "waiter")
 
     def __init__(self, term: int, command: Command, latch: Latch | None, waiter: "Waiter[Reply]") -> None:
         self.term = term
         self.command = command
         self.latch = latch
         self.waiter = waiter
+        self.steps: Sequence[Step] = ()
+        """The clean-up that the command carries."""
 
 
 class Replica(Leaseholder):
@@ -103,10 +111,6 @@ class Replica(Leaseholder):
         self.log = self._open_log(state)
         self.raft = RaftNode(replica_id, context.config.raft, self.log, context.chance)
         self.machine = StateMachine(engine, self.keys, state)
-        self.passable: dict[bytes, Timestamp] = {}
-        """Attempt id → reads at or below this timestamp skip the attempt's intents, because it never commits there."""
-        self.committed: dict[bytes, Timestamp] = {}
-        """Attempt id → commit timestamp, if reads met many of its intents here before they were resolved."""
         self.pending: dict[int, Proposal] = {}
         """Log index → the command that this store proposed there, in its current term or an earlier one."""
         self.stores: dict[ReplicaId, StoreId] = {}
@@ -351,6 +355,7 @@ class Replica(Leaseholder):
             waiter.fail(self.lease_error())
         if not self.has_served:
             return
+        self.end_steps(self.cleanups.take(), is_applied=False)
         self.txn_state.notify_all()
         self.locks.clear()
         self.latches.wake_reads()
@@ -363,21 +368,6 @@ class Replica(Leaseholder):
         """Drop the load figures of an idle range."""
         self.load = self.sample = None
         self.requests = self.read_bytes = 0
-
-    def note_passable(self, attempt: AttemptId, ts: Timestamp) -> None:
-        """Let reads at or below `ts` skip an attempt's intents: it will never commit there."""
-        passable = self.passable
-        if ts > passable.get(attempt, MIN_TIMESTAMP):
-            passable[attempt] = ts
-            if len(passable) > self.context.config.passable_max:
-                for oldest in list(passable)[: len(passable) // 2]:
-                    del passable[oldest]
-
-    def note_committed(self, attempt: AttemptId, ts: Timestamp) -> None:
-        """Let reads treat an attempt's intents as committed versions: its record says that it committed at `ts`, and that is final."""
-        self.committed[attempt] = ts
-        while len(self.committed) > self.context.config.passable_max:
-            del self.committed[next(iter(self.committed))]
 
     # ---- Closed timestamps ----
 
@@ -482,8 +472,12 @@ class Replica(Leaseholder):
             raise KvError(Unavailable(f"range {self.range_id} has too few replicas whose disks take writes"))
         if len(self.pending) >= context.config.proposals_max:
             raise KvError(Unavailable(f"range {self.range_id} has too many commands in progress"))
-        placed = self.raft.propose(encode_command(command))
-        return self._await(placed, command, latch)
+        if not (isinstance(command, CARRIERS) and self.cleanups.queued):
+            return self._await(self.raft.propose(encode_command(command)), command, latch)
+        command = replace(command, cleanup=self.cleanups.effects())
+        waiter = self._await(self.raft.propose(encode_command(command)), command, latch)
+        self.pending[self.raft.log.last_index].steps = self.cleanups.take()
+        return waiter
 
     @property
     def is_held_up_by_disks(self) -> bool:
@@ -531,6 +525,9 @@ class Replica(Leaseholder):
             self.cache.note_span(span, ts, None)
         if proposal.latch is not None:
             self.latches.release(proposal.latch)
+        if proposal.steps:
+            # A former leader may have this result from a Raft snapshot, and so from another copy of the command.
+            self.end_steps(proposal.steps, is_applied=not is_error(result) and self.raft.term == proposal.term and self.is_leader)
         command = proposal.command
         if type(command) is not CommitCommand:
             if isinstance(command, (StageCommand, EndTxnCommand)):

@@ -42,7 +42,8 @@ from dsdb.store.replica.stored_state import (
     put_outcome,
     read_tombstone,
 )
-from dsdb.store.requests.request_server import COUNT_S, RequestServer
+from dsdb.store.requests.removals import COUNT_S
+from dsdb.store.requests.request_server import RequestServer
 from dsdb.store.transactions.intents import RECORD_LATCHES
 from dsdb.store.transactions.open_intents import OpenIntents
 from dsdb.store.transactions.provisional_blocks import put_all

@@ -33,6 +33,7 @@ from dsdb.kv.errors import (
     Unavailable,
 )
 from dsdb.kv.ids import AttemptId
+from dsdb.kv.intent_requests import TxnMeta
 from dsdb.kv.requests import (
     BumpReply,
     CommitReply,
@@ -300,7 +301,7 @@ def check_commit(request: CommitRequest) -> tuple[tuple[bytes, ...], tuple[Write
     return keys, writes
 
 
-def recorded_outcome(replica: Replica, request: CommitRequest) -> CommitReply | None:
+def recorded_outcome(replica: Replica, request: CommitRequest | TxnMeta) -> CommitReply | None:
     """Return the recorded outcome of the attempt (rule 8a), or None.  Raises Refused, Gone (rule 8b)."""
     machine = replica.machine
     outcome = machine.outcomes.get(request.attempt)
@@ -364,7 +365,7 @@ def evaluate_commit(
     if lookup is not None:
         require_current(replica, lookup)
     if lookup is None or not lookup.has_versions:
-        bound, newest_ts, existing = _bound(replica, keys, writes, ts, attempt)
+        bound, newest_ts, existing = bound_of_writes(replica, keys, writes, ts, attempt)
     else:
         bound = cache.bound_of_all(keys, ts, attempt)
         if lookup.newest_ts >= ts:
@@ -397,7 +398,7 @@ def evaluate_commit(
     return CommitCommand(
         generation=state.descriptor.generation,
         lease_term=replica.lease_term,
-        floor=_next_floor(replica, ts),
+        floor=next_floor(replica, ts),
         attempt=attempt,
         first_ts=request.first_ts,
         ts=ts,
@@ -413,7 +414,7 @@ def require_unlocked(replica: Replica, attempt: AttemptId, keys: Sequence[bytes]
         raise LockMet(key)
 
 
-def _bound(
+def bound_of_writes(
     replica: Replica, keys: Sequence[bytes], writes: Sequence[Write], ts: Timestamp, attempt: AttemptId
 ) -> tuple[Timestamp, Timestamp, bytes | None]:
     """Return a lower bound for the writes (0 if `ts` is high enough), the timestamp of their keys' newest version, and the first key that
@@ -423,8 +424,9 @@ def _bound(
     bound = newest_ts = MIN_TIMESTAMP
     existing: bytes | None = None
     met = replica.machine.provisional.foreign_at(keys, None)
-    for write, (standing_ts, is_there, intent) in zip(writes, replica.rows.key_states(keys)):
+    for write, stored in zip(writes, replica.rows.key_states(keys)):
         key = write.key
+        standing_ts, is_there, intent = (stored.intent and replica.state_after_cleanup(key, stored.intent)) or stored
         cached = cache.bound(key, ts, attempt)
         if cached > bound:
             bound = cached
@@ -503,7 +505,7 @@ def check_block_intents(replica: Replica, spans: Sequence[Span], view: View) -> 
         replica.machine.provisional.check_refresh(span, view.ts, view.own, replica.passable)
 
 
-def _next_floor(replica: Replica, ts: Timestamp) -> Timestamp:
+def next_floor(replica: Replica, ts: Timestamp) -> Timestamp:
     """Return the floor for a command at `ts`: the current one, or a higher one from time to time (rule 11)."""
     config = replica.context.config
     machine = replica.machine

@@ -12,7 +12,7 @@ from typing import Any
 
 import trio
 
-from dsdb.kv.errors import InvalidRequest, KvError, Unavailable
+from dsdb.kv.errors import InvalidRequest, KvError
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import (
     BeginTxnRequest,
@@ -30,12 +30,14 @@ from dsdb.kv.intent_requests import (
     RemoveRecordsReply,
     RemoveRecordsRequest,
     ResolveItem,
+    ResolveReply,
     ResolveRequest,
     ResolveSpansRequest,
     RollBackRequest,
     SpansReply,
     StageRequest,
     TxnMeta,
+    TxnStatus,
     UnpackBlocksRequest,
 )
 from dsdb.kv.requests import BumpReply, Reply
@@ -49,12 +51,12 @@ from dsdb.store.replica.replica import Replica
 from dsdb.store.requests.evaluate import IntentsMet, Started, Starter
 from dsdb.store.transactions import block_changes, block_intents, flushed_intents, intents
 from dsdb.store.transactions.block_merging import MERGED_AT_ONCE
+from dsdb.store.transactions.cleanup_queue import StepKind
+from dsdb.store.transactions.cleanups import Cleanups, propose_step_of
 from dsdb.store.transactions.conflicts import IntentClearer, evaluate_in_steps, evaluate_latched, evaluate_latched_nowait
 from dsdb.store.transactions.intents import SLICE_KEYS, Awaited, Writes, record_latch
 from dsdb.store.transactions.provisional_blocks import ProvisionalBlock
 
-WAIT_MIN_S = 0.001
-"""Shortest wait for news of an attempt, so that rounding never makes it zero."""
 SLICE_BYTES = 512 * 1024
 """Limit for the values of one command that lays intents.  A larger single value gets a command of its own."""
 LOOKED_AT_ROWS = 2_048
@@ -74,7 +76,8 @@ of a call (`dsdb.ranges.router`) would be repeated, and might never end."""
 class IntentRequestServer:
     """One for each store."""
 
-    def __init__(self, context: StoreContext, clearer: IntentClearer) -> None:
+    def __init__(self, context: StoreContext, clearer: IntentClearer, cleanups: Cleanups) -> None:
+        self._cleanups = cleanups
         self._context = context
         self._clearer = clearer
         self.handlers: dict[type, Callable[[Replica, Any], Awaitable[Reply]]] = {
@@ -96,8 +99,9 @@ class IntentRequestServer:
         self.starters: dict[type, Starter] = {
             PrewriteRequest: _start_prewrite,
             StageRequest: _start_stage,
-            EndTxnRequest: _start_end,
-            ResolveRequest: _start_resolve,
+            EndTxnRequest: self._start_end,
+            ResolveRequest: self._start_resolve,
+            RemoveRecordsRequest: self._start_remove,
         }
         """The same for small requests that meet nothing to wait for."""
 
@@ -192,27 +196,11 @@ class IntentRequestServer:
             answer = await evaluate_latched(replica, latch_keys, lambda patience=patience: intents.push(replica, request, patience))  # type: ignore[misc]  # a default
             decided = await answer.wait() if isinstance(answer, Waiter) else answer
             if isinstance(decided, Awaited):
-                await self._wait_for_change(replica, request.meta.attempt, until.setdefault(decided, clock.now() + waits[decided]))
+                propose_step_of(replica, request.meta.attempt)
+                await replica.wait_for_news(request.meta.attempt, until.setdefault(decided, clock.now() + waits[decided]))
             else:
                 assert isinstance(decided, RecordReply), decided
                 return decided
-
-    async def _wait_for_change(self, replica: Replica, attempt: AttemptId, until: float) -> None:
-        """Wait until an attempt's state changes, the lease ends, or the time is over."""
-        txn_state = replica.txn_state
-        if txn_state.listening >= self._context.config.latch_waiters_max:
-            raise KvError(Unavailable(f"range {replica.range_id} has too many requests waiting for transactions"))
-        waiter: Waiter[None] = Waiter()
-
-        def wake() -> None:
-            waiter.settle(None)
-
-        txn_state.listen(attempt, wake)
-        try:
-            with trio.move_on_after(max(WAIT_MIN_S, until - self._context.clock.now())):
-                await waiter.wait()
-        finally:
-            txn_state.unlisten(attempt, wake)
 
     async def _end(self, replica: Replica, request: EndTxnRequest) -> Reply:
         await self._writable(replica)
@@ -235,6 +223,35 @@ class IntentRequestServer:
         latch_keys = [record_latch(attempt) for attempt in attempts]
         decided = await evaluate_latched(replica, latch_keys, lambda: intents.remove(replica, attempts))
         return RemoveRecordsReply() if decided is None else await self._answer(decided)
+
+    # ---- Clean-up without a task ----
+
+    def _start_end(self, replica: Replica, request: EndTxnRequest) -> Started:
+        attempt, resolved = request.meta.attempt, tuple(sorted(set(request.resolve)))
+        record = replica.machine.records.get(attempt)
+        # The intents of a record that has ended before may need a command of their own.
+        if len(resolved) > SLICE_KEYS or record is None or record.is_final:
+            return None
+        if request.wait_s is None or record.ts != request.commit_ts:
+            return evaluate_latched_nowait(replica, (*resolved, record_latch(attempt)), lambda: intents.end(replica, request, resolved))
+        items, reply = [ResolveItem(attempt, resolved, record.ts)], RecordReply(TxnStatus.COMMITTED, record.ts)
+        return self._cleanups.serve(replica, StepKind.END, items, request.wait_s, reply)
+
+    def _start_resolve(self, replica: Replica, request: ResolveRequest) -> Started:
+        keys = [key for item in request.items for key in item.keys]
+        if not 0 < len(keys) <= SLICE_KEYS or replica.machine.provisional:
+            return None
+        if request.wait_s is not None:
+            return self._cleanups.serve(replica, StepKind.RESOLVE, request.items, request.wait_s, ResolveReply())
+        return evaluate_latched_nowait(replica, sorted(set(keys)), lambda: intents.resolve(replica, request.items, only_existing=False))
+
+    def _start_remove(self, replica: Replica, request: RemoveRecordsRequest) -> Started:
+        if request.wait_s is None:
+            return None
+        if (removal := intents.remove(replica, request.attempts)) is None:
+            return RemoveRecordsReply()
+        items = [ResolveItem(attempt, (), None) for attempt in removal.attempts]
+        return self._cleanups.serve(replica, StepKind.REMOVE, items, request.wait_s, RemoveRecordsReply())
 
     # ---- Large transactions ----
 
@@ -425,22 +442,6 @@ def _start_stage(replica: Replica, request: StageRequest) -> Started:
 def _stage_reply(reply: Reply) -> Reply:
     """Return the answer to a StageRequest.  If it could only lay its intents, above its timestamp, that is a bump."""
     return BumpReply(reply.ts) if type(reply) is PrewriteReply else reply
-
-
-def _start_end(replica: Replica, request: EndTxnRequest) -> Started:
-    attempt, resolved = request.meta.attempt, tuple(sorted(set(request.resolve)))
-    record = replica.machine.records.get(attempt)
-    # The intents of a record that has ended before may need a command of their own.
-    if len(resolved) > SLICE_KEYS or record is None or record.is_final:
-        return None
-    return evaluate_latched_nowait(replica, (*resolved, record_latch(attempt)), lambda: intents.end(replica, request, resolved))
-
-
-def _start_resolve(replica: Replica, request: ResolveRequest) -> Started:
-    keys = [key for item in request.items for key in item.keys]
-    if not 0 < len(keys) <= SLICE_KEYS or replica.machine.provisional:
-        return None
-    return evaluate_latched_nowait(replica, sorted(set(keys)), lambda: intents.resolve(replica, request.items, only_existing=False))
 
 
 def pusher_of(meta: TxnMeta) -> Pusher:

@@ -79,11 +79,9 @@ class LockRequestServer:
         now = self._context.clock.now()
         if isinstance(request, LockedReadRequest):
             check(replica, request)
-            ts = self._context.timestamps.fresh_nowait() if request.ts is None else request.ts
+            ts = self._timestamp_nowait(request)
             if ts is None or request.write_modes or not replica.locks.is_free_for(request.attempt, request.keys, request.mode):
                 return None
-            if request.ts is None:
-                self._timestamp_failed_at = None
             claim = self._claim(replica, request)
             try:
                 reply = read_locked(replica, request, claim.locked, ts)
@@ -95,7 +93,9 @@ class LockRequestServer:
             return None if request.ts is None and isinstance(reply, NewerReply) else reply
         if isinstance(request, UnlockRequest):
             for attempt in request.attempts:
-                if request.keys:
+                if request.commit_ts is not None:
+                    replica.learn_commit(attempt, request.commit_ts)
+                elif request.keys:
                     replica.locks.release_after(attempt, request.keys_after, now, request.keys)
                 elif request.after is None:
                     replica.locks.release(attempt, now)
@@ -252,7 +252,7 @@ class LockRequestServer:
     async def _retry_blocked(self, replica: Replica, request: LockedReadRequest, claim: LockClaim) -> Reply | IntentsMet:
         until, pushed_to = 0.0, None
         while True:
-            ts = request.ts or pushed_to or await self._fresh_timestamp()
+            ts = pushed_to or self._timestamp_nowait(request) or await self._fresh_timestamp()
             try:
                 reply = read_locked(replica, request, claim.locked, ts)
                 return self._lock_further(replica, request, claim, reply) if request.further else reply
@@ -279,6 +279,14 @@ class LockRequestServer:
         if keys:
             replica.locks.lock_further(claim, keys, request.mode, self._context.clock.now())
         return replace(reply, further=len(keys), newest=max(newest, reply.newest or MIN_TIMESTAMP))
+
+    def _timestamp_nowait(self, request: LockedReadRequest) -> Timestamp | None:
+        """Return the timestamp of a locked read, unless it needs a message to the oracle."""
+        if request.ts is not None:
+            return request.ts
+        if (fresh := self._context.timestamps.fresh_nowait()) is not None:
+            self._timestamp_failed_at = None
+        return fresh or request.known_ts
 
     async def _fresh_timestamp(self) -> Timestamp:
         """Take a timestamp from the oracle, and note whether it failed.  Raises KvError."""

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from itertools import compress, pairwise
 
 from dsdb.kv.errors import BelowThreshold, InvalidRequest, KvError
+from dsdb.kv.ids import AttemptId
 from dsdb.kv.lock_requests import FURTHER_KEYS_MAX, LOCKED_KEYS_MAX, LockedReadReply, LockedReadRequest, LockMode, NewerReply
 from dsdb.kv.requests import ReadRequest
 from dsdb.storage.columnar.point_reads import newest_in_blocks
@@ -64,13 +65,20 @@ def keys_under(replica: Replica, keys: Sequence[bytes], intents: Sequence[tuple[
 def read_locked(replica: Replica, request: LockedReadRequest, locked: Sequence[bool], ts: Timestamp) -> LockedReadReply | NewerReply:
     """Read locked keys at `ts`, unless a newer version exists.  Raises Blocked, IntentsMet, KvError."""
     keys = tuple(compress(request.keys, locked))
+    is_borrowed = request.ts is None and ts == request.known_ts
     if not keys:
-        return LockedReadReply(ts, (None,) * len(request.keys), tuple(locked))
+        return LockedReadReply(ts, (None,) * len(request.keys), tuple(locked), is_borrowed=is_borrowed)
     check_served(replica, keys)
     newest, values = _newest(replica, request, keys, ts)
     if request.write_modes:
         return LockedReadReply(ts, (None,) * len(request.keys), tuple(locked), newest=newest)
-    if request.mode is LockMode.KEY_SHARE:
+    if is_borrowed:
+        ts = max(ts, newest, replica.machine.state.threshold)
+        for key in keys:
+            # The commit reads a present key again (rule 38).  An entry for it would only bump those who change the row.
+            if request.mode is not LockMode.KEY_SHARE or values.get(key) is None:
+                replica.cache.note_key(key, ts, request.attempt)
+    elif request.mode is LockMode.KEY_SHARE:
         at_ts = evaluate.read(replica, ReadRequest(request.range_id, keys, ts, request.attempt), ts).values
         if any((value is None) != (values.get(key) is None) for key, value in zip(keys, at_ts)):
             return NewerReply(newest)
@@ -86,7 +94,7 @@ def read_locked(replica: Replica, request: LockedReadRequest, locked: Sequence[b
             replica.cache.note_key(key, ts, request.attempt)
     found = [values.get(key) for key in request.keys]
     sent = first_values(found) if request.may_cut and len(found) > 1 else tuple(found)
-    return LockedReadReply(ts, sent, tuple(locked[: len(sent)]))
+    return LockedReadReply(ts, sent, tuple(locked[: len(sent)]), is_borrowed=is_borrowed)
 
 
 def free_further(replica: Replica, request: LockedReadRequest, ts: Timestamp) -> tuple[Sequence[bytes], Timestamp]:
@@ -129,7 +137,11 @@ def _newest(
             values[key] = version.value
         if intent is None:
             continue
-        if intent.attempt_id != attempt:
+        if not intent.sequence and intent.ts <= (commit_ts := replica.committed.get(intent.attempt_id, MIN_TIMESTAMP)):
+            newest, values[key] = max(newest, commit_ts), intent.value
+            if not is_sharing and intent.attempt_id not in replica.cleanups.resolving:
+                replica.context.hurry_cleanup(AttemptId(intent.attempt_id))
+        elif intent.attempt_id != attempt:
             is_change = values.get(key) is not None and (intent.value is not None or intent.is_rolled_back)
             if not (is_change and is_sharing):
                 met.append((key, intent))

@@ -12,7 +12,6 @@ Invariants:
 """
 
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -27,10 +26,10 @@ from dsdb.kv.lock_requests import LockRequest
 from dsdb.kv.requests import (
     BumpReply,
     ClearSpanRequest,
-    CollectGarbageReply,
     CollectGarbageRequest,
     CommitReply,
     CommitRequest,
+    NodeCommitRequest,
     OutcomeReply,
     RaiseMarkReply,
     RaiseMarkRequest,
@@ -46,20 +45,16 @@ from dsdb.kv.requests import (
     VouchReply,
     VouchRequest,
 )
-from dsdb.storage.columnar.scans import measure
-from dsdb.storage.engine.port import Family
-from dsdb.storage.errors import CorruptionError
-from dsdb.storage.keys import Span, key_after
+from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent, IntentsFoundError
-from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, from_milliseconds
+from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp, from_milliseconds
 from dsdb.storage.versions import View
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.context import StoreContext
 from dsdb.store.leases.successors import why_no_transfer
-from dsdb.store.load.range_size import VERSION_SUFFIX_BYTES, count_bytes
 from dsdb.store.maintenance.column_refresh import ColumnRefresh
-from dsdb.store.replica.commands import ClearSpanCommand, CollectGarbageCommand, CommitCommand, RaiseMarkCommand, RefuseCommand
+from dsdb.store.replica.commands import CommitCommand, RaiseMarkCommand, RefuseCommand
 from dsdb.store.replica.replica import Replica
 from dsdb.store.requests import evaluate
 from dsdb.store.requests.change_reads import ChangeReads
@@ -67,17 +62,16 @@ from dsdb.store.requests.evaluate import Blocked, IntentsMet, LockMet, Started, 
 from dsdb.store.requests.follower_reads import FollowerReads
 from dsdb.store.requests.intent_request_server import IntentRequestServer
 from dsdb.store.requests.lock_request_server import LockRequestServer
+from dsdb.store.requests.node_commits import NodeCommits, refuse_at_anchor
+from dsdb.store.requests.removals import Removals
 from dsdb.store.requests.snapshot_scan import SnapshotScan
+from dsdb.store.transactions.cleanups import Cleanups
 from dsdb.store.transactions.conflicts import IntentClearer
 
-GARBAGE_BYTES = 4 << 20
-"""Approximate bytes of versions that one command of garbage collection examines."""
 READS_AT_ONCE = 64
 """Short spans refreshed without a pause: some milliseconds."""
 READ_TS_AGE_MAX = from_milliseconds(100)
 """A commit at an older read timestamp would make its rows seem older than they are."""
-COUNT_S = 2.0
-"""Time limit for counting the bytes of a span.  After it, the request continues without the count."""
 
 
 class RequestServer:
@@ -90,21 +84,28 @@ class RequestServer:
         self._lock_requests = LockRequestServer(context, self._clearer, self.fresh)
         self._follower_reads = FollowerReads(context, self._clearer, self._retry_blocked)
         self.column_refresh = ColumnRefresh(context, replicas)
-        intent_requests = IntentRequestServer(context, self._clearer)
-        intents = intent_requests.handlers
-        self._starters: dict[type, Starter] = {CommitRequest: self._start_commit, **intent_requests.starters}
+        self.cleanups = Cleanups(context)
+        node_commits = NodeCommits(context, self.replica, self._clearer, self.cleanups, self.fresh)
+        intent_requests = IntentRequestServer(context, self._clearer, self.cleanups)
+        intents, removals = intent_requests.handlers, Removals(context)
+        self._starters: dict[type, Starter] = {
+            CommitRequest: self._start_commit,
+            NodeCommitRequest: node_commits.start,
+            **intent_requests.starters,
+        }
         self.handlers: dict[type, Callable[[Replica, Any], Awaitable[Reply]]] = {
             ReadRequest: self._read,
             ScanRequest: self._scan,
             CommitRequest: self._lock_requests.after_locks(self._commit),
+            NodeCommitRequest: node_commits.serve,
             RefreshRequest: self._refresh,
             RefuseRequest: self._refuse,
             RaiseMarkRequest: self._raise_mark,
             TransferLeaseRequest: self._transfer,
             ChangesRequest: ChangeReads(context, self._clearer).serve,
             VouchRequest: self._follower_reads.serve,
-            ClearSpanRequest: self._clear_span,
-            CollectGarbageRequest: self._collect_garbage,
+            ClearSpanRequest: removals.clear_span,
+            CollectGarbageRequest: removals.collect_garbage,
             **intents,
             PrewriteRequest: self._lock_requests.after_locks(intents[PrewriteRequest]),
             StageRequest: self._lock_requests.after_locks(intents[StageRequest]),
@@ -143,6 +144,9 @@ class RequestServer:
                 return None if ts is None else evaluate.scan(replica, request, ts)
             if isinstance(request, LockRequest):
                 return self._lock_requests.try_serve(self._replica_for(request), request)
+            if isinstance(request, RefreshRequest) and len(request.spans) <= READS_AT_ONCE and _has_only_keys(request):
+                evaluate.refresh(self._replica_for(request), request)
+                return RefreshReply()
         except (Blocked, IntentsMet):
             return None
         return None
@@ -272,7 +276,7 @@ class RequestServer:
             evaluate.refresh(replica, request)
             return RefreshReply()
 
-        if all(span.end == span.start + b"\x00" for span in request.spans):
+        if _has_only_keys(request):
             return await self._retry_blocked(replica, attempt)
         return await self._refresh_long_spans(replica, request)
 
@@ -476,6 +480,8 @@ class RequestServer:
         return msgspec.structs.replace(lookup, unchanged_to=high)
 
     async def _refuse(self, replica: Replica, request: RefuseRequest) -> Reply:
+        if request.anchor is not None:
+            return await refuse_at_anchor(replica, request, request.anchor)
         replica.require_lease()
         outcome = replica.machine.outcomes.get(request.attempt)
         if outcome is not None:
@@ -507,79 +513,6 @@ class RequestServer:
             replica.mark_dirty()
         return TransferLeaseReply()
 
-    async def _clear_span(self, replica: Replica, request: ClearSpanRequest) -> Reply:
-        replica.require_lease()
-        replica.require_span(request.span)
-        latch = replica.latches.acquire((), (request.span,))
-        await replica.wait_latch(latch)
-        is_proposed = False
-        try:
-            replica.require_lease()
-            replica.require_span(request.span)
-            # The latch keeps writes out while the bytes are counted.  Damaged data is cleared without a count.
-            until, counted = self._context.clock.now() + COUNT_S, None
-            with self._context.snapshot() as snapshot, suppress(CorruptionError):
-                counted = await count_bytes(snapshot, request.span, is_over=lambda: self._context.clock.now() > until)
-            replica.require_lease()
-            replica.require_span(request.span)
-            command = ClearSpanCommand(replica.descriptor.generation, replica.lease_term, request.span, counted or 0)
-            waiter = replica.propose(command, latch)
-            is_proposed = True
-            latch.evaluated_ts = MIN_TIMESTAMP
-        finally:
-            if not is_proposed:
-                replica.latches.release(latch)
-        return await waiter.wait()
-
-    async def _collect_garbage(self, replica: Replica, request: CollectGarbageRequest) -> Reply:
-        """Collect in steps: one command examines only as many versions as fit without a long pause."""
-        removed, began = 0, self._context.pacer.now()
-        start: bytes | None = replica.descriptor.start_key
-        while start is not None:
-            replica.require_lease()
-            descriptor = replica.descriptor
-            if not descriptor.start_key <= start < descriptor.end_key:
-                break
-            end = self._garbage_end(start, descriptor.end_key)
-            span = Span(start, descriptor.end_key if end is None else end)
-            reply = await self._collect_span(replica, span, request.threshold)
-            assert isinstance(reply, CollectGarbageReply), reply
-            removed += reply.removed
-            if request.is_one_step:
-                break
-            start, began = end, await self._context.pacer.rest(began)
-        return CollectGarbageReply(replica.machine.state.threshold, removed)
-
-    async def _collect_span(self, replica: Replica, span: Span, threshold: Timestamp) -> Reply:
-        """Collect garbage of one span.  The latch waits for evaluated writes, which may lie at or below the threshold (rule 31)."""
-        latch = replica.latches.acquire((), (span,))
-        await replica.wait_latch(latch)
-        is_proposed = False
-        try:
-            replica.require_lease()
-            replica.require_span(span)
-            command = CollectGarbageCommand(replica.descriptor.generation, replica.lease_term, span, threshold)
-            waiter = replica.propose(command, latch)
-            is_proposed = True
-        finally:
-            if not is_proposed:
-                replica.latches.release(latch)
-        return await waiter.wait()
-
-    def _garbage_end(self, start: bytes, end: bytes) -> bytes | None:
-        """Return the end of the part from `start` that one command may examine, or None for the whole rest."""
-        rows_max = self._context.config.garbage_chunk_rows
-        # Versions in blocks count as well, because other replicas may have them in the delta.
-        behind = measure.key_after_rows(self._context.blocks, Span(start, end), rows_max)
-        rows = size = 0
-        for keys, values in self._context.engine.scan(Family.DELTA, start, end, chunk_rows=rows_max):
-            rows += len(keys)
-            size += sum(map(len, values))
-            last = keys[-1][:-VERSION_SUFFIX_BYTES]
-            if (rows >= rows_max or size >= GARBAGE_BYTES) and last >= start:
-                return key_after(last) if behind is None else min(key_after(last), behind)
-        return behind
-
 
 def _propose_commit(replica: Replica, command: CommitCommand, latch: Latch) -> Waiter[Reply]:
     """Propose an evaluated commit.  From then on reads wait for its writes, and writes no longer wait for its reads.  Raises KvError."""
@@ -587,3 +520,7 @@ def _propose_commit(replica: Replica, command: CommitCommand, latch: Latch) -> W
     latch.evaluated_ts = command.ts
     replica.latches.end_reads(latch)
     return waiter
+
+
+def _has_only_keys(request: RefreshRequest) -> bool:
+    return all(span.end == span.start + b"\x00" for span in request.spans)

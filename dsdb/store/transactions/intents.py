@@ -114,7 +114,8 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
     blocks = replica.machine.provisional
     met = blocks.foreign_at(keys, meta.attempt)
     in_blocks = own_rows(replica, meta.attempt, keys) if blocks else {}
-    for at, (key, value, current) in enumerate(zip(keys, writes.values, replica.rows.key_states(keys))):
+    for at, (key, value, stored) in enumerate(zip(keys, writes.values, replica.rows.key_states(keys))):
+        current = (stored.intent and replica.state_after_cleanup(key, stored.intent)) or stored
         intent = in_blocks[key].intent if key in in_blocks else current.intent
         if intent is not None:
             if intent.attempt_id != meta.attempt:
@@ -296,7 +297,7 @@ def stage(replica: Replica, request: StageRequest) -> StageCommand | PrewriteCom
 
 
 def _one_range_outcome(replica: Replica, attempt: AttemptId) -> RecordReply | None:
-    """Return the recorded outcome of a one-range commit that the attempt sent before a split separated its keys (rule 26), or None."""
+    """Return the replicated outcome of a commit in one range (rule 26) or at one node (rule 51), or None."""
     outcome = replica.machine.outcomes.get(attempt)
     if outcome is None:
         return None
@@ -330,7 +331,7 @@ def push(replica: Replica, request: PushRequest, patience: frozenset[Awaited]) -
             # A record is never staged lower.
             return RecordReply(TxnStatus.PUSHED)
         return Awaited.OUTCOME if Awaited.OUTCOME in patience else record.reply()
-    outcome = txn_state.outcome(meta.attempt)
+    outcome = _one_range_outcome(replica, meta.attempt) or txn_state.outcome(meta.attempt)
     if outcome is not None:
         return outcome
     if meta.first_ts <= txn_state.low:

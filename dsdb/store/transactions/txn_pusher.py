@@ -4,6 +4,7 @@ from typing import Protocol
 
 import msgspec
 
+from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import Pusher, TxnMeta, TxnStatus
 from dsdb.storage.timestamp import Timestamp
 
@@ -28,3 +29,9 @@ class TxnPusher(Protocol):
         ts: timestamp of the blocked request.  abort: the request is a write, so the transaction must end.  pusher: the blocked transaction.
         Raises KvError if the record cannot be reached in time.  Cancellation: safe at any time.
         """
+
+    def hurry(self, attempt: AttemptId) -> None:
+        """Ask an attempt's gateway not to wait with its clean-up."""
+
+    def clean_up(self, meta: TxnMeta, keys: tuple[bytes, ...], ts: Timestamp) -> None:
+        """Clean up in the background after a certain commit at `ts`, wherever its keys (ascending) are now."""

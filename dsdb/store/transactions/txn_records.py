@@ -42,6 +42,8 @@ class TxnRecord(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Spans in which a large transaction has laid intents, or is about to."""
     start_ts: Timestamp = MIN_TIMESTAMP
     """The age of the transaction; 0 stands for first_ts."""
+    keeps_outcome: bool = False
+    """Removing it leaves a replicated outcome, as a commit in one range does (rule 51)."""
 
     @property
     def is_final(self) -> bool:
@@ -67,7 +69,8 @@ _decoder = msgspec.msgpack.Decoder(TxnRecord)
 
 def put_record(batch: WriteBatch, prefix: bytes, attempt: AttemptId, record: TxnRecord) -> None:
     """Write a record.  prefix: of the replica's records (`ReplicaKeys.records`)."""
-    batch.put(META, prefix + attempt, _encode(record))
+    # Replicas compare checksums of these bytes, also with nodes that do not know the last field.
+    batch.put(META, prefix + attempt, _encode(record if record.keeps_outcome else msgspec.structs.astuple(record)[:-1]))
 
 
 def remove_record(batch: WriteBatch, prefix: bytes, attempt: AttemptId) -> None:

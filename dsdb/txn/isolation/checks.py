@@ -8,7 +8,7 @@ Invariants:
 - Their number is limited.  If there are too many, they are joined, which may cause a needless conflict, never a missed one.
 """
 
-from collections.abc import Awaitable, Callable, Collection, Container, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from functools import partial
 from typing import NamedTuple, TypeVar
 
@@ -116,6 +116,10 @@ class Checks:
             self.keys.pop(key, None)
             self.present.pop(key, None)
 
+    def needed_present(self) -> list[tuple[bytes, Check]]:
+        """Return the existence checks that no other check implies.  A key that is unchanged since its row was found still has it."""
+        return [(key, check) for key, check in self.present.items() if key not in self.keys or self.keys[key].low > check.low]
+
     def __bool__(self) -> bool:
         return bool(self.keys or self.spans or self.present or self.packed)
 
@@ -136,20 +140,17 @@ class Checks:
         reads.add_present([key for key in self.present if key not in self.keys])
         return reads
 
-    async def refresh(self, sender: Sender, attempt: AttemptId, high: Timestamp, skipped: Container[bytes] = ()) -> bool:
+    async def refresh(self, sender: Sender, attempt: AttemptId, high: Timestamp) -> bool:
         """Refresh the checks from their lows up to `high`, in one round.  Return whether that has needed a request.
 
-        skipped: keys whose checks the commit makes.  Raises KvError, such as Conflict.
+        Raises KvError, such as Conflict.
         """
-        points = [(point_span(key), check.low) for key, check in sorted(self.keys.items()) if check.low < high and key not in skipped]
+        points = [(point_span(key), check.low) for key, check in sorted(self.keys.items()) if check.low < high]
         spans = _disjoint([(span, check.low) for span, check in self.spans.items() if check.low < high])
         refreshes: list[Callable[[], Awaitable[object]]] = [
             partial(refresh_from_lows, sender, attempt, some, high) for some in (points, spans) if some
         ]
-        # A key that is unchanged since a read that found its row still has it.
-        present = [
-            key for key, check in self.present.items() if check.low < high and (key not in self.keys or self.keys[key].low > check.low)
-        ]
+        present = [key for key, check in self.needed_present() if check.low < high]
         if present:
             refreshes.append(partial(refresh_present, sender, attempt, sorted(present), high))
         if refreshes:

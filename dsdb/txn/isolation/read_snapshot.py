@@ -46,5 +46,3 @@ class ReadSnapshot(msgspec.Struct, eq=False):
     values: ValueCache = msgspec.field(default_factory=ValueCache)
     sequence: int = 0
     """For checked reads: the sequence of the transaction's writes when they began."""
-    lows: tuple[tuple[bytes, Timestamp], ...] = ()
-    """For the commit of a weaker transaction: as in `CommitPlan`.  These keys are not yet known to be unchanged."""

@@ -13,13 +13,13 @@ Invariants:
 from collections.abc import Sequence
 
 from dsdb.kv.ids import AttemptId
-from dsdb.sql.ports import Isolation
-from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
+from dsdb.sql.ports import Isolation, LockStrength
+from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.txn.buffer import WriteBuffer
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.isolation.checks import Check, Checks
-from dsdb.txn.isolation.read_snapshot import ReadSnapshot
-from dsdb.txn.sender import FEW_ITEMS, Sender
+from dsdb.txn.isolation.read_snapshot import CACHED_BYTES_MAX, CACHED_KEYS_MAX, ReadSnapshot
+from dsdb.txn.sender import Sender
 
 LATEST_AGE_MAX_S = 0.1
 """If the last read is older, checks are refreshed up to a fresh timestamp, at which the commit is less likely to be bumped."""
@@ -28,7 +28,20 @@ LATEST_AGE_MAX_S = 0.1
 class WeakLevel:
     """One for each attempt below SERIALIZABLE."""
 
-    __slots__ = ("_buffer", "_latest_at_s", "_noted_to", "checked", "checks", "isolation", "latest", "outer", "statement")
+    __slots__ = (
+        "_buffer",
+        "_latest_at_s",
+        "_noted_to",
+        "borrowed",
+        "checked",
+        "checks",
+        "held",
+        "isolation",
+        "latest",
+        "may_borrow",
+        "outer",
+        "statement",
+    )
 
     def __init__(self, isolation: Isolation, statement: ReadSnapshot, buffer: WriteBuffer) -> None:
         self.isolation = isolation
@@ -46,6 +59,12 @@ class WeakLevel:
         """The highest timestamp of any read."""
         self._latest_at_s = 0.0
         """Time at which it was taken, by this node's clock."""
+        self.held: dict[bytes, tuple[LockStrength, bytes | None]] = {}
+        """The latest locked reads, which later statements need not repeat: their checks fail the commit if they no longer hold."""
+        self.may_borrow = False
+        """Locked reads may do without a timestamp (rule 53).  A statement outside a block gains nothing: its commit needs one."""
+        self.borrowed = MIN_TIMESTAMP
+        """The highest low of such a read.  The commit must lie above it."""
 
     @property
     def oldest(self) -> Timestamp | None:
@@ -84,11 +103,32 @@ class WeakLevel:
         (self.checks.add_present if snapshot is None else self.checks.add_keys)(present, check)
         self.checks.add_keys(absent, check._replace(is_vacancy=snapshot is not None))
 
+    def note_held(self, keys: Sequence[bytes], values: Sequence[bytes | None], strength: LockStrength) -> None:
+        """Remember locked reads."""
+        if len(self.held) + len(keys) > CACHED_KEYS_MAX:
+            self.held.clear()
+        for key, value in zip(keys[:CACHED_KEYS_MAX], values):
+            if value is None or len(value) <= CACHED_BYTES_MAX:
+                self.held[key] = strength, value
+
+    def held_values(self, keys: Sequence[bytes], strength: LockStrength) -> dict[bytes, bytes | None]:
+        """Return the values of those keys that are locked strongly enough, and checked from the statement's timestamp or earlier.
+
+        Under KEY SHARE a value only tells whether the row exists.
+        """
+        found, checks, ts = {}, self.checks, self.statement.ts or MAX_TIMESTAMP
+        for key in keys:
+            if (held := self.held.get(key)) is not None and held[0] >= strength:
+                check = checks.keys.get(key) or (checks.present.get(key) if strength is LockStrength.KEY_SHARE else None)
+                if check is not None and check.low <= ts:
+                    found[key] = held[1]
+        return found
+
     def begin_statement(self) -> ReadSnapshot:
         """Return the snapshot of the next statement."""
         if self.isolation is Isolation.READ_COMMITTED:
             self.note_writes()
-            self.statement = ReadSnapshot()
+            self.statement, self.may_borrow = ReadSnapshot(), True
         return self.statement
 
     def begin_nested(self) -> ReadSnapshot:
@@ -129,25 +169,28 @@ class WeakLevel:
         if may_be_unchecked:
             self.checks.add_keys(self._buffer.by_key, Check(ts, 0))
 
-    async def settle(self, sender: Sender, counters: TxnCounters, attempt: AttemptId, *, may_carry: bool) -> ReadSnapshot:
-        """Refresh all checks up to one timestamp, and return them as the reads of a serializable transaction.  Raises KvError.
-
-        may_carry: a commit in one range may make the checks of its written keys itself, which saves a round.
-        """
+    def complete_checks(self) -> Checks:
+        """Return all that the commit must check."""
         self.note_writes()
         for checked in self.checked:
             self.close(checked)
-        checks, ts, taken_at_s = self.checks, self.latest, self._latest_at_s
-        if ts is None:
-            return ReadSnapshot()
+        return self.checks
+
+    def commit_ts(self, now_s: float) -> Timestamp | None:
+        """Return the timestamp of the last read, if the commit should be tried there; None if it needs a fresh one."""
+        ts = self.latest
         # Keys that must be absent are read at this timestamp, so it must not precede the last statement.
-        if self.statement.ts is None or (sender.now() - taken_at_s > LATEST_AGE_MAX_S and checks.has_any_below(ts)):
+        if ts is None or self.statement.ts is None or ts <= self.borrowed:
+            return None
+        return None if now_s - self._latest_at_s > LATEST_AGE_MAX_S and self.checks.has_any_below(ts) else ts
+
+    async def settle(self, sender: Sender, counters: TxnCounters, attempt: AttemptId) -> ReadSnapshot:
+        """Refresh all checks up to one timestamp, and return them as the reads of a serializable transaction.  Raises KvError."""
+        checks, ts, taken_at_s = self.complete_checks(), self.commit_ts(sender.now()), self._latest_at_s
+        if self.latest is None and not self.borrowed:
+            return ReadSnapshot()
+        if ts is None:
             ts, taken_at_s = await sender.fresh(), sender.now()
-        carried: dict[bytes, Timestamp] = {}
-        if checks.has_any_below(ts):
-            written = sorted(self._buffer.by_key) if may_carry and len(self._buffer.by_key) <= FEW_ITEMS else []
-            if written and len(sender.router.cached_groups(written) or ()) == 1:
-                carried = {key: check.low for key in written if (check := checks.keys.get(key)) is not None and check.low < ts}
-            if await checks.refresh(sender, attempt, ts, carried):
-                counters.refreshes += 1
-        return ReadSnapshot(ts, taken_at_s, checks.as_reads(), lows=tuple(carried.items()))
+        if checks.has_any_below(ts) and await checks.refresh(sender, attempt, ts):
+            counters.refreshes += 1
+        return ReadSnapshot(ts, taken_at_s, checks.as_reads())

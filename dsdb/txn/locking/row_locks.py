@@ -229,17 +229,19 @@ class TxnLocks:
         until: float | None,
         mode: LockMode = LockMode.UPDATE,
         savepoint: int = 0,
+        known_ts: Timestamp | None = None,
     ) -> tuple[int, LockedReadReply | NewerReply]:
         """Lock and read the first keys (ascending) at `ts`, or at a fresh timestamp if None; return their number and the reply.
 
-        until: time limit by this node's clock.  savepoint: the latest that is kept.  Raises RowLockedError, DeadlockError, KvError.
+        until: time limit by this node's clock.  savepoint: the latest that is kept.  known_ts: as in LockedReadRequest.
+        Raises RowLockedError, DeadlockError, KvError.
         """
         self.has_weaker = self.has_weaker or mode is not LockMode.UPDATE
         if ts is not None and len(keys) > 1 and not self._is_contended and len(groups := self._groups_of_round(keys)) > 1:
             await self._before_locking(ts, savepoint)
             if (reply := await self._lock_free(groups, ts, wait, mode, savepoint)).values:
                 return len(reply.values), reply
-        return await self._lock_first(keys, ts, wait, until, mode, savepoint, ())
+        return await self._lock_first(keys, ts, wait, until, mode, savepoint, (), (), known_ts)
 
     def _groups_of_round(self, keys: Sequence[bytes]) -> Groups[bytes]:
         """Return the first keys by range, as far as one round may ask for them; none if this node serves them all.
@@ -327,6 +329,7 @@ class TxnLocks:
         savepoint: int,
         write_modes: Sequence[LockMode],
         further: Sequence[bytes] = (),
+        known_ts: Timestamp | None = None,
     ) -> tuple[int, LockedReadReply | NewerReply]:
         await self._before_locking(ts, savepoint)
         assert self.start_ts is not None
@@ -337,6 +340,9 @@ class TxnLocks:
             request = LockedReadRequest(
                 entry.desc.range_id, group, ts, self.attempt, self.start_ts, wait, self.holds_any, WAIT_S, True, mode, savepoint, modes
             )
+            if known_ts is not None and len(group) == len(keys):
+                # Keys in several ranges take a timestamp, with which one round locks all further ranges.
+                request = replace(request, known_ts=known_ts)
             if further:
                 request = replace(request, further=tuple(further[: bisect_left(further, entry.end_key)]))
             self._note_range(entry, group[0], mode)
@@ -410,6 +416,14 @@ class TxnLocks:
                 for is_done in self._unlocking:
                     await is_done.wait()
                 self._unlocking = []
+
+    def announce_commit(self, written: Sequence[bytes], ts: Timestamp) -> None:
+        """Tell the written ranges in which it has locks of its commit, so that they pass these on before the clean-up (rule 52)."""
+        router = self._sender.router
+        for entry, _ in router.cached_groups(written) or ():
+            if any(entry.start_key <= key < entry.end_key for key in self.keys):
+                # Nobody waits for the reply.  If the request fails, the clean-up releases the locks.
+                router.begin_at(entry, UnlockRequest(entry.desc.range_id, (self.attempt,), commit_ts=ts), SEND_TIMEOUT_S)
 
     def end(self, written: Sequence[bytes] = ()) -> None:
         """Release all locks, except in the ranges of `written` keys (ascending), where the outcome of the attempt releases them."""

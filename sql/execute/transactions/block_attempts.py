@@ -23,6 +23,7 @@ from dsdb.sql.execute.attempt import checked_reads, run_attempt
 from dsdb.sql.execute.catalog_moves import version_at
 from dsdb.sql.execute.locks.advisory import ADVISORY_FUNCTIONS
 from dsdb.sql.execute.planning import StatementPlanner
+from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.execute.services import Execution, Plan, Services
 from dsdb.sql.execute.session_state import SessionState
@@ -32,6 +33,7 @@ from dsdb.sql.execute.transactions.statement_snapshots import run_at_own_snapsho
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
 from dsdb.sql.ports import DeadlineExceededError, Isolation, KeyExistsError, TransactionRetryError
+from dsdb.storage.timestamp import from_milliseconds
 
 _OF_MISSING_OBJECTS = frozenset({"42P01", "42703", "42704", "42883", "3F000"})
 """SQLSTATEs for a table, column, type or other object, function, or schema that does not exist."""
@@ -39,6 +41,9 @@ _OLD_CATALOG_HINT = (
     "The schema has changed since this transaction first read. Run it again; at READ COMMITTED with isolation_mode = 'postgres', "
     "each statement sees the present schema."
 )
+
+LEASE_MARGIN = from_milliseconds(3_000)
+"""A lease that lasts so much longer than a recent timestamp counts as valid without a fresh one."""
 
 
 class BlockAttempts:
@@ -204,12 +209,27 @@ async def _keep_catalog(transaction: OpenTransaction, execution: Execution, plan
     has_kept = execution.nesting is not None and execution.nesting.has_left_catalog
     if not has_kept and (plan.is_reading or plan.is_writing or execution.draft is not None):
         # This version is still held, so it was valid at the read timestamp of the whole transaction.
-        await execution.check_lease()
+        if not _needs_no_timestamp(transaction, execution, plan):
+            await execution.check_lease()
         if execution.held.fences and transaction.read_only and not transaction.is_historical:
             await _check_is_newest(execution)
         transaction.use_catalog(execution.held)
     if execution.moves is not None:
         _follow_moves(transaction, execution)
+
+
+def _needs_no_timestamp(transaction: OpenTransaction, execution: Execution, plan: Plan) -> bool:
+    """Tell whether a statement has read only locked rows and own writes, under a lease that lasts well beyond the present (rule 53).
+
+    A commit of writes checks the catalogue exactly.
+    """
+    txn = execution.txn
+    if txn.read_ts is not None or txn.isolation is not Isolation.READ_COMMITTED or execution.draft is not None:
+        return False
+    # A cursor or a portal may read later, and needs its snapshot now.
+    has_all_rows = isinstance(plan, QueryPlan) and not execution.session.portal_rows_max
+    recent = txn.recent_timestamp() if plan.is_writing or (has_all_rows and (execution.has_locked or transaction.has_written)) else None
+    return recent is not None and recent + LEASE_MARGIN < execution.leased.lease_expiration
 
 
 async def _check_is_newest(execution: Execution) -> None:

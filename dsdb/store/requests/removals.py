@@ -1,0 +1,105 @@
+"""Serves the requests that remove data outside of transactions: the rows of a dropped table, and old versions."""
+
+from contextlib import suppress
+
+from dsdb.kv.requests import (
+    ClearSpanRequest,
+    CollectGarbageReply,
+    CollectGarbageRequest,
+    Reply,
+)
+from dsdb.storage.columnar.scans import measure
+from dsdb.storage.engine.port import Family
+from dsdb.storage.errors import CorruptionError
+from dsdb.storage.keys import Span, key_after
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.store.context import StoreContext
+from dsdb.store.load.range_size import VERSION_SUFFIX_BYTES, count_bytes
+from dsdb.store.replica.commands import ClearSpanCommand, CollectGarbageCommand
+from dsdb.store.replica.replica import Replica
+
+GARBAGE_BYTES = 4 << 20
+"""Approximate bytes of versions that one command of garbage collection examines."""
+COUNT_S = 2.0
+"""Time limit for counting the bytes of a span.  After it, the request continues without the count."""
+
+
+class Removals:
+    """One for each store."""
+
+    def __init__(self, context: StoreContext) -> None:
+        self._context = context
+
+    async def clear_span(self, replica: Replica, request: ClearSpanRequest) -> Reply:
+        """Remove all data of a span.  Raises KvError."""
+        replica.require_lease()
+        replica.require_span(request.span)
+        latch = replica.latches.acquire((), (request.span,))
+        await replica.wait_latch(latch)
+        is_proposed = False
+        try:
+            replica.require_lease()
+            replica.require_span(request.span)
+            # The latch keeps writes out while the bytes are counted.  Damaged data is cleared without a count.
+            until, counted = self._context.clock.now() + COUNT_S, None
+            with self._context.snapshot() as snapshot, suppress(CorruptionError):
+                counted = await count_bytes(snapshot, request.span, is_over=lambda: self._context.clock.now() > until)
+            replica.require_lease()
+            replica.require_span(request.span)
+            command = ClearSpanCommand(replica.descriptor.generation, replica.lease_term, request.span, counted or 0)
+            waiter = replica.propose(command, latch)
+            is_proposed = True
+            latch.evaluated_ts = MIN_TIMESTAMP
+        finally:
+            if not is_proposed:
+                replica.latches.release(latch)
+        return await waiter.wait()
+
+    async def collect_garbage(self, replica: Replica, request: CollectGarbageRequest) -> Reply:
+        """Collect in steps: one command examines only as many versions as fit without a long pause."""
+        removed, began = 0, self._context.pacer.now()
+        start: bytes | None = replica.descriptor.start_key
+        while start is not None:
+            replica.require_lease()
+            descriptor = replica.descriptor
+            if not descriptor.start_key <= start < descriptor.end_key:
+                break
+            end = self._garbage_end(start, descriptor.end_key)
+            span = Span(start, descriptor.end_key if end is None else end)
+            reply = await self._collect_span(replica, span, request.threshold)
+            assert isinstance(reply, CollectGarbageReply), reply
+            removed += reply.removed
+            if request.is_one_step:
+                break
+            start, began = end, await self._context.pacer.rest(began)
+        return CollectGarbageReply(replica.machine.state.threshold, removed)
+
+    async def _collect_span(self, replica: Replica, span: Span, threshold: Timestamp) -> Reply:
+        """Collect garbage of one span.  The latch waits for evaluated writes, which may lie at or below the threshold (rule 31)."""
+        latch = replica.latches.acquire((), (span,))
+        await replica.wait_latch(latch)
+        is_proposed = False
+        try:
+            replica.require_lease()
+            replica.require_span(span)
+            command = CollectGarbageCommand(replica.descriptor.generation, replica.lease_term, span, threshold)
+            waiter = replica.propose(command, latch)
+            is_proposed = True
+        finally:
+            if not is_proposed:
+                replica.latches.release(latch)
+        return await waiter.wait()
+
+    def _garbage_end(self, start: bytes, end: bytes) -> bytes | None:
+        """Return the end of the part from `start` that one command may examine, or None for the whole rest."""
+        rows_max = self._context.config.garbage_chunk_rows
+        # Versions in blocks count as well, because other replicas may have them in the delta.
+        behind = measure.key_after_rows(self._context.blocks, Span(start, end), rows_max)
+        rows = size = 0
+        for keys, values in self._context.engine.scan(Family.DELTA, start, end, chunk_rows=rows_max):
+            rows += len(keys)
+            size += sum(map(len, values))
+            last = keys[-1][:-VERSION_SUFFIX_BYTES]
+            if (rows >= rows_max or size >= GARBAGE_BYTES) and last >= start:
+                return key_after(last) if behind is None else min(key_after(last), behind)
+        return behind

@@ -1,0 +1,80 @@
+"""Planted faults in commits at one node and in carried clean-up (rules 51 and 52), which the protocol simulator must find."""
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from dsdb.kv.intent_requests import ResolveItem
+from dsdb.storage.versions import KeyState
+from dsdb.store.replica.leaseholder import Leaseholder
+from dsdb.store.requests.node_commits import _Commit
+from dsdb.store.transactions.cleanup_queue import Step, StepKind
+from dsdb.store.transactions.cleanups import Cleanups, _OwnCleanup, propose_steps
+from dsdb.txn.node_commit import NodeCommit
+from tests.sim.protocol_mutants import Mutant
+
+
+def nodes_ignore_checks(patch: pytest.MonkeyPatch) -> None:
+    """A node that runs a commit does not refresh its reads (rule 51)."""
+    patch.setattr(_Commit, "_check", lambda *_: None)
+
+
+def nodes_choose_beside_other_checks(patch: pytest.MonkeyPatch) -> None:
+    """A node takes a fresh commit timestamp although the gateway has refreshed reads only up to its own (rule 51)."""
+    send = NodeCommit._send
+    patch.setattr(NodeCommit, "_send", lambda self, request: send(self, replace(request, has_other_checks=False)))
+
+
+def unanswered_commits_count_as_refused(patch: pytest.MonkeyPatch) -> None:
+    """A gateway commits again under a new attempt, without asking for the outcome of its unanswered request (rule 51)."""
+
+    async def learn_outcome(self: NodeCommit, meta: Any) -> None:
+        self.is_refused = True
+
+    patch.setattr(NodeCommit, "_learn_outcome", learn_outcome)
+
+
+def writes_replace_intents_without_resolving(patch: pytest.MonkeyPatch) -> None:
+    """A write replaces a committed intent although no step resolves it first (rule 52)."""
+
+    def state(self: Leaseholder, key: bytes, intent: Any) -> KeyState | None:
+        ts = self.committed.get(intent.attempt_id)
+        return None if ts is None else KeyState(ts, intent.value is not None, None)
+
+    patch.setattr(Leaseholder, "state_after_cleanup", state)
+
+
+def intents_are_resolved_before_the_record(patch: pytest.MonkeyPatch) -> None:
+    """A node resolves intents while the record of their commit still says STAGING (rules 20 and 52)."""
+    after_commit = Cleanups.after_commit
+
+    def too_soon(self: Cleanups, meta: Any, ts: Any, parts: Any) -> None:
+        after_commit(self, meta, ts, parts)
+        for replica, keys in parts[1:]:
+            self.add(replica, Step(StepKind.RESOLVE, ResolveItem(meta.attempt, keys, ts), lambda _: None))
+            propose_steps(replica)
+
+    patch.setattr(Cleanups, "after_commit", too_soon)
+
+
+def records_are_removed_without_an_outcome(patch: pytest.MonkeyPatch) -> None:
+    """The record of a commit at a node leaves no outcome, and goes although a resolution has failed (rules 51 and 52)."""
+    command, resolved = _Commit._command, _OwnCleanup._resolved
+
+    def without(self: _Commit, *args: Any) -> Any:
+        made = command(self, *args)
+        return replace(made, floor=None) if hasattr(made, "laid") else made
+
+    patch.setattr(_Commit, "_command", without)
+    patch.setattr(_OwnCleanup, "_resolved", lambda self, is_applied: resolved(self, True))
+
+
+MUTANTS = (
+    Mutant(nodes_ignore_checks, ("gather",), ("lists", "bank")),
+    Mutant(nodes_choose_beside_other_checks, ("storm", "splits"), ("lists", "lists")),
+    Mutant(unanswered_commits_count_as_refused, ("gather",), ("lists", "bank")),
+    Mutant(writes_replace_intents_without_resolving, ("gather",), ("lists", "bank")),
+    Mutant(intents_are_resolved_before_the_record, ("gather",), ("lists", "bank")),
+    Mutant(records_are_removed_without_an_outcome, ("gather",), ("lists", "bank")),
+)

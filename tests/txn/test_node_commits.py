@@ -1,0 +1,189 @@
+"""Commits at one node, carried clean-up and locked reads without a timestamp, on whole nodes (rules 51 to 53)."""
+
+import contextlib
+from collections import Counter
+from collections.abc import Awaitable, Callable
+
+import pytest
+import trio
+
+from bench.scale_out.counts import COMMANDS, MESSAGES, REQUESTS, counting, kinds_of
+from dsdb.kv.requests import TransferLeaseRequest
+from dsdb.sql.ports import Isolation, KeyExistsError, LockStrength, RowWait, StatementRetryError, TransactionRetryError
+from dsdb.storage.keys import KEY_MIN
+from dsdb.store.transactions.cleanups import Cleanups
+from dsdb.txn import KvTransaction
+from dsdb.txn.limits import TxnLimits
+from tests.txn.test_isolation_levels import ABSENT, A, B, C, change, lose_locks
+from tests.txn.test_large_transactions import ROWS, Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
+
+GATEWAY, ORACLE, LEASEHOLDER = range(3)
+Counts = Callable[[], Counter[str]]
+
+
+async def move(cluster: Cluster, keys: list[bytes], host: int) -> None:
+    parts = cluster.of(cluster.hosts[host])
+    for key in keys:
+        await parts.router.send(key, lambda desc: TransferLeaseRequest(desc.range_id, parts.identity.store_id))
+        await trio.sleep(0.3)
+    for number in range(3):
+        await cluster.begin(number).get([A, B, C])
+
+
+def placed(body: Callable[[Cluster, Counts], Awaitable[None]]) -> None:
+    """Run a test in which gateway, oracle and the leaseholder of all rows are three nodes."""
+
+    async def run(cluster: Cluster) -> None:
+        await cluster.wait_balanced()
+        patch.setattr("dsdb.coordinator.coordinator.steps", lambda *_, **__: iter(()))
+        for host in cluster.hosts:
+            cluster.of(host).transactions.limits = TxnLimits()
+        await change(cluster, [A, B, C], b"old")
+        await move(cluster, [KEY_MIN], ORACLE)
+        await move(cluster, [A, B, C], LEASEHOLDER)
+        await body(cluster, counts)
+        await cluster.is_clean(5)
+
+    with counting() as counts, pytest.MonkeyPatch.context() as patch:
+        on_nodes(run)
+
+
+async def update(cluster: Cluster, keys: list[bytes], value: bytes) -> KvTransaction:
+    """Change each row in a statement of its own."""
+    txn = cluster.begin(GATEWAY)
+    txn.isolation = Isolation.READ_COMMITTED
+    for key in keys:
+        txn.begin_statement()
+        await txn.get_locked([key], wait=RowWait.NOWAIT)
+        txn.put(key, value)
+    return txn
+
+
+def test_a_commit_is_one_request_one_timestamp_and_one_command_for_each_range() -> None:
+    async def body(cluster: Cluster, counts: Counts) -> None:
+        before, runs = counts(), 40
+        for number in range(runs):
+            await (await update(cluster, [ROWS[number % 10], ROWS[-1 - number % 10]], b"%d" % number)).commit()
+        spent = counts() - before
+        requests, commands = kinds_of(spent, REQUESTS), kinds_of(spent, COMMANDS)
+        assert (requests["NodeCommit"], requests["LockedRead"]) == (runs, 2 * runs)
+        assert not requests.keys() & {"Stage", "Prewrite", "EndTxn", "Resolve", "Refresh", "Push", "Unlock"}
+        assert (commands["Stage"], commands["Prewrite"], commands["Resolve"], commands["EndTxn"]) == (runs, runs, 0, 0)
+        assert kinds_of(spent, MESSAGES)["issue"] <= runs + 3
+
+    placed(body)
+
+
+def test_a_commit_over_two_nodes_takes_fewer_than_three_commands() -> None:
+    async def body(cluster: Cluster, counts: Counts) -> None:
+        await move(cluster, [C], ORACLE)
+        before, runs = counts(), 60
+        for number in range(runs):
+            await (await update(cluster, [A + b"%02d" % number, C + b"%02d" % number], b"new")).commit()
+        await cluster.is_clean(5)
+        assert kinds_of(counts() - before, COMMANDS).total() < 2.5 * runs
+
+    placed(body)
+
+
+@pytest.mark.parametrize("host_of_c", [LEASEHOLDER, ORACLE])
+def test_a_lock_passes_on_before_the_intent_is_resolved_and_no_version_is_lost(host_of_c: int) -> None:
+    async def body(cluster: Cluster, counts: Counts) -> None:
+        await move(cluster, [C], host_of_c)
+        stamps = [await (await update(cluster, [A, C], b"%d" % number)).commit() for number in range(5)]
+        before, txn = counts(), cluster.begin(GATEWAY)
+        assert await txn.get_locked([C], wait=RowWait.NOWAIT) == [(True, b"4")]
+        assert C in cluster.intents()
+        assert not kinds_of(counts() - before, REQUESTS)["Push"]
+        await txn.rollback()
+        await cluster.is_clean(5)
+        for number, ts in enumerate(stamps):
+            assert await cluster.of(cluster.hosts[GATEWAY]).transactions.begin(read_ts=ts).get([A, C]) == [b"%d" % number] * 2
+
+    placed(body)
+
+
+def test_a_failed_check_in_any_range_leaves_nothing() -> None:
+    async def body(cluster: Cluster, counts: Counts) -> None:
+        txn = await update(cluster, [A, B], b"new")
+        txn.insert(C, b"twice")
+        with pytest.raises(KeyExistsError):
+            await txn.commit()
+        for strength, value in ((LockStrength.SHARE, b"other"), (LockStrength.KEY_SHARE, None)):
+            txn = await update(cluster, [A, B], b"new")
+            await txn.get_locked([C], strength=strength)
+            await lose_locks(txn)
+            await change(cluster, [C], value)
+            before = counts()
+            with pytest.raises(TransactionRetryError):
+                await txn.commit()
+            assert not kinds_of(counts() - before, COMMANDS).keys() & {"Stage", "Prewrite"}
+        assert await cluster.begin().get([A, B]) == [b"old"] * 2
+
+    placed(body)
+
+
+@pytest.mark.parametrize("is_applied", [True, False])
+def test_the_gateway_learns_the_outcome_after_the_node_is_cut_off(is_applied: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(cluster: Cluster, _: Counts) -> None:
+        def cut_off(*_: object) -> None:
+            for host in cluster.hosts[:LEASEHOLDER]:
+                cluster.network.block(cluster.hosts[LEASEHOLDER].name, host.name)
+                cluster.network.block(host.name, cluster.hosts[LEASEHOLDER].name)
+
+        txn = await update(cluster, [A, C], b"new")
+        attempt = txn.attempt
+        with monkeypatch.context() as patch:
+            patch.setattr(Cleanups, "after_commit", cut_off) if is_applied else cut_off()
+            await txn.commit()
+        assert (txn.attempt == attempt) == is_applied
+        assert cluster.of(cluster.hosts[GATEWAY]).txn_counters.node_commits_unanswered == 1
+        cluster.network.heal()
+        assert await cluster.begin().get([A, C]) == [b"new"] * 2
+
+    placed(body)
+
+
+def test_clean_up_goes_on_after_a_lease_has_moved() -> None:
+    async def body(cluster: Cluster, _: Counts) -> None:
+        for moved in (A, C):
+            await move(cluster, [A, C], LEASEHOLDER)
+            await (await update(cluster, [A, C], moved)).commit()
+            await move(cluster, [moved], ORACLE)
+            await cluster.is_clean(3)
+            assert await cluster.begin().get([A, C]) == [moved] * 2
+
+    placed(body)
+
+
+def test_a_row_is_locked_once_until_its_lock_is_given_back() -> None:
+    async def body(cluster: Cluster, counts: Counts) -> None:
+        txn = await update(cluster, [A], b"new")
+        mark, before = txn.savepoint(), counts()
+        for strength in (LockStrength.SHARE, LockStrength.UPDATE, LockStrength.NO_KEY_UPDATE, LockStrength.UPDATE):
+            txn.begin_statement()
+            assert await txn.get_locked([B], strength=strength) == [(True, b"old")]
+        assert (kinds_of(counts() - before, REQUESTS)["LockedRead"], txn.read_ts) == (2, None)
+        txn.rollback_to(mark)
+        txn.unlock_after(mark)
+        await change(cluster, [B])
+        assert await txn.get_locked([B]) == [(True, b"other")]
+        await txn.commit()
+
+    placed(body)
+
+
+@pytest.mark.parametrize("is_changed", [True, False])
+def test_a_read_without_a_timestamp_joins_the_snapshot_before_it_gives_its_lock_back(is_changed: bool) -> None:
+    async def body(cluster: Cluster, _: Counts) -> None:
+        txn = await update(cluster, [A], b"new")
+        mark = txn.savepoint()
+        assert await txn.get_locked([ABSENT]) == [(True, None)]
+        await lose_locks(txn)
+        await change(cluster, [ABSENT if is_changed else B])
+        with pytest.raises(StatementRetryError) if is_changed else contextlib.nullcontext():
+            await txn.unlock([ABSENT], mark)
+        assert txn.read_ts is not None
+        await txn.rollback()
+
+    placed(body)
