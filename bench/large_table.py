@@ -3,6 +3,7 @@
 The nodes have default options.  Each line gives the time, the servers' processor time, the peak memory of the largest node, and the size of
 the largest store afterwards.  Each result is compared with one that `bench.large_rows` computes, and a difference ends the run.
 
+`--rows 30000000 growth` prints how the costs of loads and reads grow with the table.
 With --directory the stores are kept, so that later runs can repeat steps without a new load.  docs/limits.md has the figures.
 """
 
@@ -15,6 +16,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -26,16 +28,21 @@ from pyarrow import csv
 
 import dsdb
 from bench.bulk import cpu_s
+from bench.lag import read_metrics
 from bench.large_rows import COLUMNS, TOP, Orders, Rows
 from bench.machine import directory_bytes, other_load, peak_mib, read_machine, reset_peak
 from bench.sides.port import end_servers_on_sigterm
 from bench.sides.postgres import PostgresSide
 from dsdb.cli.processes import NodeProcess
+from dsdb.storage.columnar.blocks.block_rows import BLOCK_ROWS_MAX
 
 ROWS, SMALL_ROWS, BATCH_ROWS = 50_000_000, 100_000, 500_000
 READS, WRITES, LOG_LINES = 500, 200, 60
 IDLE_SHARE, IDLE_S, SETTLE_S = 0.03, 10.0, 1_800.0
 """The nodes have settled once each uses less than this share of a processor for so long.  They get so much time for that."""
+PORTIONS = 30
+"""The step `growth` loads the table in so many portions."""
+PAUSES = ("dsdb_gc_pause_worst_seconds", "dsdb_gc_pause_cpu_worst_seconds")
 TOTALS = """SELECT count(*), sum(id), sum(customer), sum(extract(second FROM placed)::int), sum(amount), sum(length(status) + length(note))
     FROM {}"""
 
@@ -170,24 +177,61 @@ class Life:
 
     def load(self) -> None:
         """Load the table without its index, and a small one to compare with."""
-        self._load("orders", "load without the index", has_index=False)
+        self._load("orders", "load without the index")
         self.server.run(f"DROP TABLE IF EXISTS small; CREATE TABLE small ({COLUMNS})")
         self.server.append("small", self._small.batch(next(self._small.chunks())))
         self.server.run("CREATE INDEX ON small (customer)")
 
-    def load_indexed(self) -> None:
-        """Load another table that has its index from the start, and drop it."""
-        self._load("indexed", "load with the index", has_index=True)
-        self._read_by_index("indexed", self._orders, ["at once"])
-        self.settle()
-        self._read_by_index("indexed", self._orders, ["settled"])
-        self.server.run("DROP TABLE indexed")
+    def growth(self) -> None:
+        """Compare the last rows of a load with the first ones, and cold reads with warm ones.  The table has its index from the start."""
+        server, orders, costs_us = self.server, self._orders, list[float]()
+        server.run(f"DROP TABLE IF EXISTS grown; CREATE TABLE grown ({COLUMNS})")
+        server.run("CREATE INDEX ON grown (customer)")
+        size = max(orders.count // PORTIONS // self._batch_rows, 1)
+        chunks, loaded = orders.chunks(self._batch_rows), 0
+        self._background_s()
+        while portion := list(map(orders.batch, islice(chunks, size))):
+            began_s, count = cpu_s(server.pids()), sum(map(len, portion))
+            for rows in portion:
+                server.append("grown", rows)
+            loaded, used_s = loaded + count, cpu_s(server.pids()) - began_s
+            # The first and the last portion begin and end with an idle node, so each pays for its own background work.
+            later_s = self._background_s() if loaded == count or orders.count - loaded <= count else 0.0
+            costs_us.append((used_s + later_s) / count * 1e6)
+            click.echo(f"{loaded:22,} rows{used_s:9.2f} CPU s{later_s:9.2f} more until idle  {server.sizes()}", err=True)
+        first, last, mean = costs_us[0], costs_us[-1], statistics.mean(costs_us)
+        click.echo(f"CPU for a row: {first:.2f} µs at first, {last:.2f} µs at last ({last / first:.2f} times), {mean:.2f} µs on average")
+        self._query("sums of all columns", TOTALS.format("grown"), orders.totals)
+        self._read_by_index("grown", orders, ["first", "again"])
+        pause_s, pause_cpu_s = [max(read_metrics(node)[name] for node in self._nodes.nodes) for name in PAUSES]
+        click.echo(f"longest pause of the garbage collector: {pause_s * 1e3:.0f} ms, {pause_cpu_s * 1e3:.0f} ms of CPU")
+        server.connection.close()
+        self._nodes.close()
+        self._nodes.start()
+        self._background_s()
+        self._cold_and_warm("grown")
+        server.run("DROP TABLE grown")
 
-    def _load(self, table: str, label: str, *, has_index: bool) -> None:
+    def _cold_and_warm(self, table: str) -> None:
+        """Read one row of each block, and the same rows again."""
+        keys = list(range(BLOCK_ROWS_MAX // 3, self._orders.count, BLOCK_ROWS_MAX + 1))
+        random.Random(1).shuffle(keys)
+        wanted = {row[0]: [row] for row in self._orders.rows(keys)}
+        cold, warm = [self._each(f"{table} by key, {turn}", f"SELECT * FROM {table} WHERE id = %s", wanted) for turn in ("cold", "warm")]
+        click.echo(f"a cold read by key takes {cold / warm:.2f} times a warm one")
+
+    def _background_s(self) -> float:
+        """Wait until the nodes are idle.  Return their processor time until then, less what idle nodes use."""
+        pids, used_s = self.server.pids(), list[float]()
+        while not used_s or (used_s[-1] > IDLE_SHARE * IDLE_S * len(pids) and len(used_s) * IDLE_S < SETTLE_S):
+            before = cpu_s(pids)
+            time.sleep(IDLE_S)
+            used_s.append(cpu_s(pids) - before)
+        return sum(used_s) - used_s[-1] * len(used_s)
+
+    def _load(self, table: str, label: str) -> None:
         server, seconds = self.server, list[float]()
         server.run(f"DROP TABLE IF EXISTS {table}; CREATE TABLE {table} ({COLUMNS})")
-        if has_index:
-            server.run(f"CREATE INDEX ON {table} (customer)")
         with server.measured(label) as remarks:
             loaded, began_cpu_s = 0, cpu_s(server.pids())
             for rows in map(self._orders.batch, self._orders.chunks(self._batch_rows)):
@@ -214,14 +258,8 @@ class Life:
 
     def settle(self) -> None:
         """Wait for the end of background work."""
-        pids = self.server.pids()
-        with self.server.measured("until idle") as remarks:
-            until, share = time.monotonic() + SETTLE_S, 1.0
-            while share > IDLE_SHARE and time.monotonic() < until:
-                before = cpu_s(pids)
-                time.sleep(IDLE_S)
-                share = (cpu_s(pids) - before) / IDLE_S / len(pids)
-            remarks.append(f"then {share:.1%} of a core")
+        with self.server.measured("until idle"):
+            self._background_s()
 
     def restart(self) -> None:
         """Stop the nodes cleanly, and start them."""
@@ -264,7 +302,8 @@ class Life:
         for turn in turns:
             self._each(f"{table} by the index, {turn}", f"SELECT * FROM {table} WHERE customer = %s ORDER BY id", wanted)
 
-    def _each(self, label: str, statement: str, wanted: dict[int, Rows]) -> None:
+    def _each(self, label: str, statement: str, wanted: dict[int, Rows]) -> float:
+        """Run a statement with each value.  Return the median of the times."""
         seconds = []
         with self.server.measured(f"{len(wanted)} × {label}") as remarks:
             for value, rows in wanted.items():
@@ -273,6 +312,7 @@ class Life:
                 seconds.append(time.perf_counter() - begun)
                 expect(f"{statement} with {value}", found, rows)
             remarks.append(f"median {statistics.median(seconds) * 1e3:.2f} ms, worst {max(seconds) * 1e3:.0f} ms")
+        return statistics.median(seconds)
 
     def writes(self) -> None:
         """Delete random rows, insert them with another customer, and correct that: each statement changes the index."""
@@ -375,12 +415,12 @@ STEPS: dict[str, Callable[[Life], None]] = {
     "backup": Life.backup,
     "restore": Life.restore,
     "append": Life.append,
-    "load-indexed": Life.load_indexed,
+    "growth": Life.growth,
     "replicate": Life.replicate,
     "drop": Life.drop,
 }
 """In the order of a whole run."""
-PEER_STEPS = ("load", "index", "analyze", "reads", "writes", "queries", "append", "load-indexed")
+PEER_STEPS = ("load", "index", "analyze", "reads", "writes", "queries", "append")
 
 
 @click.command()

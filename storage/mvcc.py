@@ -188,8 +188,9 @@ def key_states(reader: Reader, keys: Sequence[bytes]) -> list[KeyState]:
 
 def stored_keys(reader: Reader, keys: Sequence[bytes]) -> set[bytes]:
     """Return those keys (ascending) that have a version or an intent.  If there is little between them, this costs one scan."""
-    wanted, found, rows = set(keys), set[bytes](), 0
+    wanted, found, rows = set[bytes](), set[bytes](), 0
     for engine_keys, _ in reader.scan(DELTA, keys[0] + INTENT_SUFFIX, keys[-1] + SUFFIXES_END, chunk_rows=_PROBE_ROWS):
+        wanted = wanted or set(keys)
         found |= wanted.intersection(map(user_key_of, engine_keys))
         rows += len(engine_keys)
         passed = bisect_right(keys, user_key_of(engine_keys[-1]))

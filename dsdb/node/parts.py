@@ -211,6 +211,7 @@ class NodeParts:
             worker=worker,
             has_older_nodes=self.directory.has_version_0_1,
             can_change_blocks=self.store.cluster_format.can_change_blocks,
+            can_write_pages=self.store.cluster_format.can_write_pages,
             announce=self._announce,
         )
         self.sequences = NodeSequences(

@@ -17,6 +17,8 @@ CHANGES_SINCE = 3
 """The first format whose nodes know rule 48."""
 NODE_COMMITS_SINCE = 4
 """The first format whose nodes know rules 51 and 52."""
+PAGES_SINCE = 4
+"""The first format whose nodes read blocks with pages and runs."""
 
 
 class StoreIdentity(msgspec.Struct, frozen=True, kw_only=True):
@@ -85,6 +87,10 @@ class ClusterFormat:
     def can_commit_at_nodes(self) -> bool:
         """Tell whether one node may run a commit in several ranges, and commands may carry clean-up (rules 51 and 52)."""
         return self.known >= NODE_COMMITS_SINCE
+
+    def can_write_pages(self) -> bool:
+        """Tell whether blocks may have pages and runs: no node of dsdb 0.3 can join or return."""
+        return self.known >= PAGES_SINCE
 
 
 def check_identity(engine: Engine, identity: StoreIdentity) -> None:

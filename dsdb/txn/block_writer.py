@@ -71,8 +71,10 @@ class BlockWriter:
         pace: Pace,
         *,
         can_change: bool,
+        in_pages: bool,
     ) -> None:
         self.can_change = can_change
+        self._in_pages = in_pages
         self._layout = layout
         self._begin = begin
         self._port_error = port_error
@@ -175,7 +177,7 @@ class BlockWriter:
                 rest.append((cut, end))
                 end = cut
             part = [column.slice(begin, end - begin) for column in columns]
-            stored, chunks = await self.run_in_thread(partial(encode_rows, keys[begin:end], self._layout, part))
+            stored, chunks = await self.run_in_thread(partial(encode_rows, keys[begin:end], self._layout, part, in_pages=self._in_pages))
             try:
                 async with self._pace.step():
                     await send(begin, end, stored, chunks)

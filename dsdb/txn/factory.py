@@ -52,6 +52,7 @@ class TransactionFactory:
         worker: Offload | None = None,
         has_older_nodes: Callable[[], bool] = lambda: False,
         can_change_blocks: Callable[[], bool] = lambda: True,
+        can_write_pages: Callable[[], bool] = lambda: True,
         announce: Callable[[Announcement], None] = lambda _: None,
     ) -> None:
         """worker: a thread for long computations; without one they run on the event loop.  announce: tells all nodes of notifications."""
@@ -69,6 +70,7 @@ class TransactionFactory:
             worker=worker,
             has_older_nodes=has_older_nodes,
             can_change_blocks=can_change_blocks,
+            can_write_pages=can_write_pages,
             notifier=self.notifier,
             new_attempt=attempts.make,
         )

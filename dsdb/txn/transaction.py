@@ -170,7 +170,8 @@ class KvTransaction(TxnReads, eq=False):
         if not can_change and self._buffer.marks:
             return None
         pace = self._services.cleaner.pacer.pace(self.attempt)
-        return BlockWriter(layout, self._begin_blocks, self.port_error, self._services.worker, pace, can_change=can_change)
+        worker, in_pages = self._services.worker, self._services.can_write_pages()
+        return BlockWriter(layout, self._begin_blocks, self.port_error, worker, pace, can_change=can_change, in_pages=in_pages)
 
     async def _begin_blocks(self, first_key: bytes, last_key: bytes) -> BlockPlace:
         if self._past is not None:

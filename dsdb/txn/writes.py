@@ -47,6 +47,8 @@ class TxnServices(msgspec.Struct, frozen=True, kw_only=True):
     limits: TxnLimits
     worker: Offload | None
     has_older_nodes: Callable[[], bool]
+    can_write_pages: Callable[[], bool]
+    """Whether all nodes read blocks with pages."""
     can_change_blocks: Callable[[], bool]
     """Whether rule 48 applies.  Not as long as nodes of dsdb 0.1 may return."""
     notifier: NotificationSender

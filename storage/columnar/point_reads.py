@@ -7,6 +7,7 @@ Invariants:
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
+from itertools import compress
 
 import numpy as np
 import numpy.typing as npt
@@ -14,6 +15,7 @@ import numpy.typing as npt
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.directory_entry import BlockEntry
+from dsdb.storage.columnar.blocks.key_run import key_matrix
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import (
@@ -42,12 +44,9 @@ def block_version(blocks: Blocks, key: bytes, ts: Timestamp) -> Version | None:
     entry = blocks.entry_at(key)
     if entry is None or key < entry.first_key or (not entry.history_rows and ts < entry.min_ts):
         return None
-    if entry.rows:
-        row = blocks.keys(entry).row_of(key)
-        if row is not None:
-            version_ts = Timestamp(int(blocks.versions(entry)[row]))
-            if version_ts <= ts:
-                return Version(version_ts, blocks.row_values(entry, [row])[0])
+    for run in entry.each_run:
+        if (row := blocks.row_of(run, key)) is not None and (version_ts := blocks.version(run, row)) <= ts:
+            return Version(version_ts, blocks.row_values(run, [row])[0])
     older = _older(blocks, entry, key, ts)
     return None if older is None else decode_version(*older)
 
@@ -107,28 +106,44 @@ def get_many(blocks: Blocks, keys: Sequence[bytes], view: View) -> list[bytes | 
 
 def _values(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes], ts: Timestamp) -> list[bytes | None]:
     """Return the values of ascending keys at `ts` in the only block that can have them."""
-    rows = _rows_of(blocks, entry, keys)
-    if ts < entry.max_ts and entry.rows:
-        versions = blocks.versions(entry).data
-        rows = [None if row is None or versions[row] > ts else row for row in rows]
-    found = iter(blocks.row_values(entry, [row for row in rows if row is not None]))
-    values: list[bytes | None] = []
-    for key, row in zip(keys, rows):
-        # At or above the newest version of a block, its history has only tombstones for keys without a row.
-        older = _older(blocks, entry, key, ts) if row is None and ts < entry.max_ts else None
-        values.append(next(found) if row is not None else None if older is None else decode_version(*older).value)
+    values: list[bytes | None] = [None] * len(keys)
+    for run, places, rows in matches(blocks, entry, keys):
+        if ts < run.max_ts:
+            is_seen = [version <= ts for version in _versions(blocks, run, rows)]
+            places, rows = list(compress(places, is_seen)), list(compress(rows, is_seen))
+        for place, value in zip(places, blocks.row_values(run, rows)):
+            values[place] = value
+    # At or above the newest version of a block, its history has only tombstones for keys without a row.
+    for place, key in enumerate(keys) if ts < entry.max_ts else ():
+        if values[place] is None and (older := _older(blocks, entry, key, ts)) is not None:
+            values[place] = decode_version(*older).value
     return values
 
 
-def _rows_of(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes]) -> list[int | None]:
-    """Return the position of each key among the current rows of a block; None if it has none."""
-    if not entry.rows or not keys or keys[-1] < entry.first_key:
-        return [None] * len(keys)
-    run = blocks.keys(entry)
-    if len(keys) <= FEW_KEYS:
-        return list(map(run.row_of, keys))
-    places, is_current = run.find(keys)
-    return [row if is_there else None for row, is_there in zip(places.tolist(), is_current.tolist())]
+def matches(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes]) -> list[tuple[BlockEntry, list[int], list[int]]]:
+    """Return the runs of a block that have some of the keys (ascending), each with the positions of these in `keys`, and their rows."""
+    found, left = [], len(keys) if keys and keys[-1] >= entry.first_key else 0
+    matrix = key_matrix(keys) if left > FEW_KEYS else None
+    for run in entry.each_run:
+        if not left:
+            break
+        if len(keys) > FEW_KEYS:
+            places, rows = [each.tolist() for each in blocks.keys(run).matches(keys, matrix)]
+        else:
+            places, rows = [], []
+            for place, key in enumerate(keys):
+                if (row := blocks.row_of(run, key)) is not None:
+                    places.append(place)
+                    rows.append(row)
+        if places:
+            found.append((run, places, rows))
+            left -= len(places)
+    return found
+
+
+def _versions(blocks: Blocks, run: BlockEntry, rows: list[int]) -> list[Timestamp]:
+    versions: list[Timestamp] = blocks.versions(run)[rows].tolist() if len(rows) > FEW_KEYS else [blocks.version(run, row) for row in rows]
+    return versions
 
 
 def newest_and_intent(blocks: Blocks, key: bytes) -> tuple[Version | None, Intent | None]:
@@ -172,9 +187,9 @@ def newest_in_blocks(blocks: Blocks, keys: Sequence[bytes], since: Timestamp) ->
     at = 0
     while at < len(keys) and (entry := blocks.entry_at(keys[at])) is not None:
         begin, at = bisect_left(keys, entry.first_key, at), bisect_right(keys, entry.last_key, at)
-        if begin < at and entry.rows:
-            rows, found = blocks.keys(entry).find(keys[begin:at])
-            is_there[begin:at], newest[begin:at][found] = found, blocks.versions(entry)[rows[found]]
+        for run, places, rows in matches(blocks, entry, keys[begin:at]):
+            found = begin + np.array(places)
+            is_there[found], newest[found] = True, _versions(blocks, run, rows)
         for place in (begin + np.flatnonzero(~is_there[begin:at])).tolist() if entry.history_rows and entry.max_ts >= since else ():
             if (older := _older(blocks, entry, keys[place], MAX_TIMESTAMP)) is not None:
                 newest[place] = suffix_ts(older[0][-SUFFIX_BYTES:])
@@ -184,18 +199,12 @@ def newest_in_blocks(blocks: Blocks, keys: Sequence[bytes], since: Timestamp) ->
 def _heads(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes]) -> list[tuple[Timestamp, bool]]:
     """Return, for each key, the timestamp of its newest version in a block, and whether that is a value."""
     heads = [(MIN_TIMESTAMP, False)] * len(keys)
-    missing: Sequence[int] = range(len(keys))
-    if entry.rows and keys:
-        rows, versions = _rows_of(blocks, entry, keys), blocks.versions(entry)
-        for place, row in enumerate(rows):
-            if row is not None:
-                heads[place] = Timestamp(int(versions[row])), True
-        missing = [place for place, row in enumerate(rows) if row is None]
-    if entry.history_rows:
-        for place in missing:
-            older = _older(blocks, entry, keys[place], MAX_TIMESTAMP)
-            if older is not None:
-                heads[place] = suffix_ts(older[0][-SUFFIX_BYTES:]), older[1][:1] == VALUE
+    for run, places, rows in matches(blocks, entry, keys):
+        for place, ts in zip(places, _versions(blocks, run, rows)):
+            heads[place] = ts, True
+    for place, key in enumerate(keys) if entry.history_rows else ():
+        if not heads[place][1] and (older := _older(blocks, entry, key, MAX_TIMESTAMP)) is not None:
+            heads[place] = suffix_ts(older[0][-SUFFIX_BYTES:]), older[1][:1] == VALUE
     return heads
 
 
@@ -226,14 +235,12 @@ def changed(blocks: Blocks, span: Span, low: Timestamp, view: View) -> tuple[byt
 
 
 def _change_in(blocks: Blocks, entry: BlockEntry, span: Span, low: Timestamp, high: Timestamp) -> tuple[bytes, Timestamp] | None:
-    if entry.rows and entry.min_ts <= high:
-        versions = blocks.versions(entry)
-        rows = np.flatnonzero((versions > np.uint64(low)) & (versions <= np.uint64(high)))
-        if len(rows):
-            run = blocks.keys(entry)
-            rows = rows[(rows >= run.lower(span.start)) & (rows < run.lower(span.end))]
-            if len(rows):
-                return run.key(int(rows[0])), Timestamp(int(versions[rows[0]]))
+    for run in entry.each_run:
+        if run.min_ts <= high and low < run.max_ts and (begin := blocks.lower(run, span.start)) < (end := blocks.lower(run, span.end)):
+            versions = blocks.versions(run)[begin:end]
+            if len(rows := np.flatnonzero((versions > np.uint64(low)) & (versions <= np.uint64(high)))):
+                row = begin + int(rows[0])
+                return blocks.keys_between(run, row, row + 1)[0], Timestamp(int(versions[rows[0]]))
     newest, oldest = version_suffix(high), version_suffix(low)
     for engine_key, suffix in ((key, suffix_of(key)) for key in blocks.history(entry)[0]):
         if newest <= suffix < oldest and span.contains(engine_key[:-SUFFIX_BYTES]):

@@ -37,6 +37,7 @@ from dsdb.storage.engine.batch import Change, RecordedBatch
 from dsdb.storage.engine.free_space import FreeSpaceCheck
 from dsdb.storage.engine.log_repair import NOTE_NAME, SyncNote, repair_log
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, DiskSpace, Family, KeysAndValues, TableFile, WriteBatch, WriteObserver
+from dsdb.storage.engine.rocksdb_errors import classify
 from dsdb.storage.engine.rocksdb_files import STATISTICS, check_manifest, directory_bytes, remove_saved_options, table_files
 from dsdb.storage.engine.rocksdb_options import DELTA_PREFIX_BYTES, FULL_COMPACTION, OPEN_FILES_MAX, database_options, family_options
 from dsdb.storage.engine.rocksdb_reads import (
@@ -48,12 +49,12 @@ from dsdb.storage.engine.rocksdb_reads import (
     read_singly,
     seek,
     seek_back,
+    values_at,
 )
 from dsdb.storage.errors import (
     DamagedFileError,
     DiskError,
     DiskFullError,
-    OpenFilesError,
     StorageError,
     StoreFormatError,
     StoreLockedError,
@@ -66,32 +67,6 @@ WRITE_BUFFER_BYTES_DEFAULT = 32 << 20
 _DELTA, _INDEX = Family.DELTA, Family.INDEX
 _PUT, _DELETE = Change.PUT, Change.DELETE
 _FAMILIES: Final = tuple(Family)
-
-
-def classify(error: Exception) -> StorageError:
-    """Return the StorageError for an exception of rocksdict, which only the text of RocksDB's status tells apart.
-
-    Raises the exception itself if it is not an error of RocksDB but of the caller, such as a key that is not bytes.
-    """
-    text = str(error)
-    if isinstance(error, rocksdict.DbClosedError):
-        return StorageError(text)
-    if type(error) is not Exception:
-        raise error
-    if text.startswith("Corruption"):
-        return DamagedFileError(text)
-    if "Write stall" in text:
-        return WriteStallError(text)
-    if "No space left on device" in text or text.startswith("IO error: No space"):
-        return DiskFullError(text)
-    if "Too many open files" in text:
-        return OpenFilesError(f"there are too many open files, so the store must be opened again: raise the limit (ulimit -n); {text}")
-    if "lock hold by current process" in text or "While lock file" in text:
-        return StoreLockedError(text)
-    if "create_if_missing is false" in text or "Column famil" in text:
-        return StoreFormatError(text)
-    # Treat an unknown failure as the worst one: the store must stop.
-    return DiskError(text)
 
 
 _open_engines: "weakref.WeakValueDictionary[tuple[int, int], RocksEngine]" = weakref.WeakValueDictionary()
@@ -228,6 +203,17 @@ class _State:
         except Exception as error:  # rocksdict raises bare Exception
             raise classify(error) from None
 
+    def multi_get(self, family: Family, keys: Sequence[bytes]) -> list[bytes | None]:
+        """Read the values of keys with one iterator."""
+        end = max(keys, default=b"") + b"\x00"
+        try:
+            if (iterator := self._live_iterator(family, bounded_by(end))) is not None:
+                return values_at(iterator, keys)
+            with self._frozen_lock:
+                return values_at(self._frozen_iterator(family), keys)
+        except Exception as error:  # rocksdict raises bare Exception
+            raise classify(error) from None
+
     def _scan_frozen(self, family: Family, start: bytes, end: bytes, reverse: bool, chunk_rows: int) -> Iterator[KeysAndValues]:
         """Read a span row by row.  Each chunk begins with a seek, because other readers may have moved the shared iterator."""
         iterator = self._frozen_iterator(family)
@@ -292,7 +278,7 @@ class RocksSnapshot:
 
     def multi_get(self, family: Family, keys: Sequence[bytes]) -> list[bytes | None]:
         """Return the values of many keys.  Holds the GIL, because rocksdict has no multi-get on a snapshot."""
-        return [self.get(family, key) for key in keys]
+        return self._state().multi_get(family, keys)
 
     def scan(
         self, family: Family, start: bytes, end: bytes, *, reverse: bool = False, chunk_rows: int = SCAN_CHUNK_ROWS

@@ -10,7 +10,7 @@ The functions here raise the exceptions of rocksdict.  The engine turns them int
 """
 
 from bisect import bisect_left
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import islice
 from operator import itemgetter
 from typing import Final, cast
@@ -46,7 +46,10 @@ TOTAL_ORDER: Final = total_order()
 
 
 def bounded_by(end: bytes) -> ReadOptions:
-    """Return options for a seek that stops at `end`, and so skips no deleted entries after it."""
+    """Return options for a seek that stops at `end`, and so skips no deleted entries after it.
+
+    Keep a reference to `end` while an iterator is in use, because rocksdict does not copy it.
+    """
     options = total_order()
     options.set_iterate_upper_bound(end)
     return options
@@ -85,6 +88,20 @@ def seek_back(iterator: rocksdict.RdictIter, start: bytes, end: bytes) -> tuple[
         return None
     key: bytes = iterator.key()
     return (key, iterator.value()) if key >= start else None
+
+
+def values_at(iterator: rocksdict.RdictIter, keys: Sequence[bytes]) -> list[bytes | None]:
+    """Return the values of keys; None for a missing one.  A key that follows the one before in the family needs no seek."""
+    values: list[bytes | None] = []
+    for key in keys:
+        if values and values[-1] is not None:
+            iterator.next()
+            if iterator.valid() and iterator.key() == key:
+                values.append(iterator.value())
+                continue
+        found = seek(iterator, key, key + b"\x00")
+        values.append(None if found is None else found[1])
+    return values
 
 
 def read_singly(

@@ -1,7 +1,8 @@
 """Nodes whose size limits are so small that a few rows count as many.
 
-Blocks have eight rows, record batches a few, writes of four rows are large, and semi-joins always apply.  Equal queries run in different
-ways: locally, as broadcast or hash joins, repartitioned, gathered, with lookups by key, and with late materialisation.
+Blocks have eight rows in several pages and runs, record batches a few rows, writes of four rows are large, and semi-joins always apply.
+Equal queries run in different ways: locally, as broadcast or hash joins, repartitioned, gathered, with lookups by key, and with late
+materialisation.
 
 with small_sizes(): dsdb.connect()                       an embedded node
 python -m tests.differential.small_sizes start …         `dsdb start`, as the launcher of a `ProcessCluster`
@@ -31,6 +32,7 @@ from dsdb.storage.columnar.nearest import search
 from dsdb.storage.columnar.scans import merge
 from dsdb.store.maintenance import column_refresh
 from dsdb.store.store_config import StoreConfig
+from tests.storage.small_pages import SMALL_LIMITS
 
 BLOCK_ROWS = 8
 
@@ -99,6 +101,7 @@ def small_sizes() -> Iterator[None]:
     """Give small limits to nodes that start within the context.  Limits of queries apply to the whole process until it ends."""
     with contextlib.ExitStack() as stack:
         for module, name, value in (
+            *SMALL_LIMITS,
             (parts, "StoreConfig", _FOLDS_SOON),
             (fragment, "FIRST_QUERY_ROWS", 3),
             (fragment, "QUERY_ROWS", 12),

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from dsdb.env import open_files
-from dsdb.storage.engine.rocksdb import classify
+from dsdb.storage.engine.rocksdb_errors import classify
 from dsdb.storage.errors import DiskFullError, OpenFilesError
 
 

@@ -40,6 +40,7 @@ RARE_CHANGES = (
     "rare: block intent not read while writes stall",
     "rare: changes merged into a block",
     "rare: changes merged into a new block",
+    "rare: changes merged into a run",
     "rare: changes merged into the delta",
     "rare: merge begun again",
 )
@@ -61,6 +62,7 @@ class ChangeEvents:
         for module in (evaluate, block_changes):
             hooks.wrap(module, "require_written", self._require_written)
         hooks.wrap(merge_changes, "_replace_block", self._replace_block)
+        hooks.wrap(merge_changes, "_put_run", self._put_run)
         hooks.wrap(merge_changes, "_put_versions", self._put_versions)
         hooks.wrap(block_merging, "merge_steps", self._merge)
 
@@ -131,6 +133,13 @@ class ChangeEvents:
         def wrapped(blocks: Any, entry: Any, *args: Any) -> Any:
             self._count("changes merged into a new block" if entry is None else "changes merged into a block")
             return original(blocks, entry, *args)
+
+        return wrapped
+
+    def _put_run(self, original: Any) -> Any:
+        def wrapped(*args: Any) -> Any:
+            self._count("changes merged into a run")
+            return original(*args)
 
         return wrapped
 

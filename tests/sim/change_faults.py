@@ -28,6 +28,7 @@ from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.requests import intent_request_server, request_server
 from dsdb.store.transactions import block_changes, block_merging, conflicts, intents
 from tests.sim.rare_events import Hooks
+from tests.storage.small_pages import SMALL_LIMITS
 
 if TYPE_CHECKING:
     from tests.sim.protocol_node import Host, SimNode
@@ -49,7 +50,9 @@ PAUSES_S = ((0.0,), (0.0, 0.0, 0.002, 0.02), (0.002, 0.02, 0.1))
 def lower_limits(hooks: Hooks, chance: random.Random) -> None:
     """Let a lookup or a merge of a few rows take several steps, and rewrite blocks or pass them by."""
     limits = merge_changes.BlockLimits(chance.choice((1, 1, 2, 3)), chance.choice((2, 3, 8)))
-    hooks.wrap(block_merging, "BlockLimits", lambda _: lambda *given: limits)
+    hooks.wrap(block_merging, "BlockLimits", lambda _: lambda *given: limits._replace(in_pages=given[-1]))
+    for module, name, value in SMALL_LIMITS:
+        hooks.wrap(module, name, lambda _, value=value: value)
     hooks.wrap(merge_changes, "DENSE_PART", lambda usual: chance.choice((2, usual)))
     hooks.wrap(merge_changes, "VERSIONS_AT_ONCE", lambda _: chance.choice((1, 3)))
     hooks.wrap(block_changes, "LOOKED_UP_KEYS", lambda _: chance.choice((1, 3)))

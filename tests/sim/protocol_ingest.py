@@ -519,7 +519,7 @@ def _check_blocks(host: Host) -> None:
         if replica.is_written and replica.damage is None:
             verify(blocks, replica.descriptor.span)
         entries = list(blocks.entries(replica.descriptor.span))
-        named |= {chunk_key(entry.last_key, slot) for entry in entries for slot in entry.chunks}
+        named |= {chunk_key(owner.last_key, slot) for entry in entries for owner, slot in entry.all_slots()}
     for keys, _ in host.engine.scan(Family.BLOCK, b"", b"\xff" * 64):
         for key in keys:
             if key not in named:

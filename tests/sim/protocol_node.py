@@ -194,6 +194,7 @@ class SimNode:
             counters=self.counters,
             worker=host.worker,
             can_change_blocks=store.cluster_format.can_change_blocks,
+            can_write_pages=store.cluster_format.can_write_pages,
         )
         self.meta = MetaWriter(self.transactions, is_leaseholder=lambda range_id: store.leaseholder_hint(range_id) == StoreId(host.node_id))
         store.on_descriptor_applied(self._descriptor_applied)

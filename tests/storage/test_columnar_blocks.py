@@ -2,10 +2,11 @@
 
 import random
 from bisect import bisect_left
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from decimal import Decimal
 from itertools import product
 from typing import Any
+from unittest import mock
 
 import hypothesis.strategies as st
 import numpy as np
@@ -16,11 +17,13 @@ from hypothesis import HealthCheck, given, settings
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar import point_reads
+from dsdb.storage.columnar.blocks import pages
 from dsdb.storage.columnar.blocks.block import BLOCK, FEW_ROWS, INDEX, Blocks
 from dsdb.storage.columnar.blocks.block_rows import BLOCK_ROWS_MAX
-from dsdb.storage.columnar.blocks.chunk import Chunk, Encoding, Patch, encode_chunk
+from dsdb.storage.columnar.blocks.chunk import Chunk, Patch, encode_chunk
 from dsdb.storage.columnar.blocks.directory_entry import FIRST_COLUMN_SLOT, BlockEntry, Bounds, chunk_key, decode_entry, may_match, zone_of
-from dsdb.storage.columnar.blocks.key_run import KeyRun, encode_keys
+from dsdb.storage.columnar.blocks.key_run import KeyRun, encode_keys, key_matrix
+from dsdb.storage.columnar.blocks.pages import ONE_PAGE, Encoding, Page, concatenated, divided, sealed
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding import maintenance
 from dsdb.storage.columnar.folding.fold import KEY_VERSIONS_MAX, fold
@@ -58,12 +61,15 @@ def columns_and_values(draw: st.DrawFn) -> tuple[LayoutColumn, list[Any], list[i
 def test_a_chunk_returns_its_values_whole_patched_and_one_by_one(drawn: tuple[LayoutColumn, list[Any], list[int], list[Any]]) -> None:
     column, values, places, others = drawn
     array = datums_to_arrow(column, values)
-    chunk = Chunk(encode_chunk(array.slice(0)), arrow_type(column))
+    stored = divided(encode_chunk(array.slice(0)), (0, 1, 3, ONE_PAGE)[len(values) % 4])
+    chunk = Chunk(concatenated(stored), arrow_type(column))
     got = chunk.array()
     assert got.type == array.type
     assert same_rows(array_to_datums(column, got), array_to_datums(column, array))
-    assert chunk.null_count == values.count(None)
-    assert [value is None for value in chunk.stored_values(range(len(values)))] == [value is None for value in values]
+    assert chunk.array().null_count == values.count(None)
+    singles = [page.value(row) for page in map(Page.of, stored) for row in range(page.rows)]
+    assert singles == Page.of(sealed(encode_chunk(array))).between(0, len(values))
+    assert [value is None for value in singles] == [value is None for value in values]
     patched = list(values)
     for place, other in zip(places, others):
         patched[place] = other
@@ -80,9 +86,9 @@ def test_integers_use_the_narrowest_width() -> None:
     chance = random.Random(3)
     for least, most, width in ((5, 5, 0), (-3, 252, 1), (10**12, 10**12 + 256, 2), (-(2**31), 2**31 - 1, 4), (-(2**63), 2**63 - 1, 8)):
         values = [least, most, *(chance.randint(least, most) for _ in range(2000))]
-        stored = encode_chunk(pa.array(values, pa.int64()))
+        stored = sealed(encode_chunk(pa.array(values, pa.int64())))
         assert len(stored) <= 64 + width * len(values)
-        assert Chunk(stored, pa.int64()).array().to_pylist() == values
+        assert Chunk(concatenated([stored]), pa.int64()).array().to_pylist() == values
 
 
 def test_an_array_slice_is_encoded_without_the_rest_of_its_array() -> None:
@@ -118,14 +124,16 @@ def test_keys_round_trip_and_are_found(
     for key in [*keys[:3], shape(others[0])]:
         cut = len(key) * 2 // 3
         bounds += [key, key + b"\x00", key[:cut], key[:cut] + b"\xff", key[: cut - 1] + bytes([key[cut - 1] ^ 1]) + key[cut:]]
-    run = KeyRun(encode_keys(keys))
+    run = key_run_of(keys)
     assert run.keys() == list(run.packed()) == keys
-    assert KeyRun(encode_keys(run.packed()[len(keys) // 2 :])).keys() == keys[len(keys) // 2 :]
+    assert key_run_of(run.packed()[len(keys) // 2 :]).keys() == keys[len(keys) // 2 :]
     assert [run.key(row) for row in range(run.rows)] == keys
     assert run.keys(np.array([run.rows - 1])) == keys[-1:]
     assert list(run.words) == sorted(run.words)
     asked = sorted({*map(shape, others), *keys[::3]})
     places, found = run.find(asked)
+    there, rows = key_run_of(keys).matches(asked, key_matrix(asked))
+    assert (there.tolist(), rows.tolist()) == (found.nonzero()[0].tolist(), places[found].tolist())
     assert places.tolist() == [bisect_left(keys, key) for key in asked]
     assert found.tolist() == [key in keys for key in asked]
     # Few keys are searched for in another way than many.
@@ -139,7 +147,9 @@ def test_keys_that_lack_the_common_bytes_are_placed_together(monkeypatch: pytest
     monkeypatch.delattr(KeyRun, "_find_decoded")
     keys = [bytes([1, first, 1, second, 1]) for first in (0, 1, 255) for second in (0, 2, 255)]
     asked = list(map(bytes, product((0, 1, 2, 255), repeat=5)))
-    places, found = KeyRun(encode_keys(keys)).find(asked)
+    places, found = key_run_of(keys).find(asked)
+    there, rows = key_run_of(keys).matches(asked, key_matrix(asked))
+    assert (there.tolist(), rows.tolist()) == (found.nonzero()[0].tolist(), places[found].tolist())
     assert places.tolist() == [bisect_left(keys, key) for key in asked]
     assert found.tolist() == [key in keys for key in asked]
 
@@ -150,7 +160,7 @@ def test_key_words_distinguish_all_rows_of_a_composite_key() -> None:
         for order in range(10**9, 10**9 + 4000)
         for line in (1, 2, 3, 4)
     )
-    run = KeyRun(encode_keys(keys))
+    run = key_run_of(keys)
     assert run.is_exact
     assert len(np.unique(run.words)) == len(keys)
     assert run.size_bytes < 10 * len(keys)
@@ -224,6 +234,7 @@ def test_a_zone_map_never_excludes_a_row_within_the_bounds(
     array = datums_to_arrow(column, values)
     layout = RowLayout(layout_id=1, columns=(column,))
     entry = BlockEntry(
+        format=1,
         generation=0,
         first_key=b"a",
         last_key=b"b",
@@ -372,6 +383,11 @@ def test_every_flipped_bit_and_missing_chunk_is_detected() -> None:
     assert maintenance.verify(Blocks(engine), SPAN) == 1
 
 
+def key_run_of(keys: Sequence[bytes]) -> KeyRun:
+    with mock.patch.object(pages, "PAGE_BYTES", 64):
+        return KeyRun(encode_keys(keys, in_pages=len(keys) % 2 == 0).pages)
+
+
 def _flipped(whole: bytes, chance: random.Random) -> bytes:
     place = chance.randrange(len(whole))
     return whole[:place] + bytes([whole[place] ^ 1 << chance.randrange(8)]) + whole[place + 1 :]
@@ -423,7 +439,7 @@ def test_a_directory_entry_under_a_wrong_key_is_refused() -> None:
 def test_a_column_of_vectors_is_an_aligned_matrix() -> None:
     for rows in range(5, 9):
         matrix = np.random.default_rng(rows).random((rows, 3), dtype=np.float32)
-        values = Chunk(encode_chunk(pa.array([row.tobytes() for row in matrix])), pa.binary()).array()
+        values = Chunk(concatenated([sealed(encode_chunk(pa.array([row.tobytes() for row in matrix])))]), pa.binary()).array()
         items = np.frombuffer(values.buffers()[2], np.float32)
         assert items.flags.aligned
         assert np.array_equal(items, matrix.reshape(-1))

@@ -13,10 +13,11 @@ from hypothesis import HealthCheck, given, settings
 from dsdb.storage import mvcc
 from dsdb.storage.columnar import point_reads
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.blocks.directory_entry import Bounds
+from dsdb.storage.columnar.blocks.directory_entry import Bounds, chunk_key
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding import maintenance
 from dsdb.storage.columnar.folding.fold import fold
+from dsdb.storage.columnar.folding.merge_changes import BlockLimits
 from dsdb.storage.columnar.scans import measure, merge, row_scan
 from dsdb.storage.columnar.scans.all_versions import plain_entries
 from dsdb.storage.columnar.scans.changed_versions import PAUSE, changed_versions
@@ -28,7 +29,7 @@ from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.row_arrow import LayoutColumn, field_name
 from dsdb.storage.encoding.row_codec import RowLayout, codec_for, decode_batches
 from dsdb.storage.engine.memory import MemoryEngine
-from dsdb.storage.engine.port import Engine, WriteBatch
+from dsdb.storage.engine.port import Engine, Family, WriteBatch
 from dsdb.storage.engine.rocksdb import RocksEngine
 from dsdb.storage.keys import KEY_MAX, Span, key_after, point_span
 from dsdb.storage.timestamp import Timestamp
@@ -44,6 +45,9 @@ from dsdb.storage.versions import (
     version_suffix,
 )
 from dsdb.store.maintenance.range_checksum import VersionFilter
+from tests.seeds import seeds
+from tests.storage.merged_rows import merge_rows
+from tests.storage.small_pages import small_pages
 
 NUMBER = LayoutColumn(column_id=1, kind=Kind.INT, width=4)
 WIDE_NUMBER = LayoutColumn(column_id=1, kind=Kind.INT, width=8)
@@ -70,7 +74,8 @@ OWN, OTHER = b"own", b"other"
 @pytest.fixture(autouse=True, scope="module")
 def few_rows() -> Iterator[None]:
     """Read half of a block row by row even if the block has few rows."""
-    with pytest.MonkeyPatch.context() as patch:
+    with pytest.MonkeyPatch.context() as patch, small_pages():
+        patch.setattr(point_reads, "FEW_KEYS", 3)
         patch.setattr(merge, "FEW_ROWS_SHARE", 2)
         yield
 
@@ -122,6 +127,8 @@ steps = st.one_of(
     st.tuples(st.just("resolve"), keys, st.booleans()),
     st.tuples(st.just("fold"), st.integers(0, 5), st.integers(1, 4), st.sampled_from([2, 3, 8]), st.sampled_from([2, 1000])),
     st.tuples(st.just("fold all"), st.sampled_from([2, 3, 8]), st.sampled_from([2, 1000])),
+    st.tuples(st.just("insert"), numbers),
+    st.tuples(st.just("merge runs")),
     st.tuples(st.just("collect"), st.integers(0, 6)),
     st.tuples(st.just("cut"), st.sampled_from(EDGES)),
 )
@@ -168,6 +175,11 @@ class History:
                 self._fold(back, blocks_max, rows_max, versions_max)
             case "fold all", rows_max, versions_max:
                 self._fold(0, 10**6, rows_max, versions_max)
+            case "insert", number:
+                self._insert(random.Random(number))
+            case ("merge runs",):
+                maintenance.merge_runs(self.world.blocks(), batch := self.world.tiers.new_batch(), SPAN, 8)
+                self.world.tiers.write(batch)
             case "collect", back:
                 self._collect(back)
             case "cut", bound:
@@ -177,6 +189,23 @@ class History:
                 tiers.write(batch)
                 entry = self.world.blocks().entry_at(bound)
                 assert entry is None or entry.first_key >= bound
+
+    def _insert(self, chance: random.Random) -> None:
+        """Commit a block intent with some keys that have no row."""
+        absent = [key for key, state in zip(KEYS, mvcc.key_states(self.world.plain, KEYS)) if not state.is_there and state.intent is None]
+        chosen, layout = sorted(chance.sample(absent, min(len(absent), chance.choice((1, 2, 4))))), chance.choice((OLD, NEW))
+        values = [value for value in map(value_of, chance.sample(range(1000), 60)) if value and value[0] == layout.layout_id][: len(chosen)]
+        if not chosen:
+            return
+        self.clock += 1
+        ts, columns = Timestamp(self.clock), decode_batches(values, LAYOUTS, layout.columns).columns
+        # A replica merges again after a crash.
+        for _ in range(chance.choice((1, 2))):
+            merge_rows(self.world.tiers, self.world.blocks(), chosen, layout, columns, ts, BlockLimits(3, 8))
+        batch = self.world.plain.new_batch()
+        for key, value in zip(chosen, values):
+            mvcc.put(batch, key, ts, value)
+        self.world.plain.write(batch)
 
     def _put(self, rows: Mapping[bytes, bytes | None]) -> None:
         def write(_: Engine, batch: WriteBatch) -> None:
@@ -203,6 +232,7 @@ class History:
                 blocks_max=blocks_max,
                 rows_max=rows_max,
                 versions_max=versions_max,
+                in_pages=self.clock % 3 > 0,
             )
             self.world.tiers.write(batch)
             self.folds += done.blocks_written
@@ -380,6 +410,29 @@ def test_reads_over_blocks_agree_with_a_plain_list_of_versions(program: list[tup
     _compare_plain_lists(history)
 
 
+@pytest.mark.parametrize("seed", seeds(quick=6, long=150))
+def test_reads_over_runs_agree_with_a_plain_list_of_versions(seed: int) -> None:
+    chance = random.Random(seed)
+    history = History(World.made(MemoryEngine(), MemoryEngine(), cache_bytes=chance.choice((5_000, 500_000))))
+    live = [number for number in range(100) if (value := value_of(number)) and value[0] in FOLDED_LAYOUTS]
+    history.apply(("write", [(key, chance.choice(live)) for key in (KEYS[0], KEYS[-1], *chance.sample(KEYS[1:-1], 6))]))
+    history.apply(("fold all", 8, 1000))
+    history.apply(("insert", seed))
+    assert any(entry.runs and entry.runs[0].fences for entry in history.world.blocks().entries(SPAN))
+    for _ in range(14):
+        key, number = chance.choice(KEYS), chance.randrange(1000)
+        write = "write", [(each, chance.randrange(1000)) for each in chance.sample(KEYS, 3)]
+        others = [write, write, ("fold all", 8, 1000), ("collect", 0), ("cut", key), ("merge runs",), ("intent", key, OTHER, number)]
+        history.apply(("insert", number) if chance.random() < 0.45 else chance.choice(others))
+        maintenance.verify(history.world.blocks(), SPAN)
+        span = chance.choice((SPAN, Span(*sorted(chance.sample(EDGES, 2)))))
+        back, passed, low = chance.choice((0, 0, 1, 3)), chance.choice((1, 2, 40)), chance.choice((None, -400, 400))
+        question = Question(span, back, None, passed, number % 2 == 0, None, {}, number % 3 == 0, low, chance.choice((1, 3)))
+        for check in (ask, _ask_for_changes, _ask_for_versions):
+            check(history, question)
+        _compare_plain_lists(history)
+
+
 def _compare_plain_lists(history: History) -> None:
     """Check that a scan of all versions above the threshold, and its measured sizes, do not depend on folding."""
     found = []
@@ -389,6 +442,8 @@ def _compare_plain_lists(history: History) -> None:
     assert found[0] == found[1]
     blocks = history.world.blocks()
     entries = list(blocks.entries(SPAN))
+    named = sorted(chunk_key(owner.last_key, slot) for entry in entries for owner, slot in entry.all_slots())
+    assert named == [key for chunk, _ in history.world.tiers.scan(Family.BLOCK, *SPAN) for key in chunk]
     assert sum(measure.sizes(blocks, SPAN)) == sum(entry.stored_bytes for entry in entries)
     assert sum(measure.row_counts(blocks, SPAN)) == sum(entry.rows for entry in entries)
     for edge in EDGES[1:-1]:

@@ -9,9 +9,9 @@ from msgspec.structs import replace
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.blocks.block_rows import remove_chunks
 from dsdb.storage.columnar.blocks.directory_entry import decode_entry
-from dsdb.storage.columnar.blocks.key_run import KeyRun
-from dsdb.storage.columnar.blocks.provisional import IntentRows, RowAction, encode_rows, put_chunks, remove_chunks
+from dsdb.storage.columnar.blocks.provisional import IntentRows, RowAction, encode_rows, keys_among, put_chunks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding import merge_changes
 from dsdb.storage.columnar.folding.fold import fold
@@ -28,6 +28,8 @@ from dsdb.storage.keys import Span, index_prefix, prefix_span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 from dsdb.storage.versions import INTENT_SUFFIX, Intent, View
 from tests.seeds import seeds
+from tests.storage.merged_rows import merge_rows
+from tests.storage.small_pages import small_pages
 
 NUMBER, TEXT = LayoutColumn(column_id=1, kind=Kind.INT, width=8), LayoutColumn(column_id=2, kind=Kind.BYTES)
 LAYOUTS = {
@@ -95,7 +97,7 @@ class Twins:
             for key, action, row in zip(keys, actions, rows)
             if action is not RowAction.NOTHING
         }
-        return IntentRows(entry, keys[-1], KeyRun(chunks[0]), bytes(actions), intent), values
+        return IntentRows(entry, keys[-1], keys_among(entry, chunks), bytes(actions), intent), values
 
     def merge(self, intents: list[IntentRows], *, is_cut: bool) -> None:
         """Take the steps of a merge, or only the first ones."""
@@ -120,6 +122,7 @@ def flat(chunks) -> list[tuple[bytes, bytes]]:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
+@small_pages()
 def test_a_merge_that_is_cut_and_repeated_writes_the_versions_of_single_puts(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     twins = Twins(seed)
     chance = twins.chance
@@ -146,10 +149,11 @@ def test_a_merge_that_is_cut_and_repeated_writes_the_versions_of_single_puts(see
         for view in (View(twins.ts), View(Timestamp(chance.randint(1, twins.ts)))):
             assert FoldedRows(twins.blocks).get_many(KEYS, view) == DeltaRows(twins.plain).get_many(KEYS, view)
             assert flat(FoldedRows(twins.blocks).scan(SPAN, view)) == flat(DeltaRows(twins.plain).scan(SPAN, view))
-    assert len(flat(twins.engine.scan(Family.BLOCK, *SPAN))) == sum(len(entry.chunks) for entry in twins.blocks.entries(SPAN))
+    assert len(flat(twins.engine.scan(Family.BLOCK, *SPAN))) == sum(len(entry.all_slots()) for entry in twins.blocks.entries(SPAN))
 
 
 @pytest.mark.parametrize("seed", SEEDS)
+@small_pages()
 def test_the_rows_of_block_intents_are_read_as_single_intents(seed: int) -> None:
     twins, intents, taken = Twins(seed), list[IntentRows](), set[bytes]()
     chance = twins.chance
@@ -188,13 +192,6 @@ def test_a_block_of_narrow_rows_is_rewritten_for_fewer_changes(text_bytes: int, 
     engine, chance = MemoryEngine(), random.Random(1)
     for ts, numbers in enumerate((range(0, 8_192, 2), range(1, 8_192, 50)), start=1):
         keys = [SPAN.start + b"%04d" % number for number in numbers]
-        stored, chunks = encode_rows(keys, LAYOUTS[3], [pa.array([chance.randbytes(text_bytes) for _ in keys], pa.binary())])
-        entry = replace(decode_entry(keys[-1], stored), last_key=keys[-1] + b"\xff\xff")
-        put_chunks(batch := engine.new_batch(), entry, chunks)
-        engine.write(batch)
-        intent = Intent(ATTEMPT, keys[0], Timestamp(ts), Timestamp(ts), 1, b"", Timestamp(ts))
-        rows = IntentRows(entry, keys[-1], KeyRun(chunks[0]), bytes([RowAction.PUT] * len(keys)), intent)
-        for step in filter(None, merge_steps(Blocks(engine), [rows], Timestamp(ts), SPAN.end, BlockLimits(2_048, 16_384))):
-            step(batch := engine.new_batch())
-            engine.write(batch)
+        columns = [pa.array([chance.randbytes(text_bytes) for _ in keys], pa.binary())]
+        merge_rows(engine, Blocks(engine), keys, LAYOUTS[3], columns, Timestamp(ts), BlockLimits(2_048, 16_384, in_pages=False))
     assert (engine.first(Family.DELTA, *SPAN) is None) == is_rewritten

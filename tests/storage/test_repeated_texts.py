@@ -8,6 +8,7 @@ import pytest
 
 from dsdb.storage.columnar.blocks import chunk, repeated_texts
 from dsdb.storage.columnar.blocks.chunk import Chunk, Patch, encode_chunk
+from dsdb.storage.columnar.blocks.pages import Page, sealed
 from dsdb.storage.columnar.blocks.repeated_texts import ROWS_MIN, VALUES_MAX
 
 WORDS = ("", "A", "N", "RAIL", "REG AIR", "übergroß", "DELIVER IN PERSON", "zz", "one more", "and more")
@@ -28,7 +29,7 @@ def test_texts_round_trip_with_and_without_patches(words: tuple[str, ...], rows:
     plain = found.array()
     plain.validate(full=True)
     assert plain.equals(array)
-    assert found.stored_values([rows - 1])[0] == (None if array[-1].as_py() is None else array[-1].as_py().encode())
+    assert Page.of(sealed(encode_chunk(array))).value(rows - 1) == (None if array[-1].as_py() is None else array[-1].as_py().encode())
     # Patches with the column's own texts, with NULLs, and with a new text.
     for fresh in ([words[0]] * 3, [None, words[-1], None], [words[-1], "something else", None]):
         wanted = array.to_pylist()

@@ -74,7 +74,7 @@ async def check_replicas(cluster: Cluster) -> None:
         blocks = Blocks(host.engine)
         verify(blocks, ALL)
         chunks = sum(len(keys) for keys, _ in host.engine.scan(Family.BLOCK, *ALL))
-        assert chunks == sum(len(entry.chunks) for entry in blocks.entries(ALL))
+        assert chunks == sum(len(entry.all_slots()) for entry in blocks.entries(ALL))
         versions.append([pair for keys, values in plain_entries(blocks, ALL, chunk_rows=100) for pair in zip(keys, values)])
     assert versions[0] == versions[1] == versions[2]
 

@@ -224,6 +224,8 @@ class Folding:
             pending.unswept += self.versions_folded - folded
             await self._sweep(replica, pending, at_rest=at_rest)
             await self._collect(replica, pending)
+            if at_rest:
+                await self._merge_runs(replica)
         except CorruptionError as error:
             self._context.on_unreadable(range_id, error)
         if pending.retry_at is not None:
@@ -302,6 +304,7 @@ class Folding:
             start=start,
             rows_max=config.fold_block_rows,
             versions_max=config.fold_batch_versions,
+            in_pages=self._context.cluster_format.can_write_pages(),
         )
         return _Done(done.versions, done.grown_bytes, done.resume)
 
@@ -319,6 +322,14 @@ class Folding:
             self.versions_collected += done.versions
             start = done.resume
         pending.collected = threshold
+
+    async def _merge_runs(self, replica: Replica) -> None:
+        """Merge the runs of blocks, while their range stays idle."""
+        start: bytes | None = replica.descriptor.start_key
+        while start is not None and replica.has_blocks and replica.range_id not in self._context.to_fold:
+            span = Span(start, replica.descriptor.end_key)
+            done = await self._step(replica, partial(_merge_some, span=span, rows_max=self._context.config.fold_block_rows))
+            start = None if done is None else done.resume
 
     async def _sweep(self, replica: Replica, pending: _Pending, *, at_rest: bool) -> None:
         """Compact the delta of a range after many versions were folded.  They may all belong to a few rows, whose scans step over them."""
@@ -407,3 +418,7 @@ def _stamp(replica: Replica) -> tuple[int, int]:
 def _collect_some(blocks: SnapshotBlocks, batch: WriteBatch, _: Timestamp, threshold: Timestamp, *, span: Span) -> _Done:
     removed, size, resume = maintenance.collect_garbage(blocks, batch, span, threshold, blocks_max=HISTORIES_AT_ONCE)
     return _Done(removed, -size, resume)
+
+
+def _merge_some(blocks: SnapshotBlocks, batch: WriteBatch, _: Timestamp, __: Timestamp, *, span: Span, rows_max: int) -> _Done:
+    return _Done(0, *maintenance.merge_runs(blocks, batch, span, rows_max))

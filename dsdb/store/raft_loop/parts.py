@@ -48,7 +48,13 @@ def apply_part(replica: Replica, batch: WriteBatch, entry: Entry, command: Comma
         intents = ((machine.provisional.rows_of(block), commit_ts) for block, commit_ts in to_merge(machine.provisional, command.items))
         computed = ahead.take(machine, command.items)
         machine.merging = computed or BlockMerging(
-            context.engine, intents, machine.descriptor.end_key, context.config, context.disk_health.has_room
+            context.engine,
+            intents,
+            machine.descriptor.end_key,
+            context.config,
+            context.disk_health.has_room,
+            in_pages=context.cluster_format.can_write_pages(),
+            cache=context.column_cache,
         )
         machine.fold_invalidations += 1
         replica.has_blocks = True

@@ -113,9 +113,9 @@ def _rows_of(snapshot: EngineSnapshot, keys: ReplicaKeys, family: Family, start:
         return
     provisional = [block.entry() for block in ProvisionalBlocks(keys.provisional, snapshot).overlapping(Span(start, end))]
     for entry in chain(Blocks(snapshot).entries(Span(start, end)), provisional):
-        for slot in sorted(entry.chunks):
-            key = chunk_key(entry.last_key, slot)
-            yield [key], [check_chunk(entry, slot, snapshot.get(Family.BLOCK, key), checks_sum=True)]
+        for owner, slot in entry.all_slots():
+            key = chunk_key(owner.last_key, slot)
+            yield [key], [check_chunk(owner, slot, snapshot.get(Family.BLOCK, key), checks_sum=True)]
 
 
 def end_of(chunk: bytes) -> tuple[int, bytes] | None:

@@ -25,8 +25,7 @@ from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import LayChangesReply, LayChangesRequest, PrewriteReply, RollBackRequest
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block_rows import Places
-from dsdb.storage.columnar.blocks.key_run import KeyRun
-from dsdb.storage.columnar.blocks.provisional import RowAction
+from dsdb.storage.columnar.blocks.provisional import RowAction, keys_among
 from dsdb.storage.columnar.point_reads import newest_in_blocks
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import index_span_of
@@ -49,7 +48,7 @@ def check_changes(request: LayChangesRequest) -> list[bytes]:
     """Return the keys of a block to lay.  Raises InvalidRequest if it is damaged or too large."""
     entry, actions = block_intents.check_lay(request.block), set(request.actions)
     try:
-        keys = KeyRun(request.block.chunks[0]).keys()
+        keys = keys_among(entry, request.block.chunks).keys()
     except CorruptionError as error:
         raise KvError(InvalidRequest(str(error))) from error
     has_actions = len(request.actions) == entry.rows and max(actions) <= max(RowAction)

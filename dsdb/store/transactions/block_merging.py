@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 
 from dsdb.kv.intent_requests import ResolveItem
-from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.blocks.block import Blocks, WriterBlocks
 from dsdb.storage.columnar.blocks.provisional import IntentRows
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding.merge_changes import BlockLimits, Step, continues, merge_steps
@@ -59,11 +59,18 @@ class BlockMerging:
         range_end: bytes,
         config: StoreConfig,
         has_room: Callable[[int], bool],
+        *,
+        in_pages: bool,
+        cache: ColumnCache | None = None,
     ) -> None:
-        """intents: the rows of the block intents, with their commit timestamps.  has_room: as in `merge_steps`."""
+        """intents: the rows of the block intents, with their commit timestamps.  has_room: as in `merge_steps`.
+
+        cache: the store's, if the steps run in the event loop.
+        """
         self._has_room = has_room
-        blocks = Blocks(reader, ColumnCache(CACHE_BYTES), checks_sums=True)
-        limits = BlockLimits(max(config.fold_versions_min // 2, 1), config.fold_block_rows)
+        own_cache = ColumnCache(CACHE_BYTES)
+        blocks = WriterBlocks(Blocks(reader, cache or own_cache), own_cache)
+        limits = BlockLimits(max(config.fold_versions_min // 2, 1), config.fold_block_rows, in_pages)
         self._steps = self._all_steps(blocks, intents, range_end, limits)
         self.grown_bytes = 0
         self.rows = 0

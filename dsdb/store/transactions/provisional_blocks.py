@@ -27,9 +27,10 @@ import numpy as np
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import TxnMeta
 from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.blocks.block_rows import remove_chunks
 from dsdb.storage.columnar.blocks.directory_entry import BlockEntry, decode_entry
 from dsdb.storage.columnar.blocks.key_run import KeyRun
-from dsdb.storage.columnar.blocks.provisional import IntentRows, RowAction, move_chunks, put_chunks, put_entry, remove_chunks
+from dsdb.storage.columnar.blocks.provisional import IntentRows, RowAction, keys_among, move_chunks, put_chunks, put_entry
 from dsdb.storage.columnar.folding.cut_blocks import BlockCutter
 from dsdb.storage.columnar.folding.merge_changes import VERSION_BYTES
 from dsdb.storage.engine.port import Family, Reader, WriteBatch
@@ -262,8 +263,9 @@ class ProvisionalBlocks:
             # Where the leaseholder has nothing, this replica may still have versions that it has not collected, even chunks under the same
             # keys.
             self.cuts += self._block_cutter().make_room(Blocks(self._engine), batch, block.first_key, block.last_key)
-        put_chunks(batch, block.entry(), command.chunks)
-        self._add(batch, block, None if block.is_exclusive else KeyRun(command.chunks[0]))
+        entry = block.entry()
+        put_chunks(batch, entry, command.chunks)
+        self._add(batch, block, None if block.is_exclusive else keys_among(entry, command.chunks))
         return size
 
     def take_back(self, batch: WriteBatch, attempt: AttemptId, taken: Sequence[BlockRows]) -> None:

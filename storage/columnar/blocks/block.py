@@ -1,5 +1,8 @@
 """Reads of blocks: entries of the directory, keys, columns and history.
 
+A *row* of a block is a position among all its current rows in key order.  For a block of several runs, the first use of such a position
+reads all its keys.  So readers of few rows ask `each_run` in turn, which loads single pages.
+
 Invariants:
 - A damaged entry and a missing chunk or one of the wrong size raise CorruptionError before they are used.  So does a wrong checksum, if
   `checks_sums` is set.
@@ -8,8 +11,9 @@ Invariants:
 A block's entry and chunks must come from one state.  So a reader that pauses, or runs in another thread, takes `SnapshotBlocks`.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, cast
+from bisect import bisect_right
+from collections.abc import Hashable, Iterator, Mapping, Sequence
+from typing import Any, TypeVar, cast
 
 import numpy as np
 import numpy.typing as npt
@@ -21,14 +25,18 @@ from dsdb.storage.columnar.blocks.directory_entry import (
     HISTORY_SLOT,
     KEYS_SLOT,
     LAYOUTS_SLOT,
+    PAGE_STEP,
     VERSIONS_SLOT,
     BlockEntry,
     check_chunk,
     chunk_key,
     decode_entry,
+    mark_at,
 )
 from dsdb.storage.columnar.blocks.history import History, decode_history
-from dsdb.storage.columnar.blocks.key_run import KeyRun
+from dsdb.storage.columnar.blocks.key_run import KeyRun, Places, encode_keys
+from dsdb.storage.columnar.blocks.packed_keys import PackedKeys
+from dsdb.storage.columnar.blocks.pages import ONE_PAGE, Page, concatenated
 from dsdb.storage.columnar.blocks.row_builder import RowBuilder
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.datum import Datum
@@ -37,14 +45,15 @@ from dsdb.storage.encoding.row_codec import codec_for
 from dsdb.storage.engine.port import EngineSnapshot, Family, Reader
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import KEY_MAX, Span
+from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 
 INDEX, BLOCK = Family.INDEX, Family.BLOCK
 _HISTORY_ROW_BYTES = 100
 """Memory of a version in a decoded history, besides its bytes."""
 FEW_ROWS = 512
 """Up to this number of rows, reading each value is cheaper than decoding whole columns."""
-_SCANNED_SHARE = 2
-"""If at least one in this many chunks is needed, one scan of all chunks is cheaper than reading each."""
+
+T = TypeVar("T")
 
 
 class Blocks:
@@ -99,85 +108,162 @@ class Blocks:
     def _decoded(self, key: bytes, stored: bytes) -> BlockEntry:
         return decode_entry(key, stored) if self._cache is None else self._cache.entry(key, stored)
 
-    # ---- Chunks ----
+    def _cached(self, entry: BlockEntry, name: Hashable) -> Any:
+        return None if self._cache is None else self._cache.part(entry, name)
+
+    def _kept(self, entry: BlockEntry, name: Hashable, part: T, size_bytes: int) -> T:
+        if self._cache is not None:
+            self._cache.keep_part(entry, name, part, size_bytes)
+        return part
+
+    # ---- Pages ----
+
+    def row_of(self, run: BlockEntry, key: bytes) -> int | None:
+        """Return the row of a key in a run; None if it has none."""
+        keys, first = self._key_page(run, bisect_right(run.fences, key))
+        row = keys.row_of(key)
+        return None if row is None else first + row
+
+    def lower(self, entry: BlockEntry, bound: bytes) -> int:
+        """Return the number of current rows below a bound."""
+        if bound <= entry.first_key or not entry.rows:
+            return 0
+        if entry.last_key < bound:
+            return entry.rows
+        if entry.runs:
+            return sum([self.lower(run, bound) for run in entry.runs])
+        keys, first = self._key_page(entry, bisect_right(entry.fences, bound))
+        return first + keys.lower(bound)
+
+    def keys_between(self, run: BlockEntry, begin: int, end: int) -> list[bytes]:
+        """Return the keys of consecutive rows of a run."""
+        found: list[bytes] = []
+        while begin < end:
+            keys, first = self._key_page(run, begin >> run.shifts.get(KEYS_SLOT, ONE_PAGE))
+            found += keys.keys(range(begin - first, min(end - first, keys.rows)))
+            begin = first + keys.rows
+        return found
+
+    def _key_page(self, run: BlockEntry, number: int) -> tuple[KeyRun, int]:
+        """Return a page of a run's keys, and its first row."""
+        if not run.fences:
+            return self.keys(run), 0
+        slot = KEYS_SLOT + number * PAGE_STEP
+        keys: KeyRun | None = self._cached(run, ("page", slot))
+        if keys is None:
+            keys = KeyRun([self._stored(run, slot)])
+            _require_page_rows(run, slot, keys.rows)
+            self._kept(run, ("page", slot), keys, keys.size_bytes)
+        return keys, number << run.shifts[KEYS_SLOT]
+
+    def version(self, run: BlockEntry, row: int) -> Timestamp:
+        """Return the timestamp of a row of a run."""
+        if run.min_ts == run.max_ts:
+            return run.max_ts
+        number, within = divmod(row, 1 << run.shifts.get(VERSIONS_SLOT, ONE_PAGE))
+        slot = VERSIONS_SLOT + number * PAGE_STEP
+        page: Page | None = self._cached(run, ("page", slot))
+        if page is None:
+            page = self._page(run, slot)
+            self._kept(run, ("page", slot), page, page.size_bytes)
+        return Timestamp(page.value(within) & MAX_TIMESTAMP)
+
+    def _page(self, run: BlockEntry, slot: int) -> Page:
+        page = Page.of(self._stored(run, slot))
+        _require_page_rows(run, slot, page.rows)
+        return page
+
+    def _stored(self, entry: BlockEntry, slot: int) -> bytes:
+        return check_chunk(entry, slot, self.reader.get(BLOCK, chunk_key(entry.last_key, slot)), self._checks_sums)
+
+    # ---- Whole chunks ----
 
     def keys(self, entry: BlockEntry) -> KeyRun:
         """Return the keys of the current rows.  There must be at least one."""
-        run: KeyRun | None = None if self._cache is None else self._cache.chunk(entry, KEYS_SLOT)
-        if run is None:
-            run = KeyRun(self._stored(entry, KEYS_SLOT))
-            _require_rows(entry, run.rows)
-            if self._cache is not None:
-                self._cache.keep_chunk(entry, KEYS_SLOT, run, run.size_bytes)
-        return run
+        keys: KeyRun | None = self._cached(entry, KEYS_SLOT)
+        if keys is not None:
+            return keys
+        if entry.runs:
+            merged = self._keys_of_runs(entry).array.take(self._order(entry))
+            keys = KeyRun(encode_keys(PackedKeys(merged), in_pages=False).pages)
+        else:
+            keys = KeyRun(self._read(entry, [KEYS_SLOT])[0])
+        _require_rows(entry, keys.rows)
+        return self._kept(entry, KEYS_SLOT, keys, keys.size_bytes)
+
+    def forget_keys(self, entry: BlockEntry) -> None:
+        """Free the cached keys of a block or a run that is about to be replaced."""
+        if self._cache is not None:
+            self._cache.drop_part(entry, KEYS_SLOT)
+
+    def _keys_of_runs(self, entry: BlockEntry) -> PackedKeys:
+        return PackedKeys.joined([self.keys(run).packed() for run in entry.runs])
+
+    def _order(self, entry: BlockEntry) -> Places:
+        """Return, for each row of a block of several runs, its position in the concatenation of these."""
+        order: Places | None = self._cached(entry, "order")
+        if order is not None:
+            return order
+        order = self._keys_of_runs(entry).merge_order()
+        return self._kept(entry, "order", order, order.nbytes)
 
     def versions(self, entry: BlockEntry) -> npt.NDArray[np.uint64]:
         """Return the timestamps of the current rows."""
+        if entry.min_ts == entry.max_ts:
+            return np.full(entry.rows, entry.max_ts, np.uint64)
         return self._numbers(entry, VERSIONS_SLOT)
 
-    def layout_places(self, entry: BlockEntry) -> npt.NDArray[np.uint64]:
-        """Return, for each current row, the position of its layout in `entry.layouts`."""
-        return self._numbers(entry, LAYOUTS_SLOT) if len(entry.layouts) > 1 else np.zeros(entry.rows, np.uint64)
+    def layout_places(self, run: BlockEntry) -> npt.NDArray[np.uint64]:
+        """Return, for each row of a run, the position of its layout in `run.layouts`."""
+        return self._numbers(run, LAYOUTS_SLOT) if len(run.layouts) > 1 else np.zeros(run.rows, np.uint64)
 
     def _numbers(self, entry: BlockEntry, slot: int) -> npt.NDArray[np.uint64]:
-        numbers: npt.NDArray[np.uint64] | None = None if self._cache is None else self._cache.chunk(entry, slot)
-        if numbers is None:
-            numbers = decode_numbers(self._stored(entry, slot))
-            _require_rows(entry, len(numbers))
-            if self._cache is not None:
-                self._cache.keep_chunk(entry, slot, numbers, int(numbers.nbytes))
-        return numbers
+        numbers: npt.NDArray[np.uint64] | None = self._cached(entry, slot)
+        if numbers is not None:
+            return numbers
+        of_runs = [decode_numbers(self._read(run, [slot])[0]) for run in entry.each_run]
+        _require_rows(entry, sum(map(len, of_runs)))
+        whole = np.concatenate(of_runs)[self._order(entry)] if entry.runs else of_runs[0]
+        return self._kept(entry, slot, whole, whole.nbytes)
 
     def history(self, entry: BlockEntry) -> History:
         """Return the history of a block."""
         if not entry.history_rows:
             return [], []
-        found: History | None = None if self._cache is None else self._cache.chunk(entry, HISTORY_SLOT)
-        if found is None:
-            found = decode_history(self.stored_history(entry))
-            if self._cache is not None:
-                size_bytes = sum(map(len, found[0])) + sum(map(len, found[1])) + len(found[0]) * _HISTORY_ROW_BYTES
-                self._cache.keep_chunk(entry, HISTORY_SLOT, found, size_bytes)
-        return found
+        name = "history", mark_at(entry, HISTORY_SLOT).crc
+        found: History | None = self._cached(entry, name)
+        if found is not None:
+            return found
+        keys, values = decode_history(self.stored_history(entry))
+        return self._kept(entry, name, (keys, values), sum(map(len, keys)) + sum(map(len, values)) + len(keys) * _HISTORY_ROW_BYTES)
 
     def stored_history(self, entry: BlockEntry) -> bytes:
         """Return the encoded history of a block that has one."""
         return self._stored(entry, HISTORY_SLOT)
 
-    def chunks(self, entry: BlockEntry, slots: Sequence[int]) -> dict[int, Chunk]:
-        """Return the chunks of columns, by slot."""
-        found: dict[int, Chunk] = {}
-        if self._cache is not None:
-            for slot in slots:
-                chunk = self._cache.chunk(entry, slot)
-                if chunk is not None:
-                    found[slot] = chunk
-        if len(found) < len(slots):
-            missing = sorted(set(slots).difference(found))
-            types = {zone.slot: arrow_type(zone.column) for zone in entry.zones}
-            for slot, stored in zip(missing, self._read(entry, missing)):
-                chunk = found[slot] = Chunk(check_chunk(entry, slot, stored, self._checks_sums), types[slot])
-                _require_rows(entry, chunk.rows)
-                if self._cache is not None:
-                    self._cache.keep_chunk(entry, slot, chunk, chunk.size_bytes)
+    def chunks(self, run: BlockEntry, slots: Sequence[int]) -> dict[int, Chunk]:
+        """Return the chunks of a run's columns, by slot."""
+        found: dict[int, Chunk] = {slot: chunk for slot in slots if (chunk := self._cached(run, slot)) is not None}
+        if missing := sorted(set(slots).difference(found)):
+            types = {zone.slot: arrow_type(zone.column) for zone in run.zones}
+            for slot, pages in zip(missing, self._read(run, missing)):
+                chunk = Chunk(concatenated(pages), types[slot])
+                _require_rows(run, chunk.rows)
+                found[slot] = self._kept(run, slot, chunk, chunk.size_bytes)
         return found
 
-    def _read(self, entry: BlockEntry, slots: Sequence[int]) -> Sequence[bytes | None]:
-        if len(slots) * _SCANNED_SHARE < len(entry.chunks):
-            return self.reader.multi_get(BLOCK, [chunk_key(entry.last_key, slot) for slot in slots])
-        start, end = chunk_key(entry.last_key, slots[0]), chunk_key(entry.last_key, slots[-1] + 1)
-        found: dict[bytes, bytes] = {}
-        for keys, values in self.reader.scan(BLOCK, start, end):
-            found.update(zip(keys, values))
-        return [found.get(chunk_key(entry.last_key, slot)) for slot in slots]
+    def _read(self, run: BlockEntry, slots: Sequence[int]) -> list[list[bytes]]:
+        """Return the pages of some chunks."""
+        pages = [run.page_slots(slot) for slot in slots]
+        found = iter(self.reader.multi_get(BLOCK, [chunk_key(run.last_key, page) for of_chunk in pages for page in of_chunk]))
+        # Writers take whole keys from the cache of readers (`WriterBlocks`).
+        checks = self._checks_sums or KEYS_SLOT in slots
+        return [[check_chunk(run, page, next(found), checks) for page in of_chunk] for of_chunk in pages]
 
     def check_chunks(self, entry: BlockEntry) -> None:
         """Read all chunks of a block and compare their checksums.  Raises CorruptionError."""
-        for slot in sorted(entry.chunks):
-            check_chunk(entry, slot, self.reader.get(BLOCK, chunk_key(entry.last_key, slot)), checks_sum=True)
-
-    def _stored(self, entry: BlockEntry, slot: int) -> bytes:
-        return check_chunk(entry, slot, self.reader.get(BLOCK, chunk_key(entry.last_key, slot)), self._checks_sums)
+        for owner, slot in entry.all_slots():
+            check_chunk(owner, slot, self.reader.get(BLOCK, chunk_key(owner.last_key, slot)), checks_sum=True)
 
     # ---- Columns ----
 
@@ -196,6 +282,12 @@ class Blocks:
         If a row's layout lacks a column, its value is the default, or NULL.  dictionaries: ids of the columns to return as dictionaries,
         which must be stored as such.  as_narrow: return decimals as `narrow_type`.
         """
+        if entry.runs:
+            order = pa.array(self._order(entry))
+            of_runs = zip(*[self.columns(run, target, defaults, as_narrow=as_narrow) for run in entry.runs])
+            merged = [pa.concat_arrays(pieces).take(order) for pieces in of_runs]
+            merged = [array.dictionary_encode() if column.column_id in dictionaries else array for column, array in zip(target, merged)]
+            return list(map(replaced, merged, patches)) if patches else merged
         zones = [_zones_of(entry, column.column_id) for column in target]
         chunks = self.chunks(entry, [zone.slot for found in zones for zone in found])
         places = self.layout_places(entry) if len(entry.layouts) > 1 else None
@@ -212,33 +304,43 @@ class Blocks:
                 arrays.append(array if values is None else replaced(array, values))
         return arrays
 
-    def _row_builder(self, entry: BlockEntry, place: int) -> RowBuilder:
-        """Return the builder of the rows that have one of a block's layouts."""
-        identity = (entry.last_key, entry.generation, entry.rows_crc, "row", place)
-        builder: RowBuilder | None = None if self._cache is None else self._cache.row_reader(identity)
-        if builder is None:
-            slots = entry.layout_slots[place]
-            chunks = self.chunks(entry, slots)
-            builder = RowBuilder(codec_for(entry.layouts[place]).shape, [chunks[slot] for slot in slots])
-            if self._cache is not None:
-                self._cache.keep_row_reader(identity, builder, entry, slots, sum(chunks[slot].size_bytes for slot in slots) + 512)
-        return builder
+    # ---- Rows ----
 
     def row_values(self, entry: BlockEntry, rows: Sequence[int] | npt.NDArray[np.int64]) -> list[bytes]:
         """Return the stored values of current rows."""
+        if entry.runs and len(rows):
+            return self._rows_of_runs(entry, np.asarray(rows, np.int64))
         if len(rows) > FEW_ROWS:
             return self._encoded_rows(entry, np.asarray(rows, np.int64))
         few: Sequence[int] = rows.tolist() if isinstance(rows, np.ndarray) else rows
         if not few:
             return []
         if len(entry.layouts) == 1:
-            return self._row_builder(entry, 0).values(few)
+            return self._built_rows(entry, 0, few)
         places = self.layout_places(entry).data
         built: dict[int, bytes] = {}
         for place in sorted({places[row] for row in few}):
             own = [row for row in few if places[row] == place]
-            built.update(zip(own, self._row_builder(entry, place).values(own)))
+            built.update(zip(own, self._built_rows(entry, place, own)))
         return [built[row] for row in few]
+
+    def _rows_of_runs(self, entry: BlockEntry, rows: Places) -> list[bytes]:
+        places, values = self._order(entry)[rows], np.empty(len(rows), object)
+        for run in entry.runs:
+            own = np.flatnonzero((places >= 0) & (places < run.rows))
+            values[own] = self.row_values(run, places[own])
+            places -= run.rows
+        return cast(list[bytes], values.tolist())
+
+    def _built_rows(self, run: BlockEntry, place: int, rows: Sequence[int]) -> list[bytes]:
+        """Return the stored values of few rows that have one of a run's layouts, from their pages."""
+        builder: RowBuilder = self._cached(run, ("rows", place)) or RowBuilder.of(run, place)
+        try:
+            return builder.values(rows)
+        except KeyError:
+            missing = builder.missing(rows)
+        builder.add({slot: self._page(run, slot) for slot in missing})
+        return self._kept(run, ("rows", place), builder, builder.size_bytes).values(rows)
 
     def _encoded_rows(self, entry: BlockEntry, rows: npt.NDArray[np.int64]) -> list[bytes]:
         """Return the stored values of many rows, by way of Arrow."""
@@ -264,9 +366,36 @@ class SnapshotBlocks(Blocks):
         super().__init__(snapshot, cache, checks_sums=checks_sums, number=number)
 
 
+class WriterBlocks(Blocks):
+    """Blocks whose checksums are checked.  Entries and keys come from the store's cache, because each batch of a load needs them again."""
+
+    def __init__(self, shared: Blocks, cache: ColumnCache) -> None:
+        super().__init__(shared.reader, cache, checks_sums=True)
+        self._shared = shared
+
+    def entry_at(self, key: bytes) -> BlockEntry | None:
+        """Return the block with the least last key at or above a key."""
+        return self._shared.entry_at(key)
+
+    def keys(self, entry: BlockEntry) -> KeyRun:
+        """Return the keys of the current rows."""
+        return self._shared.keys(entry)
+
+    def forget_keys(self, entry: BlockEntry) -> None:
+        """Free the cached keys of a block or a run."""
+        self._shared.forget_keys(entry)
+
+
 def _require_rows(entry: BlockEntry, rows: int) -> None:
     if rows != entry.rows:
         raise CorruptionError(f"a chunk of {rows} rows in the block of {entry.rows} at key {entry.last_key.hex()}")
+
+
+def _require_page_rows(run: BlockEntry, slot: int, rows: int) -> None:
+    number, first_slot = divmod(slot, PAGE_STEP)
+    shift = run.shifts.get(first_slot, ONE_PAGE)
+    if rows != min(1 << shift, run.rows - (number << shift)):
+        raise CorruptionError(f"page {number} of chunk {first_slot} of the block at key {run.last_key.hex()} has {rows} rows")
 
 
 def _zones_of(entry: BlockEntry, column_id: int) -> list[Any]:

@@ -19,13 +19,16 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
+from dsdb.storage import formats
 from dsdb.storage.columnar.blocks.block import BLOCK, INDEX, Blocks
-from dsdb.storage.columnar.blocks.chunk import Chunk, Encoding, encode_chunk, encode_numbers
+from dsdb.storage.columnar.blocks.chunk import Chunk, encode_chunk, encode_numbers
 from dsdb.storage.columnar.blocks.directory_entry import (
     FIRST_COLUMN_SLOT,
+    FIRST_FORMAT,
     HISTORY_SLOT,
     KEYS_SLOT,
     LAYOUTS_SLOT,
+    PAGE_STEP,
     VERSIONS_SLOT,
     BlockEntry,
     Zone,
@@ -37,8 +40,9 @@ from dsdb.storage.columnar.blocks.directory_entry import (
     zone_of,
 )
 from dsdb.storage.columnar.blocks.history import History, appended, decode_history, encode_history, joined, plain_bytes
-from dsdb.storage.columnar.blocks.key_run import encode_keys
+from dsdb.storage.columnar.blocks.key_run import encode_keys, fences_of
 from dsdb.storage.columnar.blocks.packed_keys import PackedKeys
+from dsdb.storage.columnar.blocks.pages import Encoding, Paged, paged
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_arrow import LayoutColumn, arrow_type
 from dsdb.storage.encoding.row_codec import RowLayout, decode_batches
@@ -67,6 +71,11 @@ class Content(NamedTuple):
     columns: Mapping[LayoutColumn, pa.Array]
     history: History
 
+    @property
+    def arrow_bytes(self) -> int:
+        """Size of the columns."""
+        return sum(array.nbytes for array in self.columns.values())
+
 
 class FreshRow(NamedTuple):
     """A new current row."""
@@ -84,6 +93,8 @@ def read_content(blocks: Blocks, entry: BlockEntry, *, with_history: bool = True
     history = blocks.history(entry) if with_history else EMPTY.history
     if not entry.rows:
         return EMPTY._replace(history=history)
+    if entry.runs:
+        return in_key_order([read_content(blocks, run) for run in entry.runs])._replace(history=history)
     chunks = blocks.chunks(entry, [zone.slot for zone in entry.zones])
     columns = {zone.column: chunks[zone.slot].array() for zone in entry.zones}
     return Content(blocks.keys(entry).packed(), blocks.versions(entry), entry.layouts, blocks.layout_places(entry), columns, history)
@@ -107,20 +118,31 @@ def with_rows(content: Content, kept: Places, fresh: Content, places: Places) ->
     order = np.argsort(np.concatenate([kept * 2 + 1, places * 2]), kind="stable")
     at = np.concatenate([kept, len(content.keys) + np.arange(len(fresh.keys))])[order]
     present = np.flatnonzero(np.bincount(content.layout_places[kept].astype(np.int64))).tolist()
-    layouts = _in_order([*(content.layouts[place] for place in present), *fresh.layouts])
+    layouts = distinct_layouts([*(content.layouts[place] for place in present), *fresh.layouts])
+    return _taken((content, fresh), PackedKeys.joined((content.keys, fresh.keys)), layouts, at)
+
+
+def in_key_order(contents: Sequence[Content]) -> Content:
+    """Merge the rows of contents that have no key in common."""
+    if len(contents) == 1:
+        return contents[0]
+    keys = PackedKeys.joined([content.keys for content in contents])
+    return _taken(contents, keys, distinct_layouts([layout for content in contents for layout in content.layouts]), keys.merge_order())
+
+
+def _taken(contents: Sequence[Content], keys: PackedKeys, layouts: tuple[RowLayout, ...], at: Places) -> Content:
+    """Return some rows of the concatenation of contents.  keys: of all rows; layouts: of the chosen ones."""
     chosen = pa.array(at)
-    columns = {
-        column: pa.concat_arrays([_column_of(content, column), _column_of(fresh, column)]).take(chosen) for column in _columns_of(layouts)
-    }
-    layout_places = np.concatenate([_places_in(layouts, content), _places_in(layouts, fresh)])[at]
-    keys = PackedKeys(pa.concat_arrays([PackedKeys.of(content.keys).array, PackedKeys.of(fresh.keys).array]).take(chosen))
-    return Content(keys, np.concatenate([content.versions, fresh.versions])[at], layouts, layout_places, columns, ([], []))
+    columns = {column: pa.concat_arrays([_column_of(each, column) for each in contents]).take(chosen) for column in _columns_of(layouts)}
+    places = np.concatenate([_places_in(layouts, each) for each in contents])[at] if len(layouts) > 1 else np.zeros(len(at), np.uint64)
+    versions = np.concatenate([each.versions for each in contents])[at]
+    return Content(PackedKeys(keys.array.take(chosen)), versions, layouts, places, columns, ([], []))
 
 
 def content_of(rows: Sequence[FreshRow], layouts: Mapping[int, RowLayout]) -> Content:
     """Decode rows, in key order."""
     ids = [layout_id_of(row.value) for row in rows]
-    used = _in_order([layouts[layout_id] for layout_id in dict.fromkeys(ids)])
+    used = distinct_layouts([layouts[layout_id] for layout_id in dict.fromkeys(ids)])
     by_id = {layout.layout_id: place for place, layout in enumerate(used)}
     decoded = _decoded(rows, ids, layouts)
     return Content(
@@ -133,7 +155,7 @@ def content_of(rows: Sequence[FreshRow], layouts: Mapping[int, RowLayout]) -> Co
     )
 
 
-def _in_order(layouts: Sequence[RowLayout]) -> tuple[RowLayout, ...]:
+def distinct_layouts(layouts: Sequence[RowLayout]) -> tuple[RowLayout, ...]:
     """Return the distinct layouts, by id."""
     by_id = {layout.layout_id: layout for layout in layouts}
     return tuple(by_id[layout_id] for layout_id in sorted(by_id))
@@ -201,7 +223,9 @@ def cut_content(content: Content, bound: bytes) -> tuple[Content, Content]:
 # ---- Writing ------------------------------------------------------------------------------------------------------------------------
 
 
-def write_contents(batch: WriteBatch, content: Content, generation: int, *, rows_max: int = BLOCK_ROWS_MAX) -> list[BlockEntry]:
+def write_contents(
+    batch: WriteBatch, content: Content, generation: int, *, in_pages: bool, rows_max: int = BLOCK_ROWS_MAX
+) -> list[BlockEntry]:
     """Write a content as blocks of about equal size, or none if it is empty.  Returns their entries.
 
     Deleted rows have a limit too.  Otherwise the last block of a queue would take its whole history, and each fold would rewrite it.
@@ -210,7 +234,7 @@ def write_contents(batch: WriteBatch, content: Content, generation: int, *, rows
         deleted = list(dict.fromkeys(user_key_of(key) for key, stored in zip(*content.history) if stored == TOMBSTONE))
         if len(deleted) > max(rows_max // 2, 1):
             halves = cut_content(content, deleted[len(deleted) // 2])
-            return [entry for half in halves for entry in write_contents(batch, half, generation, rows_max=rows_max)]
+            return [entry for half in halves for entry in write_contents(batch, half, generation, in_pages=in_pages, rows_max=rows_max)]
     rows = len(content.keys)
     count = _blocks_needed(content, rows_max)
     entries, done = [], 0
@@ -222,24 +246,26 @@ def write_contents(batch: WriteBatch, content: Content, generation: int, *, rows
         piece = part_of(content, start, end, (keys[done:at], values[done:at]))
         done = at
         if piece.keys or piece.history[0]:
-            entries.append(_put_block(batch, *encode_block(piece, generation)))
+            entries.append(_put_block(batch, *encode_block(piece, generation, in_pages=in_pages)))
     return entries
 
 
 def _blocks_needed(content: Content, rows_max: int, more_history_bytes: int = 0) -> int:
     rows, history_bytes = len(content.keys), sum(map(len, content.history[1])) + more_history_bytes
-    size = max(sum(array.nbytes for array in content.columns.values()), history_bytes // HISTORY_TIMES)
+    size = max(content.arrow_bytes, history_bytes // HISTORY_TIMES)
     return max(min(max(-(-rows // rows_max), -(-size // BLOCK_BYTES_MAX)), rows), 1)
 
 
-def replace_block(blocks: Blocks, batch: WriteBatch, old: BlockEntry, content: Content, rows_max: int) -> list[BlockEntry]:
+def replace_block(
+    blocks: Blocks, batch: WriteBatch, old: BlockEntry, content: Content, rows_max: int, *, in_pages: bool
+) -> list[BlockEntry]:
     """Replace a block's rows by those of a content, and add the content's history to its own.  Returns the new entries."""
     earlier = blocks.stored_history(old) if old.history_rows else None
     remove_block(batch, old)
     if earlier is None or _blocks_needed(content, rows_max, plain_bytes(earlier)) > 1:
         history = content.history if earlier is None else joined([decode_history(earlier), content.history])
-        return write_contents(batch, content._replace(history=history), old.generation + 1, rows_max=rows_max)
-    new, chunks = encode_block(content, old.generation + 1)
+        return write_contents(batch, content._replace(history=history), old.generation + 1, in_pages=in_pages, rows_max=rows_max)
+    new, chunks = encode_block(content, old.generation + 1, in_pages=in_pages)
     chunks[HISTORY_SLOT] = appended(earlier, chunks[HISTORY_SLOT]) if new.history_rows else earlier
     entry = msgspec.structs.replace(
         new,
@@ -252,28 +278,20 @@ def replace_block(blocks: Blocks, batch: WriteBatch, old: BlockEntry, content: C
     return [_put_block(batch, entry, chunks)]
 
 
-def encode_block(content: Content, generation: int) -> tuple[BlockEntry, dict[int, bytes]]:
-    """Encode a content as a block.  Returns its entry, and its chunks by slot."""
+def encode_block(content: Content, generation: int, *, in_pages: bool) -> tuple[BlockEntry, dict[int, bytes]]:
+    """Encode a content as a block.  Returns its entry, and its pages by slot.  in_pages: all nodes can read `formats.BLOCK`."""
     history_keys = content.history[0]
-    bounds = [*content.keys[:1], *content.keys[-1:], *(key[:-SUFFIX_BYTES] for key in (*history_keys[:1], *history_keys[-1:]))]
-    chunks: dict[int, bytes] = {}
-    zones: list[Zone] = []
+    bounds = [key[:-SUFFIX_BYTES] for key in (*history_keys[:1], *history_keys[-1:])]
+    bounds += [content.keys[0], content.keys[-1]] if content.keys else []
     rows = len(content.keys)
-    if rows:
-        chunks[KEYS_SLOT] = encode_keys(content.keys)
-        chunks[VERSIONS_SLOT] = encode_numbers(content.versions)
-        if len(content.layouts) > 1:
-            chunks[LAYOUTS_SLOT] = encode_numbers(content.layout_places)
-        for slot, (column, array) in enumerate(content.columns.items(), FIRST_COLUMN_SLOT):
-            chunks[slot] = encode_chunk(array)
-            is_dictionary = chunks[slot][0] == Encoding.DICTIONARY and column.kind is not Kind.ARRAY
-            distinct = Chunk(chunks[slot], array.type).distinct if is_dictionary and not array.null_count else None
-            zones.append(zone_of(column, slot, array, is_dictionary=is_dictionary, distinct=distinct))
+    encoded, zones = _encode_rows(content, in_pages) if rows else ({}, [])
+    chunks = {slot + number * PAGE_STEP: page for slot, chunk in encoded.items() for number, page in enumerate(chunk.pages)}
     if history_keys:
         chunks[HISTORY_SLOT] = encode_history(content.history)
     marks = {slot: mark_of(chunks[slot]) for slot in sorted(chunks)}
     slots = {zone.column: zone.slot for zone in zones}
     entry = BlockEntry(
+        format=formats.BLOCK if in_pages else FIRST_FORMAT,
         generation=generation,
         first_key=min(bounds),
         last_key=max(bounds),
@@ -286,8 +304,24 @@ def encode_block(content: Content, generation: int) -> tuple[BlockEntry, dict[in
         zones=tuple(zones),
         rows_crc=rows_crc_of(marks),
         chunks=marks,
+        shifts={slot: chunk.shift for slot, chunk in encoded.items() if len(chunk.pages) > 1},
+        fences=fences_of(content.keys, encoded[KEYS_SLOT].shift) if rows else (),
     )
     return entry, chunks
+
+
+def _encode_rows(content: Content, in_pages: bool) -> tuple[dict[int, Paged], list[Zone]]:
+    """Return the chunks of the current rows by slot, and the zones."""
+    plains, zones = {VERSIONS_SLOT: encode_numbers(content.versions)}, []
+    if len(content.layouts) > 1:
+        plains[LAYOUTS_SLOT] = encode_numbers(content.layout_places)
+    for slot, (column, array) in enumerate(content.columns.items(), FIRST_COLUMN_SLOT):
+        plain = plains[slot] = encode_chunk(array)
+        is_dictionary = plain.encoding is Encoding.DICTIONARY and column.kind is not Kind.ARRAY
+        distinct = Chunk(plain, array.type).distinct if is_dictionary and not array.null_count else None
+        zones.append(zone_of(column, slot, array, is_dictionary=is_dictionary, distinct=distinct))
+    chunks = {slot: paged(plain, in_pages=in_pages) for slot, plain in plains.items()}
+    return {KEYS_SLOT: encode_keys(content.keys, in_pages=in_pages), **chunks}, zones
 
 
 def _put_block(batch: WriteBatch, entry: BlockEntry, chunks: Mapping[int, bytes]) -> BlockEntry:
@@ -306,6 +340,11 @@ def newest_of(content: Content) -> Timestamp:
 def remove_block(batch: WriteBatch, entry: BlockEntry) -> None:
     """Remove a block's entry and chunks.  Call this before its replacement is written to the same batch."""
     batch.delete(INDEX, entry.last_key)
-    for slot in sorted(entry.chunks):
-        batch.delete(BLOCK, chunk_key(entry.last_key, slot))
+    remove_chunks(batch, entry)
+
+
+def remove_chunks(batch: WriteBatch, entry: BlockEntry) -> None:
+    """Remove the chunks of a block, a run or a provisional block."""
+    for owner, slot in entry.all_slots():
+        batch.delete(BLOCK, chunk_key(owner.last_key, slot))
     batch.note_freed(BLOCK, *chunk_span(entry), entry.stored_bytes)

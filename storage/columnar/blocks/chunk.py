@@ -1,8 +1,5 @@
 """The stored form of a block's column: an Arrow array, as small as possible without slowing down decoding.
 
-    header │ validity bits │ numbers: values less the least, lengths, or dictionary indexes │ data │ end offsets of the dictionary's values
-             └ each part is compressed with lz4 if that pays
-
     encoding     types                                       numbers                          data
     INTEGERS     bool, integers, dates, times, decimals      0, 1, 2, 4 or 8 bytes a row
     RAW          floats, wide decimals, intervals, UUIDs                                      the values, concatenated
@@ -18,11 +15,9 @@ Invariants:
 - Decoding returns the same array, bit by bit, including NaN and −0.0.  The bytes under a NULL may differ.
 - Decoding checks that sizes, lengths and indexes fit the data, and raises CorruptionError otherwise.
 
-Not here: checksums, and which chunk is which column (`directory_entry`).
+Not here: headers and compression (`pages`); checksums, and which chunk is which column (`directory_entry`).
 """
 
-import enum
-import struct
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import Any, NamedTuple
@@ -32,40 +27,27 @@ import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from dsdb.storage.columnar.blocks.pages import (
+    SECTION_BYTES_MAX,
+    UNSIGNED,
+    Encoding,
+    Numbers,
+    Plain,
+    concatenated,
+    numbers_of,
+    offsets_of,
+    valid_rows,
+)
 from dsdb.storage.columnar.blocks.repeated_texts import DATA_BYTES_MAX, ROWS_MIN, VALUES_MAX, expand_texts
 from dsdb.storage.encoding.array_bytes import bytes_to_lists, lists_to_bytes
 from dsdb.storage.encoding.row_arrow import narrow_type
 from dsdb.storage.errors import CorruptionError, ValueRangeError
 
-Numbers = npt.NDArray[Any]
-
 DICTIONARY_VALUES_MAX = 4096
 DICTIONARY_SHARE = 8
 """Minimum number of rows for each value of a dictionary."""
 _SAMPLE_ROWS = 1024
-PART_BYTES_MAX = 2**31 - 1
-"""Limit of a part, because the offsets of Arrow's strings have 32 bits."""
-_LEAST_COMPRESSED_BYTES = 512
-_WORTHWHILE_PERCENT = (50, 50, 75, 75)
-"""A part is stored compressed if that leaves at most this percentage of its size.  For narrow numbers the limit is lower, because
-decompressing them costs more time than a third less data saves."""
 _MASK64 = (1 << 64) - 1
-
-_HEADER = struct.Struct("<BBBxIQ4I4I")
-_codec = pa.Codec("lz4_raw")
-_UNSIGNED: dict[int, np.dtype[Any]] = {1: np.dtype("<u1"), 2: np.dtype("<u2"), 4: np.dtype("<u4"), 8: np.dtype("<u8")}
-
-
-class Encoding(enum.IntEnum):
-    """The encoding of a chunk.  The numbers are stored on disk."""
-
-    INTEGERS = 1
-    RAW = 2
-    TEXT = 3
-    DICTIONARY = 4
-
-
-_INTEGERS, _RAW, _DICTIONARY = Encoding.INTEGERS, Encoding.RAW, Encoding.DICTIONARY
 
 
 class Patch:
@@ -96,8 +78,8 @@ class _PreparedTexts(NamedTuple):
 # ---- Encoding -----------------------------------------------------------------------------------------------------------------------
 
 
-def encode_chunk(array: pa.Array) -> bytes:
-    """Encode a column.  Its type must be one that `arrow_type` returns.  Raises ValueRangeError above 2 GiB."""
+def encode_chunk(array: pa.Array) -> Plain:
+    """Encode a column.  Its type must be one that `arrow_type` returns."""
     if pa.types.is_list(array.type):
         array = lists_to_bytes(array).cast(pa.binary())
     valid = array.is_valid().to_numpy(zero_copy_only=False) if array.null_count else None
@@ -110,15 +92,15 @@ def encode_chunk(array: pa.Array) -> bytes:
         raw = _raw_matrix(array, width)
         if valid is not None:
             raw = raw * valid[:, None]
-        return _sealed(Encoding.RAW, width, len(array), 0, (validity, b"", raw.tobytes(), b""))
+        return Plain(Encoding.RAW, width, len(array), 0, (validity, b"", raw.tobytes(), b""))
     least, narrow = subtract_least(integers, valid)
-    return _sealed(Encoding.INTEGERS, _width_of(narrow), len(array), least, (validity, _bytes_of(narrow), b"", b""))
+    return Plain(Encoding.INTEGERS, _width_of(narrow), len(array), least, (validity, _bytes_of(narrow), b"", b""))
 
 
-def encode_numbers(numbers: npt.NDArray[np.uint64]) -> bytes:
+def encode_numbers(numbers: npt.NDArray[np.uint64]) -> Plain:
     """Encode unsigned 64-bit numbers as a chunk."""
     least, narrow = subtract_least(numbers, None)
-    return _sealed(Encoding.INTEGERS, _width_of(narrow), len(numbers), least, (b"", _bytes_of(narrow), b"", b""))
+    return Plain(Encoding.INTEGERS, _width_of(narrow), len(numbers), least, (b"", _bytes_of(narrow), b"", b""))
 
 
 def is_text(data_type: pa.DataType) -> bool:
@@ -135,8 +117,8 @@ def subtract_least(integers: npt.NDArray[np.uint64], valid: npt.NDArray[np.bool_
     least, most = int(known.min()), int(known.max())
     if least == most:
         return least & _MASK64, None
-    width = next(width for width in _UNSIGNED if most - least < 1 << (8 * width))
-    narrow = (integers - np.uint64(least & _MASK64)).astype(_UNSIGNED[width])
+    width = next(width for width in UNSIGNED if most - least < 1 << (8 * width))
+    narrow = (integers - np.uint64(least & _MASK64)).astype(UNSIGNED[width])
     if valid is not None:
         narrow *= valid
     return least & _MASK64, narrow
@@ -181,7 +163,7 @@ def as_integers(array: pa.Array) -> npt.NDArray[np.uint64] | None:
     return None
 
 
-def _encode_text(array: pa.Array, validity: bytes) -> bytes:
+def _encode_text(array: pa.Array, validity: bytes) -> Plain:
     values = array.cast(pa.binary())
     if array.null_count:
         values = values.fill_null(b"")
@@ -192,13 +174,13 @@ def _encode_text(array: pa.Array, validity: bytes) -> bytes:
             # Sort the dictionary, so that blocks with the same texts have the same one (`repeated_texts`).
             order = pc.array_sort_indices(dictionary)
             dictionary, places = dictionary.take(order), np.argsort(order.to_numpy())[places]
-        narrow = None if len(dictionary) <= 1 else places.astype(_UNSIGNED[width])
+        narrow = None if len(dictionary) <= 1 else places.astype(UNSIGNED[width])
         lengths, data = _lengths_and_data(dictionary)
-        parts = (validity, _bytes_of(narrow), data, np.cumsum(lengths, dtype="<u4").tobytes())
-        return _sealed(Encoding.DICTIONARY, _width_of(narrow), len(array), 0, parts)
+        sections = (validity, _bytes_of(narrow), data, np.cumsum(lengths, dtype="<u4").tobytes())
+        return Plain(Encoding.DICTIONARY, _width_of(narrow), len(array), 0, sections)
     lengths, data = _lengths_and_data(values)
     width = 1 if lengths.max() < 1 << 8 else 2 if lengths.max() < 1 << 16 else 4
-    return _sealed(Encoding.TEXT, width, len(array), 0, (validity, lengths.astype(_UNSIGNED[width]).tobytes(), data, b""))
+    return Plain(Encoding.TEXT, width, len(array), 0, (validity, lengths.astype(UNSIGNED[width]).tobytes(), data, b""))
 
 
 def _dictionary_of(values: pa.Array) -> pa.DictionaryArray | None:
@@ -214,81 +196,42 @@ def _lengths_and_data(values: pa.Array) -> tuple[npt.NDArray[np.int32], bytes]:
     return np.diff(bounds), b"" if data is None else data.slice(int(bounds[0]), int(bounds[-1] - bounds[0])).to_pybytes()
 
 
-def _sealed(encoding: Encoding, width: int, rows: int, base: int, parts: tuple[bytes, bytes, bytes, bytes]) -> bytes:
-    flags, stored = 0, []
-    for index, part in enumerate(parts):
-        if len(part) > PART_BYTES_MAX:
-            raise ValueRangeError(f"{len(part)} bytes in one column of a block")
-        if len(part) >= _LEAST_COMPRESSED_BYTES:
-            smaller = _codec.compress(part, asbytes=True)
-            if len(smaller) <= len(part) * _WORTHWHILE_PERCENT[index] // 100:
-                flags |= 1 << index
-                part = smaller
-        stored.append(part)
-    return b"".join([_HEADER.pack(encoding, flags, width, rows, base, *map(len, parts), *map(len, stored)), *stored])
-
-
 # ---- Decoding -----------------------------------------------------------------------------------------------------------------------
 
 
-def decode_numbers(stored: bytes) -> npt.NDArray[np.uint64]:
+def decode_numbers(pages: Sequence[bytes]) -> npt.NDArray[np.uint64]:
     """Decode the numbers of `encode_numbers`.  Raises CorruptionError."""
-    return Chunk(stored, pa.uint64()).integers(_UNSIGNED[8])
+    return Chunk(concatenated(pages), pa.uint64()).integers(UNSIGNED[8])
 
 
 class Chunk:
     """A stored column, decompressed but not decoded.  The constructor raises CorruptionError."""
 
-    def __init__(self, stored: bytes, data_type: pa.DataType) -> None:
-        if len(stored) < _HEADER.size:
-            raise CorruptionError("a chunk without its header")
-        encoding, flags, self._width, self.rows, self._base, *sizes = _HEADER.unpack_from(stored)
+    def __init__(self, plain: Plain, data_type: pa.DataType) -> None:
+        if pa.types.is_binary(data_type):
+            plain = plain._replace(sections=_aligned(plain.sections))
+        self.encoding, self._width, self.rows, self._base, self._sections = plain
         self._list_type = data_type if pa.types.is_list(data_type) else None
         self.type = data_type if self._list_type is None else pa.binary()
         """The type of the stored values."""
-        self._parts = _opened(stored, flags, sizes)
-        if pa.types.is_binary(data_type):
-            self._parts = _aligned(self._parts)
-        try:
-            self.encoding = Encoding(encoding)
-        except ValueError:
-            raise CorruptionError(f"a chunk of the unknown encoding {encoding}") from None
-        validity = self._parts[0]
-        self._valid: npt.NDArray[np.bool_] | None = None
+        self._valid = valid_rows(plain)
         """Which rows are not NULL; None if all are."""
-        if len(validity):
-            self._require(len(validity) == (self.rows + 7) // 8)
-            self._valid = np.unpackbits(np.frombuffer(validity, np.uint8), count=self.rows, bitorder="little").view(np.bool_)
-        self._numbers: Numbers | None = None
-        if self._width and self.encoding is not Encoding.RAW:
-            self._require(self._width in _UNSIGNED and len(self._parts[1]) == self.rows * self._width)
-            self._numbers = np.frombuffer(self._parts[1], _UNSIGNED[self._width])
-        self._number_view = None if self._numbers is None else self._parts[1].cast("B").cast(self._numbers.dtype.char)
-        """The same numbers.  Python reads a single one from here several times as fast."""
-        self._least = self._base - (self._base >> 63 << 64)
-        """The base as a signed number."""
-        self._offsets: npt.NDArray[np.int32] | None = None
+        self._numbers = numbers_of(plain)
+        self._offsets = offsets_of(plain, self._numbers) if self.encoding is Encoding.TEXT else None
         self._dictionary: Any = None
         self._values: list[bytes] | None = None
         """The dictionary as Python values, after its first use."""
-        self._check_data()
-
-    def _check_data(self) -> None:
+        self._require(is_text(self.type) == (self.encoding in (Encoding.TEXT, Encoding.DICTIONARY)))
         if self.encoding is Encoding.RAW:
-            self._require(len(self._parts[2]) == self.rows * _fixed_width(self.type) and not is_text(self.type))
+            self._require(len(self._sections[2]) == self.rows * _fixed_width(self.type))
         elif self.encoding is Encoding.DICTIONARY:
-            ends = np.frombuffer(self._parts[3], "<u4")
-            self._require(len(ends) > 0 and int(ends[-1]) == len(self._parts[2]) and is_text(self.type))
-            offsets = np.concatenate([np.zeros(1, np.int32), ends.astype(np.int32)])
-            self._require(bool((offsets[1:] >= offsets[:-1]).all()))
-            self._dictionary = pa.Array.from_buffers(self.type, len(ends), [None, pa.py_buffer(offsets), pa.py_buffer(self._parts[2])])
-            self._require(self._numbers is None or int(self._numbers.max()) < len(ends))
-        else:
-            self._require(is_text(self.type) == (self.encoding is Encoding.TEXT))
+            offsets = offsets_of(plain, self._numbers)
+            buffers = [None, pa.py_buffer(offsets), pa.py_buffer(self._sections[2])]
+            self._dictionary = pa.Array.from_buffers(self.type, len(offsets) - 1, buffers)
 
     def _require(self, fits: bool) -> None:
         if not fits:
-            raise CorruptionError(f"the parts of a chunk of {self.type} do not fit together")
+            raise CorruptionError(f"the sections of a chunk of {self.type} do not fit together")
 
     @property
     def distinct(self) -> pa.Array | None:
@@ -298,12 +241,7 @@ class Chunk:
     @property
     def size_bytes(self) -> int:
         """Approximate memory use."""
-        return sum(map(len, self._parts)) + (0 if self._valid is None else self.rows) + 512
-
-    @property
-    def null_count(self) -> int:
-        """Number of NULLs."""
-        return 0 if self._valid is None else self.rows - int(np.count_nonzero(self._valid))
+        return sum(map(len, self._sections)) + (0 if self._valid is None else self.rows) + 512
 
     def integers(self, dtype: np.dtype[Any]) -> Numbers:
         """Return a new array of the numbers of INTEGERS.  The type must be unsigned, and as wide as the column or wider."""
@@ -343,7 +281,7 @@ class Chunk:
 
     def _validity(self, patch: Patch | None) -> pa.Buffer | None:
         if patch is None:
-            return None if self._valid is None else pa.py_buffer(self._parts[0])
+            return None if self._valid is None else pa.py_buffer(self._sections[0])
         if self._valid is None and patch.values.null_count == 0:
             return None
         valid = np.ones(self.rows, np.bool_) if self._valid is None else self._valid.copy()
@@ -352,7 +290,7 @@ class Chunk:
 
     def _widened(self, patch: Patch | None, data_type: pa.DataType) -> Numbers:
         if pa.types.is_boolean(data_type):
-            flags = self.integers(_UNSIGNED[1])
+            flags = self.integers(UNSIGNED[1])
             if patch is not None:
                 flags[patch.places] = patch.values.fill_null(False).to_numpy(zero_copy_only=False)
             return np.packbits(flags, bitorder="little")
@@ -371,37 +309,29 @@ class Chunk:
             if patch is not None:
                 halves[patch.places] = _raw_matrix(patch.values, width).view(np.int64)
             return halves
-        values = self.integers(_UNSIGNED[width])
+        values = self.integers(UNSIGNED[width])
         if patch is not None:
-            values[patch.places] = _raw_matrix(patch.values, width).view(_UNSIGNED[width])[:, 0]
+            values[patch.places] = _raw_matrix(patch.values, width).view(UNSIGNED[width])[:, 0]
         return values
 
     def _raw(self, patch: Patch | None) -> Any:
         if patch is None:
-            return self._parts[2]
+            return self._sections[2]
         width = _fixed_width(self.type)
-        values = np.frombuffer(self._parts[2], np.uint8).reshape(self.rows, width).copy()
+        values = np.frombuffer(self._sections[2], np.uint8).reshape(self.rows, width).copy()
         values[patch.places] = _raw_matrix(patch.values, width)
         return values
 
-    def _text_offsets(self) -> npt.NDArray[np.int32]:
-        if self._offsets is None:
-            assert self._numbers is not None
-            offsets = np.zeros(self.rows + 1, np.int32)
-            np.cumsum(self._numbers, out=offsets[1:], dtype=np.int32)
-            self._require(int(offsets[-1]) == len(self._parts[2]))
-            self._offsets = offsets
-        return self._offsets
-
     def _text(self, patch: Patch | None) -> tuple[npt.NDArray[np.int32], pa.Buffer]:
-        offsets = self._text_offsets()
+        offsets = self._offsets
+        assert offsets is not None
         if patch is None:
-            return offsets, pa.py_buffer(self._parts[2])
+            return offsets, pa.py_buffer(self._sections[2])
         if patch.prepared is None:
             patch.prepared = self._prepared_texts(patch, offsets)
         texts: _PreparedTexts = patch.prepared
         # Copy the data between replaced texts in whole pieces.
-        data = memoryview(self._parts[2])
+        data = memoryview(self._sections[2])
         pieces: list[bytes | memoryview] = [b""] * (2 * len(texts.fresh) + 1)
         pieces[::2] = [data[kept] for kept in texts.kept]
         pieces[1::2] = texts.fresh
@@ -411,7 +341,7 @@ class Chunk:
         lengths, fresh = _lengths_and_data(patch.values.cast(pa.binary()).fill_null(b""))
         starts, ends = offsets[patch.places], offsets[patch.places + 1]
         shifts = np.cumsum(np.concatenate([[0], lengths.astype(np.int64) - (ends - starts)]))
-        if int(offsets[-1]) + int(shifts[-1]) > PART_BYTES_MAX:
+        if int(offsets[-1]) + int(shifts[-1]) > SECTION_BYTES_MAX:
             raise ValueRangeError(f"{int(offsets[-1]) + int(shifts[-1])} bytes in one column of a record batch")
         kept = [slice(begin, end) for begin, end in zip([0, *ends.tolist()], [*starts.tolist(), int(offsets[-1])])]
         cuts = [0, *np.cumsum(lengths, dtype=np.int64).tolist()]
@@ -426,7 +356,7 @@ class Chunk:
     @property
     def _has_few_texts(self) -> bool:
         """Whether `expand_texts` can expand the dictionary."""
-        if self.rows < ROWS_MIN or len(self._dictionary) > VALUES_MAX or len(self._parts[2]) > DATA_BYTES_MAX:
+        if self.rows < ROWS_MIN or len(self._dictionary) > VALUES_MAX or len(self._sections[2]) > DATA_BYTES_MAX:
             return False
         values = self._dictionary_values()
         # Dictionaries of older stores are not sorted, so there are too many different ones to share tables.
@@ -444,7 +374,7 @@ class Chunk:
                 places[patch.places] = codes
         validity = self._validity(patch)
         if not as_dictionary and dictionary is self._dictionary and self._has_few_texts:
-            offsets, data = expand_texts(bytes(self._parts[2]), bytes(self._parts[3]), places)
+            offsets, data = expand_texts(bytes(self._sections[2]), bytes(self._sections[3]), places)
             return pa.Array.from_buffers(self.type, self.rows, [validity, pa.py_buffer(offsets), data])
         indices = pa.Array.from_buffers(pa.int32(), self.rows, [validity, pa.py_buffer(places.astype(np.int32, copy=False))])
         return pa.DictionaryArray.from_arrays(indices, dictionary) if as_dictionary else dictionary.take(indices)
@@ -468,55 +398,15 @@ class Chunk:
         places[patch.places] = at.to_numpy()[coded.indices.fill_null(0).to_numpy()]
         return dictionary, places
 
-    def stored_values(self, rows: Sequence[int]) -> list[Any]:
-        """Return some values without decoding the others: integers (decimals unscaled), otherwise bytes; None for NULL."""
-        numbers, data = self._number_view, self._parts[2]
-        values: list[Any]
-        if self.encoding is _INTEGERS:
-            least = self._least
-            values = [least] * len(rows) if numbers is None else [least + numbers[row] for row in rows]
-        elif self.encoding is _DICTIONARY:
-            texts = self._dictionary_values()
-            values = texts[:1] * len(rows) if numbers is None else [texts[numbers[row]] for row in rows]
-        elif self.encoding is _RAW:
-            width = len(data) // self.rows
-            values = [data[row * width : (row + 1) * width].tobytes() for row in rows]
-        else:
-            offsets = self._text_offsets().data
-            values = [data[offsets[row] : offsets[row + 1]].tobytes() for row in rows]
-        if self._valid is None:
-            return values
-        valid = self._valid.data
-        return [value if valid[row] else None for row, value in zip(rows, values)]
-
 
 def _list_patch(patch: Patch) -> Patch:
     """Return a patch with lists as they are stored."""
     return Patch(patch.places, lists_to_bytes(patch.values).cast(pa.binary()))
 
 
-def _aligned(parts: list[Any]) -> list[Any]:
+def _aligned(sections: Sequence[Any]) -> Sequence[Any]:
     """Align the data of binary values that may be vectors of floats, because NumPy then reads them twice as fast."""
-    if len(parts[2]) % 2 or not pa.py_buffer(parts[2]).address % 4:
-        return parts
-    # Copy all parts, so that none keeps the stored bytes in memory.
-    return [np.frombuffer(part, np.uint8).copy().data for part in parts]
-
-
-def _opened(stored: bytes, flags: int, sizes: list[int]) -> list[Any]:
-    """Return the decompressed parts of a chunk.  Parts that are stored uncompressed are not copied."""
-    if _HEADER.size + sum(sizes[4:]) != len(stored):
-        raise CorruptionError("the parts of a chunk do not fill it")
-    parts, offset, view = [], _HEADER.size, memoryview(stored)
-    for index, (size, stored_size) in enumerate(zip(sizes[:4], sizes[4:])):
-        part: Any = view[offset : offset + stored_size]
-        offset += stored_size
-        if flags & 1 << index:
-            try:
-                part = memoryview(_codec.decompress(part, size))
-            except (pa.ArrowException, OSError, ValueError) as error:
-                raise CorruptionError(f"a chunk cannot be decompressed: {error}") from error
-        if len(part) != size:
-            raise CorruptionError("a part of a chunk has not its size")
-        parts.append(part)
-    return parts
+    if len(sections[2]) % 2 or not pa.py_buffer(sections[2]).address % 4:
+        return sections
+    # Copy all sections, so that none keeps the stored bytes in memory.
+    return [bytes(section) for section in sections]

@@ -2,6 +2,8 @@
 
     INDEX   last key               ▸ entry
     BLOCK   last key │ slot, u16   ▸ chunk: 0 keys, 1 versions, 2 history, 3 layout of each row, 4 … the columns
+            last key │ slot │ u8   ▸ a further page of that chunk (`pages`)
+            last key │ ff fe │ u8 │ …   the same for a later run (`runs`)
 
 Only the block with the least last key at or above a key can hold that key.  One seek finds it.
 
@@ -32,7 +34,11 @@ from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import prefix_end
 from dsdb.storage.timestamp import Timestamp
 
+FIRST_FORMAT = 1
+"""Blocks without pages and runs, which all releases read."""
 SLOT_BYTES = 2
+PAGE_STEP = 1 << 8 * SLOT_BYTES
+"""Page n of a chunk has the slot of the chunk plus n times this."""
 KEYS_SLOT, VERSIONS_SLOT, HISTORY_SLOT, LAYOUTS_SLOT, FIRST_COLUMN_SLOT = 0, 1, 2, 3, 4
 ZONE_TEXT_BYTES_MAX = 24
 """Length of a bound of text or bytes.  Longer ones are shortened so that the zone only grows."""
@@ -42,14 +48,14 @@ ZoneBound: TypeAlias = int | float | bytes | None
 None: unknown."""
 
 
-class ChunkMark(msgspec.Struct, frozen=True, array_like=True):
+class ChunkMark(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Size and checksum of a chunk."""
 
     size: int
     crc: int
 
 
-class Zone(msgspec.Struct, frozen=True, array_like=True):
+class Zone(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A column of a block, its slot, and the bounds of its values."""
 
     column: LayoutColumn
@@ -61,10 +67,10 @@ class Zone(msgspec.Struct, frozen=True, array_like=True):
     is_dictionary: bool = False
 
 
-class BlockEntry(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
-    """The directory's entry of a block."""
+class BlockEntry(msgspec.Struct, frozen=True, kw_only=True, array_like=True, omit_defaults=True, gc=False):
+    """The directory's entry of a block, or the description of one of its runs."""
 
-    format: int = formats.BLOCK
+    format: int
     generation: int
     """One more than the generation of the blocks that it replaced.  With the checksums it identifies chunks in caches."""
     first_key: bytes
@@ -86,14 +92,49 @@ class BlockEntry(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     rows_crc: int
     """Checksum of the checksums of all chunks but the history.  With last key and generation it identifies the current rows in caches."""
     chunks: dict[int, ChunkMark]
-    """By slot."""
+    """Each page, by slot.  A block of several runs has only its history here."""
+    shifts: dict[int, int] = {}
+    """For each chunk of several pages, by slot: a row is in the page `row >> shift`."""
+    fences: tuple[bytes, ...] = ()
+    """The bounds between the pages of the keys."""
+    runs: tuple["BlockEntry", ...] = ()
+    """The runs, if there are several, the oldest first.  The last key of a run is the name under which its chunks are stored."""
+    arrow_bytes: int = 0
+    """Size of the decoded columns; known only for later runs."""
+
+    @property
+    def each_run(self) -> tuple["BlockEntry", ...]:
+        """The runs with the current rows.  Most blocks are their own only run."""
+        return self.runs or ((self,) if self.rows else ())
+
+    @property
+    def allows_pages(self) -> bool:
+        """Whether it was written when all nodes could read pages.  Then they still can."""
+        return self.format > FIRST_FORMAT
 
     @property
     def stored_bytes(self) -> int:
         """Total size of the chunks."""
-        return sum(mark.size for mark in self.chunks.values())
+        return sum([mark.size for owner in (self, *self.runs) for mark in owner.chunks.values()])
+
+    def page_slots(self, slot: int) -> range:
+        """Return the slots of all pages of a chunk."""
+        return range(slot, slot + 1 + (self.rows - 1 >> self.shifts[slot] if slot in self.shifts else 0) * PAGE_STEP, PAGE_STEP)
+
+    def all_slots(self) -> list[tuple["BlockEntry", int]]:
+        """Return the slots of all stored values, each with the block or run that names it."""
+        return [(owner, slot) for owner in (self, *self.runs) for slot in sorted(owner.chunks)]
 
 
+class _Head(msgspec.Struct, array_like=True):
+    """The first fields of an entry."""
+
+    format: int
+    generation: int
+    first_key: bytes
+
+
+_head_decoder = msgspec.msgpack.Decoder(_Head)
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(BlockEntry)
 _CRC_BYTES = 4
@@ -114,14 +155,23 @@ def decode_entry(key: bytes, stored: bytes) -> BlockEntry:
         entry = _decoder.decode(body)
     except msgspec.DecodeError as error:
         raise CorruptionError(f"the entry of a block at key {key.hex()} cannot be read: {error}") from None
-    if entry.format != formats.BLOCK or entry.last_key != key or entry.first_key > key:
+    if not FIRST_FORMAT <= entry.format <= formats.BLOCK or entry.last_key != key or entry.first_key > key:
         raise CorruptionError(f"the entry of a block at key {key.hex()} is of another place or format")
     return entry
 
 
+def first_key_of(stored: bytes) -> bytes:
+    """Return the first key of an encoded entry without decoding the rest; the least key if it is damaged, which a read will report."""
+    try:
+        return _head_decoder.decode(memoryview(stored)[_CRC_BYTES:]).first_key
+    except msgspec.DecodeError:
+        return b""
+
+
 def chunk_key(last_key: bytes, slot: int) -> bytes:
-    """Return the key of a chunk in the family BLOCK."""
-    return last_key + slot.to_bytes(SLOT_BYTES, "big")
+    """Return the key of a page in the family BLOCK."""
+    page, first = divmod(slot, PAGE_STEP)
+    return last_key + ((first << 8 | page).to_bytes(SLOT_BYTES + 1, "big") if page else first.to_bytes(SLOT_BYTES, "big"))
 
 
 def chunk_span(entry: BlockEntry) -> tuple[bytes, bytes]:

@@ -10,6 +10,8 @@ The common bytes of all keys are stored once.  The first 8 of a key's remaining 
 For example, the key of an order line is 18 bytes long, and its first 8 bytes hold only the order's number.  But within a block only three
 or four bytes differ, so the word identifies the row.  If more than 8 bytes differ, rows with equal words are compared by whole keys.
 
+The pages of the keys share one template or prefix.  A `KeyRun` is made of one page, or of all.
+
 Invariants:
 - Keys ascend and are distinct.  Words ascend, but may repeat.
 - `find` is exact for any key and for any bound of a span.
@@ -17,7 +19,7 @@ Invariants:
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
-from itertools import pairwise, repeat
+from itertools import accumulate, pairwise, repeat
 from operator import eq
 from typing import Any
 
@@ -28,6 +30,7 @@ import pyarrow.compute as pc
 
 from dsdb.storage.columnar.blocks.chunk import decode_numbers, encode_numbers
 from dsdb.storage.columnar.blocks.packed_keys import PackedKeys
+from dsdb.storage.columnar.blocks.pages import ONE_PAGE, Paged, divided, shift_for
 from dsdb.storage.errors import CorruptionError
 
 WORD_BYTES = 8
@@ -60,20 +63,40 @@ _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(_StoredKeys)
 
 
-def encode_keys(keys: Sequence[bytes]) -> bytes:
+def encode_keys(keys: Sequence[bytes], *, in_pages: bool) -> Paged:
     """Encode the keys of a block.  They must ascend, and there must be at least one."""
-    packed, first = PackedKeys.of(keys), keys[0]
-    offsets, data = packed.buffers()
-    if (np.diff(offsets) == len(first)).all():
-        matrix = data.reshape(len(keys), len(first))
+    packed, shared, rows = PackedKeys.of(keys), keys[0], len(keys)
+    differing, offsets = None, None
+    if (matrix := packed.matrix()) is not None:
         differing = _differing_places(matrix)
-        words = encode_numbers(_words_of(matrix, differing))
+        words = _words_of(matrix, differing)
         rests = b"" if len(differing) <= WORD_BYTES else matrix[:, differing].tobytes()
-        return _encoder.encode(_StoredKeys(first, differing, words, rests, b""))
-    shared = _shared_beginning(first, keys[-1])
-    tails = PackedKeys(pc.binary_replace_slice(packed.array, 0, len(shared), b""))
-    (offsets, data), words = tails.buffers(), encode_numbers(next(tails.words()))
-    return _encoder.encode(_StoredKeys(shared, None, words, data.tobytes(), offsets[1:].astype("<u4").tobytes()))
+    else:
+        shared = _shared_beginning(shared, keys[-1])
+        tails = PackedKeys(pc.binary_replace_slice(packed.array, 0, len(shared), b""))
+        (offsets, data), words = tails.buffers(), next(tails.words())
+        rests = data.tobytes()
+    shift = shift_for(rows, words.nbytes + len(rests)) if in_pages else ONE_PAGE
+    pages, width = [], len(rests) // rows
+    for number, own_words in enumerate(divided(encode_numbers(words), shift)):
+        begin, end = number << shift, min(number + 1 << shift, rows)
+        own_rests = rests[begin * width : end * width] if offsets is None else rests[offsets[begin] : offsets[end]]
+        ends = b"" if offsets is None else (offsets[begin + 1 : end + 1] - offsets[begin]).astype("<u4").tobytes()
+        pages.append(_encoder.encode(_StoredKeys(shared, differing, own_words, own_rests, ends)))
+    return Paged(shift, pages)
+
+
+def fences_of(keys: Sequence[bytes], shift: int) -> tuple[bytes, ...]:
+    """Return, for each page of keys but the first, the shortest bound above all keys of earlier pages and not above its own."""
+    pairs = [(keys[row - 1], keys[row]) for row in range(1 << shift, len(keys), 1 << shift)]
+    return tuple([first[: len(_shared_beginning(before, first)) + 1] for before, first in pairs])
+
+
+def key_matrix(keys: Sequence[bytes]) -> npt.NDArray[np.uint8] | None:
+    """Return keys as the rows of a matrix; None if they differ in length, or if there are none."""
+    if isinstance(keys, PackedKeys):
+        return keys.matrix() if keys else None
+    return np.frombuffer(b"".join(keys), np.uint8).reshape(len(keys), len(keys[0])) if len(set(map(len, keys))) == 1 else None
 
 
 def _differing_places(matrix: npt.NDArray[np.uint8]) -> tuple[int, ...]:
@@ -111,34 +134,33 @@ def _shared_beginning(first: bytes, last: bytes) -> bytes:
 class KeyRun:
     """Decodes and searches the keys of a block.  The constructor raises CorruptionError."""
 
-    def __init__(self, stored: bytes) -> None:
+    def __init__(self, pages: Sequence[bytes]) -> None:
         try:
-            decoded = _decoder.decode(stored)
+            decoded = list(map(_decoder.decode, pages))
         except msgspec.DecodeError as error:
             raise CorruptionError(f"the keys of a block cannot be read: {error}") from None
-        self.words = decode_numbers(decoded.words)
+        self.words = decode_numbers([page.words for page in decoded])
         self.rows = len(self.words)
         self._word_view = self.words.data
         """The same words.  Python reads and searches single ones here several times as fast."""
-        self._shared = decoded.shared
-        self._rests = decoded.rests
-        self._differing_places = decoded.differing or ()
-        self._differing = None if decoded.differing is None else np.array(decoded.differing, np.int64)
+        self._shared = decoded[0].shared
+        self._rests = b"".join([page.rests for page in decoded])
+        self._differing_places = decoded[0].differing or ()
         self._ends: npt.NDArray[Any] | None = None
-        if self._differing is None:
-            self._ends = np.concatenate([np.zeros(1, np.int64), np.frombuffer(decoded.ends, "<u4").astype(np.int64)])
+        """The bounds of the rests; None for keys of one length."""
+        if decoded[0].differing is None:
+            starts = accumulate([len(page.rests) for page in decoded], initial=0)
+            ends = [np.frombuffer(page.ends, "<u4").astype(np.int64) + start for page, start in zip(decoded, starts)]
+            self._ends = np.concatenate([np.zeros(1, np.int64), *ends])
             fits = len(self._ends) == self.rows + 1 and int(self._ends[-1]) == len(self._rests)
             self.is_exact = False
         else:
             if any(not 0 <= place < len(self._shared) for place in self._differing_places):
                 raise CorruptionError("keys of a block differ behind their ends")
-            is_same = np.ones(len(self._shared), np.bool_)
-            is_same[self._differing] = False
-            self._same = np.flatnonzero(is_same)
-            self._template = np.frombuffer(self._shared, np.uint8)
-            self._format = b"".join([bytes([byte]).replace(b"%", b"%%") if same else b"%c" for byte, same in zip(self._shared, is_same)])
+            same = [self._shared[before + 1 : place] for before, place in pairwise((-1, *self._differing_places, len(self._shared)))]
+            self._format = b"%c".join([piece.replace(b"%", b"%%") for piece in same])
             """The template for `%`, which fills in the differing bytes."""
-            width = len(self._differing)
+            width = len(self._differing_places)
             self.is_exact = width <= WORD_BYTES
             fits = len(self._rests) == (0 if self.is_exact else self.rows * width)
             fits = fits and (not self.is_exact or self.rows == 0 or int(self.words.max()) >> 8 * width == 0)
@@ -200,7 +222,7 @@ class KeyRun:
 
     def lower(self, bound: bytes) -> int:
         """Return the number of keys below a bound, which may be any byte string."""
-        if self._differing is None:
+        if self._ends is not None:
             shared = self._shared
             if not bound.startswith(shared):
                 return 0 if bound <= shared else self.rows
@@ -233,13 +255,32 @@ class KeyRun:
             return None
         return row if row < self.rows and self.key(row) == key else None
 
+    def matches(self, keys: Sequence[bytes], matrix: npt.NDArray[np.uint8] | None) -> tuple[Places, Places]:
+        """Return the positions in `keys` of those that are here, and their rows.  matrix: their `key_matrix`.
+
+        This is faster than `find` if most keys are new.
+        """
+        if self._ends is not None:
+            skipped = len(self._shared)
+            words = _words_of_tails([key[skipped:] for key in keys])
+        elif matrix is not None and matrix.shape[1] == len(self._shared):
+            words = _words_of(matrix, self._differing_places)
+        else:
+            words, _ = self._words_of_foreign(list(keys))
+        (places,) = (self.words.take(self.words.searchsorted(words), mode="clip") == words).nonzero()
+        if not len(places):
+            return places, places
+        rows, found = self.find(keys if len(places) == len(keys) else list(map(list(keys).__getitem__, places.tolist())))
+        return places[found], rows[found]
+
     def find(self, keys: Sequence[bytes]) -> tuple[Places, npt.NDArray[np.bool_]]:
         """Return, for each key, the number of the block's keys below it, and whether the block has the key."""
+        if self.is_exact and (matrix := key_matrix(keys)) is not None and matrix.shape[1] == len(self._shared):
+            return self._find_exactly(matrix)
+        keys = list(keys)
         if not self.is_exact and len(keys) * _DECODED_PART > self.rows:
             return self._find_decoded(keys)
         places = np.zeros(len(keys), np.int64)
-        if self.is_exact and set(map(len, keys)) == {len(self._shared)}:
-            return self._find_exactly(np.frombuffer(b"".join(keys), np.uint8).reshape(len(keys), len(self._shared)))
         words, is_known = self._words_of_foreign(keys)
         if np.count_nonzero(~is_known) * _DECODED_PART > self.rows:
             return self._find_decoded(keys)
@@ -261,18 +302,23 @@ class KeyRun:
 
     def _find_exactly(self, matrix: npt.NDArray[np.uint8]) -> tuple[Places, npt.NDArray[np.bool_]]:
         """Find keys that are as long as the block's, whose words have all differing bytes.  This is `_word_of_bound` for many keys."""
-        words, differs = _words_of(matrix, self._differing_places), matrix != self._template
-        differs[:, self._differing] = False
+        words, differs = _words_of(matrix, self._differing_places), self._foreign_bytes(matrix)
         if not differs.any():
             places = np.searchsorted(self.words, words)
             return places, self.words[np.minimum(places, self.rows - 1)] == words
         parted = differs.argmax(axis=1)
         is_foreign = differs[np.arange(len(matrix)), parted]
-        is_above = is_foreign & (matrix[np.arange(len(matrix)), parted] > self._template[parted])
+        is_above = is_foreign & (matrix[np.arange(len(matrix)), parted] > np.frombuffer(self._shared, np.uint8)[parted])
         ignored = _LAST_BYTES[(len(self._differing_places) - np.searchsorted(self._differing_places, parted)) * is_foreign]
         places = np.searchsorted(self.words, words & ~ignored)
         places[is_above] = np.searchsorted(self.words, (words | ignored)[is_above], "right")
         return places, ~is_foreign & (self.words[np.minimum(places, self.rows - 1)] == words)
+
+    def _foreign_bytes(self, matrix: npt.NDArray[np.uint8]) -> npt.NDArray[np.bool_]:
+        """Return where other keys differ from the bytes that all keys here have in common."""
+        differs: npt.NDArray[np.bool_] = matrix != np.frombuffer(self._shared, np.uint8)
+        differs[:, list(self._differing_places)] = False
+        return differs
 
     def _find_decoded(self, keys: Sequence[bytes]) -> tuple[Places, npt.NDArray[np.bool_]]:
         own = self.keys()
@@ -283,7 +329,7 @@ class KeyRun:
 
     def _words_of_foreign(self, keys: Sequence[bytes]) -> tuple[Words, npt.NDArray[np.bool_]]:
         """Return the words of other keys, and which of these keys have the common bytes.  The words of the others are meaningless."""
-        if self._differing is None:
+        if self._ends is not None:
             shared, length = self._shared, len(self._shared)
             words = _words_of_tails([key[length:] for key in keys])
             return words, np.fromiter([key.startswith(shared) for key in keys], np.bool_, len(keys))
@@ -292,5 +338,5 @@ class KeyRun:
         if not fitting.all():
             keys = [key if len(key) == length else self._shared for key in keys]
         matrix = np.frombuffer(b"".join(keys), np.uint8).reshape(len(keys), length)
-        fitting &= (matrix[:, self._same] == self._template[self._same]).all(axis=1)
+        fitting &= ~self._foreign_bytes(matrix).any(axis=1)
         return _words_of(matrix, self._differing_places), fitting

@@ -6,6 +6,7 @@ from typing import overload
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
+import pyarrow.compute as pc
 
 _FIRST_BYTES = np.array([(1 << 64) - (1 << 64 - 8 * count) for count in range(9)], np.uint64)
 """Masks that keep the first 0 to 8 bytes of a word."""
@@ -34,11 +35,27 @@ class PackedKeys(Sequence[bytes]):
         """Return the keys that lie between consecutive offsets of some data."""
         return cls(pa.Array.from_buffers(pa.large_binary(), len(offsets) - 1, [None, pa.py_buffer(offsets), pa.py_buffer(data)]))
 
+    @classmethod
+    def joined(cls, parts: Sequence[Sequence[bytes]]) -> "PackedKeys":
+        """Concatenate sequences of keys."""
+        return cls(pa.concat_arrays([cls.of(part).array for part in parts]))
+
+    def merge_order(self) -> npt.NDArray[np.int64]:
+        """Return the positions of the keys in ascending order.  This is fast if they consist of few sorted parts."""
+        if (matrix := self.matrix()) is None:
+            return np.asarray(pc.array_sort_indices(self.array), np.int64)
+        return matrix.reshape(-1).view(f"S{matrix.shape[1]}").argsort(kind="stable")
+
     def buffers(self) -> tuple[npt.NDArray[np.int64], npt.NDArray[np.uint8]]:
         """Return the offsets, from 0 on, and the bytes of all keys.  There must be at least one key."""
         _, stored, data = self.array.buffers()
         offsets = np.frombuffer(stored, np.int64)[self.array.offset : self.array.offset + len(self) + 1]
         return offsets - offsets[0], np.frombuffer(data, np.uint8)[offsets[0] : offsets[-1]]
+
+    def matrix(self) -> npt.NDArray[np.uint8] | None:
+        """Return the keys as the rows of a matrix; None if they differ in length.  There must be at least one key."""
+        offsets, data = self.buffers()
+        return data.reshape(len(self), offsets[1]) if (offsets[1:] - offsets[:-1] == offsets[1]).all() else None
 
     def words(self) -> Iterator[npt.NDArray[np.uint64]]:
         """Yield the first 8 bytes of all keys as numbers, then the next 8, until the longest key ends.  Missing bytes count as zeros."""

@@ -22,20 +22,22 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from dsdb.storage.columnar.blocks.block import BLOCK, INDEX, Blocks
-from dsdb.storage.columnar.blocks.block_rows import Content, Places, encode_block
+from dsdb.storage.columnar.blocks.block_rows import Content, Places, encode_block, remove_chunks
 from dsdb.storage.columnar.blocks.chunk import encode_numbers
 from dsdb.storage.columnar.blocks.directory_entry import (
+    KEYS_SLOT,
+    PAGE_STEP,
     VERSIONS_SLOT,
     BlockEntry,
     check_chunk,
     chunk_key,
-    chunk_span,
     decode_entry,
     encode_entry,
     mark_of,
     rows_crc_of,
 )
 from dsdb.storage.columnar.blocks.key_run import KeyRun
+from dsdb.storage.columnar.blocks.pages import sealed
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import CorruptionError
@@ -99,7 +101,9 @@ class IntentRows(NamedTuple):
         return [Intent(attempt, anchor, first_ts, ts, sequence, value, start_ts) for value in self.values(blocks, rows)]
 
 
-def encode_rows(keys: Sequence[bytes], layout: RowLayout, columns: Sequence[pa.Array]) -> tuple[bytes, tuple[bytes, ...]]:
+def encode_rows(
+    keys: Sequence[bytes], layout: RowLayout, columns: Sequence[pa.Array], *, in_pages: bool = True
+) -> tuple[bytes, tuple[bytes, ...]]:
     """Encode rows as one block.  Returns its entry, and its chunks in the order of their slots.  The keys must ascend and be distinct.
 
     Rows that are only deleted need no columns.
@@ -107,7 +111,7 @@ def encode_rows(keys: Sequence[bytes], layout: RowLayout, columns: Sequence[pa.A
     rows = len(keys)
     zeros = np.zeros(rows, np.uint64)
     content = Content(list(keys), zeros, (layout,) if columns else (), zeros, dict(zip(layout.columns, columns)), ([], []))
-    entry, chunks = encode_block(content, 0)
+    entry, chunks = encode_block(content, 0, in_pages=in_pages)
     return encode_entry(entry), tuple([chunks[slot] for slot in sorted(chunks)])
 
 
@@ -116,9 +120,17 @@ def decode_provisional(last_key: bytes, stored: bytes, chunks: Sequence[bytes]) 
     entry = decode_entry(last_key, stored)
     marks = [entry.chunks[slot] for slot in sorted(entry.chunks)]
     is_plain = entry.rows > 0 and entry.history_rows == 0 and entry.max_ts == MIN_TIMESTAMP and VERSIONS_SLOT in entry.chunks
-    if not is_plain or [mark_of(chunk) for chunk in chunks] != marks:
+    if not is_plain or entry.runs or [mark_of(chunk) for chunk in chunks] != marks:
         raise CorruptionError("the chunks of a provisional block are not those that its entry names")
     return entry
+
+
+def keys_among(entry: BlockEntry, chunks: Sequence[bytes]) -> KeyRun:
+    """Decode the keys of a provisional block from its chunks.  Raises CorruptionError."""
+    pages = [chunk for slot, chunk in zip(sorted(entry.chunks), chunks) if slot % PAGE_STEP == KEYS_SLOT]
+    if not pages:
+        raise CorruptionError("a provisional block has no keys")
+    return KeyRun(pages)
 
 
 def put_chunks(batch: WriteBatch, entry: BlockEntry, chunks: Sequence[bytes]) -> None:
@@ -135,16 +147,9 @@ def move_chunks(blocks: Blocks, batch: WriteBatch, entry: BlockEntry, to: BlockE
     remove_chunks(batch, entry)
 
 
-def remove_chunks(batch: WriteBatch, entry: BlockEntry) -> None:
-    """Remove the chunks of a provisional block whose transaction aborted."""
-    for slot in sorted(entry.chunks):
-        batch.delete(BLOCK, chunk_key(entry.last_key, slot))
-    batch.note_freed(BLOCK, *chunk_span(entry), entry.stored_bytes)
-
-
 def put_entry(batch: WriteBatch, entry: BlockEntry, ts: Timestamp) -> BlockEntry:
     """Commit a provisional block: write its entry, with `ts` as the timestamp of all rows.  Returns the entry."""
-    versions = encode_numbers(np.full(entry.rows, ts, np.uint64))
+    versions = sealed(encode_numbers(np.full(entry.rows, ts, np.uint64)))
     marks = {**entry.chunks, VERSIONS_SLOT: mark_of(versions)}
     committed = msgspec.structs.replace(entry, max_ts=ts, min_ts=ts, rows_crc=rows_crc_of(marks), chunks=marks)
     batch.put(BLOCK, chunk_key(entry.last_key, VERSIONS_SLOT), versions)

@@ -1,6 +1,6 @@
 """The column cache of a store: all that reads have decompressed, decoded or merged, in one budget of bytes.
 
-    chunk, key run, directory entry     of a block                          point reads and scans
+    page, chunk, directory entry        of a block                          point reads and scans
     column as the engine takes it       of a block                          scans
     merged delta                        of a segment (`write_tracker`)      the newest rows above a block, as scans need them
     column, record batch                of a merged region                  the block's own column, or a copy with replaced values
@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 
 import pyarrow as pa
 
-from dsdb.storage.columnar.blocks.directory_entry import BlockEntry, decode_entry, mark_at
+from dsdb.storage.columnar.blocks.directory_entry import BlockEntry, decode_entry
 from dsdb.storage.columnar.caches.lru_cache import LruCache
 from dsdb.storage.columnar.caches.write_tracker import Segment, WriteTracker
 from dsdb.storage.keys import Span
@@ -96,29 +96,23 @@ class ColumnCache:
 
     def entry(self, key: bytes, stored: bytes) -> BlockEntry:
         """Decode a directory entry, or find it decoded."""
-        entry: BlockEntry | None = self._values.get(stored)
-        if entry is None:
-            entry = decode_entry(key, stored)
-            self._values.put(stored, entry, len(stored) * _ENTRY_FACTOR)
-        return entry
+        found: tuple[bytes, BlockEntry] | None = self._values.get(key)
+        if found is None or found[0] != stored:
+            found = stored, decode_entry(key, stored)
+            self._values.put(key, found, len(stored) * _ENTRY_FACTOR)
+        return found[1]
 
-    def chunk(self, entry: BlockEntry, slot: int) -> Any:
-        """Return a decompressed chunk if it is cached."""
-        return self._values.get(_chunk_identity(entry, slot))
+    def part(self, entry: BlockEntry, name: Hashable) -> Any:
+        """Return a decoded part of a block or a run, if it is cached."""
+        return self._values.get((entry.last_key, entry.generation, entry.rows_crc, name))
 
-    def keep_chunk(self, entry: BlockEntry, slot: int, chunk: Any, size_bytes: int) -> None:
-        """Cache a chunk."""
-        self._values.put(_chunk_identity(entry, slot), chunk, size_bytes)
+    def keep_part(self, entry: BlockEntry, name: Hashable, part: Any, size_bytes: int) -> None:
+        """Cache a decoded part of a block or a run, or note its new size."""
+        self._values.put((entry.last_key, entry.generation, entry.rows_crc, name), part, size_bytes)
 
-    def row_reader(self, identity: Hashable) -> Any:
-        """Return the chunks for reading single rows of a block, if they are cached."""
-        return self._values.get(identity)
-
-    def keep_row_reader(self, identity: Hashable, reader: Any, entry: BlockEntry, slots: Sequence[int], size_bytes: int) -> None:
-        """Cache the chunks for reading single rows, in place of these chunks one by one."""
-        for slot in slots:
-            self._values.drop(_chunk_identity(entry, slot))
-        self._values.put(identity, reader, size_bytes)
+    def drop_part(self, entry: BlockEntry, name: Hashable) -> None:
+        """Free a part that will not be needed again."""
+        self._values.drop((entry.last_key, entry.generation, entry.rows_crc, name))
 
     def signatures(self, identity: Hashable) -> Any:
         """Return the signatures of a block's vectors, if they are cached."""
@@ -226,10 +220,6 @@ class ColumnCache:
     def _of(self, owner: object, form: int) -> Any:
         found = self._values.get((id(owner), form))
         return None if found is None else found[0]
-
-
-def _chunk_identity(entry: BlockEntry, slot: int) -> tuple[bytes, int, int, int]:
-    return entry.last_key, entry.generation, slot, mark_at(entry, slot).crc
 
 
 def _newest(segment: Segment, merged: MergedDelta) -> Timestamp:

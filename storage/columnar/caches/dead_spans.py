@@ -25,10 +25,9 @@ from itertools import islice
 from operator import attrgetter
 from typing import NamedTuple
 
-from dsdb.storage.columnar.blocks.directory_entry import decode_entry
+from dsdb.storage.columnar.blocks.directory_entry import first_key_of
 from dsdb.storage.engine.batch import Change, RecordedBatch
 from dsdb.storage.engine.port import Family, WriteBatch
-from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import DELTA, SUFFIX_BYTES
@@ -152,13 +151,9 @@ class DeadSpans:
             self._cut_keys(keys)
 
     def _note_block(self, last_key: bytes, entry: bytes) -> None:
-        try:
-            first_key = decode_entry(last_key, entry).first_key
-        except CorruptionError:
-            first_key = b""  # a read of the block reports the damage; the write must not fail
         self._end_recent()
         self._spans = self._spans.copy()
-        self._replace(first_key, key_after(last_key), [])
+        self._replace(first_key_of(entry), key_after(last_key), [])
 
     def _forget(self, start: bytes, end: bytes) -> None:
         """Forget whole spans, because a span must not end within the versions of a key."""

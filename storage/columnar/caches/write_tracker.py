@@ -18,7 +18,7 @@ from bisect import bisect_left, bisect_right, insort
 from collections.abc import Callable, Iterator
 from types import TracebackType
 
-from dsdb.storage.columnar.blocks.directory_entry import BlockEntry, decode_entry
+from dsdb.storage.columnar.blocks.directory_entry import BlockEntry, first_key_of
 from dsdb.storage.engine.batch import Change, RecordedBatch
 from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span
@@ -96,7 +96,7 @@ class WriteTracker:
                     continue
                 if family is Family.INDEX and change is Change.PUT:
                     # A new block may begin in segments without a block, and end behind them.
-                    self._note_between(decode_entry(key, value).first_key, key, number)
+                    self._note_between(first_key_of(value), key, number)
                     continue
                 user_key = user_key_of(key) if family is Family.DELTA else key
                 if segment is None or not segment.start <= user_key < segment.end:

@@ -33,7 +33,7 @@ class BlockCutter:
         stored_key, entry, content = found
         left, right = cut_content(content or read_content(blocks.checked(), entry), bound)
         remove_block(batch, entry)
-        made = [piece for side in (left, right) for piece in _written(batch, side, entry.generation + 1)]
+        made = [piece for side in (left, right) for piece in _written(batch, side, entry)]
         pieces = self._pieces.get(stored_key, [])
         at = next((place for place, piece in enumerate(pieces) if piece[0] is entry), 0)
         self._pieces[stored_key] = [*pieces[:at], *made, *pieces[at + 1 :]]
@@ -74,8 +74,8 @@ class BlockCutter:
         return None
 
 
-def _written(batch: WriteBatch, content: Content, generation: int) -> list[Piece]:
-    entries = write_contents(batch, content, generation)
+def _written(batch: WriteBatch, content: Content, old: BlockEntry) -> list[Piece]:
+    entries = write_contents(batch, content, old.generation + 1, in_pages=old.allows_pages)
     pieces: list[Piece] = []
     for entry in entries:
         head, content = cut_content(content, key_after(entry.last_key))

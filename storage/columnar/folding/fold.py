@@ -89,6 +89,7 @@ def fold(
     blocks_max: int = 1,
     rows_max: int = BLOCK_ROWS_MAX,
     versions_max: int = FOLD_VERSIONS_MAX,
+    in_pages: bool = True,
 ) -> Folded:
     """Fold versions into up to `blocks_max` blocks of a span, beginning at `start`.  The span is the part of one index in one range.
 
@@ -107,7 +108,7 @@ def fold(
             remove_block(batch, entry)
             removed += 1
             grown -= entry.stored_bytes
-        made = write_contents(batch, content, 0 if entry is None else entry.generation + 1, rows_max=rows_max)
+        made = write_contents(batch, content, 0 if entry is None else entry.generation + 1, in_pages=in_pages, rows_max=rows_max)
         written += len(made)
         grown += sum(block.stored_bytes for block in made)
         versions += sum(len(item.engine_keys) for item in group)

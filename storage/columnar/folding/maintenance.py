@@ -1,4 +1,4 @@
-"""Maintenance of blocks besides folding: garbage collection of their history, cuts at range splits, and verification.
+"""Maintenance of blocks besides folding: garbage collection of their history, merges of their runs, cuts at range splits, and verification.
 
 Invariants:
 - Garbage collection and cuts use one write batch each, and change no result of reads at or above the threshold.
@@ -14,15 +14,38 @@ import pyarrow as pa
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import BLOCK, INDEX, Blocks
-from dsdb.storage.columnar.blocks.block_rows import Content, cut_content, newest_of, read_content, remove_block, write_contents
-from dsdb.storage.columnar.blocks.directory_entry import HISTORY_SLOT, BlockEntry, chunk_key, chunk_span, encode_entry, mark_of, zone_of
+from dsdb.storage.columnar.blocks.block_rows import (
+    Content,
+    cut_content,
+    newest_of,
+    read_content,
+    remove_block,
+    replace_block,
+    write_contents,
+)
+from dsdb.storage.columnar.blocks.directory_entry import (
+    HISTORY_SLOT,
+    KEYS_SLOT,
+    BlockEntry,
+    chunk_key,
+    chunk_span,
+    encode_entry,
+    mark_of,
+    zone_of,
+)
 from dsdb.storage.columnar.blocks.history import encode_history
+from dsdb.storage.columnar.blocks.key_run import fences_of
+from dsdb.storage.columnar.blocks.pages import ONE_PAGE
+from dsdb.storage.columnar.blocks.runs import grown_rows_max, zones_of_runs
 from dsdb.storage.columnar.folding.fold import retained
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import DELTA, SUFFIX_BYTES
+
+LATER_PART = 16
+"""`merge_runs` rewrites a block if one in so many of its rows is in a later run."""
 
 
 def collect_garbage(
@@ -81,6 +104,20 @@ def _collect_of(blocks: Blocks, batch: WriteBatch, entry: BlockEntry, threshold:
     return len(keys) - len(kept[0]), entry.stored_bytes - changed.stored_bytes
 
 
+def merge_runs(blocks: Blocks, batch: WriteBatch, span: Span, rows_max: int) -> tuple[int, bytes | None]:
+    """Rewrite the next block of a span whose runs are worth it, so that reads need not merge them.
+
+    Returns the growth in bytes, and the key to continue from after the batch is written; None at the end.
+    """
+    for entry in blocks.entries(span):
+        if entry.runs and (entry.rows - entry.runs[0].rows) * LATER_PART >= entry.rows:
+            checked = blocks.checked()
+            content = read_content(checked, entry, with_history=False)
+            made = replace_block(checked, batch, entry, content, grown_rows_max(entry, rows_max), in_pages=True)
+            return sum(block.stored_bytes for block in made) - entry.stored_bytes, entry.last_key
+    return 0, None
+
+
 def may_hold(blocks: Blocks, key: bytes) -> bool:
     """Return whether a block may have versions of a key.  A tombstone over them must then stay."""
     entry = blocks.entry_at(key)
@@ -106,7 +143,7 @@ def cut(blocks: Blocks, batch: WriteBatch, bound: bytes) -> bool:
     left, right = cut_content(read_content(blocks.checked(), entry), bound)
     remove_block(batch, entry)
     for side in (left, right):
-        write_contents(batch, side, entry.generation + 1)
+        write_contents(batch, side, entry.generation + 1, in_pages=entry.allows_pages)
     return True
 
 
@@ -130,6 +167,7 @@ def verify(blocks: Blocks, span: Span) -> int:
 
 def _verify_block(blocks: Blocks, entry: BlockEntry) -> None:
     where = f"the block at key {entry.last_key.hex()}"
+    blocks.check_chunks(entry)
     content = read_content(blocks.checked(), entry)
     keys, history_keys = list(content.keys), content.history[0]
     users = [key[:-SUFFIX_BYTES] for key in history_keys]
@@ -143,7 +181,16 @@ def _verify_block(blocks: Blocks, entry: BlockEntry) -> None:
     for engine_key, user in zip(history_keys, users):
         if user in current and (2**64 - 1) - int.from_bytes(engine_key[-SUFFIX_BYTES:], "big") >= current[user]:
             raise CorruptionError(f"{where} has a version in its history that is newer than the current row of key {user.hex()}")
-    for zone in entry.zones:
+    if entry.runs and (entry.rows, entry.zones) != (len(keys), zones_of_runs(entry.runs)):
+        raise CorruptionError(f"the entry of {where} does not match its runs")
+    for run in entry.each_run:
+        _verify_run(run, content if run is entry else read_content(blocks, run), where)
+
+
+def _verify_run(run: BlockEntry, content: Content, where: str) -> None:
+    if run.fences != fences_of(content.keys, run.shifts.get(KEYS_SLOT, ONE_PAGE)):
+        raise CorruptionError(f"the entry of {where} has wrong bounds between its pages")
+    for zone in run.zones:
         array: pa.Array = content.columns[zone.column]
         try:
             array.validate(full=True)

@@ -1,6 +1,7 @@
 """Writes many versions of one timestamp, which arrive as columns: the rows of a committed block intent (rule 48).
 
-    changed keys ─▶ divided by the block that can hold them ─┬─ many for their block ─▶ it is rewritten; replaced rows go to its history
+    changed keys ─▶ divided by the block that can hold them ─┬─ all of them are new ─▶ a sorted run in that block (`runs`)
+                                                             ├─ many for their block ─▶ it is rewritten; replaced rows go to its history
                                                              └─ few, or with versions in the delta ─▶ the delta, as single versions
 
 Invariants:
@@ -12,7 +13,6 @@ Invariants:
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Generator, Iterator, Sequence
 from functools import partial
-from itertools import compress
 from typing import NamedTuple, TypeAlias
 
 import numpy as np
@@ -21,11 +21,22 @@ import pyarrow as pa
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.blocks.block_rows import EMPTY, Content, Places, read_content, replace_block, with_rows, write_contents
+from dsdb.storage.columnar.blocks.block_rows import (
+    EMPTY,
+    Content,
+    Places,
+    in_key_order,
+    read_content,
+    replace_block,
+    with_rows,
+    write_contents,
+)
 from dsdb.storage.columnar.blocks.directory_entry import BlockEntry
 from dsdb.storage.columnar.blocks.history import History, joined
+from dsdb.storage.columnar.blocks.packed_keys import PackedKeys
 from dsdb.storage.columnar.blocks.provisional import IntentRows, RowAction
-from dsdb.storage.columnar.point_reads import newest_in_blocks
+from dsdb.storage.columnar.blocks.runs import grown_rows_max, put_run, runs_kept
+from dsdb.storage.columnar.point_reads import matches, newest_in_blocks
 from dsdb.storage.encoding.row_arrow import LayoutColumn
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.keys import index_span_of
@@ -37,6 +48,8 @@ DENSE_PART = 16
 later."""
 CHANGE_BYTES, CHANGES_MIN = 512, 128
 """A block of narrow rows, as indexes have, is rewritten sooner: for one change in so many of its bytes, if these are at least so many."""
+RUN_ROWS_MIN = 24
+"""Fewer new keys for a block cost less in the delta than as a run."""
 VERSION_BYTES = 32
 """Usual size of a version in the delta, without its value."""
 VERSIONS_AT_ONCE = 1_024
@@ -52,12 +65,14 @@ class BlockLimits(NamedTuple):
     rows_min: int
     """Fewer keys that no block can hold go to the delta."""
     rows_max: int
+    in_pages: bool = True
+    """Whether all nodes can read pages and runs."""
 
 
 class _Changes(NamedTuple):
     """Some rows of block intents, in key order."""
 
-    keys: list[bytes]
+    keys: PackedKeys
     intents: Places
     """The number of the block intent of each."""
     rows: Places
@@ -69,7 +84,7 @@ class _Changes(NamedTuple):
 
     def followed_by(self, more: "_Changes") -> "_Changes":
         intents, rows = np.concatenate([self.intents, more.intents]), np.concatenate([self.rows, more.rows])
-        return _Changes(self.keys + more.keys, intents, rows, np.concatenate([self.is_deleted, more.is_deleted]))
+        return _Changes(PackedKeys.joined((self.keys, more.keys)), intents, rows, np.concatenate([self.is_deleted, more.is_deleted]))
 
     def by_intent(self, intents: Sequence[IntentRows]) -> list[tuple[IntentRows, Places]]:
         return [(intents[number], self.rows[self.intents == number]) for number in range(self.intents[0], self.intents[-1] + 1)]
@@ -77,7 +92,7 @@ class _Changes(NamedTuple):
     def where(self, is_chosen: npt.NDArray[np.bool_]) -> "_Changes":
         if is_chosen.all():
             return self
-        keys = list(compress(self.keys, is_chosen.tolist()))
+        keys = PackedKeys(self.keys.array.filter(is_chosen))
         return _Changes(keys, self.intents[is_chosen], self.rows[is_chosen], self.is_deleted[is_chosen])
 
 
@@ -106,18 +121,51 @@ def merge_steps(
         if entry is not None and entry.max_ts >= ts:
             changes = _not_merged(blocks, changes, ts)
         least = limits.rows_min if entry is None else min(_worth_rewriting(entry), limits.rows_min)
+        are_new = limits.in_pages and entry is not None and _may_be_run(blocks, entry, changes)
+        least = RUN_ROWS_MIN if are_new else least
         copied_bytes = 0 if entry is None else entry.stored_bytes
         if len(changes.keys) >= least and (copied_bytes <= VERSION_BYTES * len(changes.keys) or has_room(copied_bytes)):
             in_delta = mvcc.stored_keys(blocks.reader, changes.keys)
-            is_single = np.fromiter(map(in_delta.__contains__, changes.keys), np.bool_, len(changes.keys))
+            is_single = np.zeros(len(changes.keys), np.bool_)
+            if in_delta:
+                is_single[:] = list(map(in_delta.__contains__, changes.keys))
             if len(changes.keys) - len(in_delta) >= least:
-                content = yield from _merged(blocks, entry, intents, changes.where(~is_single), ts)
-                yield partial(_replace_block, blocks, entry, content, limits.rows_max)
+                if entry is not None and are_new:
+                    yield from _added(blocks, entry, _content_of(blocks, intents, changes.where(~is_single), ts), limits)
+                else:
+                    content = yield from _merged(blocks, entry, intents, changes.where(~is_single), ts)
+                    yield partial(_replace_block, blocks, entry, content, limits)
                 changes = changes.where(is_single)
         for begin in range(0, len(changes.keys), VERSIONS_AT_ONCE):
             part = changes.part(begin, begin + VERSIONS_AT_ONCE)
             values = [value for intent, rows in part.by_intent(intents) for value in intent.values(blocks, rows)]
             yield partial(_put_versions, part.keys, values, ts)
+
+
+def _may_be_run(blocks: Blocks, entry: BlockEntry, changes: _Changes) -> bool:
+    """Tell whether changes are enough for a run, and only add rows to a block."""
+    is_possible = entry.rows > 0 and len(changes.keys) >= RUN_ROWS_MIN and not changes.is_deleted.any()
+    return is_possible and not matches(blocks, entry, changes.keys)
+
+
+def _added(blocks: Blocks, entry: BlockEntry, content: Content, limits: BlockLimits) -> Iterator[Step]:
+    """Yield the steps that add rows with new keys to a block."""
+    kept = runs_kept(entry, len(content.keys))
+    contents = [content, *[read_content(blocks, run, with_history=False) for run in entry.each_run[kept:]]]
+    for run in entry.each_run[kept:]:
+        blocks.forget_keys(run)
+    pauses = [None] if sum(len(each.keys) for each in contents) > limits.rows_max // 2 else []
+    yield from pauses
+    content = in_key_order(contents)
+    yield from pauses
+    if kept:
+        yield partial(_put_run, entry, kept, content)
+    else:
+        yield partial(_replace_block, blocks, entry, content, limits._replace(rows_max=grown_rows_max(entry, limits.rows_max)))
+
+
+def _put_run(entry: BlockEntry, kept: int, content: Content, batch: WriteBatch) -> int:
+    return put_run(batch, entry, kept, content).stored_bytes - entry.stored_bytes
 
 
 def _worth_rewriting(entry: BlockEntry) -> int:
@@ -132,7 +180,8 @@ def _by_block(
     rest: _Changes | None = None
     for number, intent in enumerate(intents):
         rows = intent.live_rows()
-        more = _Changes(intent.keys.keys(rows), np.full(len(rows), number), rows, intent.actions_of(rows) == RowAction.DELETE)
+        keys = PackedKeys(intent.keys.packed().array.take(rows))
+        more = _Changes(keys, np.full(len(rows), number), rows, intent.actions_of(rows) == RowAction.DELETE)
         rest = more if rest is None else rest.followed_by(more)
         begin = 0
         while begin < len(rest.keys):
@@ -144,32 +193,35 @@ def _by_block(
         rest = rest.part(begin, len(rest.keys))
 
 
-def _next_block(blocks: Blocks, keys: list[bytes], begin: int, end: bytes, limits: BlockLimits) -> tuple[BlockEntry | None, int]:
+def _next_block(blocks: Blocks, keys: PackedKeys, begin: int, end: bytes, limits: BlockLimits) -> tuple[BlockEntry | None, int]:
     """Return the block that takes the keys from `begin` on, or None for a new one, and the place after its keys."""
     entry = blocks.entry_at(keys[begin])
     if entry is None or entry.last_key >= end:
         return None, len(keys)
-    below = bisect_left(keys, entry.first_key, begin)
+    below = begin if entry.first_key <= keys[begin] else bisect_left(keys, entry.first_key, begin)
     return (None, below) if below - begin >= limits.rows_min else (entry, bisect_right(keys, entry.last_key, begin))
 
 
 def _not_merged(blocks: Blocks, changes: _Changes, ts: Timestamp) -> _Changes:
     """Return the changes that no block has yet.  Only a deletion of a key without a current row needs a look at the history."""
-    newest, is_there = newest_in_blocks(blocks, changes.keys, MAX_TIMESTAMP)
+    newest, is_there = newest_in_blocks(blocks, list(changes.keys), MAX_TIMESTAMP)
     if (may_be_merged := changes.is_deleted & ~is_there).any():
-        newest[may_be_merged] = newest_in_blocks(blocks, changes.where(may_be_merged).keys, ts)[0]
+        newest[may_be_merged] = newest_in_blocks(blocks, list(changes.where(may_be_merged).keys), ts)[0]
     return changes.where(newest != np.uint64(ts))
 
 
-def _put_versions(keys: list[bytes], values: list[bytes | None], ts: Timestamp, batch: WriteBatch) -> int:
+def _put_versions(keys: PackedKeys, values: list[bytes | None], ts: Timestamp, batch: WriteBatch) -> int:
     before = batch.size_bytes
     for key, value in zip(keys, values):
         mvcc.put(batch, key, ts, value)
     return batch.size_bytes - before
 
 
-def _replace_block(blocks: Blocks, entry: BlockEntry | None, content: Content, rows_max: int, batch: WriteBatch) -> int:
-    made = write_contents(batch, content, 0, rows_max=rows_max) if entry is None else replace_block(blocks, batch, entry, content, rows_max)
+def _replace_block(blocks: Blocks, entry: BlockEntry | None, content: Content, limits: BlockLimits, batch: WriteBatch) -> int:
+    if entry is None:
+        made = write_contents(batch, content, 0, in_pages=limits.in_pages, rows_max=limits.rows_max)
+    else:
+        made = replace_block(blocks, batch, entry, content, limits.rows_max, in_pages=limits.in_pages)
     return sum(block.stored_bytes for block in made) - (0 if entry is None else entry.stored_bytes)
 
 

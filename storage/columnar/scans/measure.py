@@ -31,13 +31,15 @@ def weights(blocks: Blocks, span: Span, step: int) -> Iterator[list[tuple[bytes,
     """Yield a sample of each block's keys, ascending, with the bytes from each key to the next, about `step`."""
     for entry in blocks.entries(span):
         size = _bytes_in(blocks, entry, span)
-        low, high = _rows_in(blocks, entry, span)
+        # A sample of the first run will do, and needs no merge of the keys.
+        run = entry.runs[0] if entry.runs else entry
+        low, high = _rows_in(blocks, run, span)
         count = min(max(size // step, 1), WEIGHTS_MAX, high - low)
         if count <= 0 or (size < SAMPLED_STEPS * step and entry.first_key >= span.start):
             yield [(max(entry.first_key, span.start), size)]
             continue
         places = np.linspace(low, high, count, endpoint=False).astype(np.int64)
-        keys = blocks.keys(entry).keys(places)
+        keys = blocks.keys(run).keys(places)
         yield [(key, size * (number + 1) // count - size * number // count) for number, key in enumerate(keys)]
 
 
@@ -85,10 +87,7 @@ def stored_prefix_of(blocks: Blocks, key: bytes, span: Span) -> bytes | None:
 
 def _rows_in(blocks: Blocks, entry: BlockEntry, span: Span) -> tuple[int, int]:
     """Return the first and the end position of a block's current rows in a span."""
-    if not entry.rows or (span.start <= entry.first_key and entry.last_key < span.end):
-        return 0, entry.rows
-    run = blocks.keys(entry)
-    return run.lower(span.start), run.lower(span.end)
+    return blocks.lower(entry, span.start), blocks.lower(entry, span.end)
 
 
 def _bytes_in(blocks: Blocks, entry: BlockEntry, span: Span) -> int:

@@ -225,17 +225,15 @@ def _block_region(blocks: Blocks, entry: BlockEntry, request: Request, span: Spa
         rows = slice(0, entry.rows) if is_wanted else _EMPTY
         return Region(entry, rows, (keys, values), np.zeros(len(keys), np.int64), False, span.end)
     seen = np.zeros(entry.rows, np.bool_)
-    low = high = 0
-    if entry.rows:
-        run = blocks.keys(entry)
-        low = 0 if span.start <= entry.first_key else run.lower(span.start)
-        high = entry.rows if is_whole else run.lower(span.end)
-        seen[low:high] = True
+    low, high = blocks.lower(entry, span.start), blocks.lower(entry, span.end)
+    seen[low:high] = True
     if is_past:
         if entry.rows:
             seen &= blocks.versions(entry) <= np.uint64(request.view.ts)
         over = merge_layers(_older(blocks, entry, request.view, span, seen), over)
-    places, found = run.find(over[0]) if entry.rows and over[0] else (np.zeros(len(over[0]), np.int64), np.zeros(len(over[0]), np.bool_))
+    places, found = np.zeros(len(over[0]), np.int64), np.zeros(len(over[0]), np.bool_)
+    if entry.rows and over[0]:
+        places, found = blocks.keys(entry).find(over[0])
     if not is_wanted:
         seen[:] = False
     elif not is_past and not dead and bool(found.all()) and None not in over[1]:
@@ -252,7 +250,7 @@ def _dead_rows(blocks: Blocks, entry: BlockEntry, request: Request, span: Span) 
     if request.dead is None:
         return []
     within = request.dead.within(span.clipped(Span(entry.first_key, key_after(entry.last_key))), request.view.ts)
-    found = (slice(blocks.keys(entry).lower(dead.start), blocks.keys(entry).lower(dead.end)) for dead in within)
+    found = (slice(blocks.lower(entry, dead.start), blocks.lower(entry, dead.end)) for dead in within)
     return [rows for rows in found if rows.start < rows.stop]
 
 

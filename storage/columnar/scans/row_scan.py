@@ -1,7 +1,7 @@
 """Scans of blocks and the delta that return rows as keys and stored values, for readers that may stop early.
 
     delta    │ piece of the span, with its newer rows │ next piece …      ascending or descending
-    blocks   │ part │ part │ … of at most ROWS_AT_ONCE rows               ▶ one chunk for each part
+    blocks   │ part │ part │ … of at most ROWS_AT_ONCE rows of each run   ▶ one chunk for each part
 
 Invariants:
 - The scan returns the rows that `mvcc.scan` would return if all versions were in the delta, in the same order.
@@ -10,7 +10,8 @@ Invariants:
 `merge.scan` reads whole spans and few columns some ten times as fast, and returns Arrow batches.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import compress
 from typing import cast
 
 from dsdb.storage import mvcc
@@ -123,12 +124,14 @@ def _merged(blocks: Blocks, part: Span, over: Layer, view: View, rows_max: int, 
     """Yield the visible rows of a part of the span in ascending pieces; None as value means deleted."""
     at = part.start
     for entry in blocks.entries(part):
-        low, high, history = _seen(blocks, entry, part, view)
-        for first in range(low, max(high, low + 1), rows_max):
-            last = min(first + rows_max, high)
-            end = min(key_after(entry.last_key), part.end) if last == high else blocks.keys(entry).key(last)
-            yield _piece(blocks, entry, (first, last), view, history, cut_layer(over, at, end), Span(at, end), only_keys)
-            at = end
+        runs, history, last = entry.each_run, _history(blocks, entry, view), min(key_after(entry.last_key), part.end)
+        lows, highs = _rows_below(blocks, runs, at), _rows_below(blocks, runs, last)
+        while at < last:
+            cuts = [_key(blocks, run, low + rows_max) for run, low, high in zip(runs, lows, highs) if high - low > rows_max]
+            span = Span(at, min(cuts) if cuts else last)
+            ends = _rows_below(blocks, runs, span.end) if cuts else highs
+            yield _piece(blocks, zip(runs, lows, ends), view, cut_layer(history, *span), cut_layer(over, *span), only_keys)
+            at, lows = span.end, ends
     yield cut_layer(over, at, part.end)
 
 
@@ -136,39 +139,44 @@ def _merged_backwards(blocks: Blocks, part: Span, over: Layer, view: View, rows_
     """Yield the pieces of `_merged` in descending order.  The rows of each piece ascend."""
     at = part.end
     for entry in blocks.entries(part, reverse=True):
-        low, high, history = _seen(blocks, entry, part, view)
-        for last in range(high, min(low, high - 1), -rows_max):
-            first = max(last - rows_max, low)
-            start = max(entry.first_key, part.start) if first == low else blocks.keys(entry).key(first)
-            yield _piece(blocks, entry, (first, last), view, history, cut_layer(over, start, at), Span(start, at), only_keys)
-            at = start
+        runs, history, first = entry.each_run, _history(blocks, entry, view), max(entry.first_key, part.start)
+        lows, highs = _rows_below(blocks, runs, first), _rows_below(blocks, runs, at)
+        while first < at:
+            cuts = [_key(blocks, run, high - rows_max) for run, low, high in zip(runs, lows, highs) if high - low > rows_max]
+            span = Span(max(cuts) if cuts else first, at)
+            begins = _rows_below(blocks, runs, span.start) if cuts else lows
+            yield _piece(blocks, zip(runs, begins, highs), view, cut_layer(history, *span), cut_layer(over, *span), only_keys)
+            at, highs = span.start, begins
     yield cut_layer(over, part.start, at)
 
 
-def _seen(blocks: Blocks, entry: BlockEntry, part: Span, view: View) -> tuple[int, int, Layer]:
-    """Return the first and the end position of a block's current rows in a span, and the history that a read in the past sees."""
-    low, high = 0, entry.rows
-    if entry.rows and not (part.start <= entry.first_key and entry.last_key < part.end):
-        run = blocks.keys(entry)
-        low = low if part.start <= entry.first_key else run.lower(part.start)
-        high = high if entry.last_key < part.end else run.lower(part.end)
-    if view.ts >= entry.max_ts or not entry.history_rows:
-        return low, high, ([], [])
-    return low, high, VersionPicker(View(view.ts)).take(*blocks.history(entry))
+def _rows_below(blocks: Blocks, runs: Sequence[BlockEntry], bound: bytes) -> list[int]:
+    return [blocks.lower(run, bound) for run in runs]
 
 
-def _piece(
-    blocks: Blocks, entry: BlockEntry, bounds: tuple[int, int], view: View, history: Layer, over: Layer, span: Span, only_keys: bool
-) -> Layer:
-    """Merge the visible rows of a block's history, of its current rows, and of the delta."""
-    rows: Sequence[int] = range(*bounds)
-    if rows and view.ts < entry.max_ts:
-        versions = blocks.versions(entry).data
-        rows = [row for row in rows if versions[row] <= view.ts]
-    keys = blocks.keys(entry).keys(rows) if rows else []
-    if over[0] and keys:
-        hidden = set(over[0])
-        rows = [row for row, key in zip(rows, keys) if key not in hidden]
-        keys = [key for key in keys if key not in hidden]
-    values: list[bytes | None] = [b""] * len(keys) if only_keys else [*blocks.row_values(entry, rows)]
-    return merge_layers(merge_layers(cut_layer(history, *span), (keys, values)), over)
+def _key(blocks: Blocks, run: BlockEntry, row: int) -> bytes:
+    return blocks.keys_between(run, row, row + 1)[0]
+
+
+def _history(blocks: Blocks, entry: BlockEntry, view: View) -> Layer:
+    """Return the history of a block that a read in the past sees."""
+    return ([], []) if view.ts >= entry.max_ts or not entry.history_rows else VersionPicker(View(view.ts)).take(*blocks.history(entry))
+
+
+def _piece(blocks: Blocks, parts: Iterable[tuple[BlockEntry, int, int]], view: View, history: Layer, over: Layer, only_keys: bool) -> Layer:
+    """Merge the visible rows of a block's history, of its runs between two positions each, and of the delta."""
+    layer, hidden = history, set(over[0])
+    for run, begin, end in parts:
+        if begin == end:
+            continue
+        rows: Sequence[int] = range(begin, end)
+        keys = blocks.keys_between(run, begin, end)
+        if view.ts < run.max_ts:
+            is_seen = [version <= view.ts for version in blocks.versions(run).data[begin:end]]
+            rows, keys = list(compress(rows, is_seen)), list(compress(keys, is_seen))
+        if hidden:
+            is_seen = [key not in hidden for key in keys]
+            rows, keys = list(compress(rows, is_seen)), list(compress(keys, is_seen))
+        values: list[bytes | None] = [b""] * len(keys) if only_keys else [*blocks.row_values(run, rows)]
+        layer = merge_layers(layer, (keys, values))
+    return merge_layers(layer, over)

@@ -1,0 +1,24 @@
+"""Limits under which blocks of a few rows have several pages and several runs."""
+
+import contextlib
+from collections.abc import Iterator
+from unittest import mock
+
+from dsdb.storage.columnar.blocks import pages, runs
+from dsdb.storage.columnar.folding import maintenance, merge_changes
+
+SMALL_LIMITS = (
+    (pages, "PAGE_BYTES", 24),
+    (runs, "LATER_PERCENT", range(50, 600)),
+    (merge_changes, "RUN_ROWS_MIN", 1),
+    (maintenance, "LATER_PART", 2),
+)
+
+
+@contextlib.contextmanager
+def small_pages() -> Iterator[None]:
+    """Apply the limits to the whole process."""
+    with contextlib.ExitStack() as stack:
+        for module, name, value in SMALL_LIMITS:
+            stack.enter_context(mock.patch.object(module, name, value))
+        yield
