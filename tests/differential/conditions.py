@@ -3,6 +3,7 @@
     t           rows, one range
     t_split     rows, several ranges
     t_folded    columnar blocks, one range
+    t_runs      columnar blocks with several sorted runs, one range
     t_over      columnar blocks of an older state, split, with newer changes as rows
     t_buffered  the same blocks, with the changes in an open transaction, which only its session sees
 
@@ -43,7 +44,11 @@ class BrokenError(Exception):
 class Conditions:
     """All states of the tables, on one node or cluster.  plain, open: two sessions."""
 
-    ALL = (Condition("", "plain"), *(Condition(end, "plain") for end in ("_split", "_folded", "_over")), Condition("_buffered", "open"))
+    ALL = (
+        Condition("", "plain"),
+        *(Condition(end, "plain") for end in ("_split", "_folded", "_runs", "_over")),
+        Condition("_buffered", "open"),
+    )
 
     def __init__(self, plain: Dsdb, other: Dsdb, tables: Sequence[Table]) -> None:
         self.sessions = {"plain": plain, "open": other}
@@ -70,6 +75,9 @@ class Conditions:
         for table in self.tables:
             for suffix in ("", "_split"):
                 self._do(table.create(suffix), *table.insert(table.rows, suffix))
+            copy = f"INSERT INTO {table.name}_runs SELECT * FROM {table.name} WHERE id % 3 ="
+            # Only rows from the query engine are inserted as blocks.
+            self._do(table.create("_runs"), "SET executor = engine", *(f"{copy} {rest}" for rest in range(3)), "RESET executor")
             self._do(f"ANALYZE {table.name}_folded", f"ANALYZE {table.name}_over")
             self._do(*table.split("_split"), *table.split("_over"), *table.corrections("_over"))
         self.open()
@@ -83,7 +91,7 @@ class Conditions:
     def split(self) -> None:
         """Split the tables with blocks, and allow further folding.  Raises BrokenError."""
         for table in self.tables:
-            self._do(*table.split("_folded"))
+            self._do(*table.split("_folded"), *table.split("_runs"))
         self._do("SET CLUSTER SETTING fold_percent = 100")
 
     def change(self, text: str) -> dict[str, str]:

@@ -209,6 +209,11 @@ def merges_forget_deletions(patch: Patch) -> None:
     rewrite(patch, merge_changes._merged, ("(deleted, [TOMBSTONE] * len(deleted)), ", ""))
 
 
+def runs_take_keys_that_their_block_has(patch: Patch) -> None:
+    """An update becomes a run, so the block has its keys twice."""
+    rewrite(patch, merge_changes._may_be_run, (" and not matches(blocks, entry, changes.keys)", ""))
+
+
 def merged_blocks_are_not_read(patch: Patch) -> None:
     """A replica whose first blocks come from a merge goes on reading only its delta."""
     rewrite(patch, parts.apply_part, ("replica.has_blocks = True", "pass"))
@@ -262,6 +267,7 @@ MUTANTS = (
     _mutant(merges_put_rows_under_the_delta),
     _mutant(merges_forget_replaced_rows, acts=("repeat",)),
     _mutant(merges_forget_deletions, acts=("repeat",)),
+    _mutant(runs_take_keys_that_their_block_has, acts=("repeat",)),
     _mutant(merged_blocks_are_not_read, acts=("repeat", "read")),
     _mutant(folds_run_during_merges, acts=("repeat", "write")),
     _mutant(changes_are_laid_beside_released_nodes, "released"),

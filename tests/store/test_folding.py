@@ -6,6 +6,7 @@ from typing import Any, TypeVar
 from unittest import mock
 
 import msgspec
+import pyarrow as pa
 import pytest
 import trio
 from store_cluster import Cluster, simulate
@@ -17,17 +18,22 @@ from dsdb.kv.requests import ClearSpanRequest, CollectGarbageRequest, Reply, Spl
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.folding import maintenance
 from dsdb.storage.columnar.folding.foldable import FoldRegion
+from dsdb.storage.columnar.folding.merge_changes import BlockLimits
 from dsdb.storage.columnar.scans.all_versions import plain_entries
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_arrow import LayoutColumn
 from dsdb.storage.encoding.row_codec import RowLayout, codec_for
 from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span, index_prefix, prefix_span
+from dsdb.storage.timestamp import Timestamp
 from dsdb.store import Store, StoreConfig
+from dsdb.store.identity import PAGES_SINCE
 from dsdb.store.maintenance.folding import is_worth_folding
 from dsdb.store.maintenance.range_checksum import checksum
 from dsdb.store.replica.stored_state import ReplicaKeys
-from dsdb.store.requests.request_server import RequestServer
+from dsdb.store.requests.removals import Removals
+from tests.storage.merged_rows import merge_rows
+from tests.storage.small_pages import small_pages
 
 T = TypeVar("T")
 TABLES = RangeId(2)
@@ -221,6 +227,42 @@ def test_raft_snapshots_bring_blocks_as_they_are() -> None:
     simulate(4, body, config=CONFIG)
 
 
+@pytest.mark.parametrize("known", [PAGES_SINCE - 1, PAGES_SINCE])
+@small_pages()
+def test_folds_and_splits_write_pages_only_once_all_nodes_can_read_them(known: int) -> None:
+    async def body(cluster: Cluster) -> None:
+        cluster.store(1).cluster_format.known = known
+        leader = await filled(cluster)
+        await trio.sleep(RESTED_S)
+        await leader.serve(SplitRequest(TABLES, key(21), RangeId(11)))
+        await trio.sleep(1.0)
+        entries = list(Blocks(cluster.engines[StoreId(1)]).entries(TABLE))
+        assert {entry.format for entry in entries} == {1 + (known == PAGES_SINCE)}
+        assert any(entry.shifts for entry in entries) == (known == PAGES_SINCE)
+
+    simulate(3, body, config=CONFIG)
+
+
+@small_pages()
+def test_raft_snapshots_bring_runs_and_an_idle_replica_merges_them() -> None:
+    async def body(cluster: Cluster) -> None:
+        engine = cluster.engines[StoreId(1)]
+        cluster.store(1).folding.is_on = False
+        for ts, numbers in enumerate((range(2, 30, 3), range(1, 30, 3), range(0, 30, 3)), start=1):
+            columns = [pa.array(numbers), pa.array(map(str, numbers))]
+            with mock.patch("dsdb.storage.columnar.blocks.runs.LATER_PERCENT", [300]):
+                merge_rows(engine, Blocks(engine), list(map(key, numbers)), LAYOUT, columns, Timestamp(ts), BlockLimits(3, 16))
+        await cluster.replicate(TABLES, [2, 3])
+        cluster.store(2).folding.is_on = False
+        await trio.sleep(RESTED_S)
+        assert [len(entry.each_run) for each in cluster.engines.values() for entry in Blocks(each).entries(TABLE)] == [3, 3, 1]
+        assert [blocks_on(cluster, number) for number in (1, 2, 3)] == [1, 1, 1]
+        assert len(versions_on(cluster, 3)) == 30
+        require_alike(cluster)
+
+    simulate(3, body, config=CONFIG)
+
+
 def test_old_versions_are_collected_in_blocks_too() -> None:
     async def body(cluster: Cluster) -> None:
         leader = await filled(cluster, rows=20)
@@ -263,14 +305,14 @@ def test_blocks_whose_rows_have_all_changed_are_collected_in_few_steps() -> None
                 await cluster.put(key(number), row(number + 100))
         await trio.sleep(RESTED_S)
         commands = 0
-        collect = RequestServer._collect_span
+        collect = Removals._collect_span
 
-        async def counted(serving: RequestServer, *arguments: Any) -> Reply:
+        async def counted(serving: Removals, *arguments: Any) -> Reply:
             nonlocal commands
             commands += 1
             return await collect(serving, *arguments)
 
-        with mock.patch.object(RequestServer, "_collect_span", counted):
+        with mock.patch.object(Removals, "_collect_span", counted):
             await leader.serve(CollectGarbageRequest(TABLES, leader.resolved_ts(TABLES)))
         assert commands <= 3 * 40 // 12 + 3
         await trio.sleep(RESTED_S)

@@ -17,9 +17,11 @@ from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout, codec_for
 from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span
+from dsdb.store.identity import PAGES_SINCE
 from dsdb.store.requests.intent_request_server import IntentRequestServer
 from dsdb.txn import KvTransaction
 from tests.seeds import seeds
+from tests.storage.small_pages import small_pages
 from tests.txn.test_large_transactions import SPAN, Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
 from tests.txn.test_transfers import KEYS
 
@@ -121,6 +123,7 @@ async def random_transaction(cluster: Cluster, chance: random.Random, committed:
 
 
 @pytest.mark.parametrize("seed", seeds(quick=1, long=10, first=1))
+@small_pages()
 def test_transactions_and_reads_of_the_past_see_what_single_writes_would_give(seed: int) -> None:
     async def body(cluster: Cluster) -> None:
         await cluster.wait_balanced()
@@ -220,5 +223,22 @@ def test_the_clean_up_leaves_no_intent_where_a_released_node_runs_out_of_time(mo
         await txn.commit()
         await cluster.is_clean(2)
         assert txn.attempt in asked
+
+    on_nodes(body)
+
+
+@small_pages()
+def test_blocks_get_pages_and_runs_only_once_all_nodes_can_read_them() -> None:
+    async def body(cluster: Cluster) -> None:
+        for rest, known in enumerate((PAGES_SINCE - 1, PAGES_SINCE - 1, PAGES_SINCE)):
+            for host in cluster.hosts:
+                cluster.of(host).store.cluster_format.known = known
+            await commit(cluster, dict.fromkeys(ROWS[rest::3], 1))
+            await check_replicas(cluster)
+            for host in cluster.hosts:
+                entries = list(Blocks(host.engine).entries(ALL))
+                assert {entry.format for entry in entries} == {1 + (known == PAGES_SINCE)}
+                assert any(entry.runs or entry.shifts for entry in entries) == (known == PAGES_SINCE)
+        assert await rows_of(cluster.begin()) == stored(dict.fromkeys(ROWS, 1))
 
     on_nodes(body)
