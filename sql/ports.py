@@ -108,6 +108,8 @@ class RowWait(StrEnum):
     """Raise an error."""
     SKIP = "skip"
     """Leave the rows out."""
+    IF_PRESENT = "if present"
+    """As NOWAIT, but the leaseholder may first wait for a while if the keys have committed rows."""
 
 
 class LockStrength(IntEnum):
@@ -224,6 +226,9 @@ class Transaction(Protocol):
 
     def expect_lookups(self, lookups: Callable[[], Lookups | None]) -> None:
         """Announce which keys the rows of the next read lead to, so that another node can add their rows.  The first such call counts."""
+
+    def has_created(self, key: bytes) -> bool:
+        """Tell whether it has written a row at a key that it had found absent; False if it no longer knows that."""
 
     def has_read(self, keys: Sequence[bytes]) -> bool:
         """Tell whether the transaction has read all these keys before, so that `get` needs no request."""

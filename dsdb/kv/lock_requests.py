@@ -35,6 +35,8 @@ class LockWait(StrEnum):
     """Fail with LockNotAvailable."""
     SKIP = "skip"
     """Leave the key out."""
+    IF_PRESENT = "if present"
+    """It is sent as NOWAIT with `waits_if_present`, which older nodes can read."""
 
 
 class LockMode(IntEnum):
@@ -82,6 +84,8 @@ class LockedReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """With `write_modes`: keys that follow `keys`.  The first ones that need no wait are locked too, in `mode`, and are not read."""
     known_ts: Timestamp | None = None
     """Without `ts`: a recent timestamp, which the leaseholder may borrow instead of asking another node for a fresh one (rule 53)."""
+    waits_if_present: bool = False
+    """With NOWAIT: wait after all if the keys have committed rows."""
 
 
 class LockedReadReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

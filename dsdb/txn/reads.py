@@ -414,6 +414,15 @@ class TxnReads(TxnWrites, eq=False):
         if self._expected is None and self._flushed is None and self._past is None:
             self._expected = lookups
 
+    def has_created(self, key: bytes) -> bool:
+        """Tell whether the buffer has a row at a key that is known to have none below it."""
+        write = self._buffer.by_key.get(key)
+        if write is None or write.value is None or self._flushed is not None:
+            return False
+        if self._weak is None:
+            return write.must_be_absent or self._snapshot.values.get(key, b"") is None
+        return write.must_be_absent or ((held := self._weak.held.get(key)) is not None and held[1] is None)
+
     def has_read(self, keys: Sequence[bytes]) -> bool:
         """Tell whether `get` would return these keys from the cache, without a request."""
         return all(map(self._snapshot.values.__contains__, keys))

@@ -391,6 +391,8 @@ class Execution(msgspec.Struct, eq=False):
         self.has_locked, timeout_s = True, self.session.lock_timeout_ms / 1000 or None
         if self.is_replay:
             timeout_s = min(timeout_s or REPLAY_WAIT_S, REPLAY_WAIT_S)
+        if wait is RowWait.IF_PRESENT and (timeout_s or not self.may_wait):
+            return RowWait.NOWAIT, timeout_s  # a second wait would have the whole time limit again
         return RowWait.NOWAIT if wait is RowWait.WAIT and not self.may_wait else wait, timeout_s
 
     async def flush(self) -> None:

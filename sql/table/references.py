@@ -16,7 +16,7 @@ from typing import Any, NamedTuple, Protocol
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, IndexState, TableDescriptor
+from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, IndexDescriptor, IndexState, TableDescriptor
 from dsdb.sql.errors import ForeignKeyViolationError, concerning
 from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.column_changes import datum_rows, differing, first_of_each, only_columns
@@ -240,6 +240,11 @@ class TableReferences:
             for key in child.foreign_keys
             if key.parent_id == table.table_id and child.can_enforce(key)
         ]
+
+    def within(self, index: IndexDescriptor) -> list[Reference]:
+        """Return the table's validated foreign keys whose columns are all in the key of an index."""
+        ids = {part.column_id for part in index.columns}
+        return [each for each in self._parents if each.foreign_key.is_valid and each.is_alike and ids.issuperset(each.foreign_key.columns)]
 
     def note_inserted(self, rows: Sequence[Row], changed: ChangedKeys) -> None:
         """Note the keys that new rows refer to."""

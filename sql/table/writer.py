@@ -4,7 +4,8 @@
 
 A statement checks unique indexes at its end, over all its rows: `UPDATE t SET id = id + 1` works.  Outside a transaction block, the commit
 checks that new keys are new.  Within one, the keys are read first, because the block goes on after the statement.  Below
-SERIALIZABLE, these keys and removed ones are also locked, so that a second writer of a key waits for the outcome of the first.
+SERIALIZABLE, these keys and removed ones are also locked, so that a second writer of a key waits for the outcome of the first.  Keys that
+cannot exist are left to the commit in a block too: a hidden row id, and a key that refers to a parent which the transaction has created.
 
 Invariants:
 - After every commit, each index that is at least WRITE_ONLY has exactly the entries of each row that was written since it became so, and
@@ -211,6 +212,9 @@ class TableWriter:
         self._kept = (self.primary, *[index for index in self.secondary if index.is_kept])
         """The indexes that get entries for new rows."""
         self.references = references
+        self._references_in = {index: () if references is None else references.within(index.index) for index in self._kept}
+        """The foreign keys that are a part of each index's key."""
+        self._has_row_id = any(column.hidden and column.identity is not None for column in self.rows.key_columns())
         self.deferrable = tuple([index for index in self.secondary if index.is_deferrable])
         self._width = len(table.columns) * (1 + len(self.secondary)) + sum(index.extra_width for index in self.secondary)
         unique = [index for index in self.secondary if index.index.unique]
@@ -247,22 +251,21 @@ class TableWriter:
             await self.note_deferrable(rows, statement)
         txn = statement.txn
         reads_first = reads_first or statement.is_in_block or self._hides_values
-        if reads_first:
-            await self._check_absent(rows, statement, seen, known)
+        unread = await self._check_absent(rows, statement, seen, known) if reads_first else ()
         encode_key, encode_value = self.rows.key, self.rows.value
         secondary = self._kept[1:]
         for part in slices(rows, self._width):
             for row in part:
                 key = encode_key(row)
                 if reads_first:
-                    txn.put(key, encode_value(row))
+                    (txn.insert if key in unread else txn.put)(key, encode_value(row))
                 elif key in seen:
                     raise _duplicate(self.rows, row)
                 else:
                     seen.add(key)
                     txn.insert(key, encode_value(row))
                 for index in secondary:
-                    _insert_entries(index, row, txn, None if reads_first else seen)
+                    _insert_entries(index, row, txn, None if reads_first else seen, unread)
                 if txn.is_full:
                     await statement.flush()
             await pause(part)
@@ -276,19 +279,36 @@ class TableWriter:
 
     async def _check_absent(
         self, rows: Sequence[Row], statement: WritingStatement, seen: set[bytes], known: Collection[IndexEntries]
-    ) -> None:
-        """Read the unique keys of new rows before any of them is written, because a read would also find flushed rows of this statement."""
+    ) -> Collection[bytes]:
+        """Read the unique keys of new rows before any of them is written, because a read would also find flushed rows of this statement.
+
+        Return the keys that need no read.
+        """
         added: dict[bytes, _Entry] = {}
+        new, txn = set[bytes](), statement.txn
         indexes = [index for index in self._kept if index.is_unique and index not in known]
         for part in slices(rows, self._width):
             for row in part:
                 for index in indexes:
                     entry = index.row(row)
                     if entry is not None and index.rows.is_checked(entry):
-                        _add(added, index, entry, seen)
+                        key = _add(added, index, entry, seen)
+                        if key not in txn.buffered_writes and self._is_new(index, row, txn):
+                            new.add(key)
             await pause(part)
-        await _check_free(added, statement)
+        if len(new) < len(added):
+            await _check_free({key: entry for key, entry in added.items() if key not in new} if new else added, statement)
         seen.update(added)
+        return new
+
+    def _is_new(self, index: IndexEntries, row: Row, txn: Transaction) -> bool:
+        """Tell whether no stored row can have a row's key in a unique index, unless foreign keys were switched off."""
+        if index.is_primary and self._has_row_id:
+            return not txn.has_flushed
+        for reference in () if self._hides_values else self._references_in[index]:
+            if (parent := reference.key_in_child(row)) is not None and txn.has_created(parent):
+                return True
+        return False
 
     # ---- Update ----
 
@@ -414,8 +434,8 @@ def _are_kept(changes: Sequence[tuple[Row, Row]], position: int) -> bool:
     return True
 
 
-def _insert_entries(index: IndexEntries, row: Row, txn: Transaction, seen: set[bytes] | None) -> None:
-    """Add the entries of a new row to an index.  seen: unique keys of the statement; None if they have been checked.
+def _insert_entries(index: IndexEntries, row: Row, txn: Transaction, seen: set[bytes] | None, unread: Collection[bytes]) -> None:
+    """Add the entries of a new row to an index.  seen: unique keys of the statement; None if all but `unread` were checked.
 
     Raises UniqueViolationError.
     """
@@ -423,7 +443,7 @@ def _insert_entries(index: IndexEntries, row: Row, txn: Transaction, seen: set[b
     for entry in index.entries(row):
         key = rows.key(entry)
         if seen is None or not index.is_unique or not rows.is_checked(entry):
-            txn.put(key, rows.value(entry))
+            (txn.insert if key in unread else txn.put)(key, rows.value(entry))
         elif key in seen:
             raise _duplicate(rows, entry)
         else:

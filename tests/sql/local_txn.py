@@ -260,6 +260,9 @@ class LocalTransaction:
             rows.reverse()
         return rows[:limit]
 
+    def has_created(self, key: bytes) -> bool:
+        return key in self.writes and mvcc.newest(self.store.engine, key) is None
+
     def expect_lookups(self, lookups):
         lookups()  # no row is on another node, but every plan must be able to tell its lookups
 

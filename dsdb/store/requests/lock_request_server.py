@@ -45,7 +45,7 @@ from dsdb.store.concurrency.wait_graph import Blockers
 from dsdb.store.context import StoreContext
 from dsdb.store.replica.replica import Replica
 from dsdb.store.requests.evaluate import Blocked, IntentsMet, LockMet
-from dsdb.store.requests.locked_reads import check, check_served, free_further, intents_of, keys_under, read_locked
+from dsdb.store.requests.locked_reads import check, check_served, free_further, have_rows, intents_of, keys_under, read_locked
 from dsdb.store.transactions.conflicts import IntentClearer
 
 Serve: TypeAlias = Callable[[Replica, Any], Awaitable[Reply]]
@@ -126,6 +126,8 @@ class LockRequestServer:
         until = clock.now() + request.wait_s
         while True:
             check(replica, request)
+            if request.waits_if_present and have_rows(replica, request.keys):
+                request = replace(request, wait=LockWait.WAIT)
             self._check_room(replica)
             claim = self._claim(replica, request)
             found: Reply | IntentsMet | None = None

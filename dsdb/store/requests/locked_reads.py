@@ -45,6 +45,11 @@ def check(replica: Replica, request: LockedReadRequest) -> None:
     check_served(replica, keys)
 
 
+def have_rows(replica: Replica, keys: Sequence[bytes]) -> bool:
+    """Tell whether the newest version of each key is a row."""
+    return all((version := replica.rows.newest_and_intent(key)[0]) is not None and version.value is not None for key in keys)
+
+
 def intents_of(replica: Replica, attempt: bytes, keys: Sequence[bytes]) -> list[tuple[bytes, Intent]]:
     """Return the intents and block intents of an attempt on some keys."""
     found = [(key, replica.rows.newest_and_intent(key)[1]) for key in keys]

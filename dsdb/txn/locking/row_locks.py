@@ -259,7 +259,7 @@ class TxnLocks:
     async def _lock_free(self, groups: Groups[bytes], ts: Timestamp, wait: LockWait, mode: LockMode, savepoint: int) -> LockedReadReply:
         """Lock and read keys in several ranges at once, without a wait for other holders.  Return the first keys that this has read."""
         assert self.start_ts is not None
-        wait = LockWait.NOWAIT if wait is LockWait.WAIT else wait
+        wait = wait if wait is LockWait.SKIP else LockWait.NOWAIT
         asks = []
         for entry, group in groups:
             request = LockedReadRequest(
@@ -343,6 +343,8 @@ class TxnLocks:
             if known_ts is not None and len(group) == len(keys):
                 # Keys in several ranges take a timestamp, with which one round locks all further ranges.
                 request = replace(request, known_ts=known_ts)
+            if wait is LockWait.IF_PRESENT:
+                request = replace(request, wait=LockWait.NOWAIT, waits_if_present=True)
             if further:
                 request = replace(request, further=tuple(further[: bisect_left(further, entry.end_key)]))
             self._note_range(entry, group[0], mode)

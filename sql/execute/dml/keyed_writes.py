@@ -115,7 +115,8 @@ class KeyedChange(_KeyedWrite):
         parameters, width = execution.parameters, len(self.write.names)
         keys, match = self.keys(parameters), partial(self._matching, parameters)
         if execution.is_weak:
-            found = await lock_matching(execution, keys, match, execution.write_strength(deletes=self.deletes))
+            strength = execution.write_strength(deletes=self.deletes)
+            found = await lock_matching(execution, keys, match, strength, has_conditions=bool(self.filters))
         else:
             found = await match(present(keys, await execution.get_for_update(keys, deletes=self.deletes)))
         if self.triggers is not None:

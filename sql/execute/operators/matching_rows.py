@@ -13,7 +13,7 @@ from typing import TypeAlias, TypeVar
 
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.ports import ConcurrentUpdateError, LockStrength, RowLockedError, RowWait
+from dsdb.sql.ports import ConcurrentUpdateError, Isolation, LockStrength, RowLockedError, RowWait
 from dsdb.storage.datum import Datum
 
 T = TypeVar("T")
@@ -22,17 +22,26 @@ Match: TypeAlias = Callable[[dict[bytes, bytes]], Awaitable[dict[bytes, T]]]
 
 
 async def lock_matching(
-    execution: Execution, keys: Sequence[bytes], match: Match[T], strength: LockStrength, wait: RowWait = RowWait.WAIT
+    execution: Execution,
+    keys: Sequence[bytes],
+    match: Match[T],
+    strength: LockStrength,
+    wait: RowWait = RowWait.WAIT,
+    *,
+    has_conditions: bool = True,
 ) -> dict[bytes, T]:
     """Lock the matching rows among some keys, and return what `match` has made of them.  Raises PortError, and what `match` raises."""
     ahead, strength_ahead = execution.locked_ahead
     txn = execution.txn
     if ahead and strength_ahead >= strength and ahead.issuperset(keys):
         return await match(present(keys, await txn.get(keys)))
+    # Without a snapshot and conditions, any row at the key matches.  So the wait for a hot row needs no further requests.
+    is_certain = not has_conditions and wait is RowWait.WAIT and len(keys) == 1 and txn.read_ts is None
+    first_wait = RowWait.IF_PRESENT if is_certain and txn.isolation is Isolation.READ_COMMITTED else RowWait.NOWAIT
     mark = txn.savepoint()
     try:
         try:
-            locked = await execution.lock(keys, RowWait.NOWAIT, strength)
+            locked = await execution.lock(keys, first_wait, strength)
         except (RowLockedError, ConcurrentUpdateError):
             await txn.unlock(keys, mark)
             return await _wait_for_matching(execution, keys, match, strength, wait)

@@ -85,7 +85,8 @@ class _CompiledScan:
             if self._scan.is_for_write and execution.next_parameters and not (execution.is_weak and self._passing):
                 await lock_ahead(execution, self._keys, deletes=strength is LockStrength.UPDATE)
             if execution.is_weak:
-                matching = await lock_matching(execution, keys, partial(self._matching, run), strength, self._scan.lock)
+                match = partial(self._matching, run)
+                matching = await lock_matching(execution, keys, match, strength, self._scan.lock, has_conditions=bool(self._passing))
                 return await give(list(matching.values()), run, consume, wanted)
             if self._scan.is_for_write:
                 stored = await execution.get_for_update(keys, deletes=strength is LockStrength.UPDATE)
