@@ -9,7 +9,7 @@ Not here: transactions and queries (`ports`).
 import builtins
 from collections.abc import Mapping, Sequence
 from enum import Enum
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 import msgspec
 import trio
@@ -29,6 +29,9 @@ class ClusterView(Protocol):
 
     async def split(self, keys: Sequence[bytes]) -> None:
         """Split ranges, so that each key begins one.  Keys that already do are ignored."""
+
+    async def unsplit(self, keys: Sequence[bytes]) -> None:
+        """Merge ranges, so that none begins at these keys.  Raises RefusedError; earlier merges remain."""
 
     async def ranges(self, span: Span) -> list["RangeInfo"]:
         """Return the ranges that overlap a span, in key order."""
@@ -105,6 +108,17 @@ class RangeInfo(msgspec.Struct, frozen=True, kw_only=True):
     requests_per_s: float | None = None
     blocks: int | None = None
     """Columnar blocks of the replica that answered."""
+
+
+class RangeNote(NamedTuple):
+    """What the coordinator knows about a range.  group_id: the lowest range id in its group; cpu_percent: of a core, estimated."""
+
+    group_id: int | None = None
+    cpu_percent: float | None = None
+    why_not_split: str | None = None
+
+
+NO_NOTE = RangeNote()
 
 
 class RangeSettingsInfo(msgspec.Struct, frozen=True, kw_only=True):
@@ -414,6 +428,9 @@ class ClusterSteering(Protocol):
 
     async def scatter(self, span: Span | None, range_id: int | None) -> ScatterResult:
         """Start to spread the ranges of a span, or one range, evenly over the nodes."""
+
+    async def range_notes(self) -> Mapping[int, RangeNote]:
+        """Return notes on the ranges that are in a group or in use, by id; none if the coordinator does not answer at once."""
 
     async def stores(self) -> list[StoreInfo]:
         """Return the stores, ordered by id."""

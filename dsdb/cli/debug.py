@@ -81,7 +81,7 @@ def _check(connection: "Connection", *, quiet: bool) -> tuple[int, list[Finding]
     from dsdb.driver.errors import Error
 
     found = _findings(connection, "SHOW CONSISTENCY FROM STRUCTURE")
-    ranges = [(range_id, size_bytes) for range_id, *_, size_bytes, _, _ in _rows(connection, "SHOW RANGES")]
+    ranges = [(row[0], row[6]) for row in _rows(connection, "SHOW RANGES")]
     with _progress(len(ranges), quiet=quiet) as show:
         for place, (range_id, size_bytes) in enumerate(ranges):
             size = "" if size_bytes is None else f" ({size_bytes / (1 << 20):,.1f} MiB)"

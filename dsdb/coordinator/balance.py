@@ -4,7 +4,7 @@
 
 Invariants:
 - Each move lowers the sum of the squared weights by at least a margin.  So moves never go in a circle, and small differences cause none.
-- A group counts as all its ranges.  Only its anchor is moved here, and the others follow (`groups.alignment`).
+- A group counts as all its ranges.  Only its head is moved here, and the others follow (`groups.alignment`).
 - A replica never moves closer to the others of its range, away from the leaseholder's store, or against a placement.
 - Only healthy ranges on reliable stores (`safety`) give up replicas.  The system range never moves for balance: every statement needs
   it, and one range more or less does not fill a store.

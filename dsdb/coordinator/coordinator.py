@@ -38,6 +38,7 @@ from dsdb.kv.requests import ChangeReplicasRequest, TransferLeaseRequest
 from dsdb.raft.messages import ReplicaId
 from dsdb.ranges import Router
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.cluster_ports import RangeNote
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports import PortError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
@@ -200,7 +201,7 @@ class Coordinator:
             return BUSY_INTERVAL_S
         self._warn(view)
         self._health.note(view.stores.values(), collector.silence_s)
-        if len(view.stores) > 1:
+        if len(view.ranges) > 2 or view.groups:
             await balancer.regroup()
         pause_s = await self._plan(view)
         assert self._nursery is not None, "rounds need a running coordinator"
@@ -382,6 +383,10 @@ class Coordinator:
         left = scatter(context, chosen)
         self._begin(context.moves)
         return len(context.moves), len(left), why_scatter_waits(view, left, self._move_statuses(), collector.reliable_in_s)
+
+    def range_notes(self) -> dict[int, RangeNote]:
+        """Return notes on the ranges that are in a group or in use; none if this node does not coordinate."""
+        return {} if self._balancer is None else self._balancer.range_notes()
 
     def _move_statuses(self) -> MoveStatuses:
         delays = self._decommissions.delays

@@ -3,7 +3,7 @@
     `ColdRanges` ─▶ left neighbour, from the addressing entries ─▶ do they fit? ─▶ `RangeMerges` ─▶ event
 
 So a table that shrank, and what DROP and TRUNCATE leave, ends with few ranges.  The cluster setting `merge_after` says how long ranges rest
-before; 0 switches merging off.
+before; 0 switches merging off.  UNSPLIT merges at once, whatever the load.
 
 Invariants:
 - A merged range stays far below the size at which it would be split, and its left part has little load.  So ranges are not merged and split
@@ -13,7 +13,7 @@ Invariants:
 """
 
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec
 import trio
@@ -24,15 +24,17 @@ from dsdb.coordinator.merging import RangeMerges
 from dsdb.coordinator.placement import Placements
 from dsdb.env.beats import sleep_to_beat
 from dsdb.kv.descriptor import RangeDescriptor
-from dsdb.kv.errors import KvError
+from dsdb.kv.errors import KvError, sentence
 from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import DescribeReply, DescribeRequest
 from dsdb.ranges import Router
+from dsdb.sql.cluster_ports import RefusedError
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports import PortError
 from dsdb.storage.keys import SYSTEM_END, meta_key
 from dsdb.store.load.cold_ranges import ColdRange
 from dsdb.store.load.range_settings import SplitLimits
+from dsdb.store.replica.merge import CONTENTS_BYTES_MAX
 from dsdb.txn import TransactionFactory
 
 log = logging.getLogger("dsdb.coordinator")
@@ -45,6 +47,8 @@ LOAD_PART = 0.1
 """The left range has at most this part of the load at which it would be split."""
 BACKOFF_S, BACKOFF_MAX_S = 30.0, 3600.0
 """Bounds of a range's rest after it could not be merged.  It doubles each time."""
+UNSPLIT_S, UNSPLIT_PAUSE_S = 10.0, 0.1
+"""How long UNSPLIT tries one merge, and its pauses.  A range cannot be merged while it moves or takes part in transactions."""
 
 _DECODE = msgspec.msgpack.Decoder(RangeDescriptor).decode
 
@@ -111,18 +115,58 @@ class Merger:
         right = cold.descriptor
         if right.start_key <= SYSTEM_END:
             return False
-        (value,) = await self._transactions.begin().get([meta_key(right.start_key)])
-        if value is None:
+        reply = await self._describe_left(right.start_key)
+        if reply is None or not _fit(reply, cold, limits, placements):
             return False
-        known = _DECODE(value)
-        reply = await self._router.send(known.start_key, lambda desc: DescribeRequest(desc.range_id))
-        assert isinstance(reply, DescribeReply), reply
         left = reply.descriptor
-        if left.end_key != right.start_key or not _fit(reply, cold, limits, placements):
-            return False
         await self._merges.merge(left, right)
         what = f"range {left.range_id}: merged with range {right.range_id}: both were idle, with {reply.size_bytes + cold.size_bytes} bytes"
         self._events.record("merge", left.range_id, what)
+        return True
+
+    async def _describe_left(self, key: bytes) -> DescribeReply | None:
+        """Describe the range that ends at a key; None if the addressing entries are behind.  Raises KvError, PortError, SqlError."""
+        (value,) = await self._transactions.begin().get([meta_key(key)])
+        reply = None if value is None else await self._describe(_DECODE(value).start_key)
+        return reply if reply is not None and reply.descriptor.end_key == key else None
+
+    async def _describe(self, key: bytes) -> DescribeReply:
+        reply = await self._router.send(key, lambda desc: DescribeRequest(desc.range_id, needs_lease=True))
+        assert isinstance(reply, DescribeReply), reply
+        self._router.cache.update(reply.descriptor)
+        return reply
+
+    async def unsplit(self, keys: Sequence[bytes]) -> None:
+        """Merge the ranges that begin at some keys into their left neighbours now.  Raises RefusedError, PortError, SqlError."""
+        if not self._is_possible():
+            raise RefusedError("ranges cannot be merged until the version of the cluster is raised")
+        for key in sorted(set(keys)):
+            until, reason = self._router.clock.now() + UNSPLIT_S, "their addresses are not written yet"
+            while True:
+                try:
+                    if await self._try_unsplit(key):
+                        break
+                except KvError as error:
+                    reason = sentence(error.detail)
+                if self._router.clock.now() > until:
+                    raise RefusedError(f"two ranges were not merged: {reason}")
+                await trio.sleep(UNSPLIT_PAUSE_S)
+
+    async def _try_unsplit(self, key: bytes) -> bool:
+        """Return whether no range begins at a key any more.  Raises KvError, RefusedError, PortError, SqlError."""
+        reply = await self._describe(key)
+        right = reply.descriptor
+        if right.start_key != key:
+            return right.span.contains(key)
+        if reply.size_bytes > CONTENTS_BYTES_MAX:
+            raise RefusedError(f"range {right.range_id} has {reply.size_bytes} bytes, and only up to {CONTENTS_BYTES_MAX} can be merged")
+        if (left := await self._describe_left(key)) is None:
+            return False
+        placements = Placements(await read_range_settings(self._router))
+        if placements.of(left.descriptor) != placements.of(right):
+            raise RefusedError(f"range {right.range_id} has another placement than the range before it")
+        merged = await self._merges.merge(left.descriptor, right)
+        self._events.record("merge", merged.range_id, f"range {merged.range_id}: merged with range {right.range_id} on request")
         return True
 
 

@@ -109,7 +109,7 @@ class PlanContext:
                 self.requests_per_s[found.leaseholder] -= found.requests_per_s
 
     def moves_freely(self, range_id: RangeId) -> bool:
-        """Say whether a range may be moved for balance: it has no move, and is alone or the anchor of a group that is together."""
+        """Say whether a range may be moved for balance: it has no move, and is alone or the head of a group that is together."""
         return range_id not in self.busy and range_id not in self.view.apart and self.view.groups.get(range_id, (range_id,))[0] == range_id
 
     # ---- Moves ----

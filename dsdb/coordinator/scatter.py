@@ -21,8 +21,8 @@ _GAP = 2
 def scatter(context: PlanContext, range_ids: Sequence[RangeId]) -> dict[RangeId, StoreView | None]:
     """Plan the next moves.  Return the ranges that must wait for a later call, each with the store that it waits for, if any."""
     view = context.view
-    anchors = {view.group_of(range_id)[0].desc.range_id for range_id in range_ids if range_id in view.ranges}
-    chosen = [view.ranges[range_id] for range_id in sorted(anchors)]
+    heads = {view.group_of(range_id)[0].desc.range_id for range_id in range_ids if range_id in view.ranges}
+    chosen = [view.ranges[range_id] for range_id in sorted(heads)]
     replicas = {store.store_id: 0 for store in context.takers}
     leases = dict(replicas)
     for range_view in chosen:

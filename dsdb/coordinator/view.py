@@ -159,11 +159,11 @@ class ClusterView:
         self.faulty: set[RangeId] = set()
         """Ranges that need repair, as far as plans have found."""
         self.groups: dict[RangeId, tuple[RangeId, ...]] = {}
-        """Range in a group of several → all ranges of the group, ascending.  The first is its anchor."""
+        """Range in a group of several → all ranges of the group, ascending.  The first is its head."""
         self.apart: set[RangeId] = set()
-        """Anchors of the groups whose ranges may be at different sites."""
+        """Heads of the groups whose ranges may be at different sites."""
         self.targets: dict[RangeId, tuple[Site, str]] = {}
-        """Anchor, or range without a group → the site to which its load should move, and why."""
+        """Head, or range without a group → the site to which its load should move, and why."""
         self.pinned: dict[RangeId, float] = {}
         """Ranges that were placed by processor time, and until when balancing by numbers ignores them."""
         self.held: set[RangeId] = set()
@@ -180,7 +180,7 @@ class ClusterView:
         return store.capacity_bytes > 0 and self.totals[store.store_id].bytes > FULL_PART * store.capacity_bytes
 
     def group_of(self, range_id: RangeId) -> list[RangeView]:
-        """Return the ranges that move together with a range, itself included.  The anchor is the first."""
+        """Return the ranges that move together with a range, itself included.  The head is the first."""
         return [self.ranges[member] for member in self.groups.get(range_id, (range_id,)) if member in self.ranges]
 
     # ---- Updates ----
@@ -191,7 +191,7 @@ class ClusterView:
         if by_range != self.groups:
             self.groups = by_range
             self.apart = {group[0] for group in groups}
-            self.targets = {anchor: target for anchor, target in self.targets.items() if by_range.get(anchor, (anchor,))[0] == anchor}
+            self.targets = {head: target for head, target in self.targets.items() if by_range.get(head, (head,))[0] == head}
             self.version += 1
 
     def set_pinned(self, pinned: dict[RangeId, float]) -> None:

@@ -24,7 +24,7 @@ from dsdb.node.cluster.machine_reports import HEALTH, METRICS, serve_health, ser
 from dsdb.node.cluster.range_checks import CHECK_RANGE, COPIES
 from dsdb.node.cluster.range_descriptions import LED_RANGES
 from dsdb.node.cluster.recovery import RECOVER, RECOVERY_STATE
-from dsdb.node.cluster.steering import SCATTER, UNDERWAY
+from dsdb.node.cluster.steering import RANGE_NOTES, SCATTER, UNDERWAY
 from dsdb.node.foreground import FOREGROUND
 from dsdb.node.node_locks import LOCKS_GRANTED, SESSION_LOCKS, serve_session_locks
 from dsdb.node.parts import NodeParts
@@ -73,6 +73,7 @@ def serve_methods(parts: NodeParts) -> None:
     registry.serve_calls(HEALTH, partial(serve_health, parts))
     registry.serve_calls(REPORT, parts.reporting.serve)
     registry.serve_calls(UNDERWAY, parts.steering.serve_underway)
+    registry.serve_calls(RANGE_NOTES, parts.steering.serve_range_notes)
     registry.serve_calls(SCATTER, parts.steering.serve_scatter)
     registry.serve_calls(NODES, parts.administration.serve_nodes)
     registry.serve_calls(SET_NODE_STATE, parts.administration.serve_set_node_state)

@@ -463,7 +463,7 @@ class TxnReads(TxnWrites, eq=False):
             for cursor in wanted:
                 snapshot.reads.add(cursor.covered())
             if self._sample is not None:
-                self._sample.note_read([row[0] for cursor in wanted for row in cursor.rows] or [scans[0][0].start])
+                self._sample.note_read([row[0] for cursor in wanted for row in cursor.rows] or [scans[0][0].start], expected is not None)
         return [cursor.rows for cursor in cursors]
 
     @contextlib.contextmanager
@@ -499,7 +499,7 @@ class TxnReads(TxnWrites, eq=False):
         if cache and (mark is None or self._flushed is None) and self.has_read(keys):
             return list(map(cache.__getitem__, keys))
         if self._sample is not None:
-            self._sample.note_read(keys)
+            self._sample.note_read(keys, expected is not None, is_lookup=True)
         sequence = None if mark is None else mark.sequence
         reply = self._ahead.reply_for(keys, snapshot.ts) if self._flushed is None else None
         try:

@@ -22,6 +22,8 @@ ACCESSES_MAX = 64
 """Reads of one sample."""
 READ_KEYS_MAX, WRITTEN_KEYS_MAX = 8, 48
 """Keys that stand for one read, and for one commit."""
+LOOKUPS_AHEAD = 2
+"""Lookups that are taken to follow from one read: the rows of index entries, and those that they join."""
 COUNT_MAX = 100
 """An access counts at most so many keys.  Otherwise one sampled bulk statement would outweigh all others."""
 KEY_BYTES_MAX = 200
@@ -44,11 +46,20 @@ class TxnSample(msgspec.Struct, array_like=True):
     weight: float
     accesses: list[Access] = []
     has_ended: bool = False
+    lookups_ahead: int = 0
+    """How many further lookups may travel with the last read."""
 
-    def note_read(self, keys: Collection[bytes]) -> None:
-        """Add keys that are read together."""
-        if len(self.accesses) < ACCESSES_MAX:
+    def note_read(self, keys: Collection[bytes], reads_ahead: bool = False, *, is_lookup: bool = False) -> None:
+        """Add keys that are read together.  Lookups join a read that reads ahead, because one message to a node serves them all."""
+        accesses, before = self.accesses, len(self.accesses)
+        if before < ACCESSES_MAX:
             self._note(keys, READ_KEYS_MAX, is_write=False)
+        if is_lookup and self.lookups_ahead and len(accesses) > before > 0:
+            last, first = accesses.pop(), accesses.pop()
+            accesses.append(Access(first.keys + last.keys, first.count + last.count))
+            self.lookups_ahead -= 1
+        else:
+            self.lookups_ahead = LOOKUPS_AHEAD * reads_ahead
 
     def note_commit(self, written: Collection[bytes]) -> None:
         """Add the commit, which ends the sample."""

@@ -22,6 +22,7 @@ from dsdb.sql.types.sql_type import BIGINT, BOOL, DOUBLE, TEXT, TIMESTAMPTZ, Sql
 SYSTEM_SCHEMA = "system"
 VIRTUAL_SCHEMAS = (SYSTEM_SCHEMA, INFORMATION_SCHEMA, PG_CATALOG)
 
+RANGE_NOTE_COLUMNS = (("group_id", BIGINT), ("cpu_percent", DOUBLE), ("why_not_split", TEXT))
 STATISTICS_COLUMNS = (
     ("column_name", TEXT),
     ("row_count", BIGINT),
@@ -116,6 +117,7 @@ _COLUMNS: dict[str, tuple[tuple[str, SqlType], ...]] = {
         ("bytes", BIGINT),
         ("requests_per_s", DOUBLE),
         ("blocks", BIGINT),
+        *RANGE_NOTE_COLUMNS,
     ),
     "range_settings": (
         ("database_name", TEXT),

@@ -72,7 +72,8 @@ from dsdb.sql.execute.sequences.definitions import AlterSequencePlan, plan_creat
 from dsdb.sql.execute.services import Plan
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.setting_changes import SetPlan
-from dsdb.sql.execute.show.show import ShowPlan, SplitPlan
+from dsdb.sql.execute.show.range_bounds import SplitPlan
+from dsdb.sql.execute.show.show import ShowPlan
 from dsdb.sql.fingerprint import SCANNED_CHARS_MAX
 from dsdb.sql.lock_modes import LockMode
 from dsdb.sql.memory_budget import hold_items

@@ -63,7 +63,7 @@ class AlterStatement(msgspec.Struct, frozen=True, kw_only=True):
     if_exists: bool = False
 
 
-_RANGE_FORMS = ("SPLIT", "SCATTER", "CONFIGURE")
+_RANGE_FORMS = ("SPLIT", "UNSPLIT", "SCATTER", "CONFIGURE")
 _KINDS = ("TABLE", "INDEX", "VIEW", "MATERIALIZED VIEW")
 
 

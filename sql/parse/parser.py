@@ -111,10 +111,14 @@ from dsdb.sql.parse.writes.parts import IS_OVERRIDING
 
 
 class SplitAtStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """ALTER TABLE t SPLIT AT VALUES (…), (…).  rows: unbound expressions; each row is a prefix of the primary key."""
+    """ALTER kind name action [VALUES (…), (…)].  rows: unbound expressions; each row is a prefix of the key."""
 
     table: TableName
     rows: tuple[tuple[exp.Expr, ...], ...]
+    kind: str = "TABLE"
+    """Or INDEX."""
+    action: str = "SPLIT AT"
+    """Or UNSPLIT AT, or UNSPLIT ALL."""
 
 
 class ExplainStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -538,7 +542,7 @@ def _parse_own(tokens: list[Token], sql: str, verb: str) -> OwnStatement | None:
         return found
     if verb == "ALTER" and is_configure(words):
         return parse_configure(words)
-    if verb == "ALTER" and any(keyword(token) == "SPLIT" for token in tokens[2:9]):
+    if verb == "ALTER" and any(keyword(token) in ("SPLIT", "UNSPLIT") for token in tokens[2:9]):
         return _parse_split(words, sql)
     return None
 
@@ -559,18 +563,23 @@ def _parse_explain(words: Words, sql: str) -> ExplainStatement:
 
 
 def _parse_split(words: Words, sql: str) -> SplitAtStatement:
-    words.expect("TABLE")
+    kind = "INDEX" if words.peek() == "INDEX" else "TABLE"
+    words.expect(kind)
     table = words.name()
-    words.expect("SPLIT")
+    if words.take("UNSPLIT", "ALL"):
+        words.end()
+        return SplitAtStatement(table=table, rows=(), kind=kind, action="UNSPLIT ALL")
+    verb = "UNSPLIT" if words.peek() == "UNSPLIT" else "SPLIT"
+    words.expect(verb)
     words.expect("AT")
     rest = words.tokens[words.index :]
     if words.peek() != "VALUES":
         raise words.error()
     tree = _parse_tree(rest, sql)
     if not isinstance(tree, exp.Values):
-        raise SqlSyntaxError("SPLIT AT takes VALUES (...), (...)", position=rest[0].start + 1)
+        raise SqlSyntaxError(f"{verb} AT takes VALUES (...), (...)", position=rest[0].start + 1)
     rows = tuple(tuple(row.expressions) if isinstance(row, exp.Tuple) else (row.unnest(),) for row in tree.expressions)
-    return SplitAtStatement(table=table, rows=rows)
+    return SplitAtStatement(table=table, rows=rows, kind=kind, action=f"{verb} AT")
 
 
 def table_parts(node: exp.Table) -> tuple[str, ...]:

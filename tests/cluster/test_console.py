@@ -72,11 +72,16 @@ def test_the_console_shows_the_cluster_and_runs_sql(cluster: ProcessCluster, bro
         connection.execute("CREATE INDEX sales_city ON sales (city)")
         connection.execute("INSERT INTO sales VALUES (1, 'Rome', 10), (2, 'Oslo', 20)")
         connection.execute("ALTER TABLE sales SPLIT AT VALUES (2)")
+        connection.execute("CREATE INDEX sales_totals ON sales (city, total)")
+        for index in ("sales_city", "sales_totals"):
+            connection.execute(f"ALTER INDEX {index} SPLIT AT VALUES ('A'), ('P')")
+        wait_until(lambda: connection.execute("SELECT count(group_id) FROM system.ranges").fetchall() == [(4,)], timeout_s=30)
     url = f"http://{cluster.nodes[0].http_address}/"
     browser.open(url)
     browser.wait_for("3 of 3", ".figures")
     browser.open(f"{url}#ranges")
     browser.wait_for("defaultdb.sales", "#main")
+    browser.wait_for("/table/sales/2/P", "#main")
     browser.point_at(".band canvas")
     browser.wait_for("replicas on", ".chosen")
     browser.open(f"{url}#tables/public/sales")

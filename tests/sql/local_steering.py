@@ -2,7 +2,7 @@
 
 import trio
 
-from dsdb.sql.cluster_ports import ImportEnd, JobInfo, RefusedError, ScatterResult, StoreInfo
+from dsdb.sql.cluster_ports import ImportEnd, JobInfo, RangeNote, RefusedError, ScatterResult, StoreInfo
 from dsdb.storage.keys import Span
 
 
@@ -38,6 +38,9 @@ class LocalSteering:
         if node_id not in self.states:
             raise RefusedError(f"there is no node {node_id}: the nodes are 1")
         self.states[node_id] = state
+
+    async def range_notes(self) -> dict[int, RangeNote]:
+        return {}
 
     async def scatter(self, span: Span | None, range_id: int | None) -> ScatterResult:
         if range_id is not None and range_id > 1:

@@ -489,6 +489,9 @@ class LocalCluster:
     async def split(self, keys: Sequence[bytes]) -> None:
         self._store.split_keys[:] = sorted({*self._store.split_keys, *keys})
 
+    async def unsplit(self, keys: Sequence[bytes]) -> None:
+        self._store.split_keys[:] = sorted({*self._store.split_keys} - {*keys})
+
     async def ranges(self, span: Span) -> list[RangeInfo]:
         bounds = [EVERYTHING.start, *self._store.split_keys, EVERYTHING.end]
         found = [

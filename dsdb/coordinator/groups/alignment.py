@@ -1,7 +1,7 @@
 """Plans the moves that bring the ranges of a group to the same stores.
 
-A group goes to its target, if the balance of load has given it one.  Otherwise it follows its *anchor*, the range with the lowest id.  So
-repair, balance and scattering need only move the anchor, and a new coordinator finishes what the last one began.
+A group goes to its target, if the balance of load has given it one.  Otherwise it follows its *head*, the range with the lowest id.  So
+repair, balance and scattering need only move the head, and a new coordinator finishes what the last one began.
 
 Invariants:
 - Each move brings a range closer to its group's site, and passes `safety`.  A range that needs repair gets that first.
@@ -20,14 +20,14 @@ def align_groups(context: PlanContext) -> Iterator[None]:
     """Plan the next moves of groups that are apart or not at their targets.  Yields between slices of work."""
     view = context.view
     strays: list[tuple[RangeView, Site, str]] = []
-    for anchor in sorted(view.apart | view.targets.keys()):
-        members = view.group_of(anchor)
-        site, reason = view.targets.get(anchor) or (site_of(members[0]) if members else None, f"it belongs to group {anchor}")
+    for head in sorted(view.apart | view.targets.keys()):
+        members = view.group_of(head)
+        site, reason = view.targets.get(head) or (site_of(members[0]) if members else None, f"it belongs to group {head}")
         away = [member for member in members if site_of(member) != site]
         if not away:
-            view.apart.discard(anchor)
-            view.targets.pop(anchor, None)
-        elif site is not None and (anchor in view.targets or _is_free(context, members[0])):
+            view.apart.discard(head)
+            view.targets.pop(head, None)
+        elif site is not None and (head in view.targets or _is_free(context, members[0])):
             strays += [(member, site, reason) for member in away]
             yield
     for number, (member, site, reason) in enumerate(sorted(strays, key=lambda stray: stray[0].leaseholder == stray[1].leaseholder)):

@@ -7,7 +7,7 @@ Invariants:
 - One plan is carried out at a time, and the next one rests on measurements from after its last move.
 - Each plan in a row needs a longer measurement and a larger gain.  So a steady load soon causes no moves.
 - Balancing by numbers leaves the groups of a plan alone while they are in use, so the two never undo each other's moves.
-- Nothing is stored.  If the coordinator changes within a plan, the next one completes the cuts, and groups follow their anchors.
+- Nothing is stored.  If the coordinator changes within a plan, the next one completes the cuts, and groups follow their heads.
 """
 
 import logging
@@ -23,13 +23,16 @@ from dsdb.coordinator.groups.key_shapes import KeyShapes
 from dsdb.coordinator.load.cost_model import workload_of
 from dsdb.coordinator.load.families import bounds_of_groups, cuts_by_size, find_used_indexes
 from dsdb.coordinator.load.layout import Layout, current_layout
+from dsdb.coordinator.load.range_notes import cpu_percents, obstacles
 from dsdb.coordinator.load.spreading import SPLITS_MAX, Situation, Spread, heavy_groups, plan_spread
 from dsdb.coordinator.load.usage import NodeLoad, SampledTxn
 from dsdb.coordinator.plan_context import PlanContext, Settings
 from dsdb.coordinator.store_reports import ReportCollector
+from dsdb.coordinator.view import RangeView
 from dsdb.env import Clock
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.cluster_ports import NO_NOTE, RangeNote
 from dsdb.sql.errors import SqlError
 from dsdb.sql.plurals import counted
 from dsdb.sql.ports import PortError
@@ -57,7 +60,7 @@ SAMPLES_WANTED, SAMPLES_LEAST = 150, 20
 """Samples for each node that a plan needs after MEASURE_S, and after twice as long."""
 SAMPLES_PER_S, SETTLED_SAMPLES_PER_S = 50.0, 8.0
 """Transactions that each gateway samples."""
-REVIEW_S, REVIEW_KEYS = 10.0, 3000
+REVIEW_S, REVIEW_KEYS = 15.0, 2000
 """Time between two checks that the groups in use have all their bounds, and the sampled keys that one looks at: 20 ms of work."""
 PINNED_S = 600.0
 """A group stays where a plan put it for this long after its load has ended."""
@@ -97,6 +100,9 @@ class LoadBalancer:
         """The view's `bounds_version` in `_layout`, and when it may be replaced."""
         self._used: set[RangeId] = set()
         """Ranges of heavy groups at the last review."""
+        self._cpu_percents: dict[RangeId, float] = {}
+        self._obstacles: dict[RangeId, str] = {}
+        """Both from the last review, for `range_notes`."""
         self._reviewed_at = self._moved_at = clock.now()
         self._plans = 0
         """Plans since the load last settled."""
@@ -190,6 +196,33 @@ class LoadBalancer:
             return False
         return self._clock.now() - settled_at >= SETTLED_S
 
+    # ---- For administrators ----
+
+    def range_notes(self) -> dict[int, RangeNote]:
+        """Return notes on the ranges that are in a group or in use."""
+        view, loads = self._view, self.loads()
+        shares = _shares(loads) if loads else {}
+
+        def why_not_split(found: RangeView) -> str:
+            range_id, holder = found.desc.range_id, found.leaseholder or StoreId(0)
+            reasons = (
+                (self.limits.of(found.desc.span).has_own_load_limits, "load_requests or load_bytes is set, and alone decides"),
+                (view.targets or view.is_being_cut, "ranges are being split or moved"),
+                (holder not in loads or loads[holder].seconds < MEASURE_S, "its load is being measured"),
+                (holder in loads and loads[holder].busy < BUSY, "its node is not busy"),
+                (range_id not in self._used, "it has little of the load"),
+                (shares.get(holder, 0.0) < 1 + SHIFT, "its node is hardly busier than the others"),
+                (range_id in self._obstacles, self._obstacles.get(range_id, "")),
+                (len(found.desc.voters) == 1 and not view.pinned, "it has one replica, so its lease cannot move"),
+            )
+            return next((text for holds, text in reasons if holds), "no split would lower the load of its node enough")
+
+        notes: dict[int, RangeNote] = {range_id: RangeNote(group[0]) for range_id, group in view.groups.items()}
+        for range_id, percent in self._cpu_percents.items():
+            if range_id in view.ranges:
+                notes[range_id] = RangeNote(notes.get(range_id, NO_NOTE).group_id, percent, why_not_split(view.ranges[range_id]))
+        return notes
+
     # ---- In the background ----
 
     def _begin(self, work: Callable[[], Awaitable[None]]) -> Callable[[], Awaitable[None]]:
@@ -209,15 +242,19 @@ class LoadBalancer:
         """Give the groups in use the bounds that they lack, cut large ones, and note which ranges must stay as they are."""
         view, now = self._view, self._clock.now()
         self._reviewed_at = now
-        if (layout := await self.regroup()) is None:
-            return
         txns = self.transactions(REVIEW_KEYS)
-        heavy = heavy_groups(await self.compute(workload_of(txns, layout)), layout, self.limits, max(len(self._stores), 1))
+        if (layout := await self.regroup(is_forced=bool(txns) and now >= self._grouped[1])) is None:
+            return
+        workload, used = await self.compute(workload_of(txns, layout)), await self.compute(find_used_indexes(txns, layout))
+        heavy = heavy_groups(workload, layout, self.limits, max(len(self._stores), 1))
         self._used = {range_id for group in heavy for range_id in _ranges_of(layout, group)}
+        self._cpu_percents = cpu_percents(workload, layout, self.loads())
+        found = await self.compute(obstacles(heavy, txns, layout, used)) if self.is_busy else {}
+        self._obstacles = {range_id: why for group, why in found.items() for range_id in _ranges_of(layout, group)}
         pinned = {range_id: until for range_id, until in view.pinned.items() if until > now}
         is_spread = self.is_busy and not self._used.isdisjoint(pinned)
         view.set_pinned(pinned | dict.fromkeys(self._used if is_spread else (), now + PINNED_S))
-        bounds = bounds_of_groups(await self.compute(find_used_indexes(txns, layout)), layout) if layout.grouping.tenant_bounds else []
+        bounds = bounds_of_groups(used, layout)
         view.held = {layout.ranges[layout.span_of(key)].desc.range_id for key in bounds} | (self._used if is_spread else set())
         if missing := [key for key in bounds if not layout.is_bound(key) and self.limits.at(key).load_requests]:
             await self._cut(missing[:SPLITS_MAX], "where other indexes with the same tenants are split")
@@ -264,7 +301,7 @@ class LoadBalancer:
         if layout is None or not all(map(layout.is_bound, spread.keys)):
             return
         sites = {layout.group_of(key): site for key, site in spread.sites.items()}
-        view.targets = {layout.anchor(group).desc.range_id: (site, f"balance: {reason}") for group, site in sites.items()}
+        view.targets = {layout.head(group).desc.range_id: (site, f"balance: {reason}") for group, site in sites.items()}
         self._used = {range_id for group in sites for range_id in _ranges_of(layout, group)}
         self._moved_at = self._clock.now()
         view.held |= self._used

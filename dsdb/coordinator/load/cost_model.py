@@ -22,16 +22,18 @@ GATEWAY_TXN, GATEWAY_READ, GATEWAY_WRITE, GATEWAY_KEY = 100.0, 60.0, 200.0, 5.0
 """The gateway's work for a transaction, for each read and commit, and for each of their keys."""
 MESSAGE = 40.0
 """A request and its answer, at each end."""
-READ, READ_KEY = 30.0, 8.0
+READ, READ_KEY = 15.0, 15.0
 """A read at the leaseholder of a range, and each of its keys."""
 COMMAND, WRITTEN_KEY = 200.0, 20.0
 """The same for a commit."""
-FOLLOWER_PART = 0.45
+FOLLOWER_PART = 0.35
 """The part of a commit's cost at the leaseholder that each follower has too."""
-SEVERAL_RANGES, SEVERAL_NODES = 1.3, 1.7
-"""Factors for a commit in several ranges, and again if these have several leaseholders."""
-TIMESTAMP = 8.0
-"""The oracle's work for a transaction.  It is small because nodes ask for many at once."""
+FURTHER_RANGE = 0.4
+"""Each further range of a commit adds this part of COMMAND."""
+SEVERAL_NODES = 2.2
+"""Factor for a commit whose ranges have several leaseholders."""
+TIMESTAMP = 18.0
+"""A transaction's timestamp, at each end, unless it begins at the oracle's node.  Nodes ask for several in one message."""
 
 Costs: TypeAlias = defaultdict[StoreId, float]
 
@@ -39,11 +41,13 @@ Costs: TypeAlias = defaultdict[StoreId, float]
 class Flow:
     """All reads, or all commits, that use the same groups."""
 
-    __slots__ = ("by_gateway", "by_group", "is_write", "per_s")
+    __slots__ = ("by_gateway", "by_group", "firsts", "is_write", "per_s")
 
     def __init__(self, is_write: bool) -> None:
         self.is_write = is_write
         self.per_s = 0.0
+        self.firsts: Costs = defaultdict(float)
+        """The rate of those that begin a transaction, at each gateway."""
         self.by_gateway: Costs = defaultdict(float)
         """Their rate at each gateway."""
         self.by_group: defaultdict[int, float] = defaultdict(float)
@@ -57,6 +61,7 @@ class Workload:
         self.fixed: Costs = defaultdict(float)
         """The work of gateways, which no move changes."""
         self.oracle = 0.0
+        """The oracle's work if its node leads no range."""
         self.flows: list[Flow] = []
         self.flows_of: defaultdict[int, list[Flow]] = defaultdict(list)
         """The flows that use each group."""
@@ -73,10 +78,10 @@ class Workload:
         self.flows_of[group].append(flow)
         self.by_group[group] += cost
 
-    def costs(self, sites: Mapping[int, Site], oracle: StoreId) -> Costs:
+    def costs(self, sites: Mapping[int, Site], oracle: StoreId, *, with_followers: bool = True) -> Costs:
         """Return the whole cost of each store."""
-        found = costs_of(self.flows, sites)
-        for store_id, cost in (*self.fixed.items(), (oracle, self.oracle)):
+        found = costs_of(self.flows, sites, oracle, with_followers=with_followers)
+        for store_id, cost in self.fixed.items():
             found[store_id] += cost
         return found
 
@@ -93,6 +98,7 @@ def workload_of(txns: Sequence[SampledTxn], layout: Layout) -> Steps[Workload]:
             kind = access.is_write, frozenset([layout.group_at[at] for at in spans])
             flow = flows.get(kind) or flows.setdefault(kind, Flow(access.is_write))
             flow.per_s += txn.per_s
+            flow.firsts[txn.gateway] += txn.per_s * (access is txn.accesses[0])
             flow.by_gateway[txn.gateway] += txn.per_s
             found.fixed[txn.gateway] += txn.per_s * ((GATEWAY_WRITE if access.is_write else GATEWAY_READ) + access.count * GATEWAY_KEY)
             cost = txn.per_s * cost_in_range(access, len(spans))
@@ -112,11 +118,11 @@ def workload_of(txns: Sequence[SampledTxn], layout: Layout) -> Steps[Workload]:
 def cost_in_range(access: Access, ranges: int = 1) -> float:
     """Return the cost of an access at the leaseholder of each of its ranges."""
     if access.is_write:
-        return (COMMAND + WRITTEN_KEY * access.count / ranges) * (SEVERAL_RANGES if ranges > 1 else 1.0)
+        return (COMMAND * (1 + FURTHER_RANGE * (ranges - 1)) + WRITTEN_KEY * access.count) / ranges
     return READ + READ_KEY * access.count / ranges
 
 
-def costs_of(flows: Iterable[Flow], sites: Mapping[int, Site]) -> Costs:
+def costs_of(flows: Iterable[Flow], sites: Mapping[int, Site], oracle: StoreId, *, with_followers: bool) -> Costs:
     """Return what some flows cost each store."""
     found: Costs = defaultdict(float)
     for flow in flows:
@@ -124,10 +130,13 @@ def costs_of(flows: Iterable[Flow], sites: Mapping[int, Site]) -> Costs:
         factor = SEVERAL_NODES if flow.is_write and len(leaseholders) > 1 else 1.0
         for group, cost in flow.by_group.items():
             leaseholder, voters = sites[group]
-            for store_id in voters if flow.is_write else (leaseholder,):
+            for store_id in voters if flow.is_write and with_followers else (leaseholder,):
                 found[store_id] += cost * factor * (1.0 if store_id == leaseholder else FOLLOWER_PART)
         for gateway, per_s in flow.by_gateway.items():
             found[gateway] += per_s * MESSAGE * factor * (len(leaseholders) - (gateway in leaseholders))
+        timestamps = 0.0 if oracle in leaseholders else TIMESTAMP * (sum(flow.firsts.values()) - flow.firsts.get(oracle, 0.0))
+        found[oracle] += timestamps
         for store_id in sorted(leaseholders):
+            found[store_id] += timestamps / len(leaseholders)
             found[store_id] += (flow.per_s - flow.by_gateway.get(store_id, 0.0)) * MESSAGE * factor
     return found

@@ -186,7 +186,7 @@ class Cutter:
         demand = self._demand
         part = sum(line.loads.values()) / self._total
         if part > MAIN_PART:
-            return [demand.first_piece] + [1.0] * (demand.nodes - 1)
+            return [demand.first_piece] * (demand.first_piece >= SLICED_PART) + [1.0] * (demand.nodes - 1)
         if (count := round(part * demand.nodes)) > 1:
             return [1.0] * count
         slices = next((demand.slices[group] for group in sorted(line.groups) if group in demand.slices), ())

@@ -32,7 +32,7 @@ class Layout:
         """The groups by bounds alone, whatever their sizes and placements."""
         self.starts = [span.start for span in spans]
         self.groups: list[list[int]] = []
-        """The spans of each group, that of its anchor first."""
+        """The spans of each group, that of its head first."""
         self.group_at = [0] * len(spans)
         """The group of each span."""
 
@@ -44,7 +44,7 @@ class Layout:
         """Return the group that holds a key."""
         return self.group_at[self.span_of(key)]
 
-    def anchor(self, group: int) -> RangeView:
+    def head(self, group: int) -> RangeView:
         """Return the range whose site is that of a group."""
         return self.ranges[self.groups[group][0]]
 

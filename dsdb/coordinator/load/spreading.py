@@ -48,6 +48,8 @@ TARGETS_MAX = 3
 PASSES_MAX = 6
 ERROR_MIN, ERROR_MAX = -0.5, 2.0
 """Bounds of the correction of a range's cost, as a part of it.  The rest of a store's error is work that no range causes."""
+LOPSIDED = 1.4
+"""If a node has this part of the mean, the pieces are dealt out anew before their sites are improved."""
 EVEN = 1.06
 """Later ways to cut are not tried once a plan leaves the busiest node with at most this part of the mean."""
 
@@ -81,13 +83,13 @@ def heavy_groups(workload: Workload, layout: Layout, limits: SplitLimits, nodes:
     """Return the groups that are placed by processor time, the heaviest first."""
     least = HEAVY_PART * sum(workload.by_group.values()) / nodes
     found = [group for group, cost in workload.by_group.items() if cost >= least]
-    found = [group for group in found if not limits.of(layout.anchor(group).desc.span).has_own_load_limits]
+    found = [group for group in found if not limits.of(layout.head(group).desc.span).has_own_load_limits]
     return sorted(found, key=lambda group: (-workload.by_group[group], group))
 
 
 def present_sites(workload: Workload, layout: Layout) -> dict[int, Site]:
     """Return the sites of the groups in use.  One without a leaseholder is on no store."""
-    return {group: site_of(layout.anchor(group)) or Site(StoreId(0), ()) for group in workload.by_group}
+    return {group: site_of(layout.head(group)) or Site(StoreId(0), ()) for group in workload.by_group}
 
 
 def plan_spread(situation: Situation) -> Steps[Spread | None]:
@@ -128,7 +130,9 @@ def _plan_with(situation: Situation, forecast: "_Forecast", way: str, cuts: list
     while cuts and len(keys := _keys_of(cuts)) <= SPLITS_MAX:
         layout = yield from layout_after(situation.layout, keys, situation.context.view.placements)
         workload = forecast.correct((yield from workload_of(situation.txns, layout)), layout)
-        search = _Search(situation, forecast, layout, workload, search)
+        finer, search = search, _Search(situation, forecast, layout, workload, search)
+        if finer is None and max(situation.loads.values()) > LOPSIDED:
+            yield from search.deal()
         yield from search.run()
         needed = [cut for cut in cuts if any(map(search.divides, cut.keys))]
         if len(needed) == len(cuts):
@@ -168,8 +172,10 @@ def _demand(search: "_Search", forecast: "_Forecast", workload: Workload) -> Dem
             slices.setdefault(group, []).append(size / whole)
             room[taker] -= size
             excess -= size
-    piece = (sum(workload.by_group.values()) + workload.oracle) / nodes
-    return Demand(nodes=nodes, first_piece=max(1.0 - workload.oracle / piece, 0.3), slices=slices)
+    # Timestamps cost the oracle's node this much more than any other.
+    oracle = workload.oracle * (nodes - 1) * (nodes - 2) / nodes**2
+    piece = (sum(workload.by_group.values()) + oracle) / nodes
+    return Demand(nodes=nodes, first_piece=max(1.0 - oracle / piece, 0.0), slices=slices)
 
 
 class _Forecast:
@@ -217,6 +223,7 @@ class _Search:
     def __init__(self, situation: Situation, forecast: _Forecast, layout: Layout, work: Workload, finer: "_Search | None" = None) -> None:
         """finer: a search with more cuts, from whose result this one starts."""
         self._context, self._forecast, self._layout, self._workload = situation.context, forecast, layout, work
+        self._oracle = situation.oracle
         self._present = present_sites(work, layout)
         self.sites = dict(self._present)
         heavy = heavy_groups(work, layout, situation.limits, len(situation.loads))
@@ -225,9 +232,9 @@ class _Search:
         """The start of each group's heaviest span."""
         for group in self.heavy:
             site = None if finer is None else finer.site_at(self._keys[group])
-            if site is not None and _may_move(self._context, layout.anchor(group), site):
+            if site is not None and _may_move(self._context, layout.head(group), site):
                 self.sites[group] = site
-        self._costs = work.costs(self.sites, situation.oracle)
+        self._costs: Costs = defaultdict(float)
 
     def site_at(self, key: bytes) -> Site | None:
         """Return the site of a key's group; None if it is not in use."""
@@ -238,12 +245,19 @@ class _Search:
         left, right = self.site_at(self._layout.starts[self._layout.span_of(key) - 1]), self.site_at(key)
         return left is not None and right is not None and left.leaseholder != right.leaseholder
 
-    def run(self) -> Steps[None]:
+    def deal(self) -> Steps[None]:
+        """Spread leases as if followers cost nothing, then followers.  Otherwise the present followers of all pieces would get no lease."""
+        yield from self.run(with_followers=False)
+        yield from self.run(keeps_leases=True)
+
+    def run(self, *, with_followers: bool = True, keeps_leases: bool = False) -> Steps[None]:
         """Improve the sites."""
+        self._costs = self._workload.costs(self.sites, self._oracle, with_followers=with_followers)
         for _ in range(PASSES_MAX):
             before = dict(self.sites)
             for group in self.heavy:
-                yield from self._improve(group)
+                others = [site for site in self._neighbours(group) if not keeps_leases or site.leaseholder == before[group].leaseholder]
+                yield from self._improve(group, others, with_followers)
             if self.sites == before:
                 return
 
@@ -261,19 +275,19 @@ class _Search:
         present = self._present[group]
         return LEASE_PRICE * (site.leaseholder != present.leaseholder) + REPLICA_PRICE * len(set(site.voters) - set(present.voters))
 
-    def _improve(self, group: int) -> Steps[None]:
-        """Give a group the best of the sites that differ from its own in one store."""
+    def _improve(self, group: int, others: Sequence[Site], with_followers: bool) -> Steps[None]:
+        """Give a group the best of its own site and some others."""
         flows, own = self._workload.flows_of[group], self.sites[group]
-        before = costs_of(flows, self.sites)
+        before = costs_of(flows, self.sites, self._oracle, with_followers=with_followers)
         best: tuple[float, Site, dict[StoreId, float]] = self._price(group, own) - 1e-9, own, {}
-        for site in self._neighbours(group):
+        for site in others:
             self.sites[group] = site
-            after = costs_of(flows, self.sites)
+            after = costs_of(flows, self.sites, self._oracle, with_followers=with_followers)
             change = {store_id: after[store_id] - before[store_id] for store_id in sorted({*own.voters, *site.voters, *after, *before})}
             strain = sum(
                 [self._load(store_id, added) ** POWER - self._load(store_id) ** POWER for store_id, added in change.items() if added]
             )
-            if (score := strain + self._price(group, site)) < best[0] and _may_move(self._context, self._layout.anchor(group), site):
+            if (score := strain + self._price(group, site)) < best[0] and _may_move(self._context, self._layout.head(group), site):
                 best = score, site, change
             yield
         self.sites[group] = best[1]
@@ -281,9 +295,10 @@ class _Search:
             self._costs[store_id] += added
 
     def _neighbours(self, group: int) -> Iterator[Site]:
+        """Yield the sites that differ from a group's in one store."""
         leaseholder, voters = self.sites[group]
         yield from [Site(store_id, voters) for store_id in voters if store_id != leaseholder]
-        placement = self._context.view.placements.of(self._layout.anchor(group).desc)
+        placement = self._context.view.placements.of(self._layout.head(group).desc)
         others = [store for store in self._context.takers if store.store_id not in voters and placement.allows(store.locality)]
         if len(voters) == 1:
             others = [store for store in others if store.host == self._context.view.stores[leaseholder].host]

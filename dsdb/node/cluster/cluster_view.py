@@ -19,9 +19,9 @@ from dsdb.kv.requests import DescribeReply, DescribeRequest
 from dsdb.node.activity import Activity
 from dsdb.node.cluster.administration import Administration
 from dsdb.node.cluster.node_directory import Directory, NodeEntry
+from dsdb.node.cluster.range_bounds import RangeBounds
 from dsdb.node.cluster.range_checks import RangeChecks
 from dsdb.node.cluster.range_descriptions import FEW, PAUSE_RANGES, RangeDescriptions
-from dsdb.node.cluster.splitting import RangeSplits
 from dsdb.ranges import Router
 from dsdb.rpc import RpcError
 from dsdb.sql.catalog.placement_constraints import Constraints
@@ -52,12 +52,11 @@ class NodeClusterView:
         router: Router,
         gatherer: Gatherer,
         transactions: TransactionFactory,
-        splits: RangeSplits,
+        bounds: RangeBounds,
         wake_coordinator: Callable[[], None],
         directory: Directory,
         is_live: Callable[[NodeEntry], bool],
         administration: Administration,
-        reread_split_settings: Callable[[], None],
         activity: Activity,
         range_checks: RangeChecks,
         descriptions: RangeDescriptions,
@@ -69,7 +68,7 @@ class NodeClusterView:
         self._directory = directory
         self._is_live = is_live
         self._administration = administration
-        self._hurry_splitter = reread_split_settings
+        self._hurry_splitter = bounds.splitter.reread_settings
         self._wake_coordinator = wake_coordinator
         self.transactions = activity.transactions
         self.locks = activity.locks
@@ -82,7 +81,8 @@ class NodeClusterView:
         self.statements = activity.statements
         self.reset_statements = activity.reset_statements
         self.cancel_session = activity.cancel_session
-        self.split = splits.split
+        self.split = bounds.splits.split
+        self.unsplit = bounds.merger.unsplit
         self.check_structure = range_checks.structure
         self.check_range = range_checks.range
 

@@ -1,6 +1,6 @@
 """Statements that operate the cluster: set states of nodes, scatter ranges, change settings, and list running jobs.
 
-    statement at any node ─▶ Steering ─ UNDERWAY, SCATTER ─▶ the coordinator's node
+    statement at any node ─▶ Steering ─ UNDERWAY, SCATTER, RANGE_NOTES ─▶ the coordinator's node
 
 Invariants:
 - A request is forwarded at most once, to the node that probably coordinates.  Without a coordinator it is retried for RETRY_S.
@@ -8,6 +8,7 @@ Invariants:
 """
 
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from typing import TypeVar
 
 import msgspec
@@ -26,7 +27,7 @@ from dsdb.node.cluster.read_settings import ClusterSettings
 from dsdb.ranges import Router
 from dsdb.rpc import Method, MethodKind, Peers, RpcError
 from dsdb.sql.catalog.catalog import IndexGarbage
-from dsdb.sql.cluster_ports import JobInfo, RefusedError, ScatterResult, StoreInfo
+from dsdb.sql.cluster_ports import JobInfo, RangeNote, RefusedError, ScatterResult, StoreInfo
 from dsdb.sql.ports import RangeUnavailableError
 from dsdb.storage.keys import Span, prefix_span, system_key
 from dsdb.txn import TransactionFactory
@@ -37,6 +38,8 @@ PAUSE_S = 0.2
 """Pause between two tries."""
 CALL_S = 4.0
 """Time limit for the coordinator's answer."""
+NOTES_S = 1.0
+"""The same for notes on ranges.  SHOW RANGES must also answer without a coordinator."""
 DROPS_MAX = 1000
 """Dropped tables that `jobs` lists at most."""
 
@@ -73,6 +76,17 @@ class ScatterRequest(msgspec.Struct, frozen=True, array_like=True):
     range_id: int | None = None
 
 
+class RangeNotesRequest(msgspec.Struct, frozen=True, array_like=True):
+    """Ask the coordinator for the groups and loads of ranges."""
+
+
+class RangeNotesReply(msgspec.Struct, frozen=True, array_like=True):
+    """Notes by range id."""
+
+    notes: dict[int, RangeNote]
+
+
+RANGE_NOTES: Method[RangeNotesRequest, RangeNotesReply] = Method(57, "range notes", MethodKind.CALL, RangeNotesRequest, RangeNotesReply)
 UNDERWAY: Method[UnderwayRequest, UnderwayReply] = Method(
     52, "underway", MethodKind.CALL, UnderwayRequest, UnderwayReply, error_type=KvErrorDetail, error_exception=KvError
 )
@@ -124,6 +138,12 @@ class Steering:
         """Begin to spread the ranges of a span, or one range, over the stores.  Raises RefusedError, RangeUnavailableError."""
         request = ScatterRequest(range_id=range_id) if span is None else ScatterRequest(span.start, span.end)
         return await self._with_retries(lambda: self._ask_coordinator(SCATTER, request, self.serve_scatter))
+
+    async def range_notes(self) -> dict[int, RangeNote]:
+        """Return the coordinator's notes on ranges; none if it does not answer, or runs an earlier version."""
+        with trio.move_on_after(NOTES_S), suppress(KvError, RpcError):
+            return (await self._ask_coordinator(RANGE_NOTES, RangeNotesRequest(), self.serve_range_notes)).notes
+        return {}
 
     async def stores(self) -> list[StoreInfo]:
         """Describe the stores.  Raises RangeUnavailableError."""
@@ -198,6 +218,10 @@ class Steering:
         return UnderwayReply(
             tuple(MoveUnderway(kind_of(move), move.range_id, str(move), began_ms) for move, began_ms in await self._coordinator.underway())
         )
+
+    async def serve_range_notes(self, _: RangeNotesRequest) -> RangeNotesReply:
+        """Return the notes on ranges; none if this node does not coordinate."""
+        return RangeNotesReply(self._coordinator.range_notes())
 
     async def serve_scatter(self, request: ScatterRequest) -> ScatterResult:
         """Begin to spread ranges over the stores.  Raises KvError."""

@@ -66,7 +66,6 @@ _OWN_CHANGES: dict[type, str] = {
     CreateSequenceStatement: "CREATE SEQUENCE",
     AlterSequenceStatement: "ALTER SEQUENCE",
     RefreshStatement: "REFRESH MATERIALIZED VIEW",
-    SplitAtStatement: "ALTER TABLE ... SPLIT AT",
     AlterNodeStatement: "ALTER NODE",
     ScatterStatement: "ALTER ... SCATTER",
     CancelJobStatement: "CANCEL JOB",
@@ -93,6 +92,8 @@ def catalog_change(statement: ParsedStatement) -> str | None:
         return tree.tag
     if isinstance(tree, AlterStatement):
         return f"ALTER {tree.kind}"
+    if isinstance(tree, SplitAtStatement):
+        return f"ALTER {tree.kind} ... {tree.action}"
     if isinstance(tree, ConfigureStatement):
         return f"ALTER {'TABLE ...' if tree.table else 'CLUSTER'} CONFIGURE {tree.subject.value}"
     if isinstance(tree, CreateViewStatement):
@@ -107,6 +108,7 @@ def must_be_alone(change: str) -> bool:
     ends = (
         " DATABASE",
         "SPLIT AT",
+        "UNSPLIT ALL",
         "CONFIGURE RANGES",
         "CONFIGURE PLACEMENT",
         " NODE",

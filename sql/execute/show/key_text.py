@@ -5,8 +5,11 @@ from bisect import bisect_left, bisect_right
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.execute.show.hidden_values import HIDDEN, Viewer
+from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.key_forms import key_text
+from dsdb.storage.datum import Datum
+from dsdb.storage.encoding.key_codec import key_codec
 from dsdb.storage.errors import KeyFormatError
 from dsdb.storage.keys import KEY_MAX, KEY_MIN, META_PREFIX, SYSTEM_PREFIX, TABLE_PREFIX, Span, decode_id, decode_index_prefix
 
@@ -30,8 +33,10 @@ def bound_text(key: bytes, viewer: Viewer) -> str:
     if table is None:
         return f"/table/{database_id}/{table_id}/{index_id}/{key[offset:].hex()}".rstrip("/")
     text = f"/table/{table.name}/{index_id}"
+    index = table.index(index_id)
     try:
-        values = key_values(table, key, offset) if len(key) > offset else []
+        stored = table if index is None or index is table.primary else index_table(table, index)
+        values = key_values(stored, key, offset) if len(key) > offset else []
     except KeyFormatError:
         return f"{text}/{key[offset:].hex()}"
     return "/".join([text, *values])
@@ -51,9 +56,16 @@ def _table_bound_text(key: bytes, catalog: Catalog) -> str:
 
 
 def key_values(table: TableDescriptor, key: bytes, offset: int) -> list[str]:
-    """Return the values of a row's key as texts.  Raises KeyFormatError."""
+    """Return the values of a key, or of its first columns, as texts.  Raises KeyFormatError."""
     rows = rows_of(table)
-    values = rows.key_codec.decode(key, offset + (rows.buckets is not None))
+    values: list[Datum] = []
+    offset += rows.buckets is not None
+    for part in rows.key_codec.columns:
+        if offset < len(key):
+            (value,), offset = key_codec((part,)).decode_from(key, offset)
+            values.append(value)
+    if offset != len(key) or not values:
+        raise KeyFormatError(f"key {key.hex()} does not end with a column")
     return ["null" if value is None else key_text(value, column.type) for value, column in zip(values, rows.key_columns())]
 
 

@@ -1,10 +1,9 @@
-"""SHOW, SET and SPLIT AT."""
+"""SHOW."""
 
 from collections.abc import Awaitable, Callable, Sequence
 
 from dsdb.sql.bind.definitions.table_text import constraints_of, create_index_text, create_table_text
-from dsdb.sql.bind.queries.scope import QueryScope
-from dsdb.sql.bind.statements.binder import Compiled, StatementBinder
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.session import current_database, find_table, find_table_or_view
 from dsdb.sql.bind.stored.showing import display_for_dumps
 from dsdb.sql.bind.stored.writing import without_path
@@ -12,9 +11,8 @@ from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
-from dsdb.sql.catalog.system_tables import STATISTICS_COLUMNS, SYSTEM_SCHEMA, SYSTEM_TABLES, system_table
-from dsdb.sql.cluster_ports import ProblemInfo, RangeInfo
-from dsdb.sql.errors import DatatypeMismatchError, InvalidColumnReferenceError, SqlSyntaxError
+from dsdb.sql.catalog.system_tables import RANGE_NOTE_COLUMNS, STATISTICS_COLUMNS, SYSTEM_SCHEMA, SYSTEM_TABLES, system_table
+from dsdb.sql.cluster_ports import NO_NOTE, ProblemInfo, RangeInfo
 from dsdb.sql.execute.ddl.index_comparison import compare_indexes
 from dsdb.sql.execute.objects.kinds.graph import find_named, place_of
 from dsdb.sql.execute.result import Notice, Result
@@ -29,9 +27,7 @@ from dsdb.sql.execute.show.hidden_values import HIDDEN, Viewer
 from dsdb.sql.execute.show.key_text import bound_text
 from dsdb.sql.execute.show.statistics_rows import statistics_of_table
 from dsdb.sql.execute.show.system_rows import node_rows, replicas_text
-from dsdb.sql.parse.parser import SplitAtStatement
 from dsdb.sql.parse.session.settings import ShowStatement
-from dsdb.sql.plurals import counted
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.index_table import index_tables
 from dsdb.sql.table.table_rows import Row, rows_of
@@ -193,7 +189,8 @@ _SUBJECTS: dict[str, Callable[[ShowStatement, Execution], _Table]] = {
 async def _ranges(statement: ShowStatement, execution: Execution) -> _Table:
     described = [("range_id", BIGINT), ("start_key", TEXT), ("end_key", TEXT), ("leaseholder", BIGINT), ("replicas", TEXT)]
     described += [("quarantined", TEXT), ("bytes", BIGINT), ("requests_per_s", DOUBLE), ("blocks", BIGINT)]
-    return described, [_range_row(info, Viewer(execution)) for info in await _found_ranges(statement, execution)]
+    found, notes = await _found_ranges(statement, execution), await execution.services.steering.range_notes()
+    return [*described, *RANGE_NOTE_COLUMNS], [(*_range_row(info, Viewer(execution)), *notes.get(info.range_id, NO_NOTE)) for info in found]
 
 
 async def _found_ranges(statement: ShowStatement, execution: Execution) -> Sequence[RangeInfo]:
@@ -289,37 +286,3 @@ _CLUSTER_SUBJECTS: dict[str, Callable[[ShowStatement, Execution], Awaitable[_Tab
     "statistics": _statistics,
     "structure": _consistency,
 }
-
-
-class SplitPlan:
-    """A planned ALTER TABLE … SPLIT AT VALUES.  Each row becomes the start of a range."""
-
-    is_writing = False
-    is_reading = False
-
-    def __init__(self, statement: SplitAtStatement, binder: StatementBinder) -> None:
-        self._rows = rows_of(find_table(statement.table, binder.catalog, binder.session))
-        binder.access.check_owner(self._rows.table)
-        columns = self._rows.key_columns()
-        if columns[0].hidden:
-            raise InvalidColumnReferenceError(f'table "{self._rows.table.name}" has no primary key to split at')
-        self._points: list[list[Compiled]] = []
-        for row in statement.rows:
-            if len(row) > len(columns):
-                raise SqlSyntaxError(f"SPLIT AT takes at most {counted(len(columns), 'value')} a row: the columns of the primary key")
-            bound = [binder.bind_assignment(value, QueryScope((), ()), column, "SPLIT AT") for value, column in zip(row, columns)]
-            self._points.append([binder.compile(value, {}) for value in bound])
-
-    async def run(self, execution: Execution) -> Result:
-        """Split the ranges at the rows."""
-        keys = []
-        for point in self._points:
-            values = [value((), execution.parameters) for value in point]
-            if any(value is None for value in values):
-                raise DatatypeMismatchError("SPLIT AT takes no NULL")
-            keys += [self._rows.key_codec.encode_prefix(values, start) for start in self._rows.starts(values)]
-        await execution.services.cluster.split(keys)
-        return Result("ALTER TABLE", row_count=None)
-
-
-__all__ = ["ShowPlan", "SplitPlan"]

@@ -19,7 +19,7 @@ from dsdb.sql.catalog.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.placement_constraints import constraints_text
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA, virtual_schema
-from dsdb.sql.cluster_ports import RangeInfo, process_id
+from dsdb.sql.cluster_ports import NO_NOTE, RangeInfo, process_id
 from dsdb.sql.execute.pg_catalog.shown import Wanted
 from dsdb.sql.execute.pg_catalog.tables import catalog_rows
 from dsdb.sql.execute.result import Notice
@@ -106,10 +106,12 @@ async def _range_rows(execution: Execution, row_of: Callable[[RangeInfo, str | N
 
 
 async def _ranges(execution: Execution) -> list[Row]:
+    notes = await execution.services.steering.range_notes()
+
     def row_of(info: RangeInfo, database: str | None, table: str | None, start: str, end: str) -> Row:
         requests_per_s = None if info.requests_per_s is None else round(info.requests_per_s, 1)
         replicas, quarantined = replicas_text(info.replicas), replicas_text(info.quarantined)
-        load = (info.size_bytes, requests_per_s, info.blocks)
+        load = (info.size_bytes, requests_per_s, info.blocks, *notes.get(info.range_id, NO_NOTE))
         return (info.range_id, database, table, start, end, info.leaseholder, replicas, quarantined, *load)
 
     return await _range_rows(execution, row_of)

@@ -66,6 +66,6 @@ ROLLBACK
 
 SHOW RANGES FROM TABLE t;
 ---
-range_id | start_key | end_key | leaseholder | replicas | quarantined | bytes | requests_per_s | blocks
-1 | /min | /max | 1 | {1} | {} | NULL | NULL | NULL
+range_id | start_key | end_key | leaseholder | replicas | quarantined | bytes | requests_per_s | blocks | group_id | cpu_percent | why_not_split
+1 | /min | /max | 1 | {1} | {} | NULL | NULL | NULL | NULL | NULL | NULL
 SHOW

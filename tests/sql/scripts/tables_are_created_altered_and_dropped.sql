@@ -230,10 +230,10 @@ ALTER TABLE
 
 SHOW RANGES FROM TABLE t;
 ---
-range_id | start_key | end_key | leaseholder | replicas | quarantined | bytes | requests_per_s | blocks
-1 | /min | /table/t/1/10 | 1 | {1} | {} | NULL | NULL | NULL
-2 | /table/t/1/10 | /table/t/1/20 | 1 | {1} | {} | NULL | NULL | NULL
-3 | /table/t/1/20 | /max | 1 | {1} | {} | NULL | NULL | NULL
+range_id | start_key | end_key | leaseholder | replicas | quarantined | bytes | requests_per_s | blocks | group_id | cpu_percent | why_not_split
+1 | /min | /table/t/1/10 | 1 | {1} | {} | NULL | NULL | NULL | NULL | NULL | NULL
+2 | /table/t/1/10 | /table/t/1/20 | 1 | {1} | {} | NULL | NULL | NULL | NULL | NULL | NULL
+3 | /table/t/1/20 | /max | 1 | {1} | {} | NULL | NULL | NULL | NULL | NULL | NULL
 SHOW
 
 ALTER TABLE t SPLIT AT VALUES (1, 2);

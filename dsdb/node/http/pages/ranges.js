@@ -1,13 +1,15 @@
-// All ranges as a map in the order of their keys, and the hottest ones.
+// All ranges as a map in the order of their keys, the hottest ones, and the groups.
 
 import { bar, bytes, card, fill, h, many, number, rows, seldom, table } from "./page.js";
 
 const NODE_COLORS = ["#4f7cec", "#e08a2e", "#2fa37c", "#c2549d", "#8a6be0", "#c9a227", "#3aa5c9", "#d65a4a", "#7a9a3a", "#8d7b6c"];
 const NOBODY = "#c4342b";
 const RANGES = `
-SELECT range_id, database_name, table_name, start_key, leaseholder, replicas, quarantined, bytes, requests_per_s FROM system.ranges`;
+SELECT range_id, database_name, table_name, start_key, leaseholder, replicas, quarantined, bytes, requests_per_s,
+  group_id, cpu_percent, why_not_split FROM system.ranges`;
 const BANDS_MAX = 40;
 const HOT_MAX = 15;
+const GROUPS_MAX = 50;
 const MAP_HEIGHT_MIN = 300;
 const OTHER_HEIGHT = 320; // of the heads and what is chosen
 const dark = matchMedia("(prefers-color-scheme: dark)");
@@ -46,6 +48,20 @@ function bandsOf(found) {
   return merged;
 }
 
+/** Sum up the ranges of each group, the busiest group first. */
+function groupsOf(found) {
+  const groups = new Map();
+  for (const row of found.filter((row) => row.group_id != null)) {
+    if (!groups.has(row.group_id)) groups.set(row.group_id, { first: row, ranges: 0, bytes: 0, cpu_percent: 0, leaders: new Set() });
+    const group = groups.get(row.group_id);
+    group.ranges += 1;
+    group.bytes += row.bytes ?? 0;
+    group.cpu_percent += row.cpu_percent ?? 0;
+    group.leaders.add(row.leaseholder == null ? "nobody" : `node ${row.leaseholder}`);
+  }
+  return [...groups.values()].sort((a, b) => b.cpu_percent - a.cpu_percent).slice(0, GROUPS_MAX);
+}
+
 function draw(canvas, ranges, size, color, chosen) {
   const width = canvas.clientWidth || canvas.parentElement.clientWidth;
   const perLine = Math.max(1, Math.floor(width / size));
@@ -73,6 +89,7 @@ function draw(canvas, ranges, size, color, chosen) {
 export function rangesPage(place) {
   const [map, hot, legend, summary] = [h("div"), h("div"), h("div", { class: "legend" }), h("span", { class: "note" })];
   const chosen = h("div", { class: "chosen soft" }, "Point at a range to see its keys.");
+  const groups = h("div");
   let by = "leaseholder";
   let chosenId = null;
   let found = [];
@@ -84,7 +101,8 @@ export function rangesPage(place) {
     } }, title)));
   place.append(h("h1", {}, "Ranges"),
     h("section", { class: "card" }, h("div", { class: "head" }, h("h2", {}, "Map of keys"), switches, legend, summary), map, chosen),
-    card("Hot ranges", "requests per second, over 20 seconds", hot));
+    card("Hot ranges", "requests per second, over 20 seconds", hot),
+    card("Groups", "ranges of the same tenants, which stay on the same nodes", groups));
 
   function tell(row) {
     chosenId = row.range_id;
@@ -92,6 +110,7 @@ export function rangesPage(place) {
     chosen.replaceChildren(h("b", {}, `Range ${row.range_id}`), ` ${row.start_key} … ${row.end_key}`, h("div", { class: "soft" },
       [`${row.leaseholder == null ? "led by nobody" : `led by node ${row.leaseholder}`}`, `replicas on ${row.replicas.slice(1, -1)}`,
         row.bytes == null ? "size unknown" : bytes(row.bytes), row.requests_per_s == null ? "load unknown" : `${number(row.requests_per_s, 1)} requests/s`,
+        row.group_id != null && `group ${row.group_id}`, row.why_not_split && `not split: ${row.why_not_split}`,
         row.quarantined !== "{}" && `quarantined on ${row.quarantined.slice(1, -1)}`].filter(Boolean).join(" · ")));
   }
 
@@ -136,14 +155,25 @@ export function rangesPage(place) {
     paint();
     const lost = found.filter((row) => row.leaseholder == null).length;
     summary.textContent = `${many(found.length, "range")}${lost ? `, ${number(lost)} without a leader` : ""}`;
+    groups.replaceChildren(table(groupsOf(found), [
+      ["Group", (group) => h("b", {}, String(group.first.group_id))],
+      ["Ranges", (group) => number(group.ranges), true],
+      ["CPU", (group) => `${number(group.cpu_percent, 1)} %`, true],
+      ["Size", (group) => bytes(group.bytes), true],
+      ["Leads", (group) => [...group.leaders].join(", ")],
+      ["From", (group) => h("code", {}, group.first.start_key)],
+    ], { empty: "No tables are split at the same tenants.", onchoose: (group) => { tell(group.first); paint(); } }));
     const hottest = found.filter((row) => row.requests_per_s > 0).sort((a, b) => b.requests_per_s - a.requests_per_s).slice(0, HOT_MAX);
     return table(hottest, [
       ["Range", (row) => h("b", {}, String(row.range_id))],
       ["Table", (row) => row.table_name ? `${row.database_name}.${row.table_name}` : "–"],
       ["Requests/s", (row) => [number(row.requests_per_s, 1), bar(row.requests_per_s / hottest[0].requests_per_s)], true],
+      ["CPU", (row) => row.cpu_percent == null ? "–" : `${number(row.cpu_percent, 1)} %`, true],
+      ["Group", (row) => String(row.group_id ?? "–")],
       ["Size", (row) => bytes(row.bytes), true],
       ["Leads", (row) => row.leaseholder == null ? "nobody" : `node ${row.leaseholder}`],
       ["From", (row) => h("code", {}, row.start_key)],
+      ["Not split because", (row) => row.why_not_split ?? "–"],
     ], { empty: "No range had requests in the last 20 seconds.", onchoose: (row) => { tell(row); paint(); } });
   }));
 }

@@ -1,0 +1,195 @@
+"""Groups and plans for loads, from made-up samples: where ranges are cut, and where the pieces go."""
+
+import itertools
+import random
+from collections.abc import Callable, Sequence
+from typing import TypeVar
+
+import pytest
+from msgspec.structs import replace
+
+from dsdb.coordinator.groups.grouping import Steps
+from dsdb.coordinator.groups.key_shapes import KeyShapes
+from dsdb.coordinator.load.cost_model import workload_of
+from dsdb.coordinator.load.families import cuts_by_size
+from dsdb.coordinator.load.layout import Layout, current_layout
+from dsdb.coordinator.load.spreading import Situation, Spread, plan_spread, present_sites
+from dsdb.coordinator.load.usage import SampledTxn
+from dsdb.coordinator.plan_context import PlanContext, Settings
+from dsdb.coordinator.view import ClusterView, RangeView, StoreView
+from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
+from dsdb.kv.ids import NodeId, RangeId, StoreId
+from dsdb.raft.messages import ReplicaId
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.descriptors import (
+    ColumnDescriptor,
+    DatabaseDescriptor,
+    IndexColumn,
+    IndexDescriptor,
+    SchemaDescriptor,
+    TableDescriptor,
+)
+from dsdb.sql.table.table_rows import rows_of
+from dsdb.sql.types.sql_type import BIGINT
+from dsdb.storage.keys import KEY_MAX, SYSTEM_END, table_prefix
+from dsdb.store.load.range_settings import CLUSTER_TABLE, SplitLimits, StoredSettings
+from dsdb.txn.sampling import SAMPLES_MAX, Access, TxnSampler
+
+T = TypeVar("T")
+
+
+def finished(steps: Steps[T]) -> T:
+    while True:
+        try:
+            next(steps)
+        except StopIteration as end:
+            return end.value
+
+
+def table(table_id: int, *names: str, schema_id: int = 0) -> TableDescriptor:
+    columns = tuple(ColumnDescriptor(column_id=at, name=name, type=BIGINT, nullable=False) for at, name in enumerate(names, 1))
+    primary = IndexDescriptor(index_id=1, name=f"key{table_id}", columns=tuple(IndexColumn(column.column_id) for column in columns))
+    ids = {"table_id": table_id, "database_id": 1, "schema_id": schema_id, "next_column_id": 9, "next_index_id": 2}
+    return TableDescriptor(name=f"t{table_id}", version=1, columns=columns, primary=primary, **ids)
+
+
+def key(of: TableDescriptor, *values: int) -> bytes:
+    return rows_of(of).key_codec.encode_prefix(values, rows_of(of).prefix)
+
+
+WAREHOUSE, DISTRICT, ITEM, STOCK = TABLES = table(1, "w_id"), table(2, "d_w_id", "d_id"), table(3, "i_id"), table(4, "s_w_id", "s_i_id")
+
+
+class World:
+    """Stores, and ranges that store 1 leads."""
+
+    def __init__(self, nodes: int = 3, bounds: Sequence[bytes] = (), tables: Sequence[TableDescriptor] = TABLES, size: int = 0) -> None:
+        self.view, self.limits, self.chance = ClusterView(), SplitLimits({}), random.Random(1)
+        for number in range(1, nodes + 1):
+            self.view.put_store(StoreView(store_id=StoreId(number), node_id=NodeId(number)))
+        replicas = tuple(ReplicaDescriptor(ReplicaId(number), NodeId(number), StoreId(number)) for number in (1, 2, 3))
+        for number, (start, end) in enumerate(itertools.pairwise([SYSTEM_END, *sorted(bounds), KEY_MAX]), 2):
+            desc = RangeDescriptor(RangeId(number), start, end, 1, replicas, ReplicaId(4))
+            self.view.put_range(RangeView(desc=desc, leaseholder=StoreId(1), size_bytes=size))
+        schemas = [SchemaDescriptor(schema_id=one, database_id=1, name=f"s{one}") for one in {each.schema_id for each in tables} - {0}]
+        catalog = Catalog(1, [DatabaseDescriptor(database_id=1, name="d")], tables, [], schemas=schemas)
+        self.layout: Layout = finished(current_layout(self.view, KeyShapes(catalog)))
+
+    def plan(self, draw: Callable[[random.Random], list[Access]], *, gateways: int = 0, error: float = 1.0) -> Spread | None:
+        """Plan with loads as the model has them.  error: a factor for that of store 1."""
+        stores, count = list(self.view.stores), 150 * len(self.view.stores)
+        txns = [SampledTxn(stores[at % (gateways or len(stores))], 1.0, 2 * at > count, draw(self.chance)) for at in range(count)]
+        workload = finished(workload_of(txns, self.layout))
+        costs = workload.costs(present_sites(workload, self.layout), StoreId(1))
+        costs[StoreId(1)] *= error
+        loads = {store_id: costs[store_id] * len(stores) / sum(costs.values()) for store_id in stores}
+        context = PlanContext(self.view, (), Settings())
+        given = Situation(context=context, layout=self.layout, limits=self.limits, txns=txns, loads=loads, oracle=StoreId(1), margin=0.05)
+        return finished(plan_spread(given))
+
+
+def use(chance: random.Random, *keys: bytes) -> list[Access]:
+    """Read keys one after the other, and sometimes write them."""
+    return [Access((one,), 1) for one in keys] + [Access(keys, len(keys), is_write=True)] * (chance.random() < 0.2)
+
+
+def order(chance: random.Random) -> list[Access]:
+    tenant = chance.randrange(600)
+    return use(chance, key(WAREHOUSE, tenant), key(DISTRICT, tenant, chance.randrange(10)), key(STOCK, tenant, chance.randrange(1000)))
+
+
+@pytest.mark.parametrize("nodes", [3, 6, 30])
+def test_tables_are_cut_at_the_same_tenants_whatever_their_columns_are_called(nodes: int) -> None:
+    plan = World(nodes).plan(order)
+    assert plan is not None
+    layout = World(nodes, plan.keys).layout
+    groups = [{layout.group_of(key(each, tenant)) for each in (WAREHOUSE, DISTRICT, STOCK)} for tenant in range(600)]
+    assert {len(found) for found in groups} == {1}
+    assert 0.9 * nodes <= len({site.leaseholder for site in plan.sites.values()}) <= len(plan.sites) <= nodes
+    assert max(plan.loads[site.leaseholder] for site in plan.sites.values()) < 1.12 * sum(plan.loads.values()) / nodes
+
+
+def test_a_table_without_the_tenant_stays_out_of_the_groups() -> None:
+    plan = World().plan(lambda chance: [Access((key(ITEM, chance.randrange(600)),), 1), *order(chance)])
+    assert plan is not None
+    layout = World(bounds=plan.keys).layout
+    assert len(layout.groups[layout.group_of(key(STOCK, 599))]) == 3
+    assert len(layout.groups[layout.group_of(key(ITEM, 0))]) == 1
+
+
+def test_schemas_stay_whole_although_their_tables_are_not_adjacent() -> None:
+    tables = [table(100 + at, "id", schema_id=10 + at % 12) for at in range(36)]
+    plan = World(tables=tables).plan(
+        lambda chance: use(chance, *[key(one, chance.randrange(999)) for one in tables[chance.randrange(12) :: 12]])
+    )
+    assert plan is not None
+    layout = World(bounds=plan.keys, tables=tables).layout
+    assert [len(members) for members in layout.groups] == [3, 3, 3]
+    assert all(len({layout.group_of(key(one, 5)) for one in tables[first::12]}) == 1 for first in range(12))
+
+
+def test_unrelated_tables_are_cut_apart_and_stay_whole() -> None:
+    tables = [table(number, "id") for number in (11, 12, 13)]
+    plan = World(tables=tables).plan(lambda chance: use(chance, *[key(one, chance.randrange(999)) for one in [chance.choice(tables)] * 2]))
+    assert plan is not None
+    assert plan.keys == [table_prefix(1, 12), table_prefix(1, 13)]
+
+
+def test_the_rows_of_a_single_tenant_are_cut() -> None:
+    plan = World().plan(lambda chance: use(chance, key(STOCK, 1, chance.randrange(9999))))
+    assert plan is not None
+    assert (plan.way, len(plan.keys)) == ("between rows", 2)
+
+
+@pytest.mark.parametrize("error", [1.0, 1.8])
+def test_a_hot_row_and_appended_rows_are_neither_cut_nor_passed_around(error: float) -> None:
+    numbers = itertools.count()
+    for draw in (lambda chance: use(chance, key(ITEM, 1)), lambda _: [Access((key(ITEM, next(numbers)),), 1, is_write=True)]):
+        assert World().plan(draw, error=error) is None
+
+
+def test_a_range_stays_with_its_only_gateway() -> None:
+    assert World().plan(order, gateways=1) is None
+
+
+def test_a_limit_of_requests_alone_decides() -> None:
+    world = World()
+    world.limits = SplitLimits({CLUSTER_TABLE: StoredSettings(load_requests=0)})
+    assert world.plan(order) is None
+
+
+def test_no_quorum_goes_to_newcomers_and_no_replica_to_an_unreliable_store() -> None:
+    world = World(6)
+    for number in (4, 5, 6):
+        world.view.put_store(replace(world.view.stores[StoreId(number)], is_newcomer=True, is_reliable=number < 6))
+    plan = world.plan(order)
+    assert plan is not None
+    assert {site.leaseholder for site in plan.sites.values()} == {1, 2, 3, 4, 5}
+    assert all(site.voters[1] <= 3 and 6 not in site.voters for site in plan.sites.values())
+
+
+def test_splits_by_size_make_no_groups_and_divide_none() -> None:
+    by_size = [key(WAREHOUSE, 7), key(ITEM, 7), key(DISTRICT, 7, 1), key(STOCK, 7, 1)]
+    assert all(len(members) == 1 for members in World(bounds=by_size).layout.groups)
+    layout = World(bounds=[*by_size, key(DISTRICT, 5), key(STOCK, 5)]).layout
+    assert len({layout.group_of(key(one, tenant)) for one in (DISTRICT, STOCK) for tenant in (6, 8)}) == 1
+
+
+def test_a_large_group_is_cut_and_a_huge_one_is_not_kept_together() -> None:
+    bounds = [key(one, *values) for one in (DISTRICT, STOCK) for values in ((), (5,), (7, 1), (8, 1), (9, 1))]
+    assert cuts_by_size(World(bounds=bounds, size=100 << 20).layout) == []
+    assert cuts_by_size(World(bounds=bounds, size=200 << 20).layout) == [key(DISTRICT, 8), key(STOCK, 8)]
+    assert max(map(len, World(bounds=bounds, size=300 << 20).layout.groups)) == 2
+
+
+def test_samples_are_few_and_stand_for_all_transactions() -> None:
+    sampler = TxnSampler()
+    sampler.take(0.0, 50.0)
+    for _ in range(20_000):
+        sampler.countdown -= 1
+        if not sampler.countdown:
+            sampler.begin().note_commit([b"\x03system", key(ITEM, 1)])
+    samples = sampler.take(2.0, 50.0)
+    assert len(samples) <= SAMPLES_MAX
+    assert sum(sample.weight for sample in samples) == pytest.approx(20_000, rel=0.15)
+    assert {access.keys for sample in samples for access in sample.accesses} == {(key(ITEM, 1),)}

@@ -1,0 +1,127 @@
+"""Whole nodes with default settings: a load spreads in groups, and groups stay together."""
+
+import random
+
+import pytest
+import trio
+
+from bench.scale_out import tenants
+from bench.scale_out.load import Load, Transaction
+from dsdb.sql.errors import ObjectNotInStateError
+from tests.node.hosts import Hosts, simulate, until
+from tests.sim.busy_cluster import BusyCluster
+
+LOAD = tenants.in_keys(36)
+KEYED = ("TABLE accounts", "TABLE entries", "INDEX entries_tenant_account_idx")
+
+
+async def started(hosts: Hosts, nodes: int, load: Load = LOAD) -> BusyCluster:
+    cluster = BusyCluster(hosts)
+    await cluster.add_nodes(nodes)
+    await cluster.execute(*load.set_up, "ANALYZE")
+    return cluster
+
+
+async def leaseholders_of_groups(cluster: BusyCluster) -> set[object]:
+    return {row[3] for row in await cluster.execute("SHOW RANGES") if row[9] is not None}
+
+
+@pytest.mark.parametrize("nodes", [3, pytest.param(6, marks=pytest.mark.long)])
+def test_tenants_are_cut_into_a_group_for_each_node(nodes: int) -> None:
+    async def body(hosts: Hosts) -> None:
+        cluster = await started(hosts, nodes)
+        async with cluster.running(LOAD):
+            with trio.fail_after(60):
+                await cluster.wait_together(groups=nodes, ranges=3)
+            assert await leaseholders_of_groups(cluster) == set(cluster.nodes)
+            assert max((await cluster.shares(10)).values()) < 1.25
+            assert len(cluster.sites()) <= 2 * nodes
+
+    simulate(body)
+
+
+@pytest.mark.long
+def test_a_steady_load_causes_no_moves_and_a_new_node_takes_a_part_of_it() -> None:
+    async def body(hosts: Hosts) -> None:
+        cluster = await started(hosts, 3)
+        async with cluster.running(LOAD):
+            await trio.sleep(150)
+            moves = await cluster.moves()
+            assert max((await cluster.shares(120)).values()) < 1.08
+            assert await cluster.moves() == moves
+            await cluster.add_nodes(1)
+            await trio.sleep(100)
+            assert (await cluster.shares(15))[4] > 0.6
+            await cluster.wait_together(groups=4, ranges=3)
+
+    simulate(body)
+
+
+def test_groups_stay_together_through_a_new_index_and_the_death_of_the_coordinator() -> None:
+    async def body(hosts: Hosts) -> None:
+        cluster = await started(hosts, 5, tenants.in_keys(6))
+        await cluster.execute(*[f"ALTER {name} SPLIT AT VALUES (3), (5)" for name in KEYED[:2]], "CREATE INDEX ON entries (tenant, amount)")
+        await trio.sleep(5)
+        for tenant in range(1, 7):
+            await cluster.execute(f"INSERT INTO entries SELECT tenant, 1000, id, 0 FROM accounts WHERE tenant = {tenant} AND id = 1")
+        await cluster.wait_together(groups=3, ranges=4)
+        await trio.sleep(10)
+        assert len(await leaseholders_of_groups(cluster)) > 1
+        groups = set(cluster.sites())
+        cluster.kill(1)
+        await cluster.wait_together(groups=3, ranges=4)
+        assert set(cluster.sites()) == groups
+
+    simulate(body)
+
+
+def test_idle_ranges_of_groups_merge_only_after_their_tables_are_no_longer_used() -> None:
+    async def body(hosts: Hosts) -> None:
+        cluster = await started(hosts, 3, tenants.in_keys(6))
+        await cluster.execute(*[f"ALTER {name} SPLIT AT VALUES (3), (5)" for name in KEYED], "SET CLUSTER SETTING merge_after = '30s'")
+        for number in range(1000, 1030):
+            await cluster.execute(f"INSERT INTO entries SELECT tenant, {number}, id, 0 FROM accounts WHERE tenant = 1 AND id = 1")
+            await trio.sleep(2)
+        assert [len(group) for group in cluster.sites()] == [3, 3, 3]
+        assert not [move for move in await cluster.moves() if "merged" in move]
+
+        async def is_merged() -> bool:
+            return len(cluster.view.ranges) == 2
+
+        await until(is_merged, timeout_s=600)
+
+    simulate(body)
+
+
+def test_unsplit_joins_groups_and_refuses_a_large_range(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(hosts: Hosts) -> None:
+        cluster = await started(hosts, 3, tenants.in_keys(6))
+        await cluster.execute(*[f"ALTER {name} SPLIT AT VALUES (1), (3), (5)" for name in KEYED])
+        await cluster.wait_together(groups=3, ranges=3)
+        await cluster.execute(*[f"ALTER {name} UNSPLIT AT VALUES (3), (4)" for name in KEYED])
+        assert not [row for row in await cluster.execute("SHOW RANGES") if str(row[1]).split("/")[4:] == ["3"]]
+        assert await cluster.execute("SELECT count(*) FROM entries") == [(6 * tenants.ENTRIES,)]
+        monkeypatch.setattr("dsdb.coordinator.merger.CONTENTS_BYTES_MAX", 100)
+        with pytest.raises(ObjectNotInStateError, match="only up to 100 can be merged"):
+            await cluster.execute("ALTER TABLE entries UNSPLIT ALL")
+
+    simulate(body)
+
+
+def test_show_ranges_says_why_a_hot_row_is_not_split() -> None:
+    def count(_: random.Random) -> Transaction:
+        yield ("UPDATE counters SET n = n + 1 WHERE id = 1",)
+
+    load = Load("hot row", ["CREATE TABLE counters (id INT PRIMARY KEY, n INT)", "INSERT INTO counters VALUES (1, 0)"], {count: 1}, {})
+
+    async def body(hosts: Hosts) -> None:
+        cluster = await started(hosts, 3, load)
+
+        async def is_explained() -> bool:
+            ((*_, group, percent, why),) = await cluster.execute("SHOW RANGES FROM TABLE counters")
+            return group is None and bool(percent) and why == "its load is on one row"
+
+        async with cluster.running(load):
+            await until(is_explained)
+
+    simulate(body)
