@@ -9,6 +9,7 @@
 A killed node loses any unsynced part of its log.  Faults may overlap.  Except for broken connections and a rare kill of all nodes, they
 always leave a quorum of nodes alone, and mostly one of each range.  With --elastic nodes also join and leave the cluster
 (`elastic`).  With --tls all connections are encrypted.  --isolation sets the level of the transactions on lists.
+Meanwhile groups of ranges are split, merged and moved (`tenants`).
 
 At the end all faults are healed.  Then every kind of client must make progress, every request must have an answer, no client may have
 received an internal error, no node may have ended by itself, and all histories must pass their checkers.  Otherwise the exit code is 1, and
@@ -38,6 +39,7 @@ from tests.faults.elastic import Administrator
 from tests.faults.namespaces import NamespaceNetwork
 from tests.faults.node_main import Hurts, hurt, lose_unsynced
 from tests.faults.proxy import ProxyNetwork
+from tests.faults.tenants import Tenants
 from tests.faults.timeline import draw
 from tests.faults.verdict import FaultSpan, Load, Told, pauses, report
 
@@ -104,6 +106,7 @@ class Chaos:
         self._splits = 100
         self.cluster = ChaosCluster(directory, network, has_tls=has_tls)
         self.nodes = self.cluster.nodes
+        self.tenants = Tenants(lambda: self.cluster.url, seed)
         self.administrator = (
             Administrator(self.cluster, random.Random(seed + 1), timed=self._timed, take=self._take, free=self._free)
             if is_elastic
@@ -128,12 +131,14 @@ class Chaos:
 
     def close(self) -> None:
         """Stop all processes."""
+        self.tenants.stop()
         self.cluster.close()
 
     # ---- Load ----
 
     def run(self, seconds: float) -> None:
         """Run clients and faults for some time, then heal everything, and wait until all kinds of clients make progress."""
+        self.tenants.start()
         self.began = time.monotonic()
         self.ranges = {0.0: self.cluster.replicas()}
         threading.Thread(target=self._watch_ranges, daemon=True).start()
@@ -155,6 +160,7 @@ class Chaos:
         for thread in hurting:
             thread.join()
         self.network.heal()
+        self.tenants.stop()
         if self.administrator is not None:
             self.faults += self.administrator.settle()
         marks = {name: len(recorder.committed) for name, recorder in self.recorders.items()}
@@ -363,6 +369,7 @@ class Chaos:
             *self.faults,
             *(f"{name}: {told.error}" for name, recorder in self.recorders.items() for told in recorder.errors if "XX000" in told.error),
             *(f"node {self.nodes[at].node_id} has ended by itself" for at in self.cluster.present if not self.nodes[at].is_running),
+            *self.tenants.check(),
             *self._verdict("lists", final_lists),
             *self._verdict("bank", balances),
             *self._verdict("registers", []),
@@ -488,6 +495,7 @@ def run(
         elapsed = chaos.ended - chaos.began
         found = loads(chaos)
         print(report(found, chaos.spans, elapsed, chaos.ranges))
+        print(chaos.tenants.report())
         if chaos.administrator is not None:
             print(chaos.administrator.report())
         print(f"{chaos.bytes_lost} bytes of logs that were not synced were cut off")

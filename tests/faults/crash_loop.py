@@ -7,6 +7,7 @@
 
 Each round kills one, two or three nodes.  The exit code is 1 if an acknowledged row is missing or a refused one exists.
 With --isolation, further clients append to lists at this level, and `listappend` checks their history.
+Meanwhile groups of ranges are split, merged and moved (`tenants`).
 """
 
 import argparse
@@ -29,6 +30,7 @@ from tests.cluster.writer import Writer
 from tests.faults import chaos_clients
 from tests.faults.chaos_clients import ListAppender, SharedRecorder
 from tests.faults.node_main import lose_unsynced
+from tests.faults.tenants import Tenants
 
 LAUNCHER = (sys.executable, str(Path(__file__).parent / "node_main.py"))
 WRITERS = APPENDERS = 3
@@ -49,6 +51,7 @@ class CrashLoop:
         self.faults: list[str] = []
         self.cluster = ProcessCluster(directory, nodes=3, launcher=LAUNCHER)
         self.writers: list[Writer] = []
+        self.tenants = Tenants(lambda: f"{self.cluster.url}?", seed)
         self.lists = SharedRecorder(time.monotonic_ns)
         self._stop = threading.Event()
         self._appenders: list[ListAppender] = []
@@ -68,10 +71,12 @@ class CrashLoop:
             for writer in self.writers:
                 writer.stop()
             self._check(is_final=True)
+            self.faults += self.tenants.check()
             if self._appenders:
                 self._check_lists()
         finally:
             self._stop.set()
+            self.tenants.stop()
             self.cluster.close()
 
     def _begin(self) -> None:
@@ -83,6 +88,7 @@ class CrashLoop:
             self.writers.append(Writer(f"{self.cluster.url}?load_balance=random&statement_timeout=8s", f"written{number}"))
         if self._appenders:
             chaos_clients.make_tables(f"{self.cluster.url}?")
+        self.tenants.start()
         for thread in (*self.writers, *self._appenders):
             thread.start()
         self._wait_progress(20)
@@ -152,6 +158,7 @@ class CrashLoop:
             f"{self.rounds} rounds, {self.kills} kills, {self.bytes_lost} unsynced bytes cut off",
             "rows: {} acknowledged, {} of unknown outcome, {} refused".format(*counts) + f"; longest pause of a writer {pause:.1f} s",
             *([f"lists: {len(lists.committed)} committed, {lists.failed} failed, {lists.unknown} unknown"] if self._appenders else []),
+            self.tenants.report(),
             "; ".join(spent),
             *self.faults,
             "FAULTS WERE FOUND" if self.faults else "nothing acknowledged was lost",

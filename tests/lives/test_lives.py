@@ -22,11 +22,13 @@ COPIES = r"""
 a> CREATE TYPE mood AS ENUM ('calm', 'open')
 a> CREATE TABLE "Order" (id serial PRIMARY KEY, m mood DEFAULT 'open', at timestamptz CHECK (at < now()))
 b> INSERT INTO "Order" (id, at) SELECT i, '2020-03-01' FROM generate_series(1, 20) AS series (i)
+\bounds SPLIT 2
 \backup CLUSTER
 \feed 'public."Order"' 0
 \mark
 \moment
 b> DELETE FROM "Order" WHERE id % 2 = 0
+\bounds UNSPLIT 2
 \feed_copy
 \past 1
 \increment

@@ -6,6 +6,7 @@
 
 Before each step it waits for `dsdb node upgrade-check`.  Clients with the drivers of both versions (`upgrade_clients`) must lose no
 acknowledged row, find the right sums, and succeed at every operation after a few retries.  The slowest operations are shown.
+Meanwhile groups of ranges are split, merged and moved (`tests.faults.tenants`).
 """
 
 import contextlib
@@ -26,6 +27,7 @@ import msgspec
 import dsdb
 from dsdb.cli.processes import LAUNCHER, NodeProcess
 from dsdb.storage import formats
+from tests.faults.tenants import Tenants
 from tests.released.test_released import RELEASES
 
 ROOT = Path(__file__).parents[2]
@@ -73,6 +75,7 @@ class Upgrade:
             node = NodeProcess(directory / f"n{number}", join=join, launcher=released, options=("--locality", f"zone=z{number}"))
             self.nodes.append(node.start())
         self.url = f"dsdb://{','.join(node.address for node in self.nodes)}"
+        self.tenants = Tenants(lambda: f"{self.url}?", seed=1)
 
     def run(self, text: str, node: NodeProcess | None = None) -> list[tuple[Any, ...]]:
         """Run a statement on a node, by default on any."""
@@ -147,6 +150,8 @@ class Upgrade:
             self.restart(node, LAUNCHER)
         self.wait_ready()
         self.note("all nodes are new")
+        self.run("ALTER CLUSTER CONFIGURE PLACEMENT DEFAULT")
+        time.sleep(self.load_s)
         self.run("CREATE INDEX ON entries (at)")
         self.run(f"SET CLUSTER SETTING version = {formats.CLUSTER}")
         for schema in ("by_new", "by_released") if has_schemas else ():
@@ -186,7 +191,9 @@ def clients(url: str, pythons: dict[str, tuple[str, ...]]) -> Iterator[dict[str,
 def judge(upgrade: Upgrade, reports: dict[str, Report]) -> bool:
     """Print what the clients have seen, and return whether all is well."""
     rows = set(upgrade.run("SELECT name, n FROM entries"))
-    problems = upgrade.run("SHOW CONSISTENCY") + upgrade.run("SHOW CONSISTENCY FROM INDEXES")
+    problems: list[tuple[Any, ...]] = [(text,) for text in upgrade.tenants.check()]
+    click.echo(upgrade.tenants.report())
+    problems += upgrade.run("SHOW CONSISTENCY") + upgrade.run("SHOW CONSISTENCY FROM INDEXES")
     for name, report in reports.items():
         problems += [(text,) for text in report.wrong]
         problems += [(f"row {key} is lost",) for key in report.acknowledged if key not in rows]
@@ -218,11 +225,13 @@ def main(release: str, python: str | None, load: float) -> None:
     try:
         for text in TABLES:
             upgrade.run(text)
+        upgrade.tenants.start(has_index=release != RELEASES[0])
         upgrade.note("all nodes are released ones")
         with clients(upgrade.url, {"released": interpreter, "new": (sys.executable,)}) as reports:
             upgrade.take_steps(release)
         is_well = judge(upgrade, reports)
     finally:
+        upgrade.tenants.stop()
         for node in upgrade.nodes:
             node.terminate()
     shutil.rmtree(directory)

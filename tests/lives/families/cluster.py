@@ -11,6 +11,9 @@ from tests.lives.servers import NODES
 
 FOLD_S = 1.0
 """Time to wait for columnar blocks.  Nodes with small limits fold rows that have rested for 0.2 s."""
+INTEGER_INDEXES = """SELECT format('%I.%I', nspname, relname) FROM pg_index JOIN pg_class c ON c.oid = indexrelid
+    JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_am m ON m.oid = relam JOIN pg_attribute ON attrelid = indrelid
+    WHERE attnum = indkey[0] AND atttypid IN (20, 21, 23) AND amname = 'btree' AND nspname !~ '^pg_' ORDER BY 1"""
 
 
 def stored_table(draw: Draw) -> Relation:
@@ -33,6 +36,19 @@ def split(life: Life, name: str, value: str) -> str | None:
     if find_table(life, name) is None:
         return "skipped"
     return life.ask(f"ALTER TABLE {name} SPLIT AT VALUES ({value})", or_else=("22001", "22003")).sqlstate
+
+
+@kind(2)
+def split_tenants(draw: Draw) -> Command:
+    return call("bounds", draw.one("SPLIT", "SPLIT", "UNSPLIT"), draw.one(2, 5))
+
+
+@command
+def bounds(life: Life, verb: str, tenant: str) -> str | None:
+    """Split or merge all ordered indexes that begin with an integer at one value, which makes or joins groups of ranges."""
+    names = life.ask(INTEGER_INDEXES).rows
+    outcomes = [life.ask(f"ALTER INDEX {name} {verb} AT VALUES ({tenant})", or_else=("55000",)).sqlstate for (name,) in names]
+    return next(filter(None, outcomes), None) if names else "skipped"
 
 
 @kind()
