@@ -36,7 +36,7 @@ from dsdb.rpc import Declined
 from dsdb.store.requests.read_ahead import ReadAheadServer
 from dsdb.store.store import Store
 from dsdb.store.store_messages import SnapshotHeader, TransportError
-from dsdb.txn.after_commit import HURRY
+from dsdb.txn.cleanup.after_commit import HURRY
 from dsdb.txn.locking.deadlocks import WAITS
 from dsdb.txn.notifications.sending import ANNOUNCE
 

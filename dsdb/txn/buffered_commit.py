@@ -12,7 +12,7 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.requests import CommitReply
 from dsdb.sql.ports import PortError
 from dsdb.storage.timestamp import Timestamp
-from dsdb.txn.after_commit import TxnCleaner
+from dsdb.txn.cleanup.after_commit import TxnCleaner
 from dsdb.txn.commit_plan import CommitPlan
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.first_tries import FirstTries

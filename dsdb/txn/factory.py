@@ -9,7 +9,7 @@ from dsdb.kv.ids import AttemptId, NodeId
 from dsdb.oracle import OracleClient
 from dsdb.ranges import Router
 from dsdb.storage.timestamp import Timestamp
-from dsdb.txn.after_commit import TxnCleaner
+from dsdb.txn.cleanup.after_commit import TxnCleaner
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.limits import TxnLimits
 from dsdb.txn.locking.row_locks import LockHeartbeats

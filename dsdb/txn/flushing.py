@@ -39,8 +39,8 @@ from dsdb.sql.errors import ProgramLimitError
 from dsdb.sql.ports import TransactionRetryError
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
-from dsdb.txn.after_commit import CleanupJob, TxnCleaner
 from dsdb.txn.buffer import Layer
+from dsdb.txn.cleanup.after_commit import CleanupJob, TxnCleaner
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.limits import TxnLimits
 from dsdb.txn.locking.row_locks import LockHeartbeats

@@ -29,8 +29,8 @@ from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import RecordReply, TxnMeta, TxnStatus
 from dsdb.kv.requests import BumpReply, CommitPart, CommitReply, NodeCommitRequest, OutcomeReply, RefuseRequest, Reply, Write
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
-from dsdb.txn.after_commit import CleanupJob, TxnCleaner
-from dsdb.txn.conflict_resolution import ConflictResolver
+from dsdb.txn.cleanup.after_commit import CleanupJob, TxnCleaner
+from dsdb.txn.cleanup.conflict_resolution import ConflictResolver
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.isolation.checks import Checks
 from dsdb.txn.sender import Groups, Sender

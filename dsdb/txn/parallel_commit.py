@@ -40,7 +40,7 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.ports import AmbiguousCommitError, KeyExistsError, PortError, TransactionRetryError
 from dsdb.storage.keys import point_span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
-from dsdb.txn.after_commit import CleanupJob, TxnCleaner
+from dsdb.txn.cleanup.after_commit import CleanupJob, TxnCleaner
 from dsdb.txn.commit_plan import CommitPlan, refresh
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.key_reads import KeyReads

@@ -20,8 +20,8 @@ from dsdb.sql.notifications import ChannelCommands, ListenChange, Notification
 from dsdb.sql.ports import PortError
 from dsdb.storage.keys import Span, point_span
 from dsdb.storage.timestamp import Timestamp
-from dsdb.txn.after_commit import TxnCleaner
 from dsdb.txn.buffer import WriteBuffer
+from dsdb.txn.cleanup.after_commit import TxnCleaner
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.flushing import FlushedWrites
 from dsdb.txn.limits import TxnLimits

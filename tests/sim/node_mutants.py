@@ -50,9 +50,10 @@ from dsdb.store.snapshots import chunks, receiver
 from dsdb.store.store_config import StoreConfig
 from dsdb.store.transactions import intents
 from dsdb.store.transactions.volatile_txn_state import VolatileTxnState
-from dsdb.txn import KvTransaction, after_commit, flushed_commit, parallel_commit
-from dsdb.txn.after_commit import TxnCleaner
-from dsdb.txn.conflict_resolution import ConflictResolver
+from dsdb.txn import KvTransaction, flushed_commit, parallel_commit
+from dsdb.txn.cleanup import after_commit
+from dsdb.txn.cleanup.after_commit import TxnCleaner
+from dsdb.txn.cleanup.conflict_resolution import ConflictResolver
 from dsdb.txn.flushed_commit import FlushedCommit
 from dsdb.txn.flushing import FlushedWrites
 from dsdb.txn.parallel_commit import ParallelCommit

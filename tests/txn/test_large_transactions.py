@@ -168,7 +168,7 @@ def test_a_wait_for_a_large_transaction_may_outlast_the_lease_of_the_catalogue(m
         async for _ in executor.execute(session, "CREATE TABLE t (a INT PRIMARY KEY)"):
             pass
         monkeypatch.setattr("dsdb.txn.transaction.MANY_WRITES", 1)
-        monkeypatch.setattr("dsdb.txn.after_commit.TxnCleaner.wait_for_large", wait)
+        monkeypatch.setattr("dsdb.txn.cleanup.after_commit.TxnCleaner.wait_for_large", wait)
         tags = [result.tag async for result in executor.execute(session, "BEGIN; INSERT INTO t VALUES (1); COMMIT")]
         assert tags == ["BEGIN", "INSERT 0 1", "COMMIT"]
         assert not waits

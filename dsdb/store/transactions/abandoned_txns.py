@@ -1,4 +1,4 @@
-"""Finds transaction records and intents that dead gateways left in the ranges led here, for the janitor (`dsdb.txn.janitor`).
+"""Finds transaction records and intents that dead gateways left in the ranges led here, for the janitor (`dsdb.txn.cleanup.janitor`).
 
     applied command ─▶ context.to_clean_up ─ janitor's pass ─┬─ records or intents: kept for the next pass
                                                              └─ neither: dropped until another command is applied there

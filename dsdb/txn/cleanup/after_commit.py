@@ -43,7 +43,7 @@ from dsdb.ranges import FirstTry, Router
 from dsdb.rpc import Method, MethodKind, NotSent, Peers
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
-from dsdb.txn.cleanup_batches import JOBS_MAX, WINDOW_S, CleanupBatches
+from dsdb.txn.cleanup.cleanup_batches import JOBS_MAX, WINDOW_S, CleanupBatches
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.read_spans import spans_of_keys
 from dsdb.txn.sender import FEW_ITEMS, Sender

@@ -24,8 +24,8 @@ from dsdb.kv.intent_requests import Pusher, RecordReply, TxnMeta, TxnStatus
 from dsdb.oracle import OracleClient
 from dsdb.ranges import Router
 from dsdb.storage.timestamp import COUNTER_BITS, MAX_TIMESTAMP, Timestamp
-from dsdb.txn.after_commit import CleanupJob, TxnCleaner
-from dsdb.txn.conflict_resolution import ConflictResolver
+from dsdb.txn.cleanup.after_commit import CleanupJob, TxnCleaner
+from dsdb.txn.cleanup.conflict_resolution import ConflictResolver
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.sender import Sender
 

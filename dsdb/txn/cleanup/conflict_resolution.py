@@ -28,7 +28,7 @@ from dsdb.oracle import OracleClient
 from dsdb.ranges import Router
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.transactions.txn_pusher import PushResult
-from dsdb.txn.after_commit import CleanupJob, TxnCleaner
+from dsdb.txn.cleanup.after_commit import CleanupJob, TxnCleaner
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.sender import Sender
 
