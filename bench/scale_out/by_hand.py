@@ -29,8 +29,17 @@ async def lay_out(parts: NodeParts, nodes: int, tenants: int) -> None:
     shares = _shares(parts, nodes, tenants)
     await parts.cluster.split(sorted(shares))
     for key, share in shares.items():
+        stores = [StoreId((share + step) % nodes + 1) for step in range(min(nodes, 3))]
         with trio.fail_after(PATIENCE_S):
-            await _move(parts, key, [StoreId((share + step) % nodes + 1) for step in range(min(nodes, 3))])
+            await _move(parts, key, stores)
+            while await _leaseholder(parts, key) != stores[0]:
+                await _move(parts, key, stores)
+
+
+async def _leaseholder(parts: NodeParts, key: bytes) -> StoreId | None:
+    """Return the store that serves a key.  Another replica may have won the election that a transfer began."""
+    await parts.transactions.begin().get([key])
+    return (await parts.router.lookup(key)).leaseholder
 
 
 def _shares(parts: NodeParts, nodes: int, tenants: int) -> dict[bytes, int]:

@@ -16,3 +16,11 @@ def test_a_load_that_is_spread_over_three_nodes_stays_consistent(load: Load) -> 
     found = run_in_simulated_time(measure, load, 3, 20, 2)
     assert found[COMMITTED] == 60
     assert all(kinds_of(found, what) for what in (MESSAGES, REQUESTS, COMMANDS))
+
+
+@pytest.mark.long
+def test_a_transaction_costs_about_the_same_on_thirty_nodes_as_on_six() -> None:
+    load = tenants.in_keys()
+    few, many = (run_in_simulated_time(measure, load, nodes, 200, load.clients) for nodes in (6, 30))
+    for what in (MESSAGES, COMMANDS):
+        assert kinds_of(many, what).total() / many[COMMITTED] <= 1.2 * kinds_of(few, what).total() / few[COMMITTED], what
