@@ -85,6 +85,10 @@ class WaitGraph:
     def __len__(self) -> int:
         return len(self._waits)
 
+    def waiters(self) -> set[Party]:
+        """Return all who wait here."""
+        return set(self._numbers_of)
+
     @contextmanager
     def waiting(
         self,

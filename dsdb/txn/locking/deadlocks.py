@@ -3,6 +3,7 @@
     a wait has begun ─▶ pause ─▶ ask all nodes for their waits ─ a cycle? ─▶ ask again ─▶ keep what both answers have ─▶ interrupt victims
 
 The pause is short while searches find deadlocks, and grows while they find none, so that a queue for a busy row costs few messages.
+A node searches only if a waiter has stayed for the whole pause, as each in a deadlock does.
 
 Invariants:
 - A victim was in a deadlock.  Nodes answer at different times, so one round may show a cycle that never existed; but waits that are in
@@ -24,6 +25,8 @@ from dsdb.store.concurrency.wait_graph import Party, WaitGraph, WaitState, pid_o
 
 PAUSE_MIN_S, PAUSE_MAX_S = 0.002, 0.04
 """Bounds of the pause before a search.  It doubles with each search that finds nothing."""
+PAUSE_NODE_MIN_S = 0.0005
+"""The least pause for each node, because a search costs two messages for each."""
 PAUSE_NODE_S = 0.004
 """In a large cluster the pause may grow to so much for each node, which limits the messages of a node to 250 a second."""
 REPEAT_S = 0.5
@@ -82,9 +85,13 @@ class DeadlockDetector:
         while True:
             with trio.move_on_after(REPEAT_S if len(self._graph) else float("inf")):
                 await self._has_new_waits.wait()
-            await trio.sleep(pause_s)
+            waiters = self._graph.waiters()
+            await trio.sleep(max(pause_s, PAUSE_NODE_MIN_S * len(list(self._nodes()))))
             self._has_new_waits = trio.Event()
-            if len(self._graph):
+            if waiters.isdisjoint(self._graph.waiters()):
+                if len(self._graph):
+                    self._has_new_waits.set()
+            else:
                 nodes = self._reachable_nodes()
                 is_found = await self._search(nodes) or deadlocks != self._graph.deadlocks
                 pause_s = PAUSE_MIN_S if is_found else min(2 * pause_s, max(PAUSE_MAX_S, PAUSE_NODE_S * len(nodes)))
