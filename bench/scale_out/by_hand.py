@@ -24,8 +24,8 @@ def without_moves() -> Any:
     return patch("dsdb.coordinator.coordinator.steps", lambda *_, **__: iter(()))
 
 
-async def lay_out(parts: NodeParts, nodes: int, tenants: int) -> None:
-    """Split the tables, and move each range to its node and the next two.  Raises trio.TooSlowError."""
+async def lay_out(parts: NodeParts, nodes: int, tenants: int) -> list[bytes]:
+    """Split the tables, move each range to its node and the next two, and return their first keys.  Raises trio.TooSlowError."""
     shares = _shares(parts, nodes, tenants)
     await parts.cluster.split(sorted(shares))
     for key, share in shares.items():
@@ -34,6 +34,7 @@ async def lay_out(parts: NodeParts, nodes: int, tenants: int) -> None:
             await _move(parts, key, stores)
             while await _leaseholder(parts, key) != stores[0]:
                 await _move(parts, key, stores)
+    return sorted(shares)
 
 
 async def _leaseholder(parts: NodeParts, key: bytes) -> StoreId | None:

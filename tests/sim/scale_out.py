@@ -21,6 +21,8 @@ from dsdb.sql.types.sql_type import UNKNOWN
 from tests.sim.simulated_time import run_in_simulated_time
 from tests.sim.slow_cluster import Session, SlowCluster
 
+TRANSACTIONS = 9_000
+"""With fewer, the drawn share of writes moves the counts by several per cent."""
 ROUND_TRIP_MS = 2
 CLEAN_UP_S = 0.15
 
@@ -35,10 +37,10 @@ class LoadedCluster(SlowCluster):
 
     async def run(self, count: int, clients: int) -> Counter[str]:
         """Run a number of transactions for each node, with some clients at each, and return their outcomes."""
-        tally, begun = Counter[str](), itertools.count()
+        tally, begun = Counter[str](), {node: itertools.count() for node in self.parts}
         async with trio.open_nursery() as nursery:
             for node in list(self.parts) * clients:
-                nursery.start_soon(self.run_client, node, tally, lambda: next(begun) < count * len(self.parts))
+                nursery.start_soon(self.run_client, node, tally, lambda node=node: next(begun[node]) < count)
         return tally
 
     async def run_client(self, node: int, tally: Counter[str], goes_on: Callable[[], bool]) -> None:
@@ -68,7 +70,9 @@ async def loaded_cluster(load: Load, nodes: int, *, is_split: bool = True) -> As
         with by_hand.without_moves():
             await cluster.session(1).execute(by_hand.NO_SPLITS, *load.set_up, "ANALYZE")
             if is_split:
-                await by_hand.lay_out(cluster.parts[1], nodes, load.tenants)
+                keys = await by_hand.lay_out(cluster.parts[1], nodes, load.tenants)
+                for parts in cluster.parts.values():
+                    await parts.transactions.begin().get(keys)  # each node learns all leaseholders, as it would in a longer run
             cluster.lengthen(ROUND_TRIP_MS)
             yield cluster
             for condition, query in load.checks.items():
@@ -77,10 +81,10 @@ async def loaded_cluster(load: Load, nodes: int, *, is_split: bool = True) -> As
 
 
 async def measure(load: Load, nodes: int, count: int, clients: int, is_split: bool = True) -> Counter[str]:
-    """Return the counts and outcomes of `count` transactions for each node.  As many run before, to fill the caches."""
+    """Return the counts and outcomes of `count` transactions for each node.  Some run before, to fill the caches."""
     with counts.counting() as read:
         async with loaded_cluster(load, nodes, is_split=is_split) as cluster:
-            await cluster.run(count, clients)
+            await cluster.run(min(count, 2 * clients), clients)
             before = read()
             found = await cluster.run(count, clients) + (read() - before)
     return found
@@ -110,14 +114,14 @@ async def measure_statements(load: Load, nodes: int, count: int, is_split: bool 
 @click.command(context_settings={"show_default": True})
 @click.option("--load", "letters", type=click.Choice(list(LOADS)), multiple=True, default=["a"], help="May be repeated.")
 @click.option("--nodes", "sizes", type=click.IntRange(1, 250), multiple=True, default=(6, 30), help="May be repeated.")
-@click.option("--count", type=click.IntRange(min=1), help="Transactions for each node; by default as many as the load's warm-up.")
+@click.option("--count", type=click.IntRange(min=1), help=f"Transactions for each node; by default {TRANSACTIONS:,} in all.")
 @click.option("--clients", type=click.IntRange(min=1), help="At each node; by default 16, and 4 for TPC-C.")
 @click.option("--one-range", is_flag=True, help="Do not split the tables.")
 @click.option("--statements", is_flag=True, help="Count for each statement, with one client.")
 def main(letters: list[str], sizes: list[int], count: int | None, clients: int | None, one_range: bool, statements: bool) -> None:
     """Print the counts of a mean transaction."""
     for load, nodes in itertools.product(map(LOADS.get, letters), sizes):
-        given = load, nodes, count or load.warm_up
+        given = load, nodes, count or TRANSACTIONS // nodes
         if statements:
             found = run_in_simulated_time(measure_statements, *given, not one_range)
         else:

@@ -6,7 +6,7 @@ from bench.scale_out import tenants
 from bench.scale_out.counts import COMMANDS, MESSAGES, REQUESTS, kinds_of
 from bench.scale_out.load import COMMITTED, Load
 from bench.scale_out.tpcc import tpcc
-from tests.sim.scale_out import measure
+from tests.sim.scale_out import TRANSACTIONS, measure
 from tests.sim.simulated_time import run_in_simulated_time
 
 
@@ -21,6 +21,6 @@ def test_a_load_that_is_spread_over_three_nodes_stays_consistent(load: Load) -> 
 @pytest.mark.long
 def test_a_transaction_costs_about_the_same_on_thirty_nodes_as_on_six() -> None:
     load = tenants.in_keys()
-    few, many = (run_in_simulated_time(measure, load, nodes, 200, load.clients) for nodes in (6, 30))
+    few, many = (run_in_simulated_time(measure, load, nodes, TRANSACTIONS // nodes, load.clients) for nodes in (6, 30))
     for what in (MESSAGES, COMMANDS):
         assert kinds_of(many, what).total() / many[COMMITTED] <= 1.2 * kinds_of(few, what).total() / few[COMMITTED], what
