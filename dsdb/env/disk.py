@@ -6,7 +6,7 @@ It replaces trio's thread pool, because a switch costs 37 µs instead of 74 (mea
 a single waiting task waits on such a file.  Trio's own way back from a thread needs one more turn of the loop and three more system calls.
 
 If the disk answers within PROMPT_S on average, the switch to the thread costs more than the call.  `try_run_inline` then runs the
-call in the event loop.
+call in the event loop.  Time in which a thread waits for a processor does not count, where the system tells it.
 
 Invariants:
 - At most one call that stalls blocks the loop.  The next calls go to the thread until the disk has been fast for some time.
@@ -24,6 +24,8 @@ from typing import Any, Protocol, TypeVar
 
 import outcome
 import trio
+
+from dsdb.env.processor import waited_s
 
 T = TypeVar("T")
 
@@ -97,6 +99,10 @@ class DiskThread:
         self._prompt_calls = 0
         """Number of consecutive calls without a stall."""
         self._average_s = 0.0
+        self._gross_average_s = 0.0
+        """The same, including waits for a processor.  While it is low, these are not measured."""
+        self._loop_thread = 0
+        """The thread that wants to run calls itself, if there is one."""
         self._event_file = -1
         if sys.platform == "linux" and _HAS_EVENT_FILES:
             self._event_file = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
@@ -134,17 +140,23 @@ class DiskThread:
 
         A call through the thread costs about eight switches on both sides, 100 to 200 µs of CPU, as much as the sync of a small write.
         """
+        self._loop_thread = self._loop_thread or threading.get_native_id()
         if self._in_flight or self._prompt_calls < PROMPT_CALLS_MIN or self._average_s > PROMPT_S:
             return False
         self._time(call)
         return True
 
     def _time(self, call: Callable[[], T]) -> T:
-        began = time.perf_counter()
+        # The event loop may wait for a processor while it holds the GIL, which the end of the call needs.
+        threads = {self._loop_thread, threading.get_native_id()} if self._loop_thread and self._gross_average_s > PROMPT_S / 2 else ()
+        queued_s, began = sum(map(waited_s, threads)), time.perf_counter()
         try:
             return call()
         finally:
             took_s = time.perf_counter() - began
+            self._gross_average_s += AVERAGE_SHARE * (min(took_s, STALL_S) - self._gross_average_s)
+            if took_s > PROMPT_S:
+                took_s = max(took_s - (sum(map(waited_s, threads)) - queued_s), 0.0)
             self._average_s += AVERAGE_SHARE * (min(took_s, STALL_S) - self._average_s)
             self._prompt_calls = self._prompt_calls + 1 if took_s <= STALL_S else 0
 

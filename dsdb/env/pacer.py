@@ -40,6 +40,8 @@ SLOW_PART = 0.01
 """Part of the statements that may be slow."""
 VALID_S = 3 * BEAT_S
 """A report counts for so long, unless its node sends another one."""
+STANDING_BEATS = 8
+"""Beats for which a report of calm traffic is not repeated."""
 WORKING_S = 2.0
 """Work that has not rested for so long has ended."""
 FREE_S = 0.05
@@ -63,6 +65,8 @@ class ForegroundReport(msgspec.Struct, frozen=True, array_like=True):
     """Those of them that were much longer than usual."""
     awaited: tuple[bytes, ...] = ()
     """Attempts for whose locks requests have waited since the last beat, or ANY_HOLDER."""
+    stands_for: int = 0
+    """Further beats to which the report applies, unless its node sends another one."""
 
 
 class Pacer:
@@ -79,7 +83,9 @@ class Pacer:
         self._is_idle = True
         self._awaited: frozenset[bytes] = frozenset()
         self._reports: dict[int, tuple[float, ForegroundReport]] = {}
-        """The latest report of each node, and when it came."""
+        """The latest report of each node, and until when it counts."""
+        self._heard: set[int] = set()
+        """The nodes that have reported since the last beat."""
         self._samples = self._slow = 0
         """Sums over the reports since the last beat."""
         self._resting = 0
@@ -154,7 +160,8 @@ class Pacer:
 
     def hear(self, node_id: int, report: ForegroundReport) -> None:
         """Take the report of this node or of another one."""
-        self._reports[node_id] = self.now(), report
+        self._reports[node_id] = self.now() + VALID_S + report.stands_for * BEAT_S, report
+        self._heard.add(node_id)
         self._samples += report.samples
         self._slow += report.slow
         self._read_reports()
@@ -162,6 +169,10 @@ class Pacer:
     def adapt(self) -> None:
         """Adapt the share to the reports since the last call.  Call it once in each beat."""
         self._read_reports()
+        self._samples += sum(
+            [each.samples for node_id, (_, each) in self._reports.items() if each.stands_for and node_id not in self._heard]
+        )
+        self._heard.clear()
         if not self.is_yielding or (not self._resting and self.now() - self._worked_at >= WORKING_S):
             self._share = SHARE_FIRST
         elif self._slow > SLOW_PART * self._samples:
@@ -171,8 +182,8 @@ class Pacer:
         self._samples = self._slow = 0
 
     def _read_reports(self) -> None:
-        oldest = self.now() - VALID_S
-        self._reports = {node_id: heard for node_id, heard in self._reports.items() if heard[0] >= oldest}
+        now = self.now()
+        self._reports = {node_id: heard for node_id, heard in self._reports.items() if heard[0] >= now}
         reports = [report for _, report in self._reports.values()]
         self._is_idle = not any(report.is_active for report in reports)
         self.is_yielding = any(report.samples for report in reports)

@@ -1,12 +1,10 @@
 """The processor time of a node, which is its load.  A simulation supplies its own source."""
 
+import os
+import threading
 import time
 from collections.abc import Callable
-from pathlib import Path
 from typing import NamedTuple, TypeAlias
-
-SCHEDULER_FILE = Path("/proc/thread-self/schedstat")
-"""Its second number is how many nanoseconds the calling thread has waited for a processor."""
 
 
 class ProcessorTimes(NamedTuple):
@@ -25,8 +23,16 @@ Processor: TypeAlias = Callable[[], ProcessorTimes]
 
 def system_processor() -> ProcessorTimes:
     """Return the times of this process.  Call it in the event loop.  Outside Linux, waits for a processor do not count."""
+    return ProcessorTimes(time.process_time(), time.thread_time() + waited_s(threading.get_native_id()))
+
+
+def waited_s(thread_id: int) -> float:
+    """Return how long a thread of this process has waited for a processor so far; 0 if the system does not tell."""
     try:
-        waited_s = int(SCHEDULER_FILE.read_bytes().split()[1]) / 1e9
+        file = os.open(f"/proc/self/task/{thread_id}/schedstat", os.O_RDONLY)
+        try:
+            return int(os.read(file, 128).split()[1]) / 1e9
+        finally:
+            os.close(file)
     except OSError:
-        waited_s = 0.0
-    return ProcessorTimes(time.process_time(), time.thread_time() + waited_s)
+        return 0.0

@@ -5,7 +5,7 @@ gateway's event loop count as latencies too, because a statement's clock does no
 
 Invariants:
 - A latency is slow relative to the node's own calm seconds, so the limit suits any machine and any mix of statements.
-- A node without statements and waits sends nothing.
+- A node without statements and waits sends nothing, and one with calm traffic sends little.
 """
 
 from collections import deque
@@ -13,8 +13,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import NoReturn
 
+from msgspec.structs import replace
+
 from dsdb.env.beats import BEAT_S, sleep_to_beat
-from dsdb.env.pacer import ANY_HOLDER, ForegroundReport
+from dsdb.env.pacer import ANY_HOLDER, STANDING_BEATS, ForegroundReport
 from dsdb.node.parts import NodeParts
 from dsdb.rpc import Method, MethodKind, RpcError
 from dsdb.store.concurrency.wait_graph import pid_of
@@ -69,6 +71,8 @@ class Foreground:
         self._statements = 0
         """Statements up to the last beat."""
         self._had_traffic = False
+        self._standing, self._beats_left = (False, False), 0
+        """Whether the last report that was sent had statements, and samples; and for how many more beats it stands."""
         self._waits_begun = 0
         """The number of the latest wait at the last beat."""
 
@@ -106,7 +110,13 @@ class Foreground:
 
     def _send(self, report: ForegroundReport) -> None:
         self._pacer.hear(self._node_id, report)
+        is_calm, kind = not (report.slow or report.awaited), (report.is_active, report.samples > 0)
+        is_known = is_calm and self._beats_left > 0 and kind == self._standing
+        self._standing, self._beats_left = kind, self._beats_left - 1 if is_known else STANDING_BEATS * is_calm
+        report, is_outdated = replace(report, stands_for=self._beats_left), self._directory.is_outdated
         for entry in self._directory.entries():
-            if entry.node_id != self._node_id and not self._directory.is_outdated(entry.node_id, format=3):
+            # Nodes of dsdb 0.3 need a report in each beat.
+            is_needed = not is_known or is_outdated(entry.node_id, format=4)
+            if is_needed and entry.node_id != self._node_id and not is_outdated(entry.node_id, format=3):
                 with suppress(RpcError):
                     self._peers.send(entry.node_id, FOREGROUND, report)

@@ -29,6 +29,7 @@ from dsdb.store.identity import ClusterFormat
 from dsdb.store.leases.closed_timestamps import ClosedTimestampReceiver, LateCommits
 from dsdb.store.leases.disk_health import DiskHealth
 from dsdb.store.leases.liveness import Liveness
+from dsdb.store.raft_loop.commit_latency import CommitLatency
 from dsdb.store.requests.snapshot_scan import SnapshotScan
 from dsdb.store.store_config import StoreConfig
 from dsdb.store.store_messages import TimestampSource
@@ -72,7 +73,7 @@ class StoreContext:
         """The columnar blocks in the engine's current state.  For the event loop only; do not keep it across an await."""
         self.delta_rows, self.folded_rows = DeltaRows(engine, self.dead_spans), FoldedRows(self.blocks, self.dead_spans)
         """Readers of rows in the engine's current state; a replica picks one (`Replica.rows`)."""
-        self.deadlines = Deadlines()
+        self.deadlines, self.commit_latency = Deadlines(), CommitLatency()
         self.waits = WaitGraph()
         """Requests that wait for other transactions."""
         self.log_waits = LogWaits()

@@ -11,6 +11,7 @@ Invariants:
 - No follower waits longer than `StoreConfig.append_window_s` for a command.
 - If the quickest one fails, commits pause for `append_pause_s` at most.  The follower that answers then is the quickest from there on.
 - A command that follows a pause goes to all followers at once, and so does every command while a follower is missing.
+- Both times grow while commands take long to commit (`commit_latency`).
 - Only commands of transactions are deferred.  Any other command takes the deferred ones with it.
 """
 
@@ -58,7 +59,7 @@ class AppendBatching:
 
     def note_proposal(self, replica: Replica, command: Command, now: float) -> None:
         """Defer the appends of a range if its command closely follows another one of this store."""
-        follows = now - self._proposed_at < self._context.config.append_pause_s
+        follows = now - self._proposed_at < self._context.config.append_pause_s * self._context.commit_latency.stretch
         self._proposed_at = now
         if type(command) not in _DEFERRABLE:
             replica.raft.release_appends()
@@ -85,7 +86,7 @@ class AppendBatching:
             await self._window_opened.wait()
             for _ in range(checks):
                 proposed = [(replica, replica.raft.log.last_index) for replica in self._in_window.values()]
-                await beats.sleep(config.append_window_s / checks)
+                await beats.sleep(config.append_window_s * self._context.commit_latency.stretch / checks)
                 for replica, index in proposed:
                     if replica.raft.log.commit < index:
                         self._release(replica)

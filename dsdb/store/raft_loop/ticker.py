@@ -94,6 +94,8 @@ class Ticker:
         """Replicas that may be woken now; refilled over time."""
         self._woken_at = 0.0
         """When `_wakes` was last refilled."""
+        self._rounds = 0
+        """Times that the awake groups were ticked."""
         self._ticked_last = RangeId(0)
         """Where the rotation over very many awake groups stopped."""
         self._wanted_at = 0.0
@@ -314,13 +316,16 @@ class Ticker:
         if self._loop.is_stalled:
             return  # no core's output can be written, and a leader would believe the others silent
         awake = self._loop.awake
+        self._rounds += 1
+        # A lease rests on the support of stores, so its heartbeats only announce commits and find lost messages.
+        skips_leaseholders = self._rounds % round(self._context.commit_latency.stretch)
         promises, full = self._context.liveness.promises, self._context.disk_health.peers
         for range_id in self._ticked_now():
             replica = self._replicas.get(range_id)
             if replica is None or replica.is_halted:
                 awake.discard(range_id)
                 continue
-            if replica.is_installing:
+            if replica.is_installing or (skips_leaseholders and not replica.is_changing and replica.holds_lease(now)):
                 continue
             if replica.campaign_at <= now:
                 self._campaign(replica, now)

@@ -18,6 +18,7 @@ import math
 from collections.abc import Sequence
 from functools import cached_property
 
+import msgspec
 from msgspec.structs import replace
 
 from dsdb.kv.descriptor import RangeDescriptor
@@ -79,18 +80,16 @@ from dsdb.store.transactions.cleanup_queue import Step
 log = logging.getLogger("dsdb.store")
 
 
-class Proposal:
+class Proposal(msgspec.Struct, eq=False):
     """A command that was proposed and is not applied yet."""
 
-    __slots__ = ("command", "latch", "steps", "term", "waiter")
-
-    def __init__(self, term: int, command: Command, latch: Latch | None, waiter: "Waiter[Reply]") -> None:
-        self.term = term
-        self.command = command
-        self.latch = latch
-        self.waiter = waiter
-        self.steps: Sequence[Step] = ()
-        """The clean-up that the command carries."""
+    term: int
+    command: Command
+    latch: Latch | None
+    waiter: Waiter[Reply]
+    proposed_at: float
+    steps: Sequence[Step] = ()
+    """The clean-up that the command carries."""
 
 
 class Replica(Leaseholder):
@@ -505,9 +504,9 @@ class Replica(Leaseholder):
             raise KvError(self.lease_error())
         index, term = placed
         waiter: Waiter[Reply] = Waiter()
-        self.pending[index] = Proposal(term, command, latch, waiter)
         context = self.context
         now = context.clock.now()
+        self.pending[index] = Proposal(term, command, latch, waiter, now)
         context.deadlines.add(waiter, now, context.config.proposal_timeout_s, self._not_applied)
         context.on_proposal(self, command, now)
         return waiter
@@ -529,6 +528,7 @@ class Replica(Leaseholder):
             # A former leader may have this result from a Raft snapshot, and so from another copy of the command.
             self.end_steps(proposal.steps, is_applied=not is_error(result) and self.raft.term == proposal.term and self.is_leader)
         command = proposal.command
+        self.context.commit_latency.note(self.context.clock.now() - proposal.proposed_at)
         if type(command) is not CommitCommand:
             if isinstance(command, (StageCommand, EndTxnCommand)):
                 self.txn_state.notify(command.meta.attempt)

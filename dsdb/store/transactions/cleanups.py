@@ -28,6 +28,8 @@ from dsdb.store.transactions.cleanup_queue import Step, StepKind
 
 LOOK_S = 0.1
 """Time between two searches for steps that have waited long enough."""
+STRETCH_MAX = 3.0
+"""Steps wait up to so many times as long while commits are slow (`commit_latency`)."""
 QUEUED_KEYS_MAX = 512
 """Above so many keys, steps get a command at once: a millisecond or two to apply."""
 
@@ -96,7 +98,7 @@ class Cleanups:
         """Queue a step."""
         queue = replica.cleanups
         if not queue.queued:
-            self._due[replica] = self._context.clock.now() + wait_s
+            self._due[replica] = self._context.clock.now() + wait_s * min(self._context.commit_latency.stretch, STRETCH_MAX)
             self._wanted.settle(None)
         queue.add(step)
         if queue.keys > QUEUED_KEYS_MAX:

@@ -29,6 +29,8 @@ PAUSE_NODE_MIN_S = 0.0005
 """The least pause for each node, because a search costs two messages for each."""
 PAUSE_NODE_S = 0.004
 """In a large cluster the pause may grow to so much for each node, which limits the messages of a node to 250 a second."""
+PAUSE_SEARCHES = 10
+"""Where nodes answer slowly, the pause may grow to the time of so many searches, up to REPEAT_S."""
 REPEAT_S = 0.5
 """Interval of searches while waits last and none begins."""
 ANSWER_S = 0.5
@@ -92,9 +94,10 @@ class DeadlockDetector:
                 if len(self._graph):
                     self._has_new_waits.set()
             else:
-                nodes = self._reachable_nodes()
+                nodes, began = self._reachable_nodes(), trio.current_time()
                 is_found = await self._search(nodes) or deadlocks != self._graph.deadlocks
-                pause_s = PAUSE_MIN_S if is_found else min(2 * pause_s, max(PAUSE_MAX_S, PAUSE_NODE_S * len(nodes)))
+                longest_s = max(PAUSE_MAX_S, PAUSE_NODE_S * len(nodes), min(PAUSE_SEARCHES * (trio.current_time() - began), REPEAT_S))
+                pause_s = PAUSE_MIN_S if is_found else min(2 * pause_s, longest_s)
                 deadlocks = self._graph.deadlocks
 
     def _reachable_nodes(self) -> list[NodeId]:

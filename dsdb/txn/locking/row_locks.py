@@ -168,8 +168,10 @@ class LockHeartbeats:
     async def _send_heartbeats(self) -> None:
         """Send a heartbeat to every range in which open attempts hold locks."""
         attempts: dict[bytes, list[AttemptId]] = {}
+        # The requests of a young attempt are recent signs of life themselves.
+        young_from = self._router.clock.now() - HEARTBEAT_INTERVAL_S / 2
         for attempt, locks in self._open.items():
-            for key in locks.keys:
+            for key in locks.keys if locks.began < young_from else ():
                 attempts.setdefault(key, []).append(attempt)
         for attempt, anchor in self._records.items():
             attempts.setdefault(anchor, []).append(attempt)
@@ -199,6 +201,7 @@ class TxnLocks:
         self.attempt = attempt
         self._heartbeats = heartbeats
         self._sender = sender
+        self.began = sender.now()
         self.start_ts = start_ts
         """Start of the transaction.  The first lock sets it, and later attempts inherit it."""
         self.keys: list[bytes] = []
@@ -391,7 +394,7 @@ class TxnLocks:
         while True:
             try:
                 # Do not use the sender: a wait for another transaction must not cost patience, which is for ranges that do not answer.
-                return router.try_send(key, make) or await router.send(key, make, deadline_s=max(self._sender.patience_s, 2 * WAIT_S))
+                return await router.send(key, make, deadline_s=max(self._sender.patience_s, 2 * WAIT_S))
             except KvError as error:
                 if not isinstance(error.detail, LockNotAvailable):
                     raise
