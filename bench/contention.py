@@ -27,6 +27,8 @@ from bench.sides.postgres import PostgresSide
 from bench.table import keep
 
 CLIENTS, TURNS, SECONDS = 8, 3, 10
+WARM_UP_S = 2
+"""For each database.  Meanwhile plans are cached, and the watches end that the table locks of the set-up have left."""
 PROGRAMS = {"pgbench": "pgbench", "sysbench": "sysbench oltp_read_write"}
 MODES = {"postgres": "postgres mode", "strict": "strict mode"}
 CONFLICT, DEADLOCK = "40001", "40P01"
@@ -127,6 +129,8 @@ def main(against: str | None, only: str | None, clients: int, seconds: int, turn
                     tools.prepare(program, urls[0], is_other_commit=name == against)
                 for cluster in clusters:
                     cluster.wait_leases_settled()
+                for urls in databases.values():
+                    run_slice(program, urls, clients, WARM_UP_S, script)
                 slices: dict[str, list[Tally]] = {name: [] for name in databases}
                 for _, (name, urls) in itertools.product(range(turns), databases.items()):
                     slices[name].append(run_slice(program, urls, clients, seconds, script))
