@@ -23,6 +23,10 @@ LOCKED_KEYS_MAX = 512
 """Keys of one request."""
 FURTHER_KEYS_MAX = 2_048
 """Keys in `LockedReadRequest.further`."""
+EARLIER_KEYS_MAX = 16
+"""Keys in `LockedReadRequest.earlier`.  Each locked read carries them, and few need them."""
+EarlierReads: TypeAlias = tuple[tuple[RangeId, tuple[bytes, ...]], ...]
+"""Keys by range."""
 NO_SAVEPOINT = 2**62
 """As `UnlockRequest.after`: no lock was taken after it."""
 
@@ -86,6 +90,8 @@ class LockedReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """Without `ts`: a recent timestamp, which the leaseholder may borrow instead of asking another node for a fresh one (rule 53)."""
     waits_if_present: bool = False
     """With NOWAIT: wait after all if the keys have committed rows."""
+    earlier: EarlierReads | None = None
+    """All that the attempt has read at `ts`.  In place of a NewerReply, the leaseholder may refresh this, and read at a fresh timestamp."""
 
 
 class LockedReadReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

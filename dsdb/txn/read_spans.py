@@ -60,6 +60,12 @@ class ReadSpans(msgspec.Struct, eq=False):
             self.present = set(self.present).difference(written)
             self.add_keys(written)
 
+    def few_keys(self, count_max: int) -> list[bytes] | None:
+        """Return the keys, ascending, if all reads were of single keys, and so few; else None."""
+        if self.present or len(self._keys) + len(self._spans) > count_max or any(end != key_after(key) for key, end in self._spans):
+            return None
+        return sorted({*self._keys, *[span.start for span in self._spans]})
+
     def merged(self) -> tuple[Span, ...]:
         """Return the spans, disjoint and ascending."""
         if self._keys or not self._is_merged:

@@ -25,7 +25,7 @@ import msgspec
 
 from dsdb.kv.errors import BelowThreshold, Conflict, KvError
 from dsdb.kv.ids import AttemptId
-from dsdb.kv.lock_requests import LockMode, LockWait, NewerReply
+from dsdb.kv.lock_requests import EARLIER_KEYS_MAX, LockedReadReply, LockMode, LockWait, NewerReply
 from dsdb.sql.errors import InvalidTransactionStateError
 from dsdb.sql.ports import (
     ConcurrentUpdateError,
@@ -327,9 +327,15 @@ class TxnReads(TxnWrites, eq=False):
                     current.ts = weak.statement.ts
                 if weak.statement.ts is None and weak.may_borrow and self._flushed is None:
                     known_ts = self._sender.oracle.recent()
+            ts = current.ts
+            earlier = current.reads.few_keys(EARLIER_KEYS_MAX) if weak is None and ts is not None else None
             count, reply = await self._own_locks().read(
-                rest, current.ts, ask.wait, ask.until, LockMode(ask.strength), self._latest_savepoint, known_ts
+                rest, ts, ask.wait, ask.until, LockMode(ask.strength), self._latest_savepoint, known_ts, earlier
             )
+            if earlier is not None and reply.ts != ts and isinstance(reply, LockedReadReply):
+                if current.ts != ts or current.reads.few_keys(EARLIER_KEYS_MAX) != earlier:
+                    continue  # the transaction has read more meanwhile, which the leaseholder has not refreshed
+                self._set_read_ts(current, reply.ts)
             if isinstance(reply, NewerReply):
                 moves += 1
                 if moves > MOVES_MAX:

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from dsdb.kv.intent_requests import ResolveItem
 from dsdb.storage.versions import KeyState
 from dsdb.store.replica.leaseholder import Leaseholder
+from dsdb.store.requests import lock_request_server
 from dsdb.store.requests.node_commits import _Commit
 from dsdb.store.transactions.cleanup_queue import Step, StepKind
 from dsdb.store.transactions.cleanups import Cleanups, _OwnCleanup, propose_steps
@@ -70,7 +71,13 @@ def records_are_removed_without_an_outcome(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(_OwnCleanup, "_resolved", lambda self, is_applied: resolved(self, True))
 
 
+def locked_reads_move_without_a_refresh(patch: pytest.MonkeyPatch) -> None:
+    """A leaseholder moves a transaction to a fresh timestamp, and does not refresh its earlier reads (rule 41)."""
+    patch.setattr(lock_request_server, "refresh", lambda *_: None)
+
+
 MUTANTS = (
+    Mutant(locked_reads_move_without_a_refresh, ("gather",), ("lists", "bank")),
     Mutant(nodes_ignore_checks, ("gather",), ("lists", "bank")),
     Mutant(nodes_choose_beside_other_checks, ("storm", "splits"), ("lists", "lists")),
     Mutant(unanswered_commits_count_as_refused, ("gather",), ("lists", "bank")),

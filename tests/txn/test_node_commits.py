@@ -187,3 +187,21 @@ def test_a_read_without_a_timestamp_joins_the_snapshot_before_it_gives_its_lock_
         await txn.rollback()
 
     placed(body)
+
+
+@pytest.mark.parametrize("is_changed", [True, False])
+def test_the_leaseholder_moves_a_serializable_waiter_to_the_new_version(is_changed: bool) -> None:
+    async def body(cluster: Cluster, counts: Counts) -> None:
+        txn = cluster.begin(GATEWAY)
+        await txn.get([A])
+        holder = await update(cluster, [A if is_changed else B, C], b"new")
+        before = counts()
+        cluster.nursery.start_soon(holder.commit)
+        with pytest.raises(TransactionRetryError) if is_changed else contextlib.nullcontext():
+            assert await txn.get_locked([C]) == [(True, b"new")]
+            requests = kinds_of(counts() - before, REQUESTS)
+            assert (requests["LockedRead"], requests["Refresh"]) == (1, 0)
+            assert await txn.get([B]) == [b"new"]
+        await txn.rollback()
+
+    placed(body)

@@ -25,6 +25,7 @@ import trio
 from msgspec.structs import replace
 
 from dsdb.kv.errors import KvError, LockNotAvailable, Unavailable
+from dsdb.kv.ids import RangeId
 from dsdb.kv.intent_requests import PrewriteRequest, Pusher, Rank, StageRequest
 from dsdb.kv.lock_requests import (
     KeepLocksReply,
@@ -38,13 +39,15 @@ from dsdb.kv.lock_requests import (
     UnlockRequest,
     mode_of_write,
 )
-from dsdb.kv.requests import CommitRequest, Reply, Request
+from dsdb.kv.requests import CommitRequest, RefreshRequest, Reply, Request
+from dsdb.storage.errors import StorageError
+from dsdb.storage.keys import point_span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.store.concurrency.lock_table import ClaimState, LockClaim
 from dsdb.store.concurrency.wait_graph import Blockers
 from dsdb.store.context import StoreContext
 from dsdb.store.replica.replica import Replica
-from dsdb.store.requests.evaluate import Blocked, IntentsMet, LockMet
+from dsdb.store.requests.evaluate import Blocked, EvaluationBlocked, IntentsMet, LockMet, refresh
 from dsdb.store.requests.locked_reads import check, check_served, free_further, have_rows, intents_of, keys_under, read_locked
 from dsdb.store.transactions.conflicts import IntentClearer
 
@@ -61,7 +64,14 @@ PUSH_MIN_S = 0.05
 class LockRequestServer:
     """Serves lock requests for one store.  fresh: takes a timestamp from the oracle."""
 
-    def __init__(self, context: StoreContext, clearer: IntentClearer, fresh: Callable[[], Awaitable[Timestamp]]) -> None:
+    def __init__(
+        self,
+        context: StoreContext,
+        clearer: IntentClearer,
+        fresh: Callable[[], Awaitable[Timestamp]],
+        replica_of: Callable[[RangeId], Replica],
+    ) -> None:
+        self._replica_of = replica_of
         self._context = context
         self._clearer = clearer
         self._fresh = fresh
@@ -89,6 +99,8 @@ class LockRequestServer:
                 # `serve` claims again, and must know which locks it may give back.
                 replica.locks.withdraw(claim, now)
                 raise
+            if request.earlier is not None and isinstance(reply, NewerReply) and (fresh := self._context.timestamps.fresh_nowait()):
+                return self._read_moved(replica, request, claim, fresh) or reply
             # If another node has taken a newer timestamp, `serve` repeats the read at a fresh one.
             return None if request.ts is None and isinstance(reply, NewerReply) else reply
         if isinstance(request, UnlockRequest):
@@ -249,7 +261,22 @@ class LockRequestServer:
             reply = await self._retry_blocked(replica, request, claim)
             if request.ts is not None or not isinstance(reply, NewerReply):
                 break
+        if request.earlier is not None and isinstance(reply, NewerReply):
+            return self._read_moved(replica, request, claim, await self._fresh_timestamp()) or reply
         return reply
+
+    def _read_moved(self, replica: Replica, request: LockedReadRequest, claim: LockClaim, ts: Timestamp) -> Reply | None:
+        """Refresh the attempt's earlier reads up to a fresh timestamp, and read there (rules 5 and 7).
+
+        The gateway would need three round trips for that, while others wait for the lock.  Return None to leave it to the gateway.
+        """
+        try:
+            for range_id, keys in request.earlier or ():
+                spans = tuple(map(point_span, keys))
+                refresh(self._replica_of(range_id), RefreshRequest(range_id, request.attempt, spans, request.ts or ts, ts))
+            return read_locked(replica, request, claim.locked, ts)
+        except (EvaluationBlocked, KvError, StorageError):
+            return None
 
     async def _retry_blocked(self, replica: Replica, request: LockedReadRequest, claim: LockClaim) -> Reply | IntentsMet:
         until, pushed_to = 0.0, None

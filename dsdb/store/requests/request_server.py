@@ -81,7 +81,7 @@ class RequestServer:
         self._context = context
         self._replicas = replicas
         self._clearer = IntentClearer(context)
-        self._lock_requests = LockRequestServer(context, self._clearer, self.fresh)
+        self._lock_requests = LockRequestServer(context, self._clearer, self.fresh, self.replica)
         self._follower_reads = FollowerReads(context, self._clearer, self._retry_blocked)
         self.column_refresh = ColumnRefresh(context, replicas)
         self.cleanups = Cleanups(context)

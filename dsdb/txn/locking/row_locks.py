@@ -233,10 +233,11 @@ class TxnLocks:
         mode: LockMode = LockMode.UPDATE,
         savepoint: int = 0,
         known_ts: Timestamp | None = None,
+        earlier: Sequence[bytes] | None = None,
     ) -> tuple[int, LockedReadReply | NewerReply]:
         """Lock and read the first keys (ascending) at `ts`, or at a fresh timestamp if None; return their number and the reply.
 
-        until: time limit by this node's clock.  savepoint: the latest that is kept.  known_ts: as in LockedReadRequest.
+        until: time limit by this node's clock.  savepoint: the latest that is kept.  known_ts, earlier: as in LockedReadRequest.
         Raises RowLockedError, DeadlockError, KvError.
         """
         self.has_weaker = self.has_weaker or mode is not LockMode.UPDATE
@@ -244,7 +245,7 @@ class TxnLocks:
             await self._before_locking(ts, savepoint)
             if (reply := await self._lock_free(groups, ts, wait, mode, savepoint)).values:
                 return len(reply.values), reply
-        return await self._lock_first(keys, ts, wait, until, mode, savepoint, (), (), known_ts)
+        return await self._lock_first(keys, ts, wait, until, mode, savepoint, (), (), known_ts, earlier)
 
     def _groups_of_round(self, keys: Sequence[bytes]) -> Groups[bytes]:
         """Return the first keys by range, as far as one round may ask for them; none if this node serves them all.
@@ -333,6 +334,7 @@ class TxnLocks:
         write_modes: Sequence[LockMode],
         further: Sequence[bytes] = (),
         known_ts: Timestamp | None = None,
+        earlier: Sequence[bytes] | None = None,
     ) -> tuple[int, LockedReadReply | NewerReply]:
         await self._before_locking(ts, savepoint)
         assert self.start_ts is not None
@@ -346,6 +348,9 @@ class TxnLocks:
             if known_ts is not None and len(group) == len(keys):
                 # Keys in several ranges take a timestamp, with which one round locks all further ranges.
                 request = replace(request, known_ts=known_ts)
+            groups = None if earlier is None else self._sender.router.cached_groups(earlier)
+            if groups is not None and all(other.leaseholder == entry.leaseholder for other, _ in groups):
+                request = replace(request, earlier=tuple([(other.desc.range_id, some) for other, some in groups]))
             if wait is LockWait.IF_PRESENT:
                 request = replace(request, wait=LockWait.NOWAIT, waits_if_present=True)
             if further:
