@@ -40,6 +40,19 @@ def test_tenants_are_cut_into_a_group_for_each_node(nodes: int) -> None:
     simulate(body)
 
 
+def test_a_load_that_comes_in_short_bursts_is_spread() -> None:
+    async def body(hosts: Hosts) -> None:
+        cluster = await started(hosts, 3)
+        with trio.fail_after(90):
+            while not cluster.sites():
+                async with cluster.running(LOAD):
+                    await trio.sleep(4)
+                await trio.sleep(6)
+        await cluster.wait_together(groups=2, ranges=3)
+
+    simulate(body)
+
+
 @pytest.mark.long
 def test_a_steady_load_causes_no_moves_and_a_new_node_takes_a_part_of_it() -> None:
     async def body(hosts: Hosts) -> None:

@@ -25,7 +25,7 @@ from dsdb.coordinator.load.families import bounds_of_groups, cuts_by_size, find_
 from dsdb.coordinator.load.layout import Layout, current_layout
 from dsdb.coordinator.load.range_notes import cpu_percents, obstacles
 from dsdb.coordinator.load.spreading import SPLITS_MAX, Situation, Spread, heavy_groups, plan_spread
-from dsdb.coordinator.load.usage import NodeLoad, SampledTxn
+from dsdb.coordinator.load.usage import KEYS_MAX, NodeLoad, SampledTxn
 from dsdb.coordinator.plan_context import PlanContext, Settings
 from dsdb.coordinator.store_reports import ReportCollector
 from dsdb.coordinator.view import RangeView
@@ -46,6 +46,8 @@ BUSY = 0.4
 """Load is spread once a node is busy for this part of the time.  Below it, one range beside the oracle answers fastest."""
 IN_USE = 0.1
 """Groups that were spread are kept in balance while a node is busy for this part of the time."""
+PAUSE_S = 15.0
+"""A load that comes in bursts may pause for this long.  Its mean must reach half of the two limits above."""
 MEASURE_S = 6.0
 """Least measurement before the first plan.  Each further plan in a row adds half of it."""
 SETTLE_S = 30.0
@@ -104,6 +106,8 @@ class LoadBalancer:
         self._obstacles: dict[RangeId, str] = {}
         """Both from the last review, for `range_notes`."""
         self._reviewed_at = self._moved_at = clock.now()
+        self._busy_at = self._retry_at = -math.inf
+        """When a node was last busy, and when to try again after no plan was found."""
         self._plans = 0
         """Plans since the load last settled."""
         self._measure_s = MEASURE_S
@@ -136,6 +140,8 @@ class LoadBalancer:
             (store_id, store.is_reliable, store.is_newcomer) for store_id, store in sorted(view.stores.items()) if store.takes_replicas
         ]
         if stores != self._stores:
+            if len(stores) > len(self._stores) and not self.is_busy:
+                view.set_pinned({})  # no plan would give the new store anything
             self._stores = stores
             self._unsettle()
         self._collector.samples_per_s = 0.0 if len(stores) < 2 else SETTLED_SAMPLES_PER_S if self._settled else SAMPLES_PER_S
@@ -145,12 +151,12 @@ class LoadBalancer:
             self._moved_at = now
         elif now - self._moved_at > STALLED_S:
             view.targets.clear()
-        was_busy, latest = self.is_busy, self.loads(2.0).values()
-        if any(load.seconds for load in latest):
-            self.is_busy = len(stores) > 1 and max(load.busy for load in latest) >= (IN_USE if view.pinned else BUSY)
+        if view.targets or any(load.busy >= self._busy_least for load in self.loads(2.0).values()):
+            self._busy_at = now
+        was_busy, self.is_busy = self.is_busy, len(stores) > 1 and now - self._busy_at < PAUSE_S
         if view.targets or self._moved_at == now or (self.is_busy and not was_busy):
             self._restart_measurement()
-        elif self.is_busy and self._is_plan_due():
+        elif self.is_busy and now >= self._retry_at and self._is_plan_due():
             return self._begin(self._plan)
         elif now - self._reviewed_at >= REVIEW_S:
             return self._begin(self._review)
@@ -161,6 +167,10 @@ class LoadBalancer:
         """Whether a plan waits for reports."""
         return self.is_busy and self._settled is None
 
+    @property
+    def _busy_least(self) -> float:
+        return IN_USE if self._view.pinned else BUSY
+
     def loads(self, seconds: float = SETTLE_S) -> dict[StoreId, NodeLoad]:
         """Return the loads of the stores that take load; none while a node of an earlier version reports no processor time."""
         usage = self._collector.usage
@@ -168,10 +178,9 @@ class LoadBalancer:
             return {}
         return {store_id: usage[store_id].load(seconds) for store_id, _, _ in self._stores}
 
-    def transactions(self, keys_max: int | None = None) -> list[SampledTxn]:
-        """Return the samples of all gateways that answer.  keys_max: about how many keys they may have together."""
-        usage = [history for _, history in sorted(self._collector.usage.items())]
-        return [txn for one in usage for txn in (one.transactions(max(keys_max // len(usage), 300)) if keys_max else one.transactions())]
+    def _transactions(self, seconds: float, keys_each: int) -> list[SampledTxn]:
+        """Return samples of all gateways that answer, at their rates in the last `seconds`."""
+        return [txn for _, history in sorted(self._collector.usage.items()) for txn in history.transactions(seconds, keys_each)]
 
     def _restart_measurement(self) -> None:
         for history in self._collector.usage.values():
@@ -185,6 +194,8 @@ class LoadBalancer:
         seconds = min([load.seconds for load in loads.values()], default=0.0)
         samples = sum(history.sample_count for history in self._collector.usage.values())
         if seconds < self._measure_s or samples < len(loads) * (SAMPLES_WANTED if seconds < 2 * MEASURE_S else SAMPLES_LEAST):
+            return False
+        if max(load.busy for load in self.loads(self._measure_s).values()) < self._busy_least / 2:
             return False
         if self._settled is None:
             return True
@@ -242,7 +253,7 @@ class LoadBalancer:
         """Give the groups in use the bounds that they lack, cut large ones, and note which ranges must stay as they are."""
         view, now = self._view, self._clock.now()
         self._reviewed_at = now
-        txns = self.transactions(REVIEW_KEYS)
+        txns = self._transactions(SETTLE_S, max(REVIEW_KEYS // len(view.stores), 300))
         if (layout := await self.regroup(is_forced=bool(txns) and now >= self._grouped[1])) is None:
             return
         workload, used = await self.compute(workload_of(txns, layout)), await self.compute(find_used_indexes(txns, layout))
@@ -264,8 +275,9 @@ class LoadBalancer:
     async def _plan(self) -> None:
         """Plan to spread the load, and begin to carry that out."""
         layout = await self.regroup(is_forced=True)
-        loads, txns, system = self.loads(), self.transactions(), self._view.ranges.get(SYSTEM_RANGE)
+        loads, system = self.loads(self._measure_s), self._view.ranges.get(SYSTEM_RANGE)
         seconds = min([load.seconds for load in loads.values()], default=0.0)
+        txns = self._transactions(seconds, 2 * KEYS_MAX)
         if layout is None or system is None or system.leaseholder is None or not txns or not seconds:
             return
         self._measure_s = SETTLE_S if self._plans else min(2 * seconds, SETTLE_S)
@@ -277,7 +289,6 @@ class LoadBalancer:
             loads=_shares(loads),
             oracle=system.leaseholder,
             margin=SHIFT if self._settled else MARGIN + MARGIN_STEP * self._plans + NOISE_S / seconds,
-            may_split=max(load.busy for load in loads.values()) >= BUSY,
         )
         # With even loads, a plan can only gain by bringing together what is used together.  The first plan does that.
         is_even = self._plans > 0 and all(-4 * situation.margin < share - 1 < 1.5 * situation.margin for share in situation.loads.values())
@@ -288,7 +299,9 @@ class LoadBalancer:
             self._settled, self._plans = None, self._plans + 1
             self._measure_s = min(MEASURE_S * (1 + self._plans / 2), SETTLE_S)
             await self._carry_out(spread, situation.loads)
-        elif seconds >= SETTLE_S:
+        elif seconds < SETTLE_S:
+            self._retry_at = self._clock.now() + self._measure_s - seconds
+        else:
             self._settled, self._plans = (self._clock.now(), _shares(loads)), 0
 
     async def _carry_out(self, spread: Spread, shares: Mapping[StoreId, float]) -> None:

@@ -33,7 +33,9 @@ LEASE_PRICE, REPLICA_PRICE, CUT_PRICE = 0.015, 0.05, 0.02
 """The strain that a change must save.  Evening out two nodes that are 3 % above and below the mean saves 0.027."""
 LATER_WAY = 1.15
 """A way to cut replaces an earlier one only if its strain is lower by this factor, which is 2 % of the load."""
-ADDED_WORK_PART = 0.3
+EXCESS_PART = 0.25
+"""A plan must take this part of a node's excess over the mean.  A smaller gain is within the error of the model."""
+ADDED_WORK_PART = 0.15
 """A plan that adds to the cluster's work must gain this part of the addition on top of the margin."""
 HEAVY_PART = 0.02
 """A group is moved for its load if it has this part of an average node's.  Lighter ones are balanced by their numbers."""
@@ -64,7 +66,6 @@ class Situation(msgspec.Struct, frozen=True, kw_only=True):
     loads: Mapping[StoreId, float]
     oracle: StoreId
     margin: float
-    may_split: bool = True
 
 
 class Spread(msgspec.Struct, frozen=True, kw_only=True):
@@ -101,8 +102,6 @@ def plan_spread(situation: Situation) -> Steps[Spread | None]:
     demand = _demand(search, forecast, workload)
     yield from search.run()
     best = _better(None, search.result("", []), situation)
-    if not situation.may_split:
-        return best
     cutter = Cutter(layout, (yield from find_used_indexes(situation.txns, layout)), demand)
     yield from cutter.weigh(situation.txns)
     for way, propose in cutter.ways.items():
@@ -148,7 +147,7 @@ def _keys_of(cuts: Sequence[Cut]) -> list[bytes]:
 def _is_worthwhile(before: Mapping[StoreId, float], after: Mapping[StoreId, float], margin: float) -> bool:
     added = max(sum(after.values()) / sum(before.values()) - 1, 0.0)
     for old, new in zip(sorted(before.values(), reverse=True), sorted(after.values(), reverse=True)):
-        if old - new >= (margin + ADDED_WORK_PART * added) * max(old, 1.0):
+        if old - new >= max((margin + ADDED_WORK_PART * added) * max(old, 1.0), EXCESS_PART * (old - 1)):
             return True
         if new - old > margin / 2:
             break

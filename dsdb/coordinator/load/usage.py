@@ -18,8 +18,6 @@ AGE_MAX_S = 60.0
 """Older readings and samples are dropped."""
 KEYS_MAX = 8000
 """Sampled keys that are kept of a node: some hundred transactions, which show the load of a node's ranges to about a twentieth."""
-RATE_S = 6.0
-"""The rate of transactions is that of the present measurement, but at least of this time."""
 READING_S = 1.0
 """Least time between two readings that are kept."""
 
@@ -102,14 +100,13 @@ class UsageHistory:
         """The number of samples."""
         return sum([len(batch.samples) for batch in self._batches])
 
-    def transactions(self, keys_max: int = 2 * KEYS_MAX) -> list[SampledTxn]:
-        """Return samples with about `keys_max` keys at most, evenly over time.  Their rates add up to the node's recent one."""
+    def transactions(self, seconds: float, keys_max: int) -> list[SampledTxn]:
+        """Return samples with about `keys_max` keys at most, evenly over time.  Their rates add up to that of the last `seconds`."""
         if not self._batches:
             return []
         step = self._keys // keys_max + 1
         samples = [sample for batch in self._batches for sample in batch.samples][::-step]
-        oldest = min(self._readings[0][0] if self._readings else self._heard_at, self._heard_at - RATE_S)
-        recent = [batch for batch in self._batches if batch.since >= oldest] or [self._batches[-1]]
+        recent = [batch for batch in self._batches if batch.since >= self._heard_at - seconds] or [self._batches[-1]]
         per_s = sum([sample.weight for batch in recent for sample in batch.samples]) / max(self._heard_at - recent[0].since, READING_S)
         scale = per_s / sum([sample.weight for sample in samples])
         return [SampledTxn(self._store_id, one.weight * scale, 2 * at < len(samples), one.accesses) for at, one in enumerate(samples)]
