@@ -148,6 +148,14 @@ def test_a_hot_row_and_appended_rows_are_neither_cut_nor_passed_around(error: fl
         assert World().plan(draw, error=error) is None
 
 
+def test_rows_are_not_cut_if_most_commits_would_be_divided() -> None:
+    def draw(chance: random.Random) -> list[Access]:
+        keys = tuple(key(ITEM, chance.randrange(9999)) for _ in range(4))
+        return [*[Access((one,), 100) for one in keys], Access(keys, 4, is_write=True)]
+
+    assert World().plan(draw) is None
+
+
 def test_a_range_stays_with_its_only_gateway() -> None:
     assert World().plan(order, gateways=1) is None
 

@@ -52,7 +52,7 @@ MEASURE_S = 6.0
 """Least measurement before the first plan.  Each further plan in a row adds half of it."""
 SETTLE_S = 30.0
 """The load has settled if a measurement of this length leads to no plan."""
-MARGIN, MARGIN_STEP, NOISE_S = 0.015, 0.005, 0.3
+MARGIN, MARGIN_STEP, NOISE_S = 0.015, 0.015, 0.3
 """The least gain of a plan is MARGIN, plus MARGIN_STEP for each plan before it, plus NOISE_S ÷ the length of the measurement."""
 SHIFT = 0.12
 """A settled load is planned anew if a node's share has changed by this part of the mean.  That is also the least gain without a change."""
@@ -64,6 +64,8 @@ SAMPLES_PER_S, SETTLED_SAMPLES_PER_S = 50.0, 8.0
 """Transactions that each gateway samples."""
 REVIEW_S, REVIEW_KEYS = 15.0, 2000
 """Time between two checks that the groups in use have all their bounds, and the sampled keys that one looks at: 20 ms of work."""
+SETTLED_REVIEW_S = 45.0
+"""The same time while load, bounds and catalogue stay as they are."""
 PINNED_S = 600.0
 """A group stays where a plan put it for this long after its load has ended."""
 STALLED_S = 15.0
@@ -108,6 +110,10 @@ class LoadBalancer:
         self._reviewed_at = self._moved_at = clock.now()
         self._busy_at = self._retry_at = -math.inf
         """When a node was last busy, and when to try again after no plan was found."""
+        self._ways: set[str] = set()
+        """The ways in which plans have cut.  Small corrections try no others."""
+        self._reviews = 0
+        """Reviews since bounds or the catalogue last changed."""
         self._plans = 0
         """Plans since the load last settled."""
         self._measure_s = MEASURE_S
@@ -126,6 +132,8 @@ class LoadBalancer:
             return None
         shapes = layout.shapes if layout is not None and layout.shapes.catalog.version == catalog.version else KeyShapes(catalog)
         is_current = layout is not None and layout.shapes is shapes and self._grouped[0] == view.bounds_version
+        if not is_current:
+            self._reviews = 0
         if is_forced or not (is_current or self._clock.now() < self._grouped[1]):
             version = view.bounds_version
             layout = self._layout = await self.compute(current_layout(view, shapes))
@@ -158,7 +166,7 @@ class LoadBalancer:
             self._restart_measurement()
         elif self.is_busy and now >= self._retry_at and self._is_plan_due():
             return self._begin(self._plan)
-        elif now - self._reviewed_at >= REVIEW_S:
+        elif now - self._reviewed_at >= (SETTLED_REVIEW_S if self._settled and self._reviews > 1 else REVIEW_S):
             return self._begin(self._review)
         return None
 
@@ -253,6 +261,7 @@ class LoadBalancer:
         """Give the groups in use the bounds that they lack, cut large ones, and note which ranges must stay as they are."""
         view, now = self._view, self._clock.now()
         self._reviewed_at = now
+        self._reviews += 1
         txns = self._transactions(SETTLE_S, max(REVIEW_KEYS // len(view.stores), 300))
         if (layout := await self.regroup(is_forced=bool(txns) and now >= self._grouped[1])) is None:
             return
@@ -280,7 +289,7 @@ class LoadBalancer:
         txns = self._transactions(seconds, 2 * KEYS_MAX)
         if layout is None or system is None or system.leaseholder is None or not txns or not seconds:
             return
-        self._measure_s = SETTLE_S if self._plans else min(2 * seconds, SETTLE_S)
+        self._measure_s = SETTLE_S
         situation = Situation(
             context=PlanContext(self._view, (), Settings()),
             layout=layout,
@@ -289,6 +298,7 @@ class LoadBalancer:
             loads=_shares(loads),
             oracle=system.leaseholder,
             margin=SHIFT if self._settled else MARGIN + MARGIN_STEP * self._plans + NOISE_S / seconds,
+            ways=self._ways if self._plans and max(_shares(loads).values()) < 1 + SHIFT else None,
         )
         # With even loads, a plan can only gain by bringing together what is used together.  The first plan does that.
         is_even = self._plans > 0 and all(-4 * situation.margin < share - 1 < 1.5 * situation.margin for share in situation.loads.values())
@@ -309,6 +319,7 @@ class LoadBalancer:
         reason = f"store {busiest} uses {shares[busiest]:.2f} times the mean processor time"
         self._restart_measurement()
         if spread.keys:
+            self._ways.add(spread.way)
             await self._cut(spread.keys, f"{spread.way}: {reason}")
         layout = await self.regroup(is_forced=True)
         if layout is None or not all(map(layout.is_bound, spread.keys)):

@@ -7,8 +7,10 @@ Costs are rough microseconds.  Only their ratios matter: they are scaled to the 
 *difference* between two layouts to what each node has measured.
 """
 
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from typing import TypeAlias
 
 from dsdb.coordinator.groups.grouping import Steps
@@ -16,7 +18,6 @@ from dsdb.coordinator.load.layout import Layout
 from dsdb.coordinator.load.usage import SampledTxn
 from dsdb.coordinator.view import Site
 from dsdb.kv.ids import StoreId
-from dsdb.txn.sampling import Access
 
 GATEWAY_TXN, GATEWAY_READ, GATEWAY_WRITE, GATEWAY_KEY = 100.0, 60.0, 200.0, 5.0
 """The gateway's work for a transaction, for each read and commit, and for each of their keys."""
@@ -60,8 +61,8 @@ class Workload:
     def __init__(self) -> None:
         self.fixed: Costs = defaultdict(float)
         """The work of gateways, which no move changes."""
-        self.oracle = 0.0
-        """The oracle's work if its node leads no range."""
+        self.per_s = 0.0
+        """The rate of transactions."""
         self.flows: list[Flow] = []
         self.flows_of: defaultdict[int, list[Flow]] = defaultdict(list)
         """The flows that use each group."""
@@ -78,6 +79,11 @@ class Workload:
         self.flows_of[group].append(flow)
         self.by_group[group] += cost
 
+    def crossing(self, sites: Mapping[int, Site]) -> float:
+        """Return the part of the transactions that commit at several leaseholders."""
+        commits = [flow for flow in self.flows if flow.is_write and len({sites[group].leaseholder for group in flow.by_group}) > 1]
+        return sum([flow.per_s for flow in commits]) / self.per_s
+
     def costs(self, sites: Mapping[int, Site], oracle: StoreId, *, with_followers: bool = True) -> Costs:
         """Return the whole cost of each store."""
         found = costs_of(self.flows, sites, oracle, with_followers=with_followers)
@@ -89,22 +95,31 @@ class Workload:
 def workload_of(txns: Sequence[SampledTxn], layout: Layout) -> Steps[Workload]:
     """Sum up transactions by the groups that they use."""
     found = Workload()
-    flows: dict[tuple[bool, frozenset[int]], Flow] = {}
+    span_of = partial(bisect_right, layout.starts[1:])
+    sums: dict[tuple[StoreId, bool, frozenset[int]], list[float]] = {}
     for txn in txns:
-        found.oracle += txn.per_s * TIMESTAMP
-        found.fixed[txn.gateway] += txn.per_s * GATEWAY_TXN
+        gateway, per_s, first = txn.gateway, txn.per_s, txn.per_s
+        found.per_s += per_s
+        found.fixed[gateway] += per_s * GATEWAY_TXN
         for access in txn.accesses:
-            spans = sorted(set(map(layout.span_of, access.keys)))
-            kind = access.is_write, frozenset([layout.group_at[at] for at in spans])
-            flow = flows.get(kind) or flows.setdefault(kind, Flow(access.is_write))
-            flow.per_s += txn.per_s
-            flow.firsts[txn.gateway] += txn.per_s * (access is txn.accesses[0])
-            flow.by_gateway[txn.gateway] += txn.per_s
-            found.fixed[txn.gateway] += txn.per_s * ((GATEWAY_WRITE if access.is_write else GATEWAY_READ) + access.count * GATEWAY_KEY)
-            cost = txn.per_s * cost_in_range(access, len(spans))
-            for at in spans:
-                flow.by_group[layout.group_at[at]] += cost
-                found.by_span[at] += cost + txn.per_s * MESSAGE / len(spans)
+            rates = sums.setdefault((gateway, access.is_write, frozenset(map(span_of, access.keys))), [0.0, 0.0, 0.0])
+            rates[0] += per_s
+            rates[1] += per_s * access.count
+            rates[2] += first
+            first = 0.0
+        yield
+    flows: dict[tuple[bool, frozenset[int]], Flow] = {}
+    for (gateway, is_write, spans), (per_s, keys_per_s, firsts_per_s) in sums.items():
+        kind = is_write, frozenset([layout.group_at[at] for at in spans])
+        flow = flows.get(kind) or flows.setdefault(kind, Flow(is_write))
+        flow.per_s += per_s
+        flow.firsts[gateway] += firsts_per_s
+        flow.by_gateway[gateway] += per_s
+        found.fixed[gateway] += per_s * (GATEWAY_WRITE if is_write else GATEWAY_READ) + keys_per_s * GATEWAY_KEY
+        cost = per_s * cost_in_range(is_write, keys_per_s / per_s, len(spans))
+        for at in sorted(spans):
+            flow.by_group[layout.group_at[at]] += cost
+            found.by_span[at] += cost + per_s * MESSAGE / len(spans)
         yield
     found.flows = list(flows.values())
     for flow in found.flows:
@@ -115,11 +130,11 @@ def workload_of(txns: Sequence[SampledTxn], layout: Layout) -> Steps[Workload]:
     return found
 
 
-def cost_in_range(access: Access, ranges: int = 1) -> float:
+def cost_in_range(is_write: bool, keys: float, ranges: int = 1) -> float:
     """Return the cost of an access at the leaseholder of each of its ranges."""
-    if access.is_write:
-        return (COMMAND * (1 + FURTHER_RANGE * (ranges - 1)) + WRITTEN_KEY * access.count) / ranges
-    return READ + READ_KEY * access.count / ranges
+    if is_write:
+        return (COMMAND * (1 + FURTHER_RANGE * (ranges - 1)) + WRITTEN_KEY * keys) / ranges
+    return READ + READ_KEY * keys / ranges
 
 
 def costs_of(flows: Iterable[Flow], sites: Mapping[int, Site], oracle: StoreId, *, with_followers: bool) -> Costs:

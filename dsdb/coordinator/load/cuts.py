@@ -110,7 +110,7 @@ class Cutter:
         """Take the samples."""
         for txn in txns:
             for access in txn.accesses:
-                load = txn.per_s * (cost_in_range(access) + MESSAGE) / len(access.keys)
+                load = txn.per_s * (cost_in_range(access.is_write, access.count) + MESSAGE) / len(access.keys)
                 for key in access.keys:
                     self._keys.loads[key] += load
                     self._keys.recent[key] += load * txn.is_recent

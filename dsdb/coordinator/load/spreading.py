@@ -10,13 +10,13 @@ Invariants:
 
 import heapq
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from statistics import fmean, median
 
 import msgspec
 
 from dsdb.coordinator.groups.grouping import Steps
-from dsdb.coordinator.load.cost_model import Costs, Workload, costs_of, workload_of
+from dsdb.coordinator.load.cost_model import TIMESTAMP, Costs, Workload, costs_of, workload_of
 from dsdb.coordinator.load.cuts import Cut, Cutter, Demand
 from dsdb.coordinator.load.families import find_used_indexes
 from dsdb.coordinator.load.layout import Layout, layout_after
@@ -31,12 +31,16 @@ POWER = 6
 """The *strain* of the cluster is the sum of (load ÷ mean load) to this power.  So the busiest nodes count most, but not alone."""
 LEASE_PRICE, REPLICA_PRICE, CUT_PRICE = 0.015, 0.05, 0.02
 """The strain that a change must save.  Evening out two nodes that are 3 % above and below the mean saves 0.027."""
+PRICED_RANGES = 4
+"""A replica of a group with more ranges costs more in proportion, because they are copied one by one."""
 LATER_WAY = 1.15
 """A way to cut replaces an earlier one only if its strain is lower by this factor, which is 2 % of the load."""
 EXCESS_PART = 0.25
 """A plan must take this part of a node's excess over the mean.  A smaller gain is within the error of the model."""
 ADDED_WORK_PART = 0.15
 """A plan that adds to the cluster's work must gain this part of the addition on top of the margin."""
+CROSSING_MAX = 0.6
+"""No plan makes a larger part of the transactions commit on several nodes.  They hold their locks longer, which the model ignores."""
 HEAVY_PART = 0.02
 """A group is moved for its load if it has this part of an average node's.  Lighter ones are balanced by their numbers."""
 SLICE_LEAST = 0.03
@@ -66,6 +70,8 @@ class Situation(msgspec.Struct, frozen=True, kw_only=True):
     loads: Mapping[StoreId, float]
     oracle: StoreId
     margin: float
+    ways: Collection[str] | None = None
+    """The only ways to cut that are tried."""
 
 
 class Spread(msgspec.Struct, frozen=True, kw_only=True):
@@ -105,6 +111,8 @@ def plan_spread(situation: Situation) -> Steps[Spread | None]:
     cutter = Cutter(layout, (yield from find_used_indexes(situation.txns, layout)), demand)
     yield from cutter.weigh(situation.txns)
     for way, propose in cutter.ways.items():
+        if situation.ways is not None and way not in situation.ways:
+            continue
         cuts = [cut for cut in (yield from propose()) if _is_allowed(situation, cut)]
         best = _better(best, (yield from _plan_with(situation, forecast, way, cuts)), situation)
         if best is not None and best.keys and max(best.loads.values()) <= EVEN * fmean(best.loads.values()):
@@ -172,7 +180,7 @@ def _demand(search: "_Search", forecast: "_Forecast", workload: Workload) -> Dem
             room[taker] -= size
             excess -= size
     # Timestamps cost the oracle's node this much more than any other.
-    oracle = workload.oracle * (nodes - 1) * (nodes - 2) / nodes**2
+    oracle = workload.per_s * TIMESTAMP * (nodes - 1) * (nodes - 2) / nodes**2
     piece = (sum(workload.by_group.values()) + oracle) / nodes
     return Demand(nodes=nodes, first_piece=max(1.0 - oracle / piece, 0.0), slices=slices)
 
@@ -187,6 +195,7 @@ class _Forecast:
     def __init__(self, situation: Situation, workload: Workload) -> None:
         self.measured = situation.loads
         sites = present_sites(workload, situation.layout)
+        self.crossing = workload.crossing(sites)
         costs = workload.costs(sites, situation.oracle)
         # The loads of nearly idle stores are mostly background work.
         mean_cost = sum(costs.values()) / len(self.measured)
@@ -260,8 +269,10 @@ class _Search:
             if self.sites == before:
                 return
 
-    def result(self, way: str, cuts: Sequence[Cut]) -> Spread:
-        """Return the plan."""
+    def result(self, way: str, cuts: Sequence[Cut]) -> Spread | None:
+        """Return the plan; None if it divides too many commits."""
+        if self._workload.crossing(self.sites) > max(CROSSING_MAX, self._forecast.crossing):
+            return None
         loads = {store_id: self._load(store_id) for store_id in self._forecast.measured}
         prices = CUT_PRICE * len(cuts) + sum([self._price(group, self.sites[group]) for group in self.heavy])
         sites = {self._keys[group]: self.sites[group] for group in self.heavy}
@@ -272,7 +283,8 @@ class _Search:
 
     def _price(self, group: int, site: Site) -> float:
         present = self._present[group]
-        return LEASE_PRICE * (site.leaseholder != present.leaseholder) + REPLICA_PRICE * len(set(site.voters) - set(present.voters))
+        copies = len(set(site.voters) - set(present.voters)) * max(len(self._layout.groups[group]) / PRICED_RANGES, 1.0)
+        return LEASE_PRICE * (site.leaseholder != present.leaseholder) + REPLICA_PRICE * copies
 
     def _improve(self, group: int, others: Sequence[Site], with_followers: bool) -> Steps[None]:
         """Give a group the best of its own site and some others."""
