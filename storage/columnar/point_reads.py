@@ -16,6 +16,7 @@ from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.directory_entry import BlockEntry
 from dsdb.storage.columnar.blocks.key_run import key_matrix
+from dsdb.storage.columnar.blocks.packed_keys import PackedKeys
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import (
@@ -124,6 +125,8 @@ def matches(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes]) -> list[tu
     """Return the runs of a block that have some of the keys (ascending), each with the positions of these in `keys`, and their rows."""
     found, left = [], len(keys) if keys and keys[-1] >= entry.first_key else 0
     matrix = key_matrix(keys) if left > FEW_KEYS else None
+    if left > FEW_KEYS and matrix is None and entry.runs:
+        keys = PackedKeys.of(keys)
     for run in entry.each_run:
         if not left:
             break

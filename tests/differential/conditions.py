@@ -76,8 +76,8 @@ class Conditions:
             for suffix in ("", "_split"):
                 self._do(table.create(suffix), *table.insert(table.rows, suffix))
             copy = f"INSERT INTO {table.name}_runs SELECT * FROM {table.name} WHERE id % 3 ="
-            # Only rows from the query engine are inserted as blocks.
-            self._do(table.create("_runs"), "SET executor = engine", *(f"{copy} {rest}" for rest in range(3)), "RESET executor")
+            # A plain INSERT of so few rows would not write blocks.
+            self._do(table.create("_runs"), *(f"{copy} {rest} ON CONFLICT DO NOTHING" for rest in range(3)))
             self._do(f"ANALYZE {table.name}_folded", f"ANALYZE {table.name}_over")
             self._do(*table.split("_split"), *table.split("_over"), *table.corrections("_over"))
         self.open()

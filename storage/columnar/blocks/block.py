@@ -28,6 +28,7 @@ from dsdb.storage.columnar.blocks.directory_entry import (
     PAGE_STEP,
     VERSIONS_SLOT,
     BlockEntry,
+    Zone,
     check_chunk,
     chunk_key,
     decode_entry,
@@ -244,13 +245,16 @@ class Blocks:
     def chunks(self, run: BlockEntry, slots: Sequence[int]) -> dict[int, Chunk]:
         """Return the chunks of a run's columns, by slot."""
         found: dict[int, Chunk] = {slot: chunk for slot in slots if (chunk := self._cached(run, slot)) is not None}
-        if missing := sorted(set(slots).difference(found)):
-            types = {zone.slot: arrow_type(zone.column) for zone in run.zones}
-            for slot, pages in zip(missing, self._read(run, missing)):
-                chunk = Chunk(concatenated(pages), types[slot])
-                _require_rows(run, chunk.rows)
-                found[slot] = self._kept(run, slot, chunk, chunk.size_bytes)
+        if missing := [zone for zone in run.zones if zone.slot in slots and zone.slot not in found]:
+            for zone, chunk in zip(missing, self._chunks_of(run, missing)):
+                found[zone.slot] = self._kept(run, zone.slot, chunk, chunk.size_bytes)
         return found
+
+    def _chunks_of(self, run: BlockEntry, zones: Sequence[Zone]) -> Iterator[Chunk]:
+        for zone, pages in zip(zones, self._read(run, [zone.slot for zone in zones])):
+            chunk = Chunk(concatenated(pages), arrow_type(zone.column))
+            _require_rows(run, chunk.rows)
+            yield chunk
 
     def _read(self, run: BlockEntry, slots: Sequence[int]) -> list[list[bytes]]:
         """Return the pages of some chunks."""
@@ -266,6 +270,14 @@ class Blocks:
             check_chunk(owner, slot, self.reader.get(BLOCK, chunk_key(owner.last_key, slot)), checks_sum=True)
 
     # ---- Columns ----
+
+    def arrays(self, run: BlockEntry) -> Mapping[LayoutColumn, pa.Array]:
+        """Return all columns of a run as they are stored, with NULL where a row's layout lacks one."""
+        arrays: dict[LayoutColumn, pa.Array] | None = self._cached(run, "arrays")
+        if arrays is not None:
+            return arrays
+        decoded = {zone.column: chunk.array() for zone, chunk in zip(run.zones, self._chunks_of(run, run.zones))}
+        return self._kept(run, "arrays", decoded, sum([array.get_total_buffer_size() for array in decoded.values()]))
 
     def columns(
         self,
@@ -398,7 +410,7 @@ def _require_page_rows(run: BlockEntry, slot: int, rows: int) -> None:
         raise CorruptionError(f"page {number} of chunk {first_slot} of the block at key {run.last_key.hex()} has {rows} rows")
 
 
-def _zones_of(entry: BlockEntry, column_id: int) -> list[Any]:
+def _zones_of(entry: BlockEntry, column_id: int) -> list[Zone]:
     return [zone for zone in entry.zones if zone.column.column_id == column_id]
 
 

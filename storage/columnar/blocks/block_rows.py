@@ -95,8 +95,7 @@ def read_content(blocks: Blocks, entry: BlockEntry, *, with_history: bool = True
         return EMPTY._replace(history=history)
     if entry.runs:
         return in_key_order([read_content(blocks, run) for run in entry.runs])._replace(history=history)
-    chunks = blocks.chunks(entry, [zone.slot for zone in entry.zones])
-    columns = {zone.column: chunks[zone.slot].array() for zone in entry.zones}
+    columns = blocks.arrays(entry)
     return Content(blocks.keys(entry).packed(), blocks.versions(entry), entry.layouts, blocks.layout_places(entry), columns, history)
 
 

@@ -261,8 +261,7 @@ class KeyRun:
         This is faster than `find` if most keys are new.
         """
         if self._ends is not None:
-            skipped = len(self._shared)
-            words = _words_of_tails([key[skipped:] for key in keys])
+            words = next(PackedKeys.of(keys).words(len(self._shared)))
         elif matrix is not None and matrix.shape[1] == len(self._shared):
             words = _words_of(matrix, self._differing_places)
         else:

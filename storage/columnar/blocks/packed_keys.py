@@ -57,14 +57,14 @@ class PackedKeys(Sequence[bytes]):
         offsets, data = self.buffers()
         return data.reshape(len(self), offsets[1]) if (offsets[1:] - offsets[:-1] == offsets[1]).all() else None
 
-    def words(self) -> Iterator[npt.NDArray[np.uint64]]:
-        """Yield the first 8 bytes of all keys as numbers, then the next 8, until the longest key ends.  Missing bytes count as zeros."""
+    def words(self, start: int = 0) -> Iterator[npt.NDArray[np.uint64]]:
+        """Yield 8 bytes of all keys from `start` on as numbers, then the next 8, until the longest key ends.  Missing bytes are zeros."""
         offsets, data = self.buffers()
         lengths = np.diff(offsets)
-        width = max(int(lengths.max()), 1)
+        width = max(int(lengths.max()), start + 1)
         padded = np.concatenate([data, np.zeros(width + 8, np.uint8)])
         from_each_byte = np.ndarray(len(data) + width, ">u8", padded.data, strides=(1,))
-        for skipped in range(0, width, 8):
+        for skipped in range(start, width, 8):
             yield from_each_byte[skipped:][offsets[:-1]] & _FIRST_BYTES[np.clip(lengths - skipped, 0, 8)]
 
     def __len__(self) -> int:

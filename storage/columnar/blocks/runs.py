@@ -29,7 +29,7 @@ MERGED_TIMES = 2
 LATER_PERCENT = range(25, 100)
 """Limits for the rows of later runs, in percent of the first run.  Each block picks one: random keys fill all blocks at the same rate, so
 with a common limit one transaction would rewrite the whole index."""
-GROWN_TIMES, GROWN_BYTES_MAX = 8, 2 << 20
+GROWN_TIMES, GROWN_BYTES_MAX = 8, 4 << 20
 """A block that scattered keys have filled may have so many times the usual rows, up to this stored size.  A batch pays for each block."""
 _RUN_MARK = b"\xff\xfe"
 """Follows the block's last key in the name of a later run.  No slot has this number."""

@@ -48,7 +48,7 @@ DENSE_PART = 16
 later."""
 CHANGE_BYTES, CHANGES_MIN = 512, 128
 """A block of narrow rows, as indexes have, is rewritten sooner: for one change in so many of its bytes, if these are at least so many."""
-RUN_ROWS_MIN = 24
+RUN_ROWS_MIN = 64
 """Fewer new keys for a block cost less in the delta than as a run."""
 VERSION_BYTES = 32
 """Usual size of a version in the delta, without its value."""
@@ -257,8 +257,8 @@ def _content_of(blocks: Blocks, intents: Sequence[IntentRows], changes: _Changes
         return EMPTY
     parts: dict[LayoutColumn, list[pa.Array]] = {}
     for intent, rows in changes.by_intent(intents):
-        chunks = blocks.chunks(intent.entry, [zone.slot for zone in intent.entry.zones])
-        for zone in intent.entry.zones:
-            parts.setdefault(zone.column, []).append(chunks[zone.slot].array().take(pa.array(rows)))
+        chosen = pa.array(rows)
+        for column, array in blocks.arrays(intent.entry).items():
+            parts.setdefault(column, []).append(array.take(chosen))
     columns = {column: pa.concat_arrays(arrays) for column, arrays in parts.items()}
     return Content(changes.keys, np.full(count, ts, np.uint64), intents[0].entry.layouts, np.zeros(count, np.uint64), columns, ([], []))
