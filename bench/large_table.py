@@ -102,7 +102,7 @@ class Nodes(Server):
         self.directory = directory
         self._addresses = directory / "addresses"
         known = self._addresses.read_text().split() if self._addresses.exists() else []
-        self.nodes = [NodeProcess(directory / f"node{at + 1}", listen=address) for at, address in enumerate(known)]
+        self.nodes = [NodeProcess(directory / f"node{at + 1}", listen=address, http=True) for at, address in enumerate(known)]
         self._count = count
 
     def start(self) -> None:
@@ -117,7 +117,8 @@ class Nodes(Server):
     def grow(self, count: int) -> None:
         """Add nodes until there are so many."""
         while len(self.nodes) < count:
-            self.nodes.append(NodeProcess(self.directory / f"node{len(self.nodes) + 1}", join=[node.address for node in self.nodes]))
+            others = [node.address for node in self.nodes]
+            self.nodes.append(NodeProcess(self.directory / f"node{len(self.nodes) + 1}", join=others, http=True))
             self.nodes[-1].start()
             self._addresses.write_text(" ".join(node.address for node in self.nodes))
 

@@ -10,6 +10,8 @@ The newest folded version of a key is its *current row* in the block, unless it 
 in the past may need, are the block's *history*.  It is stored as one value, which only such reads load.  So a read of the present sees all
 current rows of a block, except those that the delta replaces.
 
+Large chunks are divided into `pages`.  New rows with scattered keys join a block as sorted `runs`.
+
 Invariants:
 - Blocks of a store do not overlap, and belong to one index each.  Every key is in its block's [first key, last key].
 - Every version of a key in the delta is newer than all its versions in blocks.

@@ -15,8 +15,7 @@ import numpy.typing as npt
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.directory_entry import BlockEntry
-from dsdb.storage.columnar.blocks.key_run import key_matrix
-from dsdb.storage.columnar.blocks.packed_keys import PackedKeys
+from dsdb.storage.columnar.blocks.key_run import WantedKeys
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import (
@@ -124,14 +123,12 @@ def _values(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes], ts: Timest
 def matches(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes]) -> list[tuple[BlockEntry, list[int], list[int]]]:
     """Return the runs of a block that have some of the keys (ascending), each with the positions of these in `keys`, and their rows."""
     found, left = [], len(keys) if keys and keys[-1] >= entry.first_key else 0
-    matrix = key_matrix(keys) if left > FEW_KEYS else None
-    if left > FEW_KEYS and matrix is None and entry.runs:
-        keys = PackedKeys.of(keys)
+    wanted = WantedKeys(keys) if left > FEW_KEYS else None
     for run in entry.each_run:
         if not left:
             break
-        if len(keys) > FEW_KEYS:
-            places, rows = [each.tolist() for each in blocks.keys(run).matches(keys, matrix)]
+        if wanted is not None:
+            places, rows = [each.tolist() for each in blocks.keys(run).matches(wanted)]
         else:
             places, rows = [], []
             for place, key in enumerate(keys):

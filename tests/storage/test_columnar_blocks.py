@@ -22,7 +22,7 @@ from dsdb.storage.columnar.blocks.block import BLOCK, FEW_ROWS, INDEX, Blocks
 from dsdb.storage.columnar.blocks.block_rows import BLOCK_ROWS_MAX
 from dsdb.storage.columnar.blocks.chunk import Chunk, Patch, encode_chunk
 from dsdb.storage.columnar.blocks.directory_entry import FIRST_COLUMN_SLOT, BlockEntry, Bounds, chunk_key, decode_entry, may_match, zone_of
-from dsdb.storage.columnar.blocks.key_run import KeyRun, encode_keys, key_matrix
+from dsdb.storage.columnar.blocks.key_run import KeyRun, WantedKeys, encode_keys
 from dsdb.storage.columnar.blocks.pages import ONE_PAGE, Encoding, Page, concatenated, divided, sealed
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding import maintenance
@@ -132,7 +132,7 @@ def test_keys_round_trip_and_are_found(
     assert list(run.words) == sorted(run.words)
     asked = sorted({*map(shape, others), *keys[::3]})
     places, found = run.find(asked)
-    there, rows = key_run_of(keys).matches(asked, key_matrix(asked))
+    there, rows = key_run_of(keys).matches(WantedKeys(asked))
     assert (there.tolist(), rows.tolist()) == (found.nonzero()[0].tolist(), places[found].tolist())
     assert places.tolist() == [bisect_left(keys, key) for key in asked]
     assert found.tolist() == [key in keys for key in asked]
@@ -148,7 +148,7 @@ def test_keys_that_lack_the_common_bytes_are_placed_together(monkeypatch: pytest
     keys = [bytes([1, first, 1, second, 1]) for first in (0, 1, 255) for second in (0, 2, 255)]
     asked = list(map(bytes, product((0, 1, 2, 255), repeat=5)))
     places, found = key_run_of(keys).find(asked)
-    there, rows = key_run_of(keys).matches(asked, key_matrix(asked))
+    there, rows = key_run_of(keys).matches(WantedKeys(asked))
     assert (there.tolist(), rows.tolist()) == (found.nonzero()[0].tolist(), places[found].tolist())
     assert places.tolist() == [bisect_left(keys, key) for key in asked]
     assert found.tolist() == [key in keys for key in asked]

@@ -36,8 +36,8 @@ SLICE_ROWS = 1024
 """Some milliseconds of work, as much as it takes to build rows of a block."""
 SLICE_BYTES = 1 << 20
 """Keys and values hashed without a pause, about a millisecond too."""
-CACHE_BYTES = 8 << 20
-"""About twice the size of a block."""
+CACHE_BYTES = 32 << 20
+"""About twice the decoded size of the largest block with its runs."""
 
 _SUFFIX_BYTES = 8
 _INTENT_SUFFIX = bytes(_SUFFIX_BYTES)

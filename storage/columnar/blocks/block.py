@@ -245,7 +245,8 @@ class Blocks:
     def chunks(self, run: BlockEntry, slots: Sequence[int]) -> dict[int, Chunk]:
         """Return the chunks of a run's columns, by slot."""
         found: dict[int, Chunk] = {slot: chunk for slot in slots if (chunk := self._cached(run, slot)) is not None}
-        if missing := [zone for zone in run.zones if zone.slot in slots and zone.slot not in found]:
+        if absent := set(slots).difference(found):
+            missing = [zone for zone in run.zones if zone.slot in absent]
             for zone, chunk in zip(missing, self._chunks_of(run, missing)):
                 found[zone.slot] = self._kept(run, zone.slot, chunk, chunk.size_bytes)
         return found

@@ -67,7 +67,7 @@ class Zone(msgspec.Struct, frozen=True, array_like=True, gc=False):
     is_dictionary: bool = False
 
 
-class BlockEntry(msgspec.Struct, frozen=True, kw_only=True, array_like=True, omit_defaults=True, gc=False):
+class BlockEntry(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=False):
     """The directory's entry of a block, or the description of one of its runs."""
 
     format: int

@@ -92,7 +92,7 @@ def fences_of(keys: Sequence[bytes], shift: int) -> tuple[bytes, ...]:
     return tuple([first[: len(_shared_beginning(before, first)) + 1] for before, first in pairs])
 
 
-def key_matrix(keys: Sequence[bytes]) -> npt.NDArray[np.uint8] | None:
+def _matrix_of(keys: Sequence[bytes]) -> npt.NDArray[np.uint8] | None:
     """Return keys as the rows of a matrix; None if they differ in length, or if there are none."""
     if isinstance(keys, PackedKeys):
         return keys.matrix() if keys else None
@@ -129,6 +129,28 @@ def _shared_beginning(first: bytes, last: bytes) -> bytes:
     """Return the common prefix of two keys.  All keys between them have it too."""
     length = next((index for index, (left, right) in enumerate(zip(first, last)) if left != right), min(len(first), len(last)))
     return first[:length]
+
+
+class WantedKeys:
+    """At least one key to search for in several runs.  These mostly make their words of the same bytes."""
+
+    def __init__(self, keys: Sequence[bytes]) -> None:
+        self.keys = keys
+        self._matrix = _matrix_of(keys)
+        self._words: dict[object, Words] = {}
+
+    def words(self, shared_bytes: int, differing: tuple[int, ...] | None) -> Words:
+        """Return the words that the keys would have in a run; any number for a key that cannot be there."""
+        words, matrix = self._words.get((shared_bytes, differing)), self._matrix
+        if words is None:
+            if differing is None:
+                words = next(PackedKeys.of(self.keys).words(shared_bytes))
+            elif matrix is not None and matrix.shape[1] == shared_bytes:
+                words = _words_of(matrix, differing)
+            else:
+                words = _words_of(np.array(list(self.keys), f"S{shared_bytes}").view(np.uint8).reshape(len(self.keys), -1), differing)
+            self._words[shared_bytes, differing] = words
+        return words
 
 
 class KeyRun:
@@ -255,17 +277,12 @@ class KeyRun:
             return None
         return row if row < self.rows and self.key(row) == key else None
 
-    def matches(self, keys: Sequence[bytes], matrix: npt.NDArray[np.uint8] | None) -> tuple[Places, Places]:
-        """Return the positions in `keys` of those that are here, and their rows.  matrix: their `key_matrix`.
+    def matches(self, wanted: WantedKeys) -> tuple[Places, Places]:
+        """Return the positions of the wanted keys that are here, and their rows.
 
         This is faster than `find` if most keys are new.
         """
-        if self._ends is not None:
-            words = next(PackedKeys.of(keys).words(len(self._shared)))
-        elif matrix is not None and matrix.shape[1] == len(self._shared):
-            words = _words_of(matrix, self._differing_places)
-        else:
-            words, _ = self._words_of_foreign(list(keys))
+        keys, words = wanted.keys, wanted.words(len(self._shared), self._differing_places if self._ends is None else None)
         (places,) = (self.words.take(self.words.searchsorted(words), mode="clip") == words).nonzero()
         if not len(places):
             return places, places
@@ -274,7 +291,7 @@ class KeyRun:
 
     def find(self, keys: Sequence[bytes]) -> tuple[Places, npt.NDArray[np.bool_]]:
         """Return, for each key, the number of the block's keys below it, and whether the block has the key."""
-        if self.is_exact and (matrix := key_matrix(keys)) is not None and matrix.shape[1] == len(self._shared):
+        if self.is_exact and (matrix := _matrix_of(keys)) is not None and matrix.shape[1] == len(self._shared):
             return self._find_exactly(matrix)
         keys = list(keys)
         if not self.is_exact and len(keys) * _DECODED_PART > self.rows:

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from dsdb.storage import formats
 from dsdb.storage.columnar.blocks.block import BLOCK, INDEX
-from dsdb.storage.columnar.blocks.block_rows import BLOCK_BYTES_MAX, Content, distinct_layouts, encode_block, remove_chunks
+from dsdb.storage.columnar.blocks.block_rows import BLOCK_BYTES_MAX, Content, distinct_layouts, encode_block
 from dsdb.storage.columnar.blocks.directory_entry import HISTORY_SLOT, BlockEntry, Zone, chunk_key, encode_entry
 from dsdb.storage.engine.port import WriteBatch
 
@@ -35,12 +35,13 @@ _RUN_MARK = b"\xff\xfe"
 """Follows the block's last key in the name of a later run.  No slot has this number."""
 
 
-def runs_kept(entry: BlockEntry, fresh_rows: int) -> int:
+def runs_kept(entry: BlockEntry, fresh: Content) -> int:
     """Return how many of a block's first runs stay as they are when it gets new rows.  0: the block is rewritten."""
     first, *others = runs = entry.each_run
-    later_rows = entry.rows - first.rows + fresh_rows
+    later_rows = entry.rows - first.rows + len(fresh.keys)
+    later_bytes = fresh.arrow_bytes + sum(run.arrow_bytes for run in others)
     percent = LATER_PERCENT[first.rows_crc % len(LATER_PERCENT)]
-    if 100 * later_rows > percent * first.rows or sum(run.arrow_bytes for run in others) > BLOCK_BYTES_MAX // 2:
+    if 100 * later_rows > percent * first.rows or later_bytes > BLOCK_BYTES_MAX // 2:
         return 0
     for kept, run in enumerate(others, 1):
         later_rows -= run.rows
@@ -61,8 +62,10 @@ def put_run(batch: WriteBatch, old: BlockEntry, kept: int, content: Content) -> 
     marks = dict(old.chunks)
     history = {HISTORY_SLOT: marks.pop(HISTORY_SLOT)} if old.history_rows else {}
     earlier = old.runs or (replace(old, history_rows=0, chunks=marks),)
+    # These bytes are not noted as freed, which would compact the whole index.  The next runs take the same keys, so they do not add up.
     for merged in earlier[kept:]:
-        remove_chunks(batch, merged)
+        for slot in merged.chunks:
+            batch.delete(BLOCK, chunk_key(merged.last_key, slot))
     run, chunks = encode_block(content, old.generation + 1, in_pages=True)
     assert run.last_key <= old.last_key, (run.last_key, old.last_key)
     run = replace(run, last_key=old.last_key + _RUN_MARK + bytes([kept]), arrow_bytes=content.arrow_bytes)

@@ -150,7 +150,7 @@ def _may_be_run(blocks: Blocks, entry: BlockEntry, changes: _Changes) -> bool:
 
 def _added(blocks: Blocks, entry: BlockEntry, content: Content, limits: BlockLimits) -> Iterator[Step]:
     """Yield the steps that add rows with new keys to a block."""
-    kept = runs_kept(entry, len(content.keys))
+    kept = runs_kept(entry, content)
     contents = [content, *[read_content(blocks, run, with_history=False) for run in entry.each_run[kept:]]]
     for run in entry.each_run[kept:]:
         blocks.forget_keys(run)
