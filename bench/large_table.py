@@ -40,6 +40,8 @@ ROWS, SMALL_ROWS, BATCH_ROWS = 50_000_000, 100_000, 500_000
 READS, WRITES, LOG_LINES = 500, 200, 60
 IDLE_SHARE, IDLE_S, SETTLE_S = 0.03, 10.0, 1_800.0
 """The nodes have settled once each uses less than this share of a processor for so long.  They get so much time for that."""
+IDLE_TIMES = 5
+"""So many such times must follow each other, because nodes request new statistics only every 30 seconds."""
 PORTIONS = 30
 """The step `growth` loads the table in so many portions."""
 PAUSES = ("dsdb_gc_pause_worst_seconds", "dsdb_gc_pause_cpu_worst_seconds")
@@ -185,12 +187,12 @@ class Life:
 
     def growth(self) -> None:
         """Compare the last rows of a load with the first ones, and cold reads with warm ones.  The table has its index from the start."""
-        server, orders, costs_us = self.server, self._orders, list[float]()
+        server, orders, costs_us = self.server, self._orders, list[tuple[float, float]]()
         server.run(f"DROP TABLE IF EXISTS grown; CREATE TABLE grown ({COLUMNS})")
         server.run("CREATE INDEX ON grown (customer)")
         size = max(orders.count // PORTIONS // self._batch_rows, 1)
         chunks, loaded = orders.chunks(self._batch_rows), 0
-        self._background_s()
+        time.sleep(IDLE_S)
         while portion := list(map(orders.batch, islice(chunks, size))):
             began_s, count = cpu_s(server.pids()), sum(map(len, portion))
             for rows in portion:
@@ -198,10 +200,11 @@ class Life:
             loaded, used_s = loaded + count, cpu_s(server.pids()) - began_s
             # The first and the last portion begin and end with an idle node, so each pays for its own background work.
             later_s = self._background_s() if loaded == count or orders.count - loaded <= count else 0.0
-            costs_us.append((used_s + later_s) / count * 1e6)
+            costs_us.append((used_s / count * 1e6, (used_s + later_s) / count * 1e6))
             click.echo(f"{loaded:22,} rows{used_s:9.2f} CPU s{later_s:9.2f} more until idle  {server.sizes()}", err=True)
-        first, last, mean = costs_us[0], costs_us[-1], statistics.mean(costs_us)
-        click.echo(f"CPU for a row: {first:.2f} µs at first, {last:.2f} µs at last ({last / first:.2f} times), {mean:.2f} µs on average")
+        for label, costs in zip(("until the commit", "until idle"), zip(*costs_us)):
+            first, last, mean = costs[0], costs[-1], statistics.mean(costs)
+            click.echo(f"CPU for a row {label}: {first:.1f} µs at first, {last:.1f} at last ({last / first:.2f} times), mean {mean:.1f}")
         self._query("sums of all columns", TOTALS.format("grown"), orders.totals)
         self._read_by_index("grown", orders, ["first", "again"])
         pause_s, pause_cpu_s = [max(read_metrics(node)[name] for node in self._nodes.nodes) for name in PAUSES]
@@ -209,7 +212,7 @@ class Life:
         server.connection.close()
         self._nodes.close()
         self._nodes.start()
-        self._background_s()
+        time.sleep(IDLE_S)
         self._cold_and_warm("grown")
         server.run("DROP TABLE grown")
 
@@ -224,11 +227,11 @@ class Life:
     def _background_s(self) -> float:
         """Wait until the nodes are idle.  Return their processor time until then, less what idle nodes use."""
         pids, used_s = self.server.pids(), list[float]()
-        while not used_s or (used_s[-1] > IDLE_SHARE * IDLE_S * len(pids) and len(used_s) * IDLE_S < SETTLE_S):
+        while len(used_s) < IDLE_TIMES or (max(used_s[-IDLE_TIMES:]) > IDLE_SHARE * IDLE_S * len(pids) and len(used_s) * IDLE_S < SETTLE_S):
             before = cpu_s(pids)
             time.sleep(IDLE_S)
             used_s.append(cpu_s(pids) - before)
-        return sum(used_s) - used_s[-1] * len(used_s)
+        return sum(used_s) - statistics.mean(used_s[-IDLE_TIMES:]) * len(used_s)
 
     def _load(self, table: str, label: str) -> None:
         server, seconds = self.server, list[float]()
