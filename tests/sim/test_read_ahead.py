@@ -24,6 +24,7 @@ TABLES = (
 AUTHOR = "SELECT name FROM posts p JOIN users u ON u.tenant = p.tenant AND u.id = p.author WHERE p.id = 9"
 POSTS = "SELECT editor FROM users u JOIN posts p ON p.author = u.id WHERE u.name = 'u7' ORDER BY p.id"
 QUERIES = {
+    "SELECT count(editor), sum(p.id) FROM users u LEFT JOIN posts p ON p.author = u.id WHERE u.name IN ('u1', 'u7')": [(6, 33)],
     POSTS: [("u9",), ("u10",), ("u11",)],
     f"{POSTS} DESC LIMIT 2": [("u11",), ("u10",)],
     AUTHOR: [("u7",)],

@@ -23,6 +23,8 @@ from dsdb.store.requests.evaluate import Started
 
 ROWS_MAX = 64
 """A read of more rows gets none added: a further message costs little beside so many."""
+SCANNED_ROWS_MAX = 4 * ROWS_MAX
+"""Of all spans of a step, which get equal shares."""
 BYTES_MAX = 256 * 1024
 """Of the added values."""
 
@@ -90,7 +92,9 @@ class ReadAheadServer:
                 joined = list(zip(rows, keys))
                 if is_scan:
                     joined = [(row, key) for row, start in joined for key in (start and found.spans.get(prefix_span(start))) or (b"",)]
-                rows = [row + (decode(value) if (value := found.values.get(key)) else nulls) for row, key in joined[:ROWS_MAX]]
+                if len(joined) > ROWS_MAX:
+                    break
+                rows = [row + (decode(value) if (value := found.values.get(key)) else nulls) for row, key in joined]
         return found
 
     def _read(self, keys: list[bytes], ts: Timestamp, attempt: AttemptId | None, found: ReadAhead) -> None:
@@ -104,16 +108,17 @@ class ReadAheadServer:
             keys = keys[count:]
 
     def _scan(self, prefixes: list[bytes], ts: Timestamp, attempt: AttemptId | None, found: ReadAhead) -> None:
-        """Do the same for the rows that begin with some prefixes, until they become too many."""
-        rows_left = ROWS_MAX
-        for span in map(prefix_span, prefixes):
-            if rows_left <= 0 or (desc := self._led_range(span.start)) is None or desc.end_key < span.end:
-                return
-            reply = self._store.try_start(ScanRequest(desc.range_id, span, ts, rows_left, BYTES_MAX // len(prefixes), attempt=attempt))
-            if not isinstance(reply, ScanReply) or reply.resume is not None:
-                return
-            found.values.update(zip(reply.keys, reply.values))
-            found.spans[span], rows_left = reply.keys, rows_left - len(reply.keys)
+        """Read the rows that begin with ascending prefixes, if one range has them all.  Leave out the spans that have too many."""
+        spans = list(map(prefix_span, prefixes))
+        if not spans or (desc := self._led_range(spans[0].start)) is None or desc.end_key < spans[-1].end:
+            return
+        rows_max = min(ROWS_MAX, SCANNED_ROWS_MAX // len(spans))
+        more = tuple([(span, rows_max, False) for span in spans[1:]])
+        reply = self._store.try_start(ScanRequest(desc.range_id, spans[0], ts, rows_max, BYTES_MAX, attempt=attempt, more=more))
+        for span, part in zip(spans, (reply, *reply.more) if isinstance(reply, ScanReply) else ()):
+            if part.resume is None:
+                found.values.update(zip(part.keys, part.values))
+                found.spans[span] = part.keys
 
     def _led_range(self, key: bytes) -> RangeDescriptor | None:
         desc = next(self._store.descriptors_from(key), None)
