@@ -70,9 +70,11 @@ class LevelClients(Clients):
         self, txn: KvTransaction, record: Pending, read: int, appended: int | None, *, is_locking: bool, pause_s: float
     ) -> None:
         """Run one statement, a second time if a row that it has read changes while it waits for a lock."""
+        # An UPDATE by key reads nothing before its lock, and so needs no timestamp (rule 53).
+        is_by_key = is_locking and appended is not None and read % 2 == 0
         for is_last in (False, True):
             txn.begin_statement()
-            seen = decode_list((await txn.get([LIST_KEYS[read]]))[0])
+            seen = () if is_by_key else decode_list((await txn.get([LIST_KEYS[read]]))[0])
             if appended is None:
                 break
             await trio.sleep(pause_s)
@@ -84,7 +86,7 @@ class LevelClients(Clients):
                 self._events["levels: statement run again"] += 1
                 if is_last:
                     raise
-        record.ops.append(ReadList(read, seen))
+        record.ops += [] if is_by_key else [ReadList(read, seen)]
         if appended is not None:
             if pause_s:
                 # As a trigger would.  The rows that it reads are of a later moment, and decide nothing.

@@ -5,9 +5,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from dsdb.kv.lock_requests import LockedReadReply
 from dsdb.sql.ports import Isolation
-from dsdb.store.requests import lock_request_server
 from dsdb.store.requests.node_commits import _Commit
 from dsdb.store.transactions import intents
 from dsdb.txn import commit_plan
@@ -94,15 +92,10 @@ def existence_is_not_refreshed(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Checks, "needed_present", lambda self: [])
 
 
-def borrowed_timestamps_serve_statements(patch: pytest.MonkeyPatch) -> None:
-    """The timestamp that a locked read has borrowed becomes that of its statement, and of the commit (rule 53)."""
-    read = lock_request_server.read_locked
-
-    def as_own(*args: Any) -> Any:
-        reply = read(*args)
-        return replace(reply, is_borrowed=False) if isinstance(reply, LockedReadReply) else reply
-
-    patch.setattr(lock_request_server, "read_locked", as_own)
+def borrowed_reads_are_not_checked(patch: pytest.MonkeyPatch) -> None:
+    """The commit does not check a locked read that had no timestamp (rule 53)."""
+    note_locked = WeakLevel.note_locked
+    patch.setattr(WeakLevel, "note_locked", lambda self, *args: self.statement.ts and note_locked(self, *args))
 
 
 FAULTS = ("storm", "split", "crash")
@@ -113,7 +106,7 @@ MUTANTS = (
     Mutant(rollbacks_forget_earlier_checks, FAULTS, ("levels",)),
     Mutant(repeatable_reads_take_new_snapshots, FAULTS, ("levels",)),
     Mutant(statements_keep_nested_snapshots, FAULTS, ("levels",)),
-    Mutant(borrowed_timestamps_serve_statements, FAULTS, ("levels",)),
+    Mutant(borrowed_reads_are_not_checked, ("storm",), ("levels",), seconds=15.0),
     Mutant(flushes_do_not_check, FAULTS, ("levels",)),
     Mutant(flushes_skip_earlier_statements, FAULTS, ("levels",)),
     Mutant(checked_reads_are_forgotten, FAULTS, ("references",)),

@@ -77,11 +77,11 @@ def locked_reads_move_without_a_refresh(patch: pytest.MonkeyPatch) -> None:
 
 
 MUTANTS = (
-    Mutant(locked_reads_move_without_a_refresh, ("gather",), ("lists", "bank")),
-    Mutant(nodes_ignore_checks, ("gather",), ("lists", "bank")),
-    Mutant(nodes_choose_beside_other_checks, ("storm", "splits"), ("lists", "lists")),
-    Mutant(unanswered_commits_count_as_refused, ("gather",), ("lists", "bank")),
-    Mutant(writes_replace_intents_without_resolving, ("gather",), ("lists", "bank")),
-    Mutant(intents_are_resolved_before_the_record, ("gather",), ("lists", "bank")),
-    Mutant(records_are_removed_without_an_outcome, ("gather",), ("lists", "bank")),
+    Mutant(locked_reads_move_without_a_refresh, ("gather",), ("levels", "lists"), seconds=12.0),
+    Mutant(nodes_ignore_checks, ("gather",), ("lists", "bank"), seconds=12.0),
+    Mutant(nodes_choose_beside_other_checks, ("storm", "splits"), ("lists", "lists"), seconds=12.0),
+    Mutant(unanswered_commits_count_as_refused, ("gather",), ("lists", "bank"), seconds=12.0),
+    Mutant(writes_replace_intents_without_resolving, ("gather",), ("lists", "bank"), seconds=12.0),
+    Mutant(intents_are_resolved_before_the_record, ("gather",), ("lists", "bank"), seconds=12.0),
+    Mutant(records_are_removed_without_an_outcome, ("gather",), ("lists", "bank"), seconds=12.0),
 )

@@ -16,7 +16,7 @@
 | slow disk | syncs take up to 0.5 s |
 | transfer, storm, oracle | a lease moves; leases move many times while messages are slow; the lease of the system range moves |
 | split, splits | a range is split; ranges are split while messages and syncs are slow |
-| gather | one host gets all leases of rows, so that it runs whole commits; then it dies, loses messages or leases, or a range splits |
+| gather | one host gets all leases of rows, and runs commits whose replies may be lost; then another fault strikes it |
 | lag | the replicas of a host stand still while it serves clients, and their ranges split or merge; only with `--add lag` |
 
 `protocol_aims` and `change_faults` have faults that strike at one step of a transaction.  `protocol_members` has faults of Raft snapshots,
@@ -33,7 +33,7 @@ import trio
 
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
-from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
+from dsdb.kv.requests import NodeCommitRequest, SplitRequest, TransferLeaseRequest
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.ports import PortError
 from dsdb.storage.keys import SYSTEM_END
@@ -463,7 +463,9 @@ class Faults:
             if desc.range_id != SYSTEM_RANGE:
                 await self._transfer(host, desc.range_id)
         self._simulation.clients.burst(0.8)
+        self._network.loses_reply = lambda request: isinstance(request, NodeCommitRequest) and self._chance.random() < 0.2
         await trio.sleep(self._chance.uniform(0.3, 0.8))
+        self._network.loses_reply = None
         if host.node is not None and not host.node.is_frozen:
             await self._strike[self._chance.choice(("power", "crash", "resets", "late", "link", "storm", "split"))](host)
 
