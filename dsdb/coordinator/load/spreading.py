@@ -35,6 +35,8 @@ PRICED_RANGES = 4
 """A replica of a group with more ranges costs more in proportion, because they are copied one by one."""
 LATER_WAY = 1.15
 """A way to cut replaces an earlier one only if its strain is lower by this factor, which is 2 % of the load."""
+LESSER_MARGIN = 0.2
+"""The margin of a plan that relieves only other nodes than the busiest."""
 EXCESS_PART = 0.25
 """A plan must take this part of a node's excess over the mean.  A smaller gain is within the error of the model."""
 ADDED_WORK_PART = 0.15
@@ -154,11 +156,13 @@ def _keys_of(cuts: Sequence[Cut]) -> list[bytes]:
 
 def _is_worthwhile(before: Mapping[StoreId, float], after: Mapping[StoreId, float], margin: float) -> bool:
     added = max(sum(after.values()) / sum(before.values()) - 1, 0.0)
+    rise_max = margin / 2
     for old, new in zip(sorted(before.values(), reverse=True), sorted(after.values(), reverse=True)):
         if old - new >= max((margin + ADDED_WORK_PART * added) * max(old, 1.0), EXCESS_PART * (old - 1)):
             return True
-        if new - old > margin / 2:
+        if new - old > rise_max:
             break
+        margin = max(margin, LESSER_MARGIN)
     return False
 
 
@@ -209,6 +213,9 @@ class _Forecast:
             for store_id, load in self.measured.items()
             if led[store_id]
         }
+        if 2 * led[situation.oracle] < sum(led.values()):
+            # Once the load is spread, the error there comes from the oracle and the coordinator, which stay.
+            self._errors.pop(situation.oracle, None)
         self._costs = self.correct(workload, situation.layout).costs(sites, situation.oracle)
 
     def correct(self, workload: Workload, layout: Layout) -> Workload:
