@@ -46,6 +46,10 @@ def test_damage_that_is_met_while_a_command_is_applied_ends_no_node() -> None:
     simulate(2040, 3.0, (*faults, *elastic), clients=("registers",), elastic=True)
 
 
+def test_a_killed_node_leaves_no_commit_waiting() -> None:
+    simulate(2, 60.0, ("gather",), clients=("levels", "lists"))
+
+
 @pytest.mark.long
 def test_replicas_come_go_are_sent_whole_and_go_bad_and_nothing_is_lost_or_wrong() -> None:
     events: Counter[str] = Counter()

@@ -591,10 +591,10 @@ class RaftLoop:
 
     def abandon(self) -> None:
         """Fail everything that waits, because the store has stopped."""
-        for _, proposal in self._unwritten:
-            proposal.waiter.fail(AmbiguousResult("the store has stopped"))
-        for range_id in sorted(self._replicas):
-            replica = self._replicas[range_id]
-            replica.is_destroyed = True
-            replica.end_lease()
-            replica.fail_pending(AmbiguousResult("the store has stopped"))
+        try:
+            for _, replica in sorted(self._replicas.items()):
+                replica.is_destroyed = True
+                replica.end_lease()
+                replica.fail_pending(AmbiguousResult("the store has stopped"))
+        finally:
+            self._context.deadlines.sweep(float("inf"))  # Reaches the commands that were being applied too.
