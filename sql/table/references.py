@@ -242,9 +242,10 @@ class TableReferences:
         ]
 
     def within(self, index: IndexDescriptor) -> list[Reference]:
-        """Return the table's validated foreign keys whose columns are all in the key of an index."""
+        """Return the table's foreign keys that hold after every statement, and whose columns are all in the key of an index."""
         ids = {part.column_id for part in index.columns}
-        return [each for each in self._parents if each.foreign_key.is_valid and each.is_alike and ids.issuperset(each.foreign_key.columns)]
+        holding = [each for each in self._parents if each.foreign_key.is_valid and not each.foreign_key.is_deferrable]
+        return [each for each in holding if each.is_alike and ids.issuperset(each.foreign_key.columns)]
 
     def note_inserted(self, rows: Sequence[Row], changed: ChangedKeys) -> None:
         """Note the keys that new rows refer to."""

@@ -14,7 +14,7 @@ from tests.sim.test_slow_links import on_cluster
 
 TABLES = (
     "CREATE TABLE orders (id int PRIMARY KEY, total int)",
-    "CREATE TABLE lines (id int REFERENCES orders DEFERRABLE, number int, item int, PRIMARY KEY (id, number), UNIQUE (id, item))",
+    "CREATE TABLE lines (id int REFERENCES orders, number int, item int, PRIMARY KEY (id, number), UNIQUE (id, item))",
     "CREATE TABLE log (note text)",
     "INSERT INTO orders VALUES (1, 0)",
     "INSERT INTO lines VALUES (1, 1, 1)",
@@ -54,7 +54,7 @@ def test_children_of_a_new_row_and_rows_without_a_key_need_no_request(mode: str)
 @in_both_modes
 def test_a_duplicate_child_still_fails_its_statement(mode: str) -> None:
     async def test(client: Session, _other: Session, _requests: Requests) -> None:
-        replaced = ("BEGIN", "SET CONSTRAINTS ALL DEFERRED", "DELETE FROM orders WHERE id = 1", "INSERT INTO orders VALUES (1)")
+        replaced = ("BEGIN", "WITH gone AS (DELETE FROM orders WHERE id = 1 RETURNING id) INSERT INTO orders SELECT id FROM gone")
         for before, duplicate in (
             ((*NEW_ORDER, "INSERT INTO lines VALUES (2, 1, 1)"), "(2, 1, 2)"),
             ((*NEW_ORDER, "INSERT INTO lines VALUES (2, 1, 1)"), "(2, 2, 1)"),
@@ -83,6 +83,19 @@ def test_a_row_without_a_parent_is_not_overwritten(mode: str) -> None:
         assert await other.execute("SELECT * FROM lines WHERE id = 2") == [(2, 1, 1)]
 
     run(mode, test)
+
+
+def test_an_upsert_waits_for_the_same_child_under_a_deferred_foreign_key() -> None:
+    async def test(client: Session, other: Session, _: Requests) -> None:
+        await client.execute("CREATE TABLE notes (id int PRIMARY KEY REFERENCES orders DEFERRABLE INITIALLY DEFERRED, seen int)")
+        await client.execute(*NEW_ORDER, "INSERT INTO notes VALUES (2, 1)")
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(other.execute, "BEGIN", "INSERT INTO notes VALUES (2, 1) ON CONFLICT (id) DO UPDATE SET seen = 2", "COMMIT")
+            await trio.sleep(1)
+            await client.execute("COMMIT")
+        assert await client.execute("SELECT seen FROM notes") == [(2,)]
+
+    run(POSTGRES_MODE, test)
 
 
 def test_an_update_waits_for_a_locked_row_with_one_request_and_not_for_an_absent_one() -> None:
