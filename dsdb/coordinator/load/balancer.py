@@ -325,7 +325,9 @@ class LoadBalancer:
         if layout is None or not all(map(layout.is_bound, spread.keys)):
             return
         sites = {layout.group_of(key): site for key, site in spread.sites.items()}
-        view.targets = {layout.head(group).desc.range_id: (site, f"balance: {reason}") for group, site in sites.items()}
+        view.targets = {
+            layout.head(group).desc.range_id: (site, f"balance: part of a plan, because {reason}") for group, site in sites.items()
+        }
         self._used = {range_id for group in sites for range_id in _ranges_of(layout, group)}
         self._moved_at = self._clock.now()
         view.held |= self._used
@@ -334,8 +336,9 @@ class LoadBalancer:
 
     async def _cut(self, keys: Sequence[bytes], why: str) -> None:
         self._view.is_being_cut = True
+        count = sum(self._layout is None or not self._layout.is_bound(key) for key in keys)
         await self._split(keys)
-        self._events.record("split", RangeId(0), f"ranges were split at {counted(len(keys), 'key')} {why}")
+        self._events.record("split", RangeId(0), f"ranges were split at {counted(count, 'key')} {why}")
         await self.regroup(is_forced=True)
 
     async def compute(self, steps: Steps[T]) -> T:

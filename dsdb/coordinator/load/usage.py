@@ -48,9 +48,10 @@ class SampledTxn(msgspec.Struct, frozen=True):
 
 
 class _Batch(msgspec.Struct, frozen=True):
-    """The samples of one report.  since: time of the report before it."""
+    """The samples of one report.  since: time of the report before it; until: its own."""
 
     since: float
+    until: float
     samples: list[TxnSample]
     keys: int
 
@@ -77,7 +78,7 @@ class UsageHistory:
         while now - readings[0][0] > AGE_MAX_S:
             readings.popleft()
         if usage.samples:
-            batches.append(_Batch(self._heard_at, usage.samples, sum(map(_keys_of, usage.samples))))
+            batches.append(_Batch(self._heard_at, now, usage.samples, sum(map(_keys_of, usage.samples))))
             self._keys += batches[-1].keys
         while batches and (now - batches[0].since > AGE_MAX_S or self._keys - batches[0].keys >= KEYS_MAX):
             self._keys -= batches.popleft().keys
@@ -102,7 +103,7 @@ class UsageHistory:
 
     def transactions(self, seconds: float, keys_max: int) -> list[SampledTxn]:
         """Return samples with about `keys_max` keys at most, evenly over time.  Their rates add up to that of the last `seconds`."""
-        if not self._batches:
+        if not self._batches or self._heard_at - self._batches[-1].until >= seconds:
             return []
         step = self._keys // keys_max + 1
         samples = [sample for batch in self._batches for sample in batch.samples][::-step]
