@@ -51,6 +51,19 @@ def test_others_lead_soon_after_a_disk_takes_no_writes(error: StorageError, limi
     simulate(3, body)
 
 
+def test_a_consistency_check_does_not_wait_for_a_full_disk() -> None:
+    async def body(cluster: Cluster) -> None:
+        await lead_by_first(cluster)
+        cluster.refuse_writes(3, FULL)
+        await cluster.put(b"\x10key", b"after")
+        await trio.sleep(2)
+        with trio.fail_after(2):
+            check = await cluster.store(1).consistency.check(TABLES, is_urgent=True)
+        assert [found.store_id for found in check.replicas if found.is_silent] == [3]
+
+    simulate(3, body)
+
+
 def test_others_lead_soon_after_a_disk_hangs() -> None:
     async def body(cluster: Cluster) -> None:
         await lead_by_first(cluster)

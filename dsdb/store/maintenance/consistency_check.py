@@ -254,6 +254,7 @@ class ConsistencyChecker:
             voter.replica_id
             for voter in voters
             if voter.store_id == context.store_id or context.liveness.supported_until(voter.store_id) > now
+            if voter.store_id not in context.disk_health.peers  # a store that takes no writes applies no command
         }
         number = context.chance.getrandbits(62)
         collection = self._collections[number] = _Collection(expected)
