@@ -32,6 +32,8 @@ RENAMED = {"CutOrder": "PartitionOrder", "Scattered": "ScatterResult", "Settled"
 """Structs that have another name today.  Only those without a tag can be renamed."""
 LATER_REPLIES = {"ChangesReply", "LayChangesReply", "MergeReply", "MergeStepReply", "ReadFrozenReply"}
 """Replies that only answer requests which released versions do not send."""
+GATED_REQUESTS = {"NodeCommitRequest"}
+"""Requests that gateways send only from version 4 of the cluster on, when no released node is left."""
 LATER_COMMANDS = {
     "BecomeOnlyMemberCommand",  # only `dsdb debug recover` sends it, and only to nodes that know it
     "LayChangesCommand",  # gateways ask for these two only when all nodes have version 3 of the cluster
@@ -69,7 +71,7 @@ def test_structs_only_get_optional_fields_at_their_end(version: Path, present: A
 
 @pytest.mark.parametrize("version", VERSIONS, ids=name_of)
 def test_older_nodes_get_no_message_of_an_unknown_type(version: Path, present: Any) -> None:
-    later_requests = {kind.__name__ for kind in getattr(LaterRequest, "__args__", (LaterRequest,))}
+    later_requests = {kind.__name__ for kind in getattr(LaterRequest, "__args__", (LaterRequest,))} | GATED_REQUESTS
     released = json.loads(version.read_text())
     if version == VERSIONS[0]:
         assert str(CHANGES_CALL.number) not in released["methods"], "nodes refuse an unknown method, and keep the connection"

@@ -8,6 +8,7 @@ import trio.testing
 from test_direct_runs import INSERT, READ, SessionSteps, in_scene
 
 from dsdb.kv.intent_requests import PrewriteRequest, StageRequest
+from dsdb.kv.requests import NodeCommitRequest
 from dsdb.protocol.messages import Cancel
 from dsdb.rpc import ReplyLost
 from dsdb.sql.execute.session_state import SessionState
@@ -72,7 +73,7 @@ async def test_transfers_need_no_turn_of_the_scheduler(scene):
 async def test_an_interrupted_commit_is_answered_with_its_outcome(scene):
     await split(scene)
     await write_both(scene, "new")
-    deliver = await scene.hold(scene.message("COMMIT"), PrewriteRequest)
+    deliver = await scene.hold(scene.message("COMMIT"), NodeCommitRequest)
     await scene.client.say(Cancel(stream=scene.stream))
     await trio.sleep(0.05)
     deliver()
@@ -83,7 +84,8 @@ async def test_an_interrupted_commit_is_answered_with_its_outcome(scene):
 @in_scene
 async def test_a_commit_whose_reply_is_lost_goes_on_as_the_same_attempt(scene):
     await split(scene)
-    for kind in (StageRequest, PrewriteRequest):
+    for kind in (NodeCommitRequest, StageRequest, PrewriteRequest):
+        scene.parts.cleaner.can_commit_at_nodes = lambda kind=kind: kind is NodeCommitRequest
         await write_both(scene, kind.__name__)
         deliver = await scene.hold(scene.message("COMMIT"), kind)
         deliver(ReplyLost("the connection broke"))
@@ -173,7 +175,7 @@ async def test_a_change_of_its_table_fails_the_commit_and_a_fence_holds_it_back(
 async def test_a_client_that_leaves_during_a_commit_holds_nothing(scene):
     await split(scene)
     await write_both(scene, "new")
-    deliver = await scene.hold(scene.message("COMMIT"), StageRequest)
+    deliver = await scene.hold(scene.message("COMMIT"), NodeCommitRequest)
     await scene.client.stream.aclose()
     await trio.sleep(0.02)
     assert scene.parts.leases._users

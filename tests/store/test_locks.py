@@ -244,7 +244,7 @@ def test_the_table_does_what_a_plain_model_does(data: st.DataObject) -> None:
     for _ in range(data.draw(st.integers(1, 30))):
         if data.draw(st.booleans()) or not asks:
             number += 1
-            key, wait = data.draw(st.sampled_from(KEYS[:2])), data.draw(st.sampled_from(list(LockWait)))
+            key, wait = data.draw(st.sampled_from(KEYS[:2])), data.draw(st.sampled_from([LockWait.WAIT, LockWait.NOWAIT, LockWait.SKIP]))
             # A retried transaction keeps its first start time.
             rank = data.draw(st.integers(0, 5)) * 1000 + number
             is_free = key not in held

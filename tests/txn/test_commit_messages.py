@@ -12,7 +12,7 @@ from dsdb.sql.errors import InvalidParameterError, InvalidTransactionStateError
 from dsdb.sql.ports import DeadlineExceededError, KeyExistsError, TransactionRetryError
 from dsdb.storage.keys import Span
 from dsdb.txn import KvTransaction
-from dsdb.txn import after_commit as finish_module
+from dsdb.txn.cleanup import after_commit as finish_module
 from tests.txn.directed import MESSAGE_S, A, B, C, D, World, run
 
 

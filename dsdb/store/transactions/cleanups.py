@@ -22,7 +22,7 @@ from dsdb.kv.requests import Reply
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.context import StoreContext
-from dsdb.store.replica.commands import ResolveCommand
+from dsdb.store.replica.commands import ResolveCommand, SplitCommand
 from dsdb.store.replica.replica import Replica
 from dsdb.store.transactions.cleanup_queue import Step, StepKind
 
@@ -120,7 +120,10 @@ def propose_step_of(replica: Replica, attempt: AttemptId) -> None:
 
 def propose_steps(replica: Replica) -> None:
     """Propose a command that only carries the queued steps of a range."""
-    if replica.cleanups.queued:
+    if any(type(proposal.command) is SplitCommand for proposal in replica.pending.values()):
+        # This command takes no latch, so nothing else keeps it from being applied after the split (rule 24).
+        replica.end_steps(replica.cleanups.take(), is_applied=False)
+    elif replica.cleanups.queued:
         try:
             replica.require_lease()
             replica.propose(ResolveCommand(replica.descriptor.generation, replica.lease_term, ()), None)
