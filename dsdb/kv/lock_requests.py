@@ -19,6 +19,8 @@ import msgspec
 from dsdb.kv.ids import AttemptId, RangeId
 from dsdb.storage.timestamp import Timestamp
 
+PASSED_KEYS_MAX = 256
+"""An attempt with at most so many locks in a range keeps them through a split or a transfer of the lease.  Its gateway notes the keys."""
 LOCKED_KEYS_MAX = 512
 """Keys of one request."""
 FURTHER_KEYS_MAX = 2_048
@@ -115,6 +117,16 @@ class NewerReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
     ts: Timestamp
 
 
+class PassedLock(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A lock on its way to the next leaseholder of its key."""
+
+    key: bytes
+    attempt: AttemptId
+    start_ts: Timestamp
+    mode: LockMode
+    savepoint: int
+
+
 class UnlockRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """Release all locks of some attempts in this range, and remove them from its queues."""
 
@@ -127,6 +139,8 @@ class UnlockRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """If there are keys, only undo what was locked at these after this savepoint.  `after` is NO_SAVEPOINT then, for older nodes."""
     commit_ts: Timestamp | None = None
     """The attempts have committed at this timestamp, so their intents count as versions (rule 52)."""
+    last_key: bytes = b""
+    """The highest key that the sender means.  The request fails unless the replica serves it, because locks follow their keys."""
 
 
 class UnlockReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -138,6 +152,8 @@ class KeepLocksRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
 
     range_id: RangeId
     attempts: tuple[AttemptId, ...]
+    last_key: bytes = b""
+    """As in `UnlockRequest`."""
 
 
 class KeepLocksReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

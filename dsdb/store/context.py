@@ -42,6 +42,10 @@ class StoreContext:
 
     hurry_cleanup: Callable[[AttemptId], None]
     """Called with a committed attempt whose intent another one is about to replace; set by `Cleanups`."""
+    on_wake_wanted: Callable[[int], None]
+    """Called with a range that got a request while its replica waits to be woken; set by the ticker."""
+    on_transfer: Callable[[Any, StoreId], None]
+    """Called with a replica that hands its lease to a store; set by `LockHandover`."""
 
     def __init__(
         self,
@@ -109,8 +113,8 @@ class StoreContext:
         """Reads of the past answered without a lease, for metrics."""
         self.on_unreadable: Callable[[RangeId, StorageError], KvError] = _raise_unreadable
         """Called with a range that could not be read.  Returns the error to answer, and has the replica checked for damage."""
-        self.on_wake_wanted: Callable[[int], None] = _not_set_up
-        """Called with a range that got a request while its replica waits to be woken; set by the ticker."""
+        self.committing: set[AttemptId] = set()
+        """Attempts whose commits this store runs and has proposed (rule 51)."""
         self.txn_pusher: TxnPusher = _NoTxnPusher()
         """Resolves intents of other transactions; set by the node."""
 

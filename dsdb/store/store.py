@@ -43,6 +43,7 @@ from dsdb.store.leases.closed_timestamps import ClosedTimestampReceiver
 from dsdb.store.leases.disk_health import DiskState
 from dsdb.store.leases.intent_scanner import IntentScanner
 from dsdb.store.leases.liveness import Liveness
+from dsdb.store.leases.lock_handover import LockHandover
 from dsdb.store.leases.low_water import LowWaterFetcher
 from dsdb.store.load.range_load import LoadWatch
 from dsdb.store.load.replica_reports import ReplicaReporter
@@ -135,6 +136,7 @@ class Store(ReplicaViews, LoopEvents):
         self.closed_timestamps = ClosedTimestampExchange(self._context, self._replicas, self._leaseholders, self._loop, incarnation)
         self._intent_scanner = IntentScanner(self._context)
         self.ticker = Ticker(self._context, self._replicas, self._loop, self.closed_timestamps)
+        self._lock_handover = LockHandover(self._context, self._loop.outbox)
         self._serving = RequestServer(self._context, self._replicas)
         self.abandoned_txns = AbandonedTxns(self._context, self._replicas)
         self._splitter = RangeSplitter(self._context, self._replicas, self._serving)
@@ -150,8 +152,7 @@ class Store(ReplicaViews, LoopEvents):
         self.old_versions = OldVersions(self._context, self._leaseholders)
         self.loads = LoadWatch(self._context, self._replicas)
         self.reports = ReplicaReporter(self._context, self._replicas, self._leaseholders, identity.created_ms)
-        self._serving.handlers |= {SplitRequest: self._splitter.serve, ChangeReplicasRequest: self.changes.serve}
-        self._serving.handlers[DescribeRequest] = lambda replica, request: describe(disk, replica, request)
+        self._add_handlers(disk)
         self.merges = RangeMerger(self._context, self._replicas, disk, self._serving)
         self._inbox = self._make_inbox()
         self._low_waters = LowWaterFetcher(self._serving.fresh, config.tick_interval_s)
@@ -163,6 +164,10 @@ class Store(ReplicaViews, LoopEvents):
         """Leases that ended here other than by a transfer, a merge or the removal of the replica."""
         self._load()
 
+    def _add_handlers(self, disk: Offload) -> None:
+        self._serving.handlers |= {SplitRequest: self._splitter.serve, ChangeReplicasRequest: self.changes.serve}
+        self._serving.handlers[DescribeRequest] = lambda replica, request: describe(disk, replica, request)
+
     def _make_inbox(self) -> Inbox:
         return Inbox(
             self._context,
@@ -170,7 +175,7 @@ class Store(ReplicaViews, LoopEvents):
             self._loop,
             self.ticker,
             self.closed_timestamps,
-            listeners=(self._sender.receive, self.consistency.receive, self._repairing.receive),
+            listeners=(self._sender.receive, self.consistency.receive, self._repairing.receive, self._lock_handover.receive),
             keep_vote=self._splitter.keep_vote,
             halt=self._halt,
         )
@@ -222,7 +227,7 @@ class Store(ReplicaViews, LoopEvents):
                 tasks.start_soon(nursery, "disk space", self._reclaim.run)
                 tasks.start_soon(nursery, "replica checks", self.consistency.run)
                 tasks.start_soon(nursery, "replica repairs", self._repairing.run)
-                tasks.start_soon(nursery, "commits cleaned up", self._serving.cleanups.run)
+                tasks.start_soon(nursery, "node commits cleaned up", self._serving.cleanups.run)
                 tasks.start_soon(nursery, "rereading", self._serving.column_refresh.run)
                 task_status.started()
         finally:
@@ -344,6 +349,7 @@ class Store(ReplicaViews, LoopEvents):
             return
         if replica.start_lease(term):
             self._low_waters.want(replica, term)
+        self._lock_handover.on_lease_started(replica)
         self._notify_lease(replica, held=True)
 
     def on_checksum(self, replica: Replica, command: ChecksumCommand) -> None:
@@ -365,6 +371,7 @@ class Store(ReplicaViews, LoopEvents):
         """Create the right side of a split."""
         right = self._splitter.put_right(replica, batch, command)
         was_leader, split_at = replica.is_leader, replica.machine.applied.index
+        self._lock_handover.keep(command.right.range_id, self._lock_handover.locks_from(replica, command.right.start_key))
 
         def begin() -> None:
             if right is None:

@@ -12,6 +12,7 @@ import msgspec
 
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import RangeId, StoreId
+from dsdb.kv.lock_requests import PassedLock
 from dsdb.raft.messages import Message, ReplicaId, SnapshotMetadata
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.store.replica.stored_state import MergeState
@@ -134,6 +135,8 @@ class StoreFrame(msgspec.Struct, frozen=True, array_like=True, kw_only=True, omi
     """The sender's node is about to end, and wants no leases."""
     disk: int = 0
     """A `DiskState`: why the sender refuses writes, or how little space it has."""
+    locks: tuple[tuple[RangeId, tuple[PassedLock, ...]], ...] = ()
+    """Ranges whose leases the sender hands to the receiver, with their row locks."""
 
 
 class SnapshotHeader(msgspec.Struct, frozen=True, array_like=True, kw_only=True):

@@ -306,7 +306,9 @@ def test_a_split_takes_the_locks_of_its_right_side_away() -> None:
     on_one_store(body)
 
 
-def test_a_lease_change_loses_locks_without_harm() -> None:
+def test_a_lease_change_loses_locks_without_harm(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dsdb.store.leases.lock_handover.LockHandover.receive", lambda *_: None)
+
     async def body(cluster: Cluster) -> None:
         await cluster.replicate(TABLES, [2, 3])
         await cluster.put(A, b"1")

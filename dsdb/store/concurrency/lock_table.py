@@ -22,14 +22,14 @@ Not here: deadlocks (`wait_graph`); reads under the locks, deadlines, the lease 
 
 from bisect import bisect_left, insort
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from enum import Enum
 from itertools import islice
 from typing import NamedTuple
 
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import Rank
-from dsdb.kv.lock_requests import NO_SAVEPOINT, LockMode, LockWait, mode_of_write
+from dsdb.kv.lock_requests import NO_SAVEPOINT, PASSED_KEYS_MAX, LockMode, LockWait, PassedLock, mode_of_write
 from dsdb.kv.packed_keys import PackedKeys
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import Timestamp
@@ -38,6 +38,8 @@ from dsdb.store.concurrency.wait_graph import Blockers
 
 DROPPED_SHARE = 64
 """A full table drops one in so many of its locks at a time, because the search for the largest holder takes long."""
+PASSED_BYTES_MAX = 256 * 1024
+"""Keys of the locks that one range passes on."""
 _EXCLUSIVE = LockMode.UPDATE
 """Two modes conflict if they add up to this one or more."""
 
@@ -483,6 +485,27 @@ class LockTable:
             for attempt in self._holders[key]:
                 self._weaken(attempt, key, None)
         self._pass_on(now)
+
+    def passed_on(self, start: bytes, ending: Container[AttemptId]) -> tuple[PassedLock, ...]:
+        """Return the locks at and above a key for the next leaseholder, each after those that it has strengthened."""
+        found: list[PassedLock] = []
+        size_bytes = 0
+        hold: _Hold | None
+        for attempt, holds in self._holds_of.items():
+            if attempt in ending or len(holds) > PASSED_KEYS_MAX:
+                continue
+            for key, hold in holds.items():
+                while hold is not None and key >= start and size_bytes < PASSED_BYTES_MAX:
+                    found.append(PassedLock(key, attempt, hold.rank[0], hold.mode, hold.savepoint))
+                    hold, size_bytes = hold.weaker, size_bytes + len(key)
+        return tuple(reversed(found))
+
+    def take_over(self, locks: Iterable[PassedLock], now: float) -> None:
+        """Add locks from the former leaseholder."""
+        for lock in locks:
+            if not self._conflicting(lock.attempt, lock.key, lock.mode):
+                self._hold(lock.key, _Hold((lock.start_ts, lock.attempt), lock.mode, lock.savepoint, now, None))
+                self._heard_at[lock.attempt] = now
 
     # ---- Views ----
 

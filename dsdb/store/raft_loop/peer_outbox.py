@@ -7,7 +7,8 @@ Invariants:
 from msgspec.structs import replace
 
 from dsdb.env import Clock
-from dsdb.kv.ids import StoreId
+from dsdb.kv.ids import RangeId, StoreId
+from dsdb.kv.lock_requests import PassedLock
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.store.leases.disk_health import DiskHealth
 from dsdb.store.store_messages import (
@@ -32,6 +33,7 @@ class _PendingFrame:
         "damaged",
         "grant",
         "inquiries",
+        "locks",
         "missing",
         "removed",
         "request",
@@ -50,6 +52,7 @@ class _PendingFrame:
         self.checksums: list[ChecksumReport] = []
         self.damaged: list[DamageNotice] = []
         self.wrong: list[DamageNotice] = []
+        self.locks: list[tuple[RangeId, tuple[PassedLock, ...]]] = []
 
 
 class Outbox:
@@ -140,6 +143,10 @@ class Outbox:
         """Tell a store that its replica differs from most others of its range."""
         self._to(to).wrong.append(notice)
 
+    def pass_locks(self, to: StoreId, range_id: RangeId, locks: tuple[PassedLock, ...]) -> None:
+        """Send the row locks of a range to the store that takes over its lease."""
+        self._to(to).locks.append((range_id, locks))
+
     def flush(self) -> None:
         """Send a frame to every store for which there is something to send."""
         if not self._messages:
@@ -173,5 +180,6 @@ class Outbox:
                     refuses_writes=refuses_writes,
                     is_stopping=self.is_stopping,
                     disk=disk,
+                    locks=tuple(frame.locks),
                 ),
             )

@@ -536,23 +536,12 @@ class Replica(Leaseholder):
                 for attempt in command.attempts:
                     self.txn_state.notify(attempt)
         if len(self.locks):
-            self._release_locks(command)
+            for attempt in attempts_ended_by(command):
+                self.locks.release(attempt, self.context.clock.now())
         if is_error(result):
             proposal.waiter.fail(result)  # type: ignore[arg-type]  # is_error has looked
         else:
             proposal.waiter.settle(result)  # type: ignore[arg-type]  # as above
-
-    def _release_locks(self, command: Command) -> None:
-        """Release the locks of attempts whose outcome a command has brought to this range."""
-        attempts: tuple[AttemptId, ...] = ()
-        if isinstance(command, (CommitCommand, RefuseCommand)):
-            attempts = (command.attempt,)
-        elif isinstance(command, ResolveCommand):
-            attempts = tuple([item.attempt for item in command.items])
-        elif isinstance(command, EndTxnCommand) and command.resolve:
-            attempts = (command.meta.attempt,)
-        for attempt in attempts:
-            self.locks.release(attempt, self.context.clock.now())
 
     def take_proposal(self, index: int, term: int) -> Proposal | None:
         """Remove and return our proposal at a log index that is now committed in `term`.
@@ -589,3 +578,12 @@ class Replica(Leaseholder):
         """Fail all proposals: this replica will not learn their outcomes."""
         for index in sorted(self.pending):
             self.finish(self.pending.pop(index), detail)
+
+
+def attempts_ended_by(command: Command) -> tuple[AttemptId, ...]:
+    """Return the attempts whose outcome a command brings to its range, which releases their locks."""
+    if isinstance(command, (CommitCommand, RefuseCommand)):
+        return (command.attempt,)
+    if isinstance(command, ResolveCommand):
+        return tuple([item.attempt for item in command.items])
+    return (command.meta.attempt,) if isinstance(command, EndTxnCommand) and command.resolve else ()

@@ -103,6 +103,9 @@ class LockRequestServer:
                 return self._read_moved(replica, request, claim, fresh) or reply
             # If another node has taken a newer timestamp, `serve` repeats the read at a fresh one.
             return None if request.ts is None and isinstance(reply, NewerReply) else reply
+        if isinstance(request, (UnlockRequest, KeepLocksRequest)) and request.last_key:
+            replica.require_lease()
+            replica.require_keys(request.last_key, request.last_key)
         if isinstance(request, UnlockRequest):
             for attempt in request.attempts:
                 if request.commit_ts is not None:

@@ -244,6 +244,7 @@ class _Commit:
             waiter.when_settled(applied)
             if replica.sample is not None:
                 replica.sample.note(part)
+        self.replica.context.committing.add(self._request.meta.attempt)
         return answer
 
     def _command(
@@ -263,11 +264,13 @@ class _Commit:
         """Count an applied command.  With the last one the commit is certain (rule 14)."""
         meta, reply = self._request.meta, result.peek()
         if type(reply) not in (CommitReply, PrewriteReply) and reply != RecordReply(TxnStatus.STAGING, ts):
+            self.replica.context.committing.discard(meta.attempt)
             answer.fail(AmbiguousResult(f"a command of a commit in range {self._request.range_id} may not be applied"))
             return
         self._left -= 1
         if self._left:
             return
+        self.replica.context.committing.discard(meta.attempt)
         if len(self._written) > 1:
             self._cleanups.after_commit(meta, ts, self._written)
         for replica, _, keys in self._parts:

@@ -510,6 +510,7 @@ class RequestServer:
             replica.recheck_lease()
             if not replica.raft.transfer_leadership(target.replica_id):
                 raise KvError(InvalidRequest(f"replica {target.replica_id} of range {replica.range_id} cannot lead"))
+            self._context.on_transfer(replica, request.to)
             replica.mark_dirty()
         return TransferLeaseReply()
 

@@ -29,11 +29,12 @@ from dsdb.env.beats import sleep_to_beat
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError, LockNotAvailable, RangeKeyMismatch
-from dsdb.kv.ids import AttemptId, RangeId
+from dsdb.kv.ids import AttemptId
 from dsdb.kv.lock_requests import (
     FURTHER_KEYS_MAX,
     LOCKED_KEYS_MAX,
     NO_SAVEPOINT,
+    PASSED_KEYS_MAX,
     KeepLocksRequest,
     LockedReadReply,
     LockedReadRequest,
@@ -117,23 +118,25 @@ class LockHeartbeats:
         """
         attempt, later = locks.attempt, {}
         self._open.pop(attempt, None)
-        for key in keys:
-            if not self._unlock_locally(attempt, key) and self._nursery is not None:
+        if (rest := self._unlock_locally(attempt, keys)) and self._nursery is not None:
+            for key in rest:
                 self._ended.setdefault(key, []).append(attempt)
                 later[key] = self._released
-                if self._unlocking < UNLOCKING_MAX:
-                    self._unlocking += 1
-                    self._tasks.start_job(self._nursery, "row locks", self._unlock)
+            if self._unlocking < UNLOCKING_MAX:
+                self._unlocking += 1
+                self._tasks.start_job(self._nursery, "row locks", self._unlock)
         return later
 
     async def unlock_keys(self, attempt: AttemptId, keys: Sequence[bytes], savepoint: int) -> None:
         """Release the locks that an attempt has taken on some keys (ascending) after a savepoint."""
-        await self._send_by_range(keys, lambda desc, some: UnlockRequest(desc.range_id, (attempt,), NO_SAVEPOINT, some, savepoint))
+        await self._send_by_range(
+            keys, lambda desc, some: UnlockRequest(desc.range_id, (attempt,), NO_SAVEPOINT, some, savepoint, last_key=some[-1])
+        )
 
     def unlock_after(self, attempt: AttemptId, keys: Sequence[bytes], savepoint: int | None) -> trio.Event:
         """Release the locks taken after a savepoint, or all, in the ranges of some keys.  Return an event that is set at the end."""
         is_done = trio.Event()
-        rest = {key: [attempt] for key in keys if not self._unlock_locally(attempt, key, savepoint)}
+        rest = {key: [attempt] for key in self._unlock_locally(attempt, keys, savepoint)}
 
         async def unlock() -> None:
             try:
@@ -147,11 +150,17 @@ class LockHeartbeats:
             is_done.set()
         return is_done
 
-    def _unlock_locally(self, attempt: AttemptId, key: bytes, after: int | None = None) -> bool:
-        try:
-            return self._router.try_send(key, lambda desc: UnlockRequest(desc.range_id, (attempt,), after)) is not None
-        except KvError:
-            return False
+    def _unlock_locally(self, attempt: AttemptId, keys: Sequence[bytes], after: int | None = None) -> Sequence[bytes]:
+        """Release locks in the ranges of some keys (ascending), as far as this node leads them.  Return the other keys."""
+
+        def is_served(some: Sequence[bytes]) -> bool:
+            try:
+                return bool(self._router.try_send(some[0], lambda desc: UnlockRequest(desc.range_id, (attempt,), after, last_key=some[-1])))
+            except KvError:
+                return False
+
+        groups = self._router.cached_groups(keys)
+        return keys if groups is None else [key for _, some in groups if not is_served(some) for key in some]
 
     async def _unlock(self) -> None:
         """Release locks of ended attempts, in as few requests as possible."""
@@ -171,18 +180,18 @@ class LockHeartbeats:
         # The requests of a young attempt are recent signs of life themselves.
         young_from = self._router.clock.now() - HEARTBEAT_INTERVAL_S / 2
         for attempt, locks in self._open.items():
-            for key in locks.keys if locks.began < young_from else ():
+            for key in locks.noted_keys() if locks.began < young_from else ():
                 attempts.setdefault(key, []).append(attempt)
         for attempt, anchor in self._records.items():
             attempts.setdefault(anchor, []).append(attempt)
         if attempts:
             await self._send(KeepLocksRequest, attempts)
 
-    async def _send(self, kind: Callable[[RangeId, tuple[AttemptId, ...]], Request], attempts: dict[bytes, list[AttemptId]]) -> None:
+    async def _send(self, kind: Callable[..., Request], attempts: dict[bytes, list[AttemptId]]) -> None:
         """Send the ranges of some keys a request about the attempts there."""
 
         def make(desc: RangeDescriptor, keys: tuple[bytes, ...]) -> Request:
-            return kind(desc.range_id, tuple(dict.fromkeys(attempt for key in keys for attempt in attempts[key])))
+            return kind(desc.range_id, tuple(dict.fromkeys(attempt for key in keys for attempt in attempts[key])), last_key=keys[-1])
 
         await self._send_by_range(sorted(attempts), make)
 
@@ -205,15 +214,17 @@ class TxnLocks:
         self.start_ts = start_ts
         """Start of the transaction.  The first lock sets it, and later attempts inherit it."""
         self.keys: list[bytes] = []
-        """For each range in which the attempt may hold locks, the lowest key.  A split keeps only the locks of its left side."""
+        """For each range in which the attempt may hold locks, the lowest key."""
+        self._noted: list[set[bytes]] = []
+        """For each of these ranges, the first PASSED_KEYS_MAX keys or more.  They lead to the locks after a split."""
         self.savepoint = 0
         """The latest savepoint after which a lock was requested."""
         self.has_weaker = False
         """Some lock is weaker than UPDATE."""
         self._unlocking: list[trio.Event] = []
         """Releases that may be under way.  One that arrived after a new lock would undo it."""
-        self._strong: set[bytes] = set()
-        """Start keys of the ranges in which it may have a lock above KEY SHARE."""
+        self._strong: set[tuple[bytes, bytes]] = set()
+        """Bounds of the ranges in which it may have a lock above KEY SHARE."""
         self.has_laid = False
         """The attempt has laid intents, for which others may wait as for locks (rule 30)."""
         self._is_contended = False
@@ -257,7 +268,8 @@ class TxnLocks:
         if first is None or keys[-1] < first.end_key:
             return []
         groups = (router.cached_groups(keys[:LOCKED_KEYS_MAX]) or [])[:RANGES_AT_ONCE]
-        groups[1:] = takewhile(lambda group: not any(map(group[0].desc.span.contains, self.keys)), groups[1:])
+        noted = self.noted_keys()
+        groups[1:] = takewhile(lambda group: not any(map(group[0].desc.span.contains, noted)), groups[1:])
         return [] if all(self._sender.is_led_locally(entry) for entry, _ in groups) else groups
 
     async def _lock_free(self, groups: Groups[bytes], ts: Timestamp, wait: LockWait, mode: LockMode, savepoint: int) -> LockedReadReply:
@@ -269,7 +281,7 @@ class TxnLocks:
             request = LockedReadRequest(
                 entry.desc.range_id, group, ts, self.attempt, self.start_ts, wait, True, WAIT_S, True, mode, savepoint
             )
-            self._note_range(entry, group[0], mode)
+            self._note_range(entry, group, mode)
             asks.append(partial(self._ask_unless_refused, request))
         values: list[bytes | None] = []
         locked: list[bool] = []
@@ -281,7 +293,7 @@ class TxnLocks:
                 locked += reply.locked
             if not isinstance(reply, LockedReadReply) or len(reply.values) < len(group):
                 self._is_contended = True
-                behind = [later[0] for _, later in groups[number:]]
+                behind = [key for _, later in groups[number:] for key in later]
                 self._unlocking.append(self._heartbeats.unlock_after(self.attempt, behind, None))
                 break
         return LockedReadReply(ts, tuple(values), tuple(locked))
@@ -355,7 +367,7 @@ class TxnLocks:
                 request = replace(request, wait=LockWait.NOWAIT, waits_if_present=True)
             if further:
                 request = replace(request, further=tuple(further[: bisect_left(further, entry.end_key)]))
-            self._note_range(entry, group[0], mode)
+            self._note_range(entry, group, mode)
             try:
                 reply = await self._ask(request, until)
             except KvError as error:
@@ -376,16 +388,23 @@ class TxnLocks:
             self.start_ts = ts or (latest if latest > MIN_TIMESTAMP else await self._sender.fresh())
         self.savepoint = max(self.savepoint, savepoint)
 
-    def _note_range(self, entry: CachedRange, lowest: bytes, mode: LockMode) -> None:
+    def _note_range(self, entry: CachedRange, keys: Sequence[bytes], mode: LockMode) -> None:
         if mode > LockMode.KEY_SHARE:
-            self._strong.add(entry.start_key)
+            self._strong.add((entry.start_key, entry.end_key))
         if not self.keys:
             self._heartbeats.start(self)
         for place, key in enumerate(self.keys):
             if entry.start_key <= key < entry.end_key:
-                self.keys[place] = min(key, lowest)
+                self.keys[place] = min(key, keys[0])
+                if len(self._noted[place]) < PASSED_KEYS_MAX:
+                    self._noted[place].update(keys)
                 return
-        self.keys.append(lowest)
+        self.keys.append(keys[0])
+        self._noted.append(set(keys))
+
+    def noted_keys(self) -> list[bytes]:
+        """Return keys (ascending) of all ranges in which the attempt may hold locks, also if these were split."""
+        return sorted(set(self.keys).union(*self._noted))
 
     async def _ask(self, request: LockedReadRequest, until: float | None) -> Reply:
         router, key = self._sender.router, request.keys[0]
@@ -413,7 +432,7 @@ class TxnLocks:
         """Release the locks that were taken after a savepoint, in the background."""
         if self.keys and self.savepoint >= savepoint:
             self.savepoint = savepoint - 1
-            self._unlocking.append(self._heartbeats.unlock_after(self.attempt, self.keys, savepoint))
+            self._unlocking.append(self._heartbeats.unlock_after(self.attempt, self.noted_keys(), savepoint))
 
     async def unlock_keys(self, keys: Sequence[bytes], savepoint: int) -> None:
         """Release the locks that were taken on some keys (ascending) after a savepoint."""
@@ -441,9 +460,9 @@ class TxnLocks:
             return
         lookup = self._sender.router.cache.lookup
         ended = {id(entry) for key in written if (entry := lookup(key)) is not None}
-        kept = sorted({key for key in self.keys if id(lookup(key)) not in ended})
-        self.keys = []
+        kept = [key for key in self.noted_keys() if id(lookup(key)) not in ended]
+        self.keys, self._noted = [], []
         for key, released in self._heartbeats.end(self, kept).items():
             # A write shall not take longer because its foreign keys have locked parents.
-            if not written or ((entry := lookup(key)) is not None and entry.start_key in self._strong):
+            if released not in self._unlocking and (not written or any(start <= key < end for start, end in self._strong)):
                 self._unlocking.append(released)

@@ -1,0 +1,86 @@
+"""Row locks follow their keys through splits and transfers of leases, and are released at their new place."""
+
+import contextlib
+
+import pytest
+import trio
+
+from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
+from dsdb.sql.ports import CommitDisturbedError, Isolation, RowLockedError, RowWait
+from tests.txn.test_isolation_levels import change
+from tests.txn.test_large_transactions import ROWS, engine_in_the_loop  # noqa: F401 (a fixture)
+from tests.txn.test_node_commits import GATEWAY, ORACLE, placed
+
+KEYS = sorted(ROWS)[1:4]
+
+
+async def split(cluster):
+    for number, key in enumerate(KEYS[1:], 600):
+        await cluster.of(cluster.hosts[ORACLE]).router.send(key, lambda desc, key=key, new=number: SplitRequest(desc.range_id, key, new))
+
+
+async def transfer(cluster, host=ORACLE, key=KEYS[1]):
+    parts = cluster.of(cluster.hosts[host])
+    await parts.router.send(key, lambda desc: TransferLeaseRequest(desc.range_id, parts.identity.store_id))
+
+
+async def count_locked(cluster):
+    count = 0
+    for key in KEYS:
+        other = cluster.begin(ORACLE)
+        try:
+            await other.get_locked([key], wait=RowWait.NOWAIT)
+        except RowLockedError:
+            count += 1
+        await other.rollback()
+    return count
+
+
+@pytest.mark.parametrize("changes", [(split,), (transfer,), (split, transfer)], ids=["split", "transfer", "both"])
+@pytest.mark.parametrize(("end", "held_s"), [("commit", 0), ("rollback", 0), ("commit", 8)])
+def test_locks_last_until_their_transaction_ends(changes, end, held_s):
+    async def body(cluster, _counts):
+        await change(cluster, KEYS, b"old")
+        txn = cluster.begin(GATEWAY)
+        await txn.get_locked(KEYS)
+        txn.put(KEYS[0], b"new")
+        for act in changes:
+            await act(cluster)
+        await trio.sleep(held_s)
+        assert await count_locked(cluster) == len(KEYS)
+        await getattr(txn, end)()
+        assert await count_locked(cluster) == 0
+
+    placed(body)
+
+
+def test_writers_of_hot_rows_neither_conflict_nor_wait_for_stale_locks_while_leases_move():
+    async def write(cluster, host, until, waits):
+        while (began := trio.current_time()) < until:
+            txn = cluster.begin(host)
+            txn.isolation = Isolation.READ_COMMITTED
+            for key in KEYS:
+                txn.begin_statement()
+                await txn.get_locked([key])
+            for key in KEYS[: host + 1]:
+                txn.put(key, b"new")
+            await trio.sleep(0.01)
+            with contextlib.suppress(CommitDisturbedError):  # no conflict: SQL replays the transaction
+                await txn.commit()
+            waits.append(trio.current_time() - began)
+
+    async def body(cluster, _counts):
+        await change(cluster, KEYS, b"old")
+        waits, until = [], trio.current_time() + 4
+        async with trio.open_nursery() as nursery:
+            for host in range(3):
+                nursery.start_soon(write, cluster, host, until, waits)
+            await trio.sleep(0.1)
+            await split(cluster)
+            for turn in range(30):
+                await trio.sleep(0.107)
+                await transfer(cluster, turn // 3 % 3, KEYS[turn % 3])
+        assert len(waits) > 30
+        assert max(waits) < 1.5
+
+    placed(body)
