@@ -76,6 +76,7 @@ def test_the_console_shows_the_cluster_and_runs_sql(cluster: ProcessCluster, bro
         for index in ("sales_city", "sales_totals"):
             connection.execute(f"ALTER INDEX {index} SPLIT AT VALUES ('A'), ('P')")
         wait_until(lambda: connection.execute("SELECT count(group_id) FROM system.ranges").fetchall() == [(4,)], timeout_s=30)
+        assert connection.execute("SELECT table_name FROM system.ranges WHERE start_key = '/table/sales/2/A'").fetchall() == [("sales",)]
     url = f"http://{cluster.nodes[0].http_address}/"
     browser.open(url)
     browser.wait_for("3 of 3", ".figures")

@@ -11,7 +11,7 @@ from dsdb.sql.types.key_forms import key_text
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.key_codec import key_codec
 from dsdb.storage.errors import KeyFormatError
-from dsdb.storage.keys import KEY_MAX, KEY_MIN, META_PREFIX, SYSTEM_PREFIX, TABLE_PREFIX, Span, decode_id, decode_index_prefix
+from dsdb.storage.keys import KEY_MAX, KEY_MIN, META_PREFIX, SYSTEM_PREFIX, TABLE_PREFIX, Span, decode_id, decode_index_prefix, table_prefix
 
 
 def bound_text(key: bytes, viewer: Viewer) -> str:
@@ -81,8 +81,11 @@ class TableNames:
         self._ends = [rows_of(table).span.end for _, table in described]
 
     def only_one(self, span: Span) -> tuple[str | None, str | None]:
-        """Return the database and name of the only table with keys in a span; (None, None) if there is none, or several."""
+        """Return the database and name of the only table with rows in a span, or else with index entries; (None, None) without one."""
         begin, end = bisect_right(self._ends, span.start), bisect_left(self._starts, span.end)
+        if begin == end > 0:
+            database, table = self._described[begin - 1]
+            begin -= span.start.startswith(table_prefix(database.database_id, table.table_id))
         if end - begin != 1:
             return None, None
         database, table = self._described[begin]
