@@ -156,6 +156,15 @@ def test_rows_are_not_cut_if_most_commits_would_be_divided() -> None:
     assert World().plan(draw) is None
 
 
+@pytest.mark.parametrize(("counters", "is_cut"), [(1, False), (50, True)])
+def test_commits_that_hold_a_hot_row_are_not_divided(counters: int, is_cut: bool) -> None:
+    def draw(chance: random.Random) -> list[Access]:
+        row, counter = key(STOCK, chance.randrange(100), chance.randrange(100)), key(ITEM, chance.randrange(counters))
+        return [Access((row,), 100), *[Access((counter, row), 2, is_write=True)] * (chance.random() < 0.4)]
+
+    assert (World().plan(draw) is not None) is is_cut
+
+
 def test_a_range_stays_with_its_only_gateway() -> None:
     assert World().plan(order, gateways=1) is None
 

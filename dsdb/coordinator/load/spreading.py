@@ -43,6 +43,8 @@ ADDED_WORK_PART = 0.15
 """A plan that adds to the cluster's work must gain this part of the addition on top of the margin."""
 CROSSING_MAX = 0.6
 """No plan makes a larger part of the transactions commit on several nodes.  They hold their locks longer, which the model ignores."""
+HOT_PART, HOT_CROSSING_MAX = 0.15, 0.1
+"""The same limit if HOT_PART of all transactions write one row.  Then the time for which they hold its lock bounds the rate."""
 HEAVY_PART = 0.02
 """A group is moved for its load if it has this part of an average node's.  Lighter ones are balanced by their numbers."""
 SLICE_LEAST = 0.03
@@ -189,6 +191,14 @@ def _demand(search: "_Search", forecast: "_Forecast", workload: Workload) -> Dem
     return Demand(nodes=nodes, first_piece=max(1.0 - oracle / piece, 0.0), slices=slices)
 
 
+def _hottest_row_per_s(txns: Sequence[SampledTxn]) -> float:
+    rates: defaultdict[bytes, float] = defaultdict(float)
+    for txn in txns:
+        for key in {key for access in txn.accesses if access.is_write for key in access.keys}:
+            rates[key] += txn.per_s
+    return max(rates.values(), default=0.0)
+
+
 class _Forecast:
     """Turns costs of the model into loads, as parts of the mean of the measured ones.
 
@@ -199,7 +209,8 @@ class _Forecast:
     def __init__(self, situation: Situation, workload: Workload) -> None:
         self.measured = situation.loads
         sites = present_sites(workload, situation.layout)
-        self.crossing = workload.crossing(sites)
+        is_hot = _hottest_row_per_s(situation.txns) >= HOT_PART * workload.per_s
+        self.crossing_max = max(workload.crossing(sites), HOT_CROSSING_MAX if is_hot else CROSSING_MAX)
         costs = workload.costs(sites, situation.oracle)
         # The loads of nearly idle stores are mostly background work.
         mean_cost = sum(costs.values()) / len(self.measured)
@@ -278,7 +289,7 @@ class _Search:
 
     def result(self, way: str, cuts: Sequence[Cut]) -> Spread | None:
         """Return the plan; None if it divides too many commits."""
-        if self._workload.crossing(self.sites) > max(CROSSING_MAX, self._forecast.crossing):
+        if self._workload.crossing(self.sites) > self._forecast.crossing_max:
             return None
         loads = {store_id: self._load(store_id) for store_id in self._forecast.measured}
         prices = CUT_PRICE * len(cuts) + sum([self._price(group, self.sites[group]) for group in self.heavy])
