@@ -25,7 +25,7 @@ from bench.sides.port import end_servers_on_sigterm
 from bench.table import keep
 
 GOALS = {"a": {3: 2.2, 6: 4.0}, "b": {3: 2.2, 6: 4.0}, "c": {3: 1.8, 6: 3.0}, "d": {3: 2.2, 6: 4.0}}
-WARM_UP_S, SETTLED_S, POLL_S, SECONDS, TURNS, PROFILE_S = 120, 30, 5, 3, 3, 15
+WARM_UP_S, SETTLED_S, POLL_S, SECONDS, TURNS, PROFILE_S = 120, 45, 5, 3, 3, 15
 LEASES = "SELECT leaseholder, count(*) FROM system.ranges GROUP BY 1 ORDER BY 1"
 
 

@@ -1,7 +1,7 @@
 """Counts the messages, requests and Raft commands of the nodes in this process, by wrapping a few of their methods."""
 
 import contextlib
-import gc
+import sys
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
@@ -22,7 +22,8 @@ _SHOWN_MIN = 0.005
 def counting() -> Iterator[Callable[[], Counter[str]]]:
     """Yield a function that returns the counts so far.  Nodes must start afterwards, because they keep bound methods."""
     frames, requests, commands = Counter[bytes](), Counter[type](), Counter[type]()
-    methods = {each.number: each.name for each in gc.get_objects() if type(each) is Method}
+    modules = [module for name, module in sys.modules.copy().items() if name.startswith("dsdb.")]
+    methods = {each.number: each.name for module in modules for each in vars(module).values() if type(each) is Method}
 
     def counted(owner: type, name: str, counter: Counter[Any], kind_of: Callable[[Any], object]) -> Any:
         method, may_decline = getattr(owner, name), name.startswith("try_")
