@@ -4,7 +4,7 @@
 """
 
 from collections.abc import Awaitable, Callable
-from itertools import count
+from itertools import count, islice
 
 import pytest
 import trio
@@ -27,17 +27,17 @@ MOST = {
     "follower read": ((0, 0, 0, 0),),
     "INSERT": ((1, 2, 2, 3), (1, 2, 2, 3)),
     "INSERT, serial": ((1, 3, 3, 4), (1, 3, 3, 4)),
-    "INSERT, unique index": ((1, 2, 4, 4), (1, 2, 4, 4)),
-    "INSERT, foreign key": ((1, 2, 4, 5), (1, 2, 4, 5)),
-    "INSERT of 20, foreign key": ((1, 2, 4, 5), (1, 2, 4, 5)),
+    "INSERT, unique index": ((1, 2, 2, 3), (1, 2, 2, 3)),
+    "INSERT, foreign key": ((1, 2, 3, 4), (1, 2, 3, 4)),
+    "INSERT of 20, foreign key": ((1, 2, 3, 4), (1, 2, 3, 4)),
     "UPDATE": ((1, 2, 3, 4), (1, 2, 3, 4)),
-    "UPDATE, unique index": ((1, 2, 4, 5), (1, 2, 6, 7)),
+    "UPDATE, unique index": ((1, 2, 4, 5), (1, 2, 5, 6)),
     "UPDATE in 8 ranges": ((1, 2, 4, 5), (1, 2, 4, 5)),
     "DELETE": ((1, 2, 3, 4), (1, 2, 3, 4)),
-    "DELETE of 5, cascade": ((1, 2, 5, 6), (1, 4, 10, 13)),
+    "DELETE of 5, cascade": ((1, 2, 5, 6), (1, 4, 9, 12)),
     "upsert": ((1, 2, 3, 4), (1, 2, 3, 4)),
-    "SELECT FOR UPDATE": ((0, 1, 2, 3), (0, 1, 2, 3)),
-    "TPC-B": ((1, 2, 6, 7), (1, 6, 8, 12)),
+    "SELECT FOR UPDATE": ((0, 1, 2, 3), (0, 0, 2, 2)),
+    "TPC-B": ((1, 2, 5, 6), (1, 2, 5, 6)),
     "NOTIFY": ((1, 3, 3, 3),),
     "CREATE TABLE": ((8, 14, 14, 14),),
     "ADD COLUMN": ((24, 39, 39, 39),),
@@ -136,7 +136,8 @@ def test_round_trips_of_each_kind_of_statement() -> None:
                 session, mode = cluster.session(layout.gateway), "strict" if kind.level == SERIALIZABLE else "postgres"
                 await session.execute(f"SET search_path = {layout.schema}", f"SET isolation_mode = '{mode}'")
                 runs = []
-                for number in (next(numbers), next(numbers), next(numbers)):
+                # A run that lasts seconds often has to wait for a renewal of a catalogue lease.
+                for number in islice(numbers, 6 if max(MOST[kind.name][0]) > 50 else 3):
                     await session.execute(*filled(kind.before, number))
                     runs.append(await round_trips(session, *filled(kind.steps, number)))
                     await session.execute(*filled(kind.after, number))
