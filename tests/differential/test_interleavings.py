@@ -72,6 +72,8 @@ def differences(played: Sequence[tuple[Script, list[list[str]]]], server: str) -
 
 @pytest.mark.parametrize("is_quick", [True, pytest.param(False, marks=pytest.mark.long)], ids=["sample", "others"])
 def test_each_step_has_its_outcome(monkeypatch: pytest.MonkeyPatch, is_quick: bool) -> None:
+    # The scripts move leases in order to lose their locks.
+    monkeypatch.setattr("dsdb.store.leases.lock_handover.LockHandover.receive", lambda *_: None)
     chosen = [script for script in scripts() if script.title.startswith(SAMPLE) == is_quick]
     monkeypatch.setattr(QueryEngine, "_on_thread", _in_the_loop)
 
