@@ -35,7 +35,7 @@ from dsdb.storage.versions import (
     version_suffix,
 )
 
-FEW_KEYS = 16
+FEW_KEYS = 40
 """Up to this number of keys, searching each is faster than one search for all."""
 
 
@@ -130,11 +130,7 @@ def matches(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes]) -> list[tu
         if wanted is not None:
             places, rows = [each.tolist() for each in blocks.keys(run).matches(wanted)]
         else:
-            places, rows = [], []
-            for place, key in enumerate(keys):
-                if (row := blocks.row_of(run, key)) is not None:
-                    places.append(place)
-                    rows.append(row)
+            places, rows = blocks.rows_of(run, keys)
         if places:
             found.append((run, places, rows))
             left -= len(places)

@@ -125,6 +125,17 @@ class Blocks:
         row = keys.row_of(key)
         return None if row is None else first + row
 
+    def rows_of(self, run: BlockEntry, keys: Sequence[bytes]) -> tuple[list[int], list[int]]:
+        """Return the positions of those keys that a run has, and their rows."""
+        places, rows, loaded = [], [], -1
+        for place, key in enumerate(keys):
+            if (number := bisect_right(run.fences, key)) != loaded:
+                (page, first), loaded = self._key_page(run, number), number
+            if (row := page.row_of(key)) is not None:
+                places.append(place)
+                rows.append(first + row)
+        return places, rows
+
     def lower(self, entry: BlockEntry, bound: bytes) -> int:
         """Return the number of current rows below a bound."""
         if bound <= entry.first_key or not entry.rows:

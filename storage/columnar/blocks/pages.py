@@ -15,7 +15,6 @@ Not here: how an Arrow array becomes these sections (`chunk`).
 import enum
 import struct
 from collections.abc import Sequence
-from itertools import pairwise
 from typing import Any, NamedTuple
 
 import msgspec
@@ -250,20 +249,20 @@ class Page(msgspec.Struct, frozen=True, gc=False):
             row = 0 if self.numbers is None else self.numbers.item(row)
         return self.data[self.offsets.item(row) : self.offsets.item(row + 1)]
 
-    def between(self, begin: int, end: int) -> list[Any]:
-        """Return the values of consecutive rows, faster."""
-        least, data, validity, rows = self.least, self.data, self.validity, range(begin, end)
+    def values(self, rows: Sequence[int]) -> list[Any]:
+        """Return the values of several rows, faster."""
+        least, data, validity = self.least, self.data, self.validity
         values: list[Any]
         if self.encoding is _RAW:
             width = len(data) // self.rows
-            values = [data[at : at + width] for at in range(begin * width, end * width, width)]
+            values = [data[row * width : (row + 1) * width] for row in rows]
         elif self.numbers is None:
             values = [least if self.offsets is None else data] * len(rows)
         elif self.offsets is None:
-            values = [least + number for number in self.numbers[begin:end].tolist()]
-        elif self.encoding is _TEXT:
-            values = [data[low:high] for low, high in pairwise(self.offsets[begin : end + 1].tolist())]
+            numbers = self.numbers.data
+            values = [least + numbers[row] for row in rows]
         else:
             offsets = self.offsets.data
-            values = [data[offsets[at] : offsets[at + 1]] for at in self.numbers[begin:end].tolist()]
+            places = rows if self.encoding is _TEXT else map(self.numbers.item, rows)
+            values = [data[offsets[at] : offsets[at + 1]] for at in places]
         return [value if validity[row >> 3] >> (row & 7) & 1 else None for row, value in zip(rows, values)] if validity else values

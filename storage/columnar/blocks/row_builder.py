@@ -17,8 +17,6 @@ from dsdb.storage.columnar.blocks.directory_entry import PAGE_STEP, BlockEntry
 from dsdb.storage.columnar.blocks.pages import ONE_PAGE, Page
 from dsdb.storage.encoding.row_codec import RowLayout, codec_for
 
-_DENSE_PART = 3
-"""If one in so many consecutive rows is needed, reading all is faster than reading each."""
 _AS_BYTES = {"f": "4s", "d": "8s", "iiq": "16s"}
 """Fixed columns whose chunks have the bytes of the row's head already."""
 
@@ -100,14 +98,12 @@ class RowBuilder(msgspec.Struct, gc=False):
         """Return the stored values of at least one row.  Raises KeyError if a page is missing."""
         pages, count, columns = self.pages, len(rows), list[list[Any]]()
         first, last = min(rows), max(rows)
-        is_dense, is_whole = last - first < _DENSE_PART * count, rows == range(first, last + 1)
         for slot, shift in self.columns:
             number, mask = first >> shift, (1 << shift) - 1
             if count == 1:
                 columns.append([pages[slot + number * PAGE_STEP].value(first & mask)])
-            elif is_dense and number == last >> shift:
-                values = pages[slot + number * PAGE_STEP].between(first & mask, (last & mask) + 1)
-                columns.append(values if is_whole else [values[row - first] for row in rows])
+            elif number == last >> shift:
+                columns.append(pages[slot + number * PAGE_STEP].values([row & mask for row in rows] if number else rows))
             else:
                 columns.append([pages[slot + (row >> shift) * PAGE_STEP].value(row & mask) for row in rows])
         return self.packer.rows(columns, self.nullable, count)
