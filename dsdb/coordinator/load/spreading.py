@@ -194,7 +194,7 @@ def _demand(search: "_Search", forecast: "_Forecast", workload: Workload) -> Dem
 def _hottest_row_per_s(txns: Sequence[SampledTxn]) -> float:
     rates: defaultdict[bytes, float] = defaultdict(float)
     for txn in txns:
-        for key in {key for access in txn.accesses if access.is_write for key in access.keys}:
+        for key in dict.fromkeys(key for access in txn.accesses if access.is_write for key in access.keys):
             rates[key] += txn.per_s
     return max(rates.values(), default=0.0)
 
