@@ -136,12 +136,12 @@ class WantedKeys:
 
     def __init__(self, keys: Sequence[bytes]) -> None:
         self.keys = keys
-        self._matrix = _matrix_of(keys)
+        self.matrix = _matrix_of(keys)
         self._words: dict[object, Words] = {}
 
     def words(self, shared_bytes: int, differing: tuple[int, ...] | None) -> Words:
         """Return the words that the keys would have in a run; any number for a key that cannot be there."""
-        words, matrix = self._words.get((shared_bytes, differing)), self._matrix
+        words, matrix = self._words.get((shared_bytes, differing)), self.matrix
         if words is None:
             if differing is None:
                 words = next(PackedKeys.of(self.keys).words(shared_bytes))
@@ -283,9 +283,13 @@ class KeyRun:
         This is faster than `find` if most keys are new.
         """
         keys, words = wanted.keys, wanted.words(len(self._shared), self._differing_places if self._ends is None else None)
-        (places,) = (self.words.take(self.words.searchsorted(words), mode="clip") == words).nonzero()
+        rows = self.words.searchsorted(words)
+        (places,) = (self.words.take(rows, mode="clip") == words).nonzero()
         if not len(places):
             return places, places
+        if self.is_exact and wanted.matrix is not None and wanted.matrix.shape[1] == len(self._shared):
+            places = places[~self._foreign_bytes(wanted.matrix[places]).any(axis=1)]
+            return places, rows[places]
         rows, found = self.find(keys if len(places) == len(keys) else list(map(list(keys).__getitem__, places.tolist())))
         return places[found], rows[found]
 

@@ -130,6 +130,8 @@ def merge_layers(lower: Layer, upper: Layer) -> Layer:
 def cut_layer(layer: Layer, start: bytes, end: bytes) -> Layer:
     """Return the part of a layer in [start, end)."""
     keys, values = layer
+    if not keys:
+        return [], []
     low, high = bisect_left(keys, start), bisect_left(keys, end)
     return keys[low:high], values[low:high]
 

@@ -128,10 +128,10 @@ def _merged(blocks: Blocks, part: Span, over: Layer, view: View, rows_max: int, 
         lows, highs = _rows_below(blocks, runs, at), _rows_below(blocks, runs, last)
         while at < last:
             cuts = [_key(blocks, run, low + rows_max) for run, low, high in zip(runs, lows, highs) if high - low > rows_max]
-            span = Span(at, min(cuts) if cuts else last)
-            ends = _rows_below(blocks, runs, span.end) if cuts else highs
-            yield _piece(blocks, zip(runs, lows, ends), view, cut_layer(history, *span), cut_layer(over, *span), only_keys)
-            at, lows = span.end, ends
+            end = min(cuts) if cuts else last
+            ends = highs if not cuts else _rows_below(blocks, runs, end) if entry.runs else [lows[0] + rows_max]
+            yield _piece(blocks, zip(runs, lows, ends), view, cut_layer(history, at, end), cut_layer(over, at, end), only_keys)
+            at, lows = end, ends
     yield cut_layer(over, at, part.end)
 
 
@@ -143,10 +143,10 @@ def _merged_backwards(blocks: Blocks, part: Span, over: Layer, view: View, rows_
         lows, highs = _rows_below(blocks, runs, first), _rows_below(blocks, runs, at)
         while first < at:
             cuts = [_key(blocks, run, high - rows_max) for run, low, high in zip(runs, lows, highs) if high - low > rows_max]
-            span = Span(max(cuts) if cuts else first, at)
-            begins = _rows_below(blocks, runs, span.start) if cuts else lows
-            yield _piece(blocks, zip(runs, begins, highs), view, cut_layer(history, *span), cut_layer(over, *span), only_keys)
-            at, highs = span.start, begins
+            start = max(cuts) if cuts else first
+            begins = lows if not cuts else _rows_below(blocks, runs, start) if entry.runs else [highs[0] - rows_max]
+            yield _piece(blocks, zip(runs, begins, highs), view, cut_layer(history, start, at), cut_layer(over, start, at), only_keys)
+            at, highs = start, begins
     yield cut_layer(over, part.start, at)
 
 
