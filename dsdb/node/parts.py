@@ -228,6 +228,7 @@ class NodeParts:
         self.events = EventLog(self.transactions, self._clock)
         self.reporting = Reporting(
             store=self.store,
+            count_statements=lambda: self.sessions.count_statements(),
             router=self.router,
             oracle=self.oracle,
             peers=self.peers,

@@ -85,8 +85,9 @@ class SessionServer:
         """Seconds of the latest statements, and lags of the event loop between them.  Their reader clears them."""
         self.ended = 0
         """Statements that have ended."""
-        # In the order in which they began.
-        self._sessions: dict[Session, None] = {}
+        self._ended_by_busiest = 0
+        # In the order in which they began, each with the statements that it has ended since `count_statements`.
+        self._sessions: dict[Session, int] = {}
         self._by_pid: dict[int, Session] = {}
         self._running: dict[Session, None] = {}
         # Sessions with an idle timeout whose open transaction waits for its next statement.
@@ -105,6 +106,12 @@ class SessionServer:
     def statistics(self) -> SessionStatistics:
         """Return the number of sessions and statements."""
         return SessionStatistics(sessions=len(self._sessions), running=len(self._running), statements=self._statements)
+
+    def count_statements(self) -> tuple[int, int]:
+        """Return two totals: all statements that have ended, and those of the busiest session between each two calls."""
+        self._ended_by_busiest += max(self._sessions.values(), default=0)
+        self._sessions.update(dict.fromkeys(self._sessions, 0))
+        return self.ended, self._ended_by_busiest
 
     def open_transactions(self, now_us: int) -> list[OpenTransactionInfo]:
         """Return the open transactions, and the statements that run outside one, by session.
@@ -194,6 +201,8 @@ class SessionServer:
     def statement_ended(self, session: Session, runs: int, seconds: float) -> None:
         """Record that a session's statement has ended, after so many runs and seconds."""
         self.ended += 1
+        if session in self._sessions:
+            self._sessions[session] += 1
         self.latencies.append(seconds)
         self._statements += runs - 1
         self._running.pop(session, None)
@@ -326,7 +335,7 @@ class SessionServer:
         state.locks.pid = state.pid
         begin_settings(state, role, catalog, of_cluster=self.default_settings, of_client=settings)
         self._next_session_id += 1
-        self._sessions[session], self._by_pid[state.pid] = None, session
+        self._sessions[session], self._by_pid[state.pid] = 0, session
         return session
 
     def refuse_new(self, reason: str | None) -> None:

@@ -93,7 +93,7 @@ class TransactionFactory:
         sender = Sender(self._router, self._oracle, max(PATIENCE_S - spent_s, PATIENCE_AGAIN_S) if spent_s else PATIENCE_S)
         sampler = self.sampler
         sampler.countdown -= 1
-        sample = None if sampler.countdown else sampler.begin()
+        sample = None if sampler.countdown else sampler.begin(is_retry=start_ts is not None)
         return KvTransaction(self._services, sender, self._attempts.make(), read_ts, start_ts, sample)
 
     async def fresh_timestamp(self) -> Timestamp:

@@ -48,6 +48,8 @@ class TxnSample(msgspec.Struct, array_like=True):
     has_ended: bool = False
     lookups_ahead: int = 0
     """How many further lookups may travel with the last read."""
+    is_retry: bool = False
+    """It repeats an attempt that failed."""
 
     def note_read(self, keys: Collection[bytes], reads_ahead: bool = False, *, is_lookup: bool = False) -> None:
         """Add keys that are read together.  Lookups join a read that reads ahead, because one message to a node serves them all."""
@@ -88,7 +90,7 @@ class TxnSampler:
         self._open: list[tuple[TxnSample, int, float]] = []
         """Samples that were not taken yet, each with its number of accesses and the time when `take` first saw that number."""
 
-    def begin(self) -> TxnSample:
+    def begin(self, *, is_retry: bool = False) -> TxnSample:
         """Return the sample of a new transaction."""
         self._begun += self._gap
         if len(self._open) >= SAMPLES_MAX:
@@ -97,7 +99,7 @@ class TxnSampler:
             for kept, _, _ in self._open:
                 kept.weight *= 2
         self.countdown = self._chance.randrange(1, 2 * self._gap)
-        sample = TxnSample(self._gap)
+        sample = TxnSample(self._gap, is_retry=is_retry)
         self._open.append((sample, -1, 0.0))
         return sample
 

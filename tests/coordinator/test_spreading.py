@@ -14,7 +14,7 @@ from dsdb.coordinator.load.cost_model import workload_of
 from dsdb.coordinator.load.families import cuts_by_size
 from dsdb.coordinator.load.layout import Layout, current_layout
 from dsdb.coordinator.load.spreading import Situation, Spread, plan_spread, present_sites
-from dsdb.coordinator.load.usage import SampledTxn
+from dsdb.coordinator.load.usage import NodeUsage, SampledTxn, UsageHistory
 from dsdb.coordinator.plan_context import PlanContext, Settings
 from dsdb.coordinator.view import ClusterView, RangeView, StoreView
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
@@ -33,7 +33,7 @@ from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import BIGINT
 from dsdb.storage.keys import KEY_MAX, SYSTEM_END, table_prefix
 from dsdb.store.load.range_settings import CLUSTER_TABLE, SplitLimits, StoredSettings
-from dsdb.txn.sampling import SAMPLES_MAX, Access, TxnSampler
+from dsdb.txn.sampling import SAMPLES_MAX, Access, TxnSample, TxnSampler
 
 T = TypeVar("T")
 
@@ -75,10 +75,13 @@ class World:
         catalog = Catalog(1, [DatabaseDescriptor(database_id=1, name="d")], tables, [], schemas=schemas)
         self.layout: Layout = finished(current_layout(self.view, KeyShapes(catalog)))
 
-    def plan(self, draw: Callable[[random.Random], list[Access]], *, gateways: int = 0, error: float = 1.0) -> Spread | None:
+    def plan(
+        self, draw: Callable[[random.Random], list[Access]], *, gateways: int = 0, error: float = 1.0, retries: float = 0.0
+    ) -> Spread | None:
         """Plan with loads as the model has them.  error: a factor for that of store 1."""
         stores, count = list(self.view.stores), 150 * len(self.view.stores)
         txns = [SampledTxn(stores[at % (gateways or len(stores))], 1.0, 2 * at > count, draw(self.chance)) for at in range(count)]
+        txns = [replace(txn, is_retry=at < retries * count) for at, txn in enumerate(txns)]
         workload = finished(workload_of(txns, self.layout))
         costs = workload.costs(present_sites(workload, self.layout), StoreId(1))
         costs[StoreId(1)] *= error
@@ -156,13 +159,13 @@ def test_rows_are_not_cut_if_most_commits_would_be_divided() -> None:
     assert World().plan(draw) is None
 
 
-@pytest.mark.parametrize(("counters", "is_cut"), [(1, False), (50, True)])
-def test_commits_that_hold_a_hot_row_are_not_divided(counters: int, is_cut: bool) -> None:
+@pytest.mark.parametrize(("counters", "retries", "is_cut"), [(1, 0.0, False), (50, 0.0, True), (50, 0.3, False)])
+def test_commits_that_hold_a_hot_row_or_often_conflict_are_not_divided(counters: int, retries: float, is_cut: bool) -> None:
     def draw(chance: random.Random) -> list[Access]:
         row, counter = key(STOCK, chance.randrange(100), chance.randrange(100)), key(ITEM, chance.randrange(counters))
         return [Access((row,), 100), *[Access((counter, row), 2, is_write=True)] * (chance.random() < 0.4)]
 
-    assert (World().plan(draw) is not None) is is_cut
+    assert (World().plan(draw, retries=retries) is not None) is is_cut
 
 
 def test_a_range_stays_with_its_only_gateway() -> None:
@@ -210,3 +213,11 @@ def test_samples_are_few_and_stand_for_all_transactions() -> None:
     assert len(samples) <= SAMPLES_MAX
     assert sum(sample.weight for sample in samples) == pytest.approx(20_000, rel=0.15)
     assert {access.keys for sample in samples for access in sample.accesses} == {(key(ITEM, 1),)}
+
+
+def test_a_load_that_has_ended_gives_no_samples_to_plan_with() -> None:
+    history = UsageHistory(StoreId(1), 0.0)
+    history.add(NodeUsage(1.0, 1.0, [TxnSample(10, [Access((key(ITEM, 1),), 1)], is_retry=True)]), 2.0)
+    assert [(txn.per_s, txn.is_retry) for txn in history.transactions(6.0, 100)] == [(5.0, True)]
+    history.add(NodeUsage(1.0, 1.0, []), 9.0)
+    assert history.transactions(6.0, 100) == []

@@ -106,6 +106,21 @@ def run_with(test: Callable[[Gateway], Awaitable[None]], *, clock: trio.abc.Cloc
     trio.run(main, clock=clock)
 
 
+def test_the_statements_of_the_busiest_session_are_counted() -> None:
+    async def test(gateway: Gateway) -> None:
+        one, other, streams = gateway.connect(), gateway.connect(), iter(range(1, 9))
+        await one.open()
+        await other.open()
+        for clients, totals in (([one, other, one], (3, 2)), ([other], (4, 3)), ([], (4, 3))):
+            for client in clients:
+                await client.say(Execute(stream=next(streams), sql="point $1", types=b"\x03", values=[5]))
+                await client.hear()
+            await trio.testing.wait_all_tasks_blocked()
+            assert gateway.server.count_statements() == totals
+
+    run_with(test)
+
+
 def test_a_session_from_hello_to_bye() -> None:
     async def test(gateway: Gateway) -> None:
         client = gateway.connect()

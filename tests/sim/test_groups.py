@@ -40,6 +40,19 @@ def test_tenants_are_cut_into_a_group_for_each_node(nodes: int) -> None:
     simulate(body)
 
 
+def test_the_load_of_one_session_is_not_spread() -> None:
+    async def body(hosts: Hosts) -> None:
+        cluster = await started(hosts, 3)
+        # The simulated clients bypass the session servers, so these seem to have had a single session.
+        cluster.nodes[1].parts.sessions.count_statements = lambda: (int(100 * trio.current_time()),) * 2
+        async with cluster.running(LOAD):
+            await trio.sleep(30)
+            assert not cluster.sites()
+            assert "one session causes the load" in [row[-1] for row in await cluster.execute("SHOW RANGES")]
+
+    simulate(body)
+
+
 def test_a_load_that_comes_in_short_bursts_is_spread() -> None:
     async def body(hosts: Hosts) -> None:
         cluster = await started(hosts, 3)

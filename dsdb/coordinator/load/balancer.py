@@ -25,7 +25,7 @@ from dsdb.coordinator.load.families import bounds_of_groups, cuts_by_size, find_
 from dsdb.coordinator.load.layout import Layout, current_layout
 from dsdb.coordinator.load.range_notes import cpu_percents, obstacles
 from dsdb.coordinator.load.spreading import SPLITS_MAX, Situation, Spread, heavy_groups, plan_spread
-from dsdb.coordinator.load.usage import KEYS_MAX, NodeLoad, SampledTxn
+from dsdb.coordinator.load.usage import KEYS_MAX, NodeLoad, SampledTxn, is_one_session
 from dsdb.coordinator.plan_context import PlanContext, Settings
 from dsdb.coordinator.store_reports import ReportCollector
 from dsdb.coordinator.view import RangeView
@@ -159,7 +159,8 @@ class LoadBalancer:
             self._moved_at = now
         elif now - self._moved_at > STALLED_S:
             view.targets.clear()
-        if view.targets or any(load.busy >= self._busy_least for load in self.loads(2.0).values()):
+        recent = self.loads(2.0).values()
+        if view.targets or (any(load.busy >= self._busy_least for load in recent) and not is_one_session(recent)):
             self._busy_at = now
         was_busy, self.is_busy = self.is_busy, len(stores) > 1 and now - self._busy_at < PAUSE_S
         if view.targets or self._moved_at == now or (self.is_busy and not was_busy):
@@ -203,7 +204,8 @@ class LoadBalancer:
         samples = sum(history.sample_count for history in self._collector.usage.values())
         if seconds < self._measure_s or samples < len(loads) * (SAMPLES_WANTED if seconds < 2 * MEASURE_S else SAMPLES_LEAST):
             return False
-        if max(load.busy for load in self.loads(self._measure_s).values()) < self._busy_least / 2:
+        recent = self.loads(self._measure_s).values()
+        if max(load.busy for load in recent) < self._busy_least / 2 or is_one_session(recent):
             return False
         if self._settled is None:
             return True
@@ -220,7 +222,7 @@ class LoadBalancer:
     def range_notes(self) -> dict[int, RangeNote]:
         """Return notes on the ranges that are in a group or in use."""
         view, loads = self._view, self.loads()
-        shares = _shares(loads) if loads else {}
+        shares, is_alone = _shares(loads) if loads else {}, is_one_session(loads.values())
 
         def why_not_split(found: RangeView) -> str:
             range_id, holder = found.desc.range_id, found.leaseholder or StoreId(0)
@@ -229,6 +231,7 @@ class LoadBalancer:
                 (view.targets or view.is_being_cut, "ranges are being split or moved"),
                 (holder not in loads or loads[holder].seconds < MEASURE_S, "its load is being measured"),
                 (holder in loads and loads[holder].busy < BUSY, "its node is not busy"),
+                (is_alone, "one session causes the load"),
                 (range_id not in self._used, "it has little of the load"),
                 (shares.get(holder, 0.0) < 1 + SHIFT, "its node is hardly busier than the others"),
                 (range_id in self._obstacles, self._obstacles.get(range_id, "")),

@@ -44,7 +44,7 @@ ADDED_WORK_PART = 0.15
 CROSSING_MAX = 0.6
 """No plan makes a larger part of the transactions commit on several nodes.  They hold their locks longer, which the model ignores."""
 HOT_PART, HOT_CROSSING_MAX = 0.15, 0.1
-"""The same limit if HOT_PART of all transactions write one row.  Then the time for which they hold its lock bounds the rate."""
+"""The same limit if HOT_PART of all attempts write one row, or are retries.  Then longer commits cause more waits and conflicts."""
 HEAVY_PART = 0.02
 """A group is moved for its load if it has this part of an average node's.  Lighter ones are balanced by their numbers."""
 SLICE_LEAST = 0.03
@@ -191,12 +191,13 @@ def _demand(search: "_Search", forecast: "_Forecast", workload: Workload) -> Dem
     return Demand(nodes=nodes, first_piece=max(1.0 - oracle / piece, 0.0), slices=slices)
 
 
-def _hottest_row_per_s(txns: Sequence[SampledTxn]) -> float:
+def _contended_per_s(txns: Sequence[SampledTxn]) -> float:
+    """Return the rate of writes to the hottest row, or that of retries if it is higher."""
     rates: defaultdict[bytes, float] = defaultdict(float)
     for txn in txns:
         for key in dict.fromkeys(key for access in txn.accesses if access.is_write for key in access.keys):
             rates[key] += txn.per_s
-    return max(rates.values(), default=0.0)
+    return max([*rates.values(), sum([txn.per_s for txn in txns if txn.is_retry])])
 
 
 class _Forecast:
@@ -209,7 +210,7 @@ class _Forecast:
     def __init__(self, situation: Situation, workload: Workload) -> None:
         self.measured = situation.loads
         sites = present_sites(workload, situation.layout)
-        is_hot = _hottest_row_per_s(situation.txns) >= HOT_PART * workload.per_s
+        is_hot = _contended_per_s(situation.txns) >= HOT_PART * workload.per_s
         self.crossing_max = max(workload.crossing(sites), HOT_CROSSING_MAX if is_hot else CROSSING_MAX)
         costs = workload.costs(sites, situation.oracle)
         # The loads of nearly idle stores are mostly background work.

@@ -7,7 +7,7 @@ Invariants:
 """
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 import msgspec
 
@@ -18,24 +18,36 @@ AGE_MAX_S = 60.0
 """Older readings and samples are dropped."""
 KEYS_MAX = 8000
 """Sampled keys that are kept of a node: some hundred transactions, which show the load of a node's ranges to about a twentieth."""
+ONE_SESSION_PART = 0.8
+"""A session with this part of all statements counts as the only one.  The rest is monitoring and the like."""
 READING_S = 1.0
 """Least time between two readings that are kept."""
 
 
 class NodeUsage(msgspec.Struct, frozen=True, array_like=True):
-    """A node's `ProcessorTimes`, and its samples since its last report."""
+    """A node's `ProcessorTimes`, its samples since its last report, and its statements so far."""
 
     used_s: float
     busy_s: float
     samples: list[TxnSample]
+    statements: int = 0
+    of_busiest_session: int = 0
 
 
 class NodeLoad(msgspec.Struct, frozen=True):
-    """The rates of a node's `ProcessorTimes`, and the time over which they were measured."""
+    """The rates of the totals in a node's `NodeUsage`, and the time over which they were measured."""
 
     used: float = 0.0
     busy: float = 0.0
+    statements: float = 0.0
+    of_busiest_session: float = 0.0
     seconds: float = 0.0
+
+
+def is_one_session(loads: Collection[NodeLoad]) -> bool:
+    """Say whether one session sends nearly all statements.  It waits for each answer, so spreading its load only adds messages."""
+    statements = sum(load.statements for load in loads)
+    return any(load.of_busiest_session > ONE_SESSION_PART * statements for load in loads)
 
 
 class SampledTxn(msgspec.Struct, frozen=True):
@@ -45,6 +57,7 @@ class SampledTxn(msgspec.Struct, frozen=True):
     per_s: float
     is_recent: bool
     accesses: Sequence[Access]
+    is_retry: bool = False
 
 
 class _Batch(msgspec.Struct, frozen=True):
@@ -61,8 +74,8 @@ class UsageHistory:
 
     def __init__(self, store_id: StoreId, now: float) -> None:
         self._store_id = store_id
-        self._readings: deque[tuple[float, float, float]] = deque()
-        """Time, `used_s` and `busy_s`."""
+        self._readings: deque[tuple[float, ...]] = deque()
+        """The time, and the totals in the order of `NodeLoad`."""
         self._batches: deque[_Batch] = deque()
         self._keys = 0
         """Keys in all batches."""
@@ -74,7 +87,7 @@ class UsageHistory:
         if readings and usage.used_s < readings[-1][1]:
             self.restart()  # the node has restarted
         if not readings or now - readings[-1][0] >= READING_S:
-            readings.append((now, usage.used_s, usage.busy_s))
+            readings.append((now, usage.used_s, usage.busy_s, usage.statements, usage.of_busiest_session))
         while now - readings[0][0] > AGE_MAX_S:
             readings.popleft()
         if usage.samples:
@@ -92,9 +105,10 @@ class UsageHistory:
         """Return the load over about the last `seconds`, or since the restart."""
         if len(self._readings) < 2:
             return NodeLoad()
-        end, used_s, busy_s = self._readings[-1]
-        first = next((reading for reading in reversed(self._readings) if end - reading[0] >= seconds), self._readings[0])
-        return NodeLoad((used_s - first[1]) / (end - first[0]), (busy_s - first[2]) / (end - first[0]), end - first[0])
+        last = self._readings[-1]
+        first = next((reading for reading in reversed(self._readings) if last[0] - reading[0] >= seconds), self._readings[0])
+        length, used, busy, statements, of_busiest = (new - old for new, old in zip(last, first))
+        return NodeLoad(used / length, busy / length, statements / length, of_busiest / length, length)
 
     @property
     def sample_count(self) -> int:
@@ -110,7 +124,10 @@ class UsageHistory:
         recent = [batch for batch in self._batches if batch.since >= self._heard_at - seconds] or [self._batches[-1]]
         per_s = sum([sample.weight for batch in recent for sample in batch.samples]) / max(self._heard_at - recent[0].since, READING_S)
         scale = per_s / sum([sample.weight for sample in samples])
-        return [SampledTxn(self._store_id, one.weight * scale, 2 * at < len(samples), one.accesses) for at, one in enumerate(samples)]
+        return [
+            SampledTxn(self._store_id, one.weight * scale, 2 * at < len(samples), one.accesses, one.is_retry)
+            for at, one in enumerate(samples)
+        ]
 
 
 def _keys_of(sample: TxnSample) -> int:

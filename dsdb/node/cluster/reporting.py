@@ -25,6 +25,7 @@ class Reporting(msgspec.Struct, frozen=True, kw_only=True):
     peers: Peers
     sampler: TxnSampler
     processor: Processor
+    count_statements: Callable[[], tuple[int, int]]
     measure_disk: Callable[[int], tuple[int, DiskUse | None]]
     on_state: Callable[[NodeState], None]
 
@@ -44,5 +45,5 @@ class Reporting(msgspec.Struct, frozen=True, kw_only=True):
             self.store.compare_descriptor(descriptor)
         self.store.loads.defer(request.held, is_sampling=request.samples_per_s > 0)
         report = self.store.reports.report(request.life, request.since, request.count_max)
-        usage = NodeUsage(*self.processor(), self.sampler.take(self.router.clock.now(), request.samples_per_s))
+        usage = NodeUsage(*self.processor(), self.sampler.take(self.router.clock.now(), request.samples_per_s), *self.count_statements())
         return ReportReply(report, *self.measure_disk(self.store.reports.size_bytes), usage)
