@@ -18,7 +18,7 @@ from dsdb.cli.start import SWITCH_INTERVAL_S
 from dsdb.env import Address
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
-from dsdb.sql.execute.executor import StatementExecutor
+from dsdb.sql.execute.statements.executor import StatementExecutor
 
 EXPRESSIONS_TIMES_MAX = 2.0
 GROWTH = 4

@@ -21,8 +21,8 @@ from dsdb.sql.bind.definitions.tables import read_table
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE, FIRST_DATABASE_ID, DatabaseDescriptor
-from dsdb.sql.execute.planning import StatementPlanner
-from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.execute.statements.planning import StatementPlanner
 from dsdb.sql.parse.parser import parse_statements
 
 NEW_GOAL_MS = 5.0

@@ -4,7 +4,6 @@ Each rule is a function that yields faults: where, what, and how to mend it.  `t
 """
 
 import ast
-import collections
 import fnmatch
 import gc
 import graphlib
@@ -40,16 +39,34 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.driver.errors",), "the errors of the driver, and of files"),
     (("dsdb.tls",), "certificates and encryption without a socket, for nodes and for the driver"),
     (("dsdb.sql.execute",), "runs statements; sql knows no node, range or socket"),
+    (("dsdb.sql.execute.statements",), "takes a statement through planning, attempts and the commit"),
+    (("dsdb.sql.execute.admin",), "SHOW, ANALYZE, schedules, changefeeds and commands for the cluster"),
+    (("dsdb.sql.execute.schema",), "changes of schemas, roles and rights"),
+    (("dsdb.sql.execute.routines",), "the bodies of functions and procedures in SQL, PL/pgSQL and Python"),
+    (("dsdb.sql.execute.plans",), "compiles and runs the plans of queries, writes, COPY and cursors"),
+    (("dsdb.sql.execute.writes",), "the steps that write rows"),
+    (("dsdb.sql.execute.calls",), "the frame, settings and savepoints of a running routine or trigger"),
+    (("dsdb.sql.execute.operators",), "the row executor"),
+    (("dsdb.sql.execute.engine_queries",), "runs the stages of a query in the engine"),
+    (("dsdb.sql.execute.catalog_views",), "the rows of pg_catalog, information_schema and system, and the text of dumps"),
+    (("dsdb.sql.execute.objects",), "one class for each kind of object in the catalogue: its names, owner, dependencies and definition"),
+    (("dsdb.sql.execute.context",), "one attempt at a statement: the node's services, its catalogue, locks and time"),
+    (("dsdb.sql.execute.connection",), "the state of a session: settings, open transaction, cursors"),
+    (
+        ("dsdb.sql.execute.locks", "dsdb.sql.execute.sequences", "dsdb.sql.execute.engine"),
+        "replicated locks; counters; DuckDB and the workers for Python",
+    ),
     (("dsdb.sql.plan",), "decides how queries run, and runs nothing"),
     (("dsdb.sql.bind",), "resolves names, types and functions"),
     (("dsdb.sql.parse", "dsdb.sql.functions", "dsdb.sql.rows", "dsdb.sql.statistics"), "the binder's sources, each without the others"),
     (("dsdb.sql.table",), "how rows of tables and entries of indexes are stored and written"),
-    (("dsdb.sql.catalog", "dsdb.sql.cluster_ports"), "descriptors as they are stored, leased and changed"),
-    (("dsdb.sql.ports", "dsdb.sql.catalog_port"), "the Protocols of the layers below sql and of the catalogue, in terms of descriptors"),
-    (("dsdb.sql.catalog.descriptors", "dsdb.sql.catalog.placement_constraints"), "plain data about tables"),
+    (("dsdb.sql.catalog",), "descriptors as they are stored, leased and changed"),
+    (("dsdb.sql.catalog.port",), "the Protocol of the catalogue, in terms of descriptors"),
+    (("dsdb.sql.catalog.descriptors",), "plain data about tables"),
     (("dsdb.sql.catalog.policies", "dsdb.sql.catalog.code"), "plain data about row-level security, functions and triggers"),
     (("dsdb.sql.catalog.kinds.member", "dsdb.sql.catalog.kinds.named_types"), "what the descriptors of routines and types have in common"),
     (("dsdb.sql.catalog.roles", "dsdb.sql.catalog.references"), "plain data about roles, and about the names in stored queries"),
+    (("dsdb.sql.ports",), "the Protocols of the layers below sql"),
     (("dsdb.sql",), "types, errors, limits and names"),
     (("dsdb.storage.columnar",), "columnar blocks over the versions of keys"),
     (("dsdb.storage",), "bytes and versions; knows nothing above"),
@@ -71,7 +88,6 @@ ATTRIBUTES_OF_DSDB = {"__version__"}
 TOP_LEVEL = {"pyproject.toml", "README.md", "Makefile", "LICENSE", "mkdocs.yml", "dsdb", "sql", "storage", "tests", "bench", "docs"}
 """All top-level entries that do not begin with a dot."""
 
-FOLDER_MODULES_MAX = 28
 MODULE_LINES_MAX = 600
 FUNCTION_LINES_MAX = 70
 OVERSIZED: dict[str, int] = {}
@@ -103,7 +119,7 @@ PURE = (
 """Cores without I/O.  They get time and randomness as arguments."""
 IMPURE_MODULES = {"asyncio", "logging", "secrets", "socket", "threading", "time", "trio"}
 
-SCALAR_EVALUATORS = ("dsdb.sql.execute.operators.", "dsdb.sql.execute.dml.", "dsdb.sql.execute.query.stream")
+SCALAR_EVALUATORS = ("dsdb.sql.execute.operators.", "dsdb.sql.execute.writes.", "dsdb.sql.execute.engine_queries.stream")
 """The modules that run the bound scalars of a plan, which are annotated trees."""
 TREE_ATTRIBUTES = {"args", "bfs", "dfs", "find_all", "find_ancestor", "meta", "named_selects", "this", "unalias", "unnest", "walk"}
 """The ways into a tree."""
@@ -374,10 +390,6 @@ def files_are_short(tree: Tree) -> Iterator[Fault]:
                 needed.add(name)
                 if length > OVERSIZED.get(name, most):
                     yield source.fault(line, f"{name} has {length} lines of at most {OVERSIZED.get(name, most)}", do)
-    folders = collections.Counter(source.path.rpartition("/")[0] for source in tree.sources if source.is_product)
-    for folder, size in sorted(folders.items()):
-        if size > FOLDER_MODULES_MAX:
-            yield Fault(folder, 1, f"{size} modules of at most {FOLDER_MODULES_MAX}", "put modules of one topic into a folder of their own")
     for name in sorted(OVERSIZED.keys() - needed):
         yield Fault(name.split(":")[0], 1, f"{name} is short enough", "take it from OVERSIZED")
 

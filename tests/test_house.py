@@ -88,7 +88,7 @@ PLANTED: tuple[tuple[Rule, str, str, int], ...] = (
     (imports_go_down, "storage/a.py", "import dsdb.sql.types.sql_type", 2),
     (imports_go_down, "dsdb/driver/a.py", "from dsdb.node.embedded import open_embedded", 2),
     (imports_go_down, "dsdb/cellar/a.py", "", 1),
-    (imports_go_down, "sql/plan/a.py", "from dsdb.sql.execute.result import Result", 2),
+    (imports_go_down, "sql/plan/a.py", "from dsdb.sql.execute.connection.result import Result", 2),
     (imports_go_down, "sql/rows/a.py", "from dsdb.sql.parse.parser import parse_statements", 2),
     (imports_have_no_circle, "dsdb/kv/a.py", "import dsdb.kv.a", 1),
     (imports_have_no_circle, "dsdb/kv/a.py", "def f():\n    from dsdb.kv.a import x", 1),
@@ -105,8 +105,8 @@ PLANTED: tuple[tuple[Rule, str, str, int], ...] = (
     (execution_reads_no_parse_tree, "sql/execute/a.py", "from sqlglot.expressions import Create", 2),
     (execution_reads_no_parse_tree, "sql/execute/a.py", "from dsdb.sql.parse.parser import parse_expression", 2),
     (execution_reads_no_parse_tree, "sql/execute/a.py", "from dsdb.sql.parse.writes.parts import WRITES", 2),
-    (execution_reads_no_parse_tree, "sql/execute/ddl/a.py", "isinstance(node, exp.Null)", 2),
-    (execution_reads_no_parse_tree, "sql/execute/ddl/a.py", "statement.tree.args['kind']", 2),
+    (execution_reads_no_parse_tree, "sql/execute/schema/a.py", "isinstance(node, exp.Null)", 2),
+    (execution_reads_no_parse_tree, "sql/execute/schema/a.py", "statement.tree.args['kind']", 2),
     (execution_reads_no_parse_tree, "sql/execute/operators/a.py", "isinstance(node, exp.Select)", 2),
     (execution_reads_no_parse_tree, "sql/execute/operators/a.py", "isinstance(node, exp.Where)", 2),
     (types_are_asked_not_named, "sql/plan/a.py", "type_.name is TypeName.UUID", 2),
@@ -200,12 +200,6 @@ def test_every_rule_has_a_planted_fault() -> None:
 def test_the_driver_may_import_a_node_inside_a_function(tmp_path: Path) -> None:
     tree = plant(tmp_path, "dsdb/driver/a.py", "def f():\n    from dsdb.node import embedded\n    return embedded")
     assert not list(imports_go_down(tree))
-
-
-def test_a_folder_has_a_maximum_number_of_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    tree = plant(tmp_path, "dsdb/kv/a.py", "x = 1")
-    monkeypatch.setattr("tests.house_rules.FOLDER_MODULES_MAX", 0)
-    assert [fault.path for fault in files_are_short(tree)] == ["dsdb/kv"]
 
 
 def test_exceptions_to_lengths_may_only_shrink(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

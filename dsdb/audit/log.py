@@ -18,7 +18,7 @@ from pathlib import Path
 import msgspec
 
 from dsdb.audit.chain import FIRST_HASH, chained
-from dsdb.sql.cluster_ports import AuditEvent
+from dsdb.sql.ports.cluster import AuditEvent
 from dsdb.sql.types.time_format import format_timestamp
 
 FILES = 4

@@ -22,7 +22,7 @@ from dsdb.sql.catalog.kinds.stored_kinds import MEMBER_KINDS
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.row_layouts import known_layouts
 from dsdb.sql.catalog.search_path import schema_name
-from dsdb.sql.ports import Transaction
+from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import Timestamp

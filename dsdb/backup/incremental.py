@@ -26,10 +26,10 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.search_path import schema_name
-from dsdb.sql.cluster_ports import ImportJob
 from dsdb.sql.errors import InvalidCatalogNameError, InvalidParameterError, UndefinedTableError
 from dsdb.sql.parse.word_reader import TableName
-from dsdb.sql.ports import LeafStage, Transaction, VersionBatch
+from dsdb.sql.ports.cluster import ImportJob
+from dsdb.sql.ports.transactions import LeafStage, Transaction, VersionBatch
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import BIGINT, BOOL, BYTEA

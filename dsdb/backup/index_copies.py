@@ -21,14 +21,14 @@ from dsdb.backup.definitions import settled
 from dsdb.sql.catalog.catalog import IndexGarbage
 from dsdb.sql.catalog.descriptors import IndexState, TableDescriptor
 from dsdb.sql.catalog.temporary import TemporaryRows, is_listed, list_rows, unlist
-from dsdb.sql.cluster_ports import ImportJob
 from dsdb.sql.errors import CannotConnectNowError, ObjectNotInStateError
-from dsdb.sql.execute.copy.block_ingest import open_blocks
-from dsdb.sql.execute.copy.ordered_rows import Ordered, values_of
-from dsdb.sql.execute.discard import discard_rows
-from dsdb.sql.execute.dml import bulk_limits
-from dsdb.sql.execute.services import Services
-from dsdb.sql.ports import (
+from dsdb.sql.execute.context.services import Services
+from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.execute.statements.discard import discard_rows
+from dsdb.sql.execute.writes.block_ingest import open_blocks
+from dsdb.sql.execute.writes.ordered_rows import Ordered, values_of
+from dsdb.sql.ports.cluster import ImportJob
+from dsdb.sql.ports.transactions import (
     AmbiguousCommitError,
     LeafStage,
     RangeUnavailableError,

@@ -31,9 +31,9 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.errors import DataCorruptedError, InvalidDataError, SqlError
-from dsdb.sql.execute.result import Notice, Result
-from dsdb.sql.execute.services import Execution
-from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.connection.result import Notice, Result
+from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BIGINT, TEXT

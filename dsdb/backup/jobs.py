@@ -3,8 +3,8 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from dsdb.sql.cluster_ports import ImportEnd, ImportJob
 from dsdb.sql.errors import QueryCanceledError
+from dsdb.sql.ports.cluster import ImportEnd, ImportJob
 
 
 @asynccontextmanager

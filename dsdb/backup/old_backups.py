@@ -26,11 +26,11 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.errors import DataCorruptedError, SqlError, UndefinedObjectError
-from dsdb.sql.execute.result import Notice
-from dsdb.sql.execute.services import Execution
-from dsdb.sql.execute.show.create_database import CreateStatement, of_tables
-from dsdb.sql.names import quoted_name
+from dsdb.sql.execute.catalog_views.create_database import CreateStatement, of_tables
+from dsdb.sql.execute.connection.result import Notice
+from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.table.table_rows import rows_of
+from dsdb.sql.text.names import quoted_name
 
 _DUPLICATES = ("42P06", "42P07", "42710")
 """SQLSTATEs for a schema, a sequence and a type that exist."""

@@ -15,8 +15,8 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from dsdb.sql.names import quoted_name, quoted_text
-from dsdb.sql.scanner import substituted, written
+from dsdb.sql.text.names import quoted_name, quoted_text
+from dsdb.sql.text.scanner import substituted, written
 
 PUBLIC = "public"
 _NAME = r'(?:\w+|"(?:[^"]|"")*")'

@@ -4,9 +4,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.executor import StatementExecutor
-from dsdb.sql.execute.services import Execution
-from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.statements.executor import StatementExecutor
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.backup_statements import RestoreStep
 

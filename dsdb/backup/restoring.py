@@ -44,7 +44,6 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.catalog.stored.collation_versions import without_versions
-from dsdb.sql.cluster_ports import ImportJob
 from dsdb.sql.errors import (
     DataCorruptedError,
     DuplicateDatabaseError,
@@ -54,19 +53,20 @@ from dsdb.sql.errors import (
     SqlError,
     UndefinedTableError,
 )
-from dsdb.sql.execute.copy.ingest import open_ingest
-from dsdb.sql.execute.ddl.index_correction import correct_index
-from dsdb.sql.execute.ddl.index_fill import load_index
-from dsdb.sql.execute.ddl.work_parts import BlockParts, OnlineParts
-from dsdb.sql.execute.python.trust import check_restored
-from dsdb.sql.execute.result import Notice
-from dsdb.sql.execute.roles.ownership import check_changes
+from dsdb.sql.execute.connection.result import Notice
+from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.objects.ownership import check_changes
+from dsdb.sql.execute.routines.python.trust import check_restored
+from dsdb.sql.execute.schema.table_changes.index_correction import correct_index
+from dsdb.sql.execute.schema.table_changes.index_fill import load_index
+from dsdb.sql.execute.schema.table_changes.work_parts import BlockParts, OnlineParts
 from dsdb.sql.execute.sequences.counting import counting_of
-from dsdb.sql.execute.services import Execution
-from dsdb.sql.names import quoted_name
+from dsdb.sql.execute.writes.ingest import open_ingest
 from dsdb.sql.parse.transfer.backup_statements import RestoreStatement
-from dsdb.sql.plurals import counted
+from dsdb.sql.ports.cluster import ImportJob
 from dsdb.sql.table.writer import TableWriter
+from dsdb.sql.text.names import quoted_name
+from dsdb.sql.text.plurals import counted
 from dsdb.storage.timestamp import Timestamp
 
 MARK = " (restoring)"

@@ -1,4 +1,4 @@
-"""Runs the statements about backups at their node (`dsdb.sql.execute.services.BackupService`).
+"""Runs the statements about backups at their node (`dsdb.sql.execute.context.services.BackupService`).
 
 Invariants:
 - Only a superuser makes the node use its own files, keys or network.  Others give a URL with their own keys.
@@ -28,9 +28,9 @@ from dsdb.backup.threads import in_thread
 from dsdb.backup.writing import Backup, check_free
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError, InvalidParameterError, SqlError, WrongObjectTypeError
-from dsdb.sql.execute.result import Result
-from dsdb.sql.execute.services import Execution
-from dsdb.sql.execute.transactions.as_of import moment_of
+from dsdb.sql.execute.connection.result import Result
+from dsdb.sql.execute.context.as_of import moment_of
+from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.parse.object_statements import CreateDatabaseStatement
 from dsdb.sql.parse.transfer.backup_statements import BackupRequest, BackupStatement, ListBackupsStatement, RestoreStatement
 from dsdb.sql.rows.result_columns import ResultColumn
@@ -125,9 +125,7 @@ def _backup_result(backup: Backup, saved: Manifest, folder: BackupFolder, execut
     databases = backup.databases if isinstance(backup, ClusterBackup) else [(saved, saved.bytes)]
     start = execution.services.runner.node_id, folder.name
     counts = [sum(table.rows for table in each.tables) for each, _ in databases]
-    rows: list[Row] = [
-        (*start, each.database, each.time, len(each.tables), count, size) for (each, size), count in zip(databases, counts)
-    ]
+    rows: list[Row] = [(*start, each.database, each.time, len(each.tables), count, size) for (each, size), count in zip(databases, counts)]
     warnings = [backup.warning, *(backup.omissions if isinstance(backup, ClusterBackup) else ())]
     return Result("BACKUP", columns=_DONE, rows=rows, row_count=sum(counts), notices=tuple([warning(text) for text in warnings if text]))
 

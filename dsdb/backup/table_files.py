@@ -21,8 +21,8 @@ from dsdb.driver.files.client_columns import for_clients
 from dsdb.driver.files.writing import ParquetFileWriter
 from dsdb.protocol.messages import Column
 from dsdb.sql.errors import DataCorruptedError
-from dsdb.sql.plurals import counted
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
+from dsdb.sql.text.plurals import counted
 
 READ_ROWS = 65_536
 """Rows of a batch."""

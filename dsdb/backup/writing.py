@@ -44,7 +44,6 @@ from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.rights import Owned
 from dsdb.sql.catalog.search_path import Names, schema_name
-from dsdb.sql.cluster_ports import ImportJob
 from dsdb.sql.errors import (
     CannotConnectNowError,
     DataCorruptedError,
@@ -57,11 +56,12 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
     WrongObjectTypeError,
 )
-from dsdb.sql.execute.services import Execution
-from dsdb.sql.execute.show.create_database import create_statements, of_tables
-from dsdb.sql.execute.transactions.as_of import past_timestamp
+from dsdb.sql.execute.catalog_views.create_database import create_statements, of_tables
+from dsdb.sql.execute.context.as_of import past_timestamp
+from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.parse.transfer.backup_statements import BackupStatement
-from dsdb.sql.ports import LeafStage, PortError, Transaction
+from dsdb.sql.ports.cluster import ImportJob
+from dsdb.sql.ports.transactions import LeafStage, PortError, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.keys import Span

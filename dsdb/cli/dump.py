@@ -33,8 +33,8 @@ from dsdb.driver.files.folders import Folder
 from dsdb.driver.files.locations import Location
 from dsdb.driver.files.options import FileOptions, options_of
 from dsdb.driver.ingest import quoted
-from dsdb.sql import plurals
-from dsdb.sql.names import quoted_name, quoted_text
+from dsdb.sql.text import plurals
+from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.storage import formats
 
 if TYPE_CHECKING:

@@ -49,7 +49,7 @@ from dsdb.node.node import Node
 from dsdb.node.node_config import DEFAULT_HTTP_PORT, DEFAULT_PORT, QUERY_BYTES, NodeConfig, PythonConfig, StartError
 from dsdb.node.shutdown_notice import describe_shutdown
 from dsdb.node.store_directory import full_disk_at_start
-from dsdb.sql.sized_cache import eviction_listeners
+from dsdb.sql.resources.sized_cache import eviction_listeners
 from dsdb.storage.encryption.encrypted_store import EncryptedStore, check_plain
 from dsdb.storage.encryption.secret_key import KeySource
 from dsdb.storage.errors import DiskError, OpenFilesError, StorageError, full_disk_reason

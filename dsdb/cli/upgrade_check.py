@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from dsdb.cli.operator_session import EXIT_REFUSED, Asking, check_url, print_table, url_options
-from dsdb.sql.plurals import counted
+from dsdb.sql.text.plurals import counted
 
 FREE_BYTES_MIN = 512 << 20
 """Free space that a node needs to receive writes that it missed."""

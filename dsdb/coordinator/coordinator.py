@@ -38,9 +38,9 @@ from dsdb.kv.requests import ChangeReplicasRequest, TransferLeaseRequest
 from dsdb.raft.messages import ReplicaId
 from dsdb.ranges import Router
 from dsdb.sql.catalog.catalog import Catalog
-from dsdb.sql.cluster_ports import RangeNote
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.cluster import RangeNote
+from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.store.load.range_settings import SplitLimits
 from dsdb.txn import TransactionFactory

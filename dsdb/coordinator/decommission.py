@@ -31,7 +31,7 @@ from dsdb.kv.ids import NodeId
 from dsdb.kv.requests import DescribeReply, DescribeRequest
 from dsdb.ranges import Router
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.keys import KEY_MAX, KEY_MIN
 from dsdb.txn import TransactionFactory
 

@@ -18,7 +18,7 @@ import trio
 from dsdb.env import Clock
 from dsdb.kv.ids import RangeId
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import AmbiguousCommitError, PortError
+from dsdb.sql.ports.transactions import AmbiguousCommitError, PortError
 from dsdb.storage.keys import decode_id, prefix_span, system_key
 from dsdb.txn import TransactionFactory
 

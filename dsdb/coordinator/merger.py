@@ -28,9 +28,9 @@ from dsdb.kv.errors import KvError, sentence
 from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import DescribeReply, DescribeRequest
 from dsdb.ranges import Router
-from dsdb.sql.cluster_ports import RefusedError
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.cluster import RefusedError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.keys import SYSTEM_END, meta_key
 from dsdb.store.load.cold_ranges import ColdRange
 from dsdb.store.load.range_settings import SplitLimits

@@ -17,7 +17,7 @@ import trio
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import RangeId
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.keys import META_PREFIX, Span, key_after, meta_key, prefix_end
 from dsdb.txn import KvTransaction, TransactionFactory
 

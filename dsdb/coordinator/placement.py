@@ -11,7 +11,7 @@ Invariants:
   for, because no table can be read without it.
 - Only the locality of its node decides whether a store meets constraints.
 
-Not here: moving ranges to their places (`repair`); the text form of constraints (`sql/catalog/placement_constraints.py`).
+Not here: moving ranges to their places (`repair`); the text form of constraints (`sql/ports/placement_constraints.py`).
 """
 
 import difflib
@@ -21,7 +21,7 @@ from collections.abc import Iterable, Mapping, Sequence
 import msgspec
 
 from dsdb.kv.descriptor import RangeDescriptor
-from dsdb.sql.catalog.placement_constraints import Constraints, constraints_text, is_met
+from dsdb.sql.ports.placement_constraints import Constraints, constraints_text, is_met
 from dsdb.storage.keys import SYSTEM_END
 from dsdb.store.load.range_settings import CLUSTER_TABLE, StoredSettings, table_span
 

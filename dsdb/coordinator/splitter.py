@@ -25,7 +25,7 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.ids import RangeId
 from dsdb.ranges import Router
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.store.load.range_load import LoadWatch, SplitCandidate
 from dsdb.store.load.range_settings import SplitLimits, StoredSettings
 

@@ -11,8 +11,8 @@ from dsdb.coordinator.placement import REPLICAS, Locality, replication_factor
 from dsdb.coordinator.plan_context import PlanContext, Settings
 from dsdb.coordinator.view import ClusterView, DiskUse, NodeState, RangeView, StoreState, StoreView, voters_of
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
-from dsdb.sql.catalog.placement_constraints import constraints_text
-from dsdb.sql.plurals import counted
+from dsdb.sql.ports.placement_constraints import constraints_text
+from dsdb.sql.text.plurals import counted
 
 EXAMINED_MAX = 100
 """Ranges of a store that are examined for the reason why no move begins.  Usually all have the same."""

@@ -50,7 +50,7 @@ from dsdb.driver.transaction_blocks import TransactionBlock
 from dsdb.driver.typeobjects import ConnectionExtensions
 from dsdb.driver.wire import NoticeText, Wire, WireClosedError
 from dsdb.protocol.messages import Cancel, Complete, Credit, ErrorMessage, Execute, Ping, Pong, Rows, Schema, ServerMessage, encode_message
-from dsdb.sql.transaction_status import Begin, TransactionStatus
+from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])

@@ -37,8 +37,8 @@ from dsdb.driver.results import Answer, Inline, Streamed, inline_batch
 from dsdb.driver.resumable_import import ResumableImport, committing
 from dsdb.driver.statement_text import skip_comments, value_of
 from dsdb.driver.tables import TableSource, check_zone, time_zones
-from dsdb.sql.plurals import counted
-from dsdb.sql.scanner import MASKED_NAME, MASKED_STRING, masked, written
+from dsdb.sql.text.plurals import counted
+from dsdb.sql.text.scanner import MASKED_NAME, MASKED_STRING, masked, written
 from dsdb.sql.types.sql_type import TEXT
 from dsdb.sql.types.styles.formats import Formats
 from dsdb.storage.errors import full_disk_reason

@@ -19,15 +19,13 @@ from dsdb.driver.parameters.pipelines import Runs, packed
 from dsdb.driver.results import Answer, Inline, Streamed, inline_batch, loaded_rows
 from dsdb.driver.statement_text import has_returning
 from dsdb.driver.values import Description
-from dsdb.sql.transaction_status import TransactionStatus
+from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.types.sql_type import SqlType
 
 if TYPE_CHECKING:
     import pandas as pd
     import polars as pl
     import pyarrow as pa
-
-
 
 
 class StatementConnection(IngestConnection, Protocol):

@@ -7,7 +7,7 @@ from dsdb.driver.outcomes import encode_execute, error_of_message
 from dsdb.driver.statement_text import is_setting
 from dsdb.driver.wire import Wire, WireClosedError
 from dsdb.protocol.messages import ErrorMessage, Execute, ServerMessage
-from dsdb.sql.transaction_status import TransactionStatus
+from dsdb.sql.ports.transaction_status import TransactionStatus
 
 SETTINGS_MAX = 100
 FAIL_TRANSACTION = 'ROLLBACK TO SAVEPOINT "of a lost transaction"'

@@ -23,7 +23,7 @@ from dsdb.driver.files.text_rows import inferred_source
 from dsdb.driver.giving import Given
 from dsdb.driver.statement_text import value_of
 from dsdb.driver.tables import TableSource, is_table
-from dsdb.sql.scanner import MASKED_NAME, MASKED_STRING, masked, substituted, written
+from dsdb.sql.text.scanner import MASKED_NAME, MASKED_STRING, masked, substituted, written
 
 # These patterns search masked texts.
 _OPTION = re.compile(rf"\s*,\s*(\w+)\s*(?:=>|:=|=)\s*(?:({MASKED_STRING})|(\w+))")

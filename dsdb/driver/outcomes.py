@@ -6,7 +6,7 @@ from dsdb.driver.errors import DatabaseError, DataError, error_of
 from dsdb.driver.statement_text import is_read_only, may_commit
 from dsdb.driver.wire import Wire, WireClosedError
 from dsdb.protocol.messages import ErrorMessage, Execute, encode_request
-from dsdb.sql.scanner import masked
+from dsdb.sql.text.scanner import masked
 
 UNDONE = "Nothing of the statement took effect; its rows are to be given anew."
 LOST = "The transaction is lost: nothing of it took effect.  Roll back, then run it again."

@@ -23,7 +23,7 @@ from dsdb.driver.files.locations import Location, unreachable
 from dsdb.driver.files.options import FileOptions
 from dsdb.driver.giving import Given, Source
 from dsdb.driver.results import Answer, Inline
-from dsdb.sql.plurals import counted
+from dsdb.sql.text.plurals import counted
 
 if TYPE_CHECKING:
     import pyarrow as pa

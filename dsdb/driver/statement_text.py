@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from dsdb.driver.errors import error_of
 from dsdb.sql.errors import SqlError
-from dsdb.sql.scanner import after_comments, is_in_body, masked, unquoted
+from dsdb.sql.text.scanner import after_comments, is_in_body, masked, unquoted
 
 _WORD = re.compile(r"[a-z]*", re.IGNORECASE)
 _RETURNING = re.compile(r"(?<![\w$])returning(?![\w$])", re.IGNORECASE)

@@ -20,8 +20,8 @@ import msgspec
 
 from dsdb.driver.errors import InterfaceError
 from dsdb.driver.passwords import Password
-from dsdb.sql.hidden_passwords import without_passwords
-from dsdb.sql.plurals import counted
+from dsdb.sql.passwords.hiding import without_passwords
+from dsdb.sql.text.plurals import counted
 from dsdb.tls.host import split_host_port
 
 DEFAULT_PORT = 7432

@@ -44,14 +44,14 @@ from dsdb.protocol.messages import (
     encode_message,
 )
 from dsdb.protocol.states import ClientSide
-from dsdb.sql.transaction_status import TransactionStatus
+from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.types.sql_type import TypeName
 
 if TYPE_CHECKING:
     import ssl
 
     from dsdb.driver.encrypted import EncryptedSocket
-    from dsdb.sql.scram import ClientExchange
+    from dsdb.sql.passwords.scram import ClientExchange
 
 _READ_BYTES = 64 << 10
 _READ_BYTES_INSIDE_FRAME = 1 << 20
@@ -124,7 +124,7 @@ def _context_of(target: Target, *, has_password: bool) -> "ssl.SSLContext | None
 def _exchange_of(password: str) -> "ClientExchange | None":
     if not password:
         return None
-    from dsdb.sql.scram import NONCE_BYTES, ClientExchange
+    from dsdb.sql.passwords.scram import NONCE_BYTES, ClientExchange
 
     return ClientExchange(password, nonce=secrets.token_urlsafe(NONCE_BYTES))
 
@@ -173,7 +173,7 @@ class Wire:
         except DatabaseError as error:
             if error.sqlstate != "28P01":
                 raise
-            from dsdb.sql.scram import earlier_spelling
+            from dsdb.sql.passwords.scram import earlier_spelling
 
             if (earlier := earlier_spelling(password)) is None:
                 raise
@@ -226,7 +226,7 @@ class Wire:
         self._socket.sendall(SQL_MAGIC + encode_message(hello))
         message = self.receive()
         if isinstance(message, Challenge) and exchange is not None:
-            from dsdb.sql.scram import ScramError, WrongProofError
+            from dsdb.sql.passwords.scram import ScramError, WrongProofError
 
             try:
                 self._socket.sendall(encode_message(Proof(scram=exchange.final(message.scram))))

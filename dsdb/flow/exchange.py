@@ -38,9 +38,9 @@ from dsdb.kv.ids import NodeId
 from dsdb.rpc import Method, MethodKind, RpcError
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.engine.query_engine import QueryEngine
-from dsdb.sql.ports import PartitionOrder, SideTable
+from dsdb.sql.ports.stage_reports import FragmentCounts
+from dsdb.sql.ports.transactions import PartitionOrder, SideTable
 from dsdb.sql.python.vector_functions import VectorFunction
-from dsdb.sql.stage_reports import FragmentCounts
 
 BUFFERED_S = 60.0
 """How long buffered rows wait to be fetched."""

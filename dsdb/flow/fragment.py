@@ -26,8 +26,8 @@ from dsdb.rpc import Method, MethodKind
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.engine.column_calls import with_calls
 from dsdb.sql.execute.engine.query_engine import QueryEngine
-from dsdb.sql.ports import LeafStage
-from dsdb.sql.stage_reports import FragmentCounts
+from dsdb.sql.ports.stage_reports import FragmentCounts
+from dsdb.sql.ports.transactions import LeafStage
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn import Overlay
 

@@ -37,10 +37,10 @@ from dsdb.ranges import CachedRange, Router
 from dsdb.rpc import CallFailed, NotSent, Peers, ReplyLost, RpcError
 from dsdb.sql.errors import InternalError
 from dsdb.sql.execute.engine.python_functions import calls_functions
-from dsdb.sql.ports import ExchangeBrokenError, ExchangeStage, LeafStage, PartitionedLeaf, RangeUnavailableError, Transaction
+from dsdb.sql.ports.stage_reports import NO_REPORTS, FragmentCounts, StageReport
+from dsdb.sql.ports.table_scan import TableScan
+from dsdb.sql.ports.transactions import ExchangeBrokenError, ExchangeStage, LeafStage, PartitionedLeaf, RangeUnavailableError, Transaction
 from dsdb.sql.python.vector_functions import functions_in
-from dsdb.sql.stage_reports import NO_REPORTS, FragmentCounts, StageReport
-from dsdb.sql.table_scan import TableScan
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn import Overlay, StageTransaction
@@ -85,7 +85,7 @@ _fragment_numbers = itertools.count(1)
 
 
 class Gatherer:
-    """Runs leaf stages for this node's sessions; implements `dsdb.sql.ports.StageRunner`."""
+    """Runs leaf stages for this node's sessions; implements `dsdb.sql.ports.transactions.StageRunner`."""
 
     def __init__(
         self,
@@ -122,7 +122,7 @@ class Gatherer:
             await trio.sleep_forever()
 
     async def run(self, stage: LeafStage, txn: Transaction, report: StageReport | None = None) -> AsyncIterator[pa.RecordBatch]:
-        """Return a stage's batches; see `dsdb.sql.ports.StageRunner.run`."""
+        """Return a stage's batches; see `dsdb.sql.ports.transactions.StageRunner.run`."""
         assert isinstance(txn, StageTransaction)
         assert self._nursery is not None
         ts = await txn.begin_read(stage.scan.spans)
@@ -164,7 +164,7 @@ class Gatherer:
         give: Callable[[pa.RecordBatch], Awaitable[None]],
         reports: Mapping[str, StageReport] = NO_REPORTS,
     ) -> None:
-        """Run an exchange; see `dsdb.sql.ports.StageRunner.exchange`."""
+        """Run an exchange; see `dsdb.sql.ports.transactions.StageRunner.exchange`."""
         assert isinstance(txn, StageTransaction)
         leading = {NodeId(node) for leaf in stage.leaves for node, _ in await self.placement(leaf.stage.scan.spans)}
         nodes = sorted({self.engine_node(node, stage.sql) for node in leading})
@@ -234,7 +234,7 @@ class Gatherer:
     async def read_local(
         self, scans: Sequence[TableScan], txn: Transaction, *, bytes_max: int, reports: Sequence[StageReport] | None = None
     ) -> list[pa.Table] | None:
-        """Read all rows of scans on this node; see `dsdb.sql.ports.StageRunner.read_local`."""
+        """Read all rows of scans on this node; see `dsdb.sql.ports.transactions.StageRunner.read_local`."""
         assert isinstance(txn, StageTransaction)
         tables = await self._local_reader.read(scans, txn, bytes_max=bytes_max, reports=reports)
         for scan, table in zip(scans, tables or ()):

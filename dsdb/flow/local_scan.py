@@ -26,9 +26,9 @@ from dsdb.kv.errors import DiskTrouble, InvalidRequest, KvError, NotLeaseholder,
 from dsdb.kv.ids import AttemptId, RangeId, StoreId
 from dsdb.kv.requests import Reply, VouchReply, VouchRequest
 from dsdb.ranges import CachedRange, Router
-from dsdb.sql.memory_budget import Holding, tied
-from dsdb.sql.stage_reports import FragmentCounts, StageReport
-from dsdb.sql.table_scan import TableScan
+from dsdb.sql.ports.stage_reports import FragmentCounts, StageReport
+from dsdb.sql.ports.table_scan import TableScan
+from dsdb.sql.resources.memory_budget import Holding, tied
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent
 from dsdb.storage.timestamp import Timestamp

@@ -22,7 +22,7 @@ import pyarrow as pa
 import trio
 
 from dsdb.kv.ids import AttemptId, RangeId
-from dsdb.sql.table_scan import ColumnBound, TableScan
+from dsdb.sql.ports.table_scan import ColumnBound, TableScan
 from dsdb.storage.columnar.blocks.directory_entry import Bounds
 from dsdb.storage.columnar.nearest.search import Search
 from dsdb.storage.columnar.scans.engine_scan import SELECTED, selected_row_count

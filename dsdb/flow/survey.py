@@ -31,10 +31,10 @@ from dsdb.kv.errors import KvError, KvErrorDetail, sentence
 from dsdb.kv.ids import NodeId
 from dsdb.rpc import CallFailed, Method, MethodKind, NotSent, Peers, ReplyLost
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.ports import RangeUnavailableError
+from dsdb.sql.ports.table_scan import TableScan
+from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.sql.statistics.gathering import Gathering, TablePart
 from dsdb.sql.table.table_rows import rows_of
-from dsdb.sql.table_scan import TableScan
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.directory_entry import BlockEntry, Zone, ZoneBound
 from dsdb.storage.datum import Datum, Kind

@@ -29,7 +29,7 @@ from dsdb.ranges import Router
 from dsdb.sql.catalog.catalog import IndexGarbage
 from dsdb.sql.catalog.temporary import all_listed, discard
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.sql.rows.staged_import import delete_import, staged_imports
 from dsdb.storage.keys import Span, index_prefix, prefix_span, system_key
 from dsdb.storage.timestamp import Timestamp, from_milliseconds

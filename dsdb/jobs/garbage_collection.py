@@ -22,7 +22,7 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import CollectGarbageReply, CollectGarbageRequest, Reply, Request
 from dsdb.oracle import OracleClient
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from dsdb.store.maintenance.old_versions import OldVersions
 

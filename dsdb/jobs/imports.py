@@ -20,9 +20,9 @@ import trio
 from dsdb.env import Clock
 from dsdb.kv.ids import NodeId
 from dsdb.sql.catalog.jobs.schema_jobs import SchemaJob, put_job, schema_job, schema_jobs
-from dsdb.sql.cluster_ports import ImportEnd, JobInfo, RefusedError
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import AmbiguousCommitError, PortError, RangeUnavailableError, Transaction
+from dsdb.sql.ports.cluster import ImportEnd, JobInfo, RefusedError
+from dsdb.sql.ports.transactions import AmbiguousCommitError, PortError, RangeUnavailableError, Transaction
 from dsdb.sql.rows.staged_import import StagedImport, delete_import, staged_import, staged_imports
 from dsdb.storage.keys import decode_id, prefix_span, system_key
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
@@ -71,7 +71,7 @@ _DECODE = msgspec.msgpack.Decoder(ImportRow).decode
 
 
 class LiveImport:
-    """A running import of this node.  Implements `dsdb.sql.cluster_ports.ImportJob`."""
+    """A running import of this node.  Implements `dsdb.sql.ports.cluster.ImportJob`."""
 
     def __init__(self, owner: "Imports", job_id: int, what: str, began_ms: int, kind: str) -> None:
         self._owner = owner

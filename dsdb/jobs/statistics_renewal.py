@@ -19,7 +19,7 @@ from dsdb.jobs.table_statistics import Statistics
 from dsdb.kv.errors import KvError
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 
 log = logging.getLogger("dsdb.jobs")
 

@@ -33,7 +33,7 @@ from dsdb.kv.requests import ScanReply, ScanRequest
 from dsdb.ranges import Router
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import PortError, Transaction
+from dsdb.sql.ports.transactions import PortError, Transaction
 from dsdb.sql.statistics.gathering import Gathering
 from dsdb.sql.statistics.table import TableStatistics
 from dsdb.storage.keys import KEY_MIN, decode_id, point_span, prefix_span, system_key

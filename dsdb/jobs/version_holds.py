@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable
 from dsdb.sql.catalog.change_feeds import change_feeds
 from dsdb.sql.catalog.jobs.backup_schedules import backup_schedules
 from dsdb.sql.catalog.temporary import all_listed
-from dsdb.sql.ports import Transaction
+from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp, from_milliseconds
 
 AGE_S = 600.0

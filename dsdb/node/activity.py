@@ -24,7 +24,8 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.ids import NodeId, node_of_attempt
 from dsdb.node.cluster.node_directory import Directory
 from dsdb.rpc import Method, MethodKind, Peers, RpcError
-from dsdb.sql.cluster_ports import (
+from dsdb.sql.execute.connection.conflicts import RecentCommits
+from dsdb.sql.ports.cluster import (
     PIDS_OF_NODE,
     AuditEvent,
     LoadSample,
@@ -37,8 +38,7 @@ from dsdb.sql.cluster_ports import (
     WriterInfo,
     process_id,
 )
-from dsdb.sql.execute.transactions.conflicts import RecentCommits
-from dsdb.sql.ports import LockStrength, RangeUnavailableError
+from dsdb.sql.ports.transactions import LockStrength, RangeUnavailableError
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.store import Store
 from dsdb.store.concurrency.wait_graph import Party, pid_of, session_party

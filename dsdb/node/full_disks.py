@@ -6,7 +6,7 @@ Such a node still answers, so a range that lacks a quorum because of it only see
 from dsdb.kv.ids import NodeId
 from dsdb.node.cluster.node_directory import Directory
 from dsdb.rpc import Peers
-from dsdb.sql.ports import FREE_SPACE_HINT
+from dsdb.sql.ports.transactions import FREE_SPACE_HINT
 from dsdb.store.leases.disk_health import DiskState
 from dsdb.store.store import Store
 

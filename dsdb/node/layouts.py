@@ -13,7 +13,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.catalog.row_layouts import known_layouts
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.sql.table.index_table import index_table
 from dsdb.storage.encoding.row_codec import RowLayout
 

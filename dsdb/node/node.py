@@ -33,7 +33,7 @@ from dsdb.node.opening import OpenStore, open_store
 from dsdb.node.parts import NodeParts
 from dsdb.node.served_methods import serve_methods
 from dsdb.rpc import Refused, RpcError
-from dsdb.sql.memory_budget import ACCOUNT, Account
+from dsdb.sql.resources.memory_budget import ACCOUNT, Account
 from dsdb.storage.engine import Engine
 from dsdb.storage.errors import StorageError
 from dsdb.store.store import Store

@@ -13,11 +13,11 @@ from dsdb.kv.ids import SYSTEM_RANGE, NodeId
 from dsdb.node.cluster.node_directory import Directory
 from dsdb.oracle import OracleClient
 from dsdb.rpc import Method, MethodKind, NotSent, Peers, RpcError
+from dsdb.sql.execute.context.services import Services
 from dsdb.sql.execute.locks.keeper import Blocking
 from dsdb.sql.execute.locks.lock_rows import SessionLock, Target
 from dsdb.sql.execute.locks.session_locks import SessionLocks
-from dsdb.sql.execute.locks.writers import session_locks
-from dsdb.sql.execute.services import Services
+from dsdb.sql.execute.schema.writers import session_locks
 from dsdb.store import Store
 from dsdb.store.concurrency.wait_graph import Blockers, session_party
 

@@ -81,10 +81,10 @@ from dsdb.rpc.server import Hello
 from dsdb.session.limits import limits_of_node
 from dsdb.session.server import SessionServer
 from dsdb.sql.catalog.leases import CatalogLeases
+from dsdb.sql.execute.context.services import Services
+from dsdb.sql.execute.engine.python_pool import WorkerPool
 from dsdb.sql.execute.engine.query_engine import EngineLimits, QueryEngine
-from dsdb.sql.execute.executor import StatementExecutor
-from dsdb.sql.execute.python.pool import WorkerPool
-from dsdb.sql.execute.services import Services
+from dsdb.sql.execute.statements.executor import StatementExecutor
 from dsdb.storage import formats
 from dsdb.store.store import Store
 from dsdb.store.store_config import StoreConfig

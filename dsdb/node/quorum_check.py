@@ -18,7 +18,7 @@ import trio
 from dsdb.node.cluster.read_settings import ClusterSettings
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.errors import NODES_DOWN_HINT, CannotConnectNowError
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 
 TRIES_S = (0.5, 0.5, 1.0, 1.0, 1.0, 4.0)
 """Time limits of the tries.  Together they stay below the ten seconds of a handshake."""

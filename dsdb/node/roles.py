@@ -10,7 +10,7 @@ from dsdb.node.activity import Activity
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.errors import CannotConnectNowError, SqlError
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.keys import system_key
 from dsdb.txn import TransactionFactory
 

@@ -17,7 +17,7 @@ from dsdb.rpc import CallFailed, Method, MethodKind, NotSent, Peers, ReplyLost, 
 from dsdb.sql.catalog.sequence_rows import Position
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.sequences.issuer import NO_LEASE, NotIssuerError, SequenceIssuer, SequenceRequest, SetRequest, TakeRequest
-from dsdb.sql.ports import AmbiguousCommitError, PortError, RangeUnavailableError, Transaction, TransactionRetryError
+from dsdb.sql.ports.transactions import AmbiguousCommitError, PortError, RangeUnavailableError, Transaction, TransactionRetryError
 from dsdb.store.store import Store
 
 CALL_TIMEOUT_S = 2.0

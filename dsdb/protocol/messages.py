@@ -41,7 +41,7 @@ import msgspec
 
 from dsdb.protocol.errors import ProtocolError
 from dsdb.protocol.frames import LENGTH_BYTES, REQUEST_BYTES_MAX, frame
-from dsdb.sql.transaction_status import Begin, TransactionStatus
+from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 from dsdb.sql.types.sql_type import SqlType
 
 SESSION_STREAM = 0
@@ -78,7 +78,7 @@ RELEASED_LAST_TYPE = 35
 class Hello(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=1):
     """Opens a session.
 
-    options: settings, as SET takes them; scram: the first message of SCRAM-SHA-256 (`dsdb.sql.scram`), empty without a password;
+    options: settings, as SET takes them; scram: the first message of SCRAM-SHA-256 (`dsdb.sql.passwords.scram`), empty without a password;
     takes_notifications: the client knows the messages Listening and Notification.  Otherwise the node refuses LISTEN.
     last_type: the greatest number of a type that the client knows.  It gets values of later types as text.  Released drivers send none,
     and also get rows as text.  owner_token: proves to an embedded node that the client is its own process.

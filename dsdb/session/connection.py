@@ -33,8 +33,8 @@ from dsdb.session.limits import SessionLimits
 from dsdb.session.link import Link
 from dsdb.session.session import Session
 from dsdb.sql.errors import ProtocolViolationError, SqlError
-from dsdb.sql.memory_budget import FREE_BYTES, Holding
-from dsdb.sql.notifications import Notification
+from dsdb.sql.ports.notifications import Notification
+from dsdb.sql.resources.memory_budget import FREE_BYTES, Holding
 
 JOINED_BYTES_MAX = 64 << 10
 """Answers up to this size are joined for one system call.  Above it the copy costs more."""

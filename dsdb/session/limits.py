@@ -12,7 +12,7 @@ class SessionLimits(msgspec.Struct, frozen=True, kw_only=True):
     sessions_max: int = 1_000
     """Sessions at the same time.  Further ones are refused with 53300."""
     memory_bytes_max: int = 2 << 30
-    """Memory of all sessions together (`dsdb.sql.memory_budget`)."""
+    """Memory of all sessions together (`dsdb.sql.resources.memory_budget`)."""
     request_bytes_max: int = REQUEST_BYTES_MAX
     """Size of one message from a client."""
     input_window_bytes: int = 4 << 20

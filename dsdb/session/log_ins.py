@@ -7,7 +7,7 @@ Invariants:
 - A user who does not exist, has no password, or gives a wrong one gets the same answer, after the same work.
 - A role never has more sessions in the cluster than its limit, as far as nodes answer.  Of two that open at once, both may be refused.
 
-Not here: the messages of a log-in (`native`, `postgres`, `dsdb.sql.scram`), delays after failures (`failed_log_ins`), rights on objects.
+Not here: the messages of a log-in (`native`, `postgres`, `passwords.scram`), delays after failures (`failed_log_ins`), rights on objects.
 """
 
 import hmac
@@ -20,9 +20,9 @@ import msgspec
 
 from dsdb.session.failed_log_ins import FailedLogIns
 from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE
+from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.rights import Access, acting_role
 from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
-from dsdb.sql.catalog_port import CatalogSnapshot
 from dsdb.sql.errors import (
     CannotConnectNowError,
     InvalidAuthorizationError,
@@ -32,7 +32,7 @@ from dsdb.sql.errors import (
     ProtocolViolationError,
     TooManyConnectionsError,
 )
-from dsdb.sql.scram import (
+from dsdb.sql.passwords.scram import (
     ITERATIONS,
     NONCE_BYTES,
     SALT_BYTES,
@@ -44,7 +44,7 @@ from dsdb.sql.scram import (
     earlier_spelling,
     read_verifier,
 )
-from dsdb.sql.worker_thread import run_in_thread
+from dsdb.sql.resources.worker_thread import run_in_thread
 
 _LOG = logging.getLogger(__name__)
 

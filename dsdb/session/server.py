@@ -35,15 +35,15 @@ from dsdb.session.statement_outcomes import StatementOutcomes
 from dsdb.session.statement_slots import StatementSlots
 from dsdb.session.statement_statistics import StatementStatistics
 from dsdb.session.web_client import APPLICATION
+from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.roles import RoleDescriptor
-from dsdb.sql.catalog_port import CatalogSnapshot
-from dsdb.sql.cluster_ports import PIDS_OF_NODE, OpenTransactionInfo, SessionInfo, SlowStatementInfo, StatementInfo, process_id
 from dsdb.sql.errors import CannotConnectNowError, SqlError, TooManyConnectionsError
+from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.execute.context.services import AuditSink
+from dsdb.sql.execute.context.setting_changes import begin_settings
 from dsdb.sql.execute.locks.session_locks import SessionLocks
-from dsdb.sql.execute.services import AuditSink
-from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.execute.setting_changes import begin_settings
-from dsdb.sql.memory_budget import ACCOUNT, MemoryBudget
+from dsdb.sql.ports.cluster import PIDS_OF_NODE, OpenTransactionInfo, SessionInfo, SlowStatementInfo, StatementInfo, process_id
+from dsdb.sql.resources.memory_budget import ACCOUNT, MemoryBudget
 
 _LOG = logging.getLogger(__name__)
 

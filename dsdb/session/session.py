@@ -27,7 +27,6 @@ from dsdb.session.port import StatementPort
 from dsdb.session.slow_statements import SLOW_S, SlowStatements
 from dsdb.session.statement_outcomes import StatementOutcomes
 from dsdb.session.statement_statistics import StatementStatistics
-from dsdb.sql.cluster_ports import OpenTransactionInfo, SessionInfo
 from dsdb.sql.errors import (
     AdminShutdownError,
     IdleInTransactionError,
@@ -39,11 +38,12 @@ from dsdb.sql.errors import (
     StatementTooComplexError,
     UnknownOutcomeError,
 )
-from dsdb.sql.execute.client_inputs import NO_INPUTS
-from dsdb.sql.execute.result import Parameter
-from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.hidden_passwords import without_passwords
-from dsdb.sql.transaction_status import TransactionStatus
+from dsdb.sql.execute.connection.client_inputs import NO_INPUTS
+from dsdb.sql.execute.connection.result import Parameter
+from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.passwords.hiding import without_passwords
+from dsdb.sql.ports.cluster import OpenTransactionInfo, SessionInfo
+from dsdb.sql.ports.transaction_status import TransactionStatus
 
 _LOG = logging.getLogger(__name__)
 

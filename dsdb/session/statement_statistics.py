@@ -6,7 +6,7 @@
 Invariants:
 - Constants are not part of a form, so it shows no values, and one statement of a program is one entry.
 - A plan needs values, so an entry also keeps its slowest successful run as an example, whole or not at all.
-- A form is made once for a fingerprint, which the plan cache has just scanned (`dsdb.sql.fingerprint`).
+- A form is made once for a fingerprint, which the plan cache has just scanned (`dsdb.sql.text.fingerprint`).
 - There are at most ENTRIES_MAX entries.  The one that has run longest ago makes room for a new one.
 """
 
@@ -18,12 +18,12 @@ from functools import lru_cache
 import msgspec
 import trio
 
-from dsdb.sql.cluster_ports import StatementInfo
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.result import Parameter
-from dsdb.sql.fingerprint import SCANNED_CHARS_MAX, Fingerprint, scan
-from dsdb.sql.hidden_passwords import without_passwords
-from dsdb.sql.scanner import MASKED_NAME, MASKED_STRING, masked, written
+from dsdb.sql.execute.connection.result import Parameter
+from dsdb.sql.passwords.hiding import without_passwords
+from dsdb.sql.ports.cluster import StatementInfo
+from dsdb.sql.text.fingerprint import SCANNED_CHARS_MAX, Fingerprint, scan
+from dsdb.sql.text.scanner import MASKED_NAME, MASKED_STRING, masked, written
 from dsdb.sql.types.text_format import format_text
 
 ENTRIES_MAX = 1_000

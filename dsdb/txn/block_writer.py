@@ -9,7 +9,7 @@ Invariants:
 - A key with a buffered write is left out, because the range would take the flush of that write for a late copy.
 - A block lies in one range.  Rows are divided further only while the pacer yields.
 
-Not here: collecting rows, sorting them and cutting them into blocks (`dsdb.sql.execute.copy.block_ingest`).
+Not here: collecting rows, sorting them and cutting them into blocks (`dsdb.sql.execute.writes.block_ingest`).
 """
 
 from bisect import bisect_left
@@ -30,7 +30,7 @@ from dsdb.kv.errors import DiskTrouble, KvError, RangeKeyMismatch, Unavailable
 from dsdb.kv.intent_requests import LayBlockReply, LayBlockRequest, LayChangesReply, LayChangesRequest
 from dsdb.ranges import SentCopies
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import PortError, TransactionRetryError
+from dsdb.sql.ports.transactions import PortError, TransactionRetryError
 from dsdb.storage.columnar.blocks.provisional import RowAction, encode_rows
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.timestamp import Timestamp
@@ -60,7 +60,7 @@ class BlockPlace(msgspec.Struct, frozen=True):
 
 
 class BlockWriter:
-    """Lays rows of one layout for one transaction; implements `dsdb.sql.ports.BlockWriter`."""
+    """Lays rows of one layout for one transaction; implements `dsdb.sql.ports.transactions.BlockWriter`."""
 
     def __init__(
         self,

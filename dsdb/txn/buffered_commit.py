@@ -10,7 +10,7 @@ import trio
 
 from dsdb.kv.errors import KvError
 from dsdb.kv.requests import CommitReply
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.cleanup.after_commit import TxnCleaner
 from dsdb.txn.commit_plan import CommitPlan

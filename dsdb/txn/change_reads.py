@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from dsdb.kv.change_requests import ChangesReply, ChangesRequest
 from dsdb.kv.errors import KvError, RangeKeyMismatch, Unavailable
-from dsdb.sql.ports import VersionBatch
+from dsdb.sql.ports.transactions import VersionBatch
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.sender import CUTS_MAX, Sender

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import ClassVar
 
-from dsdb.sql.ports import AmbiguousCommitError, TransactionRetryError, WriteBlockedError
+from dsdb.sql.ports.transactions import AmbiguousCommitError, TransactionRetryError, WriteBlockedError
 
 
 class TxnCounters:

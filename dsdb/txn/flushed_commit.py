@@ -15,7 +15,7 @@ from dsdb.kv.intent_requests import RecordReply, StageRequest, TxnStatus
 from dsdb.kv.requests import BumpReply
 from dsdb.ranges import SentCopies
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import AmbiguousCommitError, PortError, TransactionRetryError
+from dsdb.sql.ports.transactions import AmbiguousCommitError, PortError, TransactionRetryError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.commit_plan import CommitPlan, refresh
 from dsdb.txn.counters import TxnCounters

@@ -36,7 +36,7 @@ from dsdb.kv.intent_requests import (
 from dsdb.oracle import OracleClient
 from dsdb.ranges import Router
 from dsdb.sql.errors import ProgramLimitError
-from dsdb.sql.ports import TransactionRetryError
+from dsdb.sql.ports.transactions import TransactionRetryError
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.buffer import Layer

@@ -9,7 +9,7 @@ Invariants:
 from collections.abc import Sequence
 from typing import Any, Protocol
 
-from dsdb.sql.ports import SpanScan
+from dsdb.sql.ports.transactions import SpanScan
 from dsdb.storage.keys import Span
 from dsdb.txn.buffer import Mark, Overlay
 from dsdb.txn.span_scans import ScanAsked
@@ -29,7 +29,7 @@ class ReadsAtMarks(Protocol):
 
 
 class MarkedReader:
-    """Implements `dsdb.sql.ports.Transaction`.  All but these reads is left to the transaction, so locking reads see the newest writes."""
+    """Implements `Transaction`.  All but these reads is left to the transaction, so locking reads see the newest writes."""
 
     def __init__(self, txn: ReadsAtMarks, mark: Mark) -> None:
         self._txn = txn

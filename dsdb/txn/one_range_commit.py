@@ -16,7 +16,7 @@ from dsdb.kv.errors import AmbiguousResult, Conflict, DeadlinePassed, Gone, KvEr
 from dsdb.kv.requests import BumpReply, CommitReply, CommitRequest, OutcomeReply, RefuseRequest
 from dsdb.ranges import CachedRange, FirstTry, SentCopies
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import CommitDisturbedError, PortError, TransactionRetryError
+from dsdb.sql.ports.transactions import CommitDisturbedError, PortError, TransactionRetryError
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.commit_plan import CommitPlan, refresh

@@ -37,7 +37,7 @@ from dsdb.kv.intent_requests import (
 from dsdb.kv.requests import BumpReply, Reply
 from dsdb.ranges import FirstTry, SentCopies
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import AmbiguousCommitError, KeyExistsError, PortError, TransactionRetryError
+from dsdb.sql.ports.transactions import AmbiguousCommitError, KeyExistsError, PortError, TransactionRetryError
 from dsdb.storage.keys import point_span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.cleanup.after_commit import CleanupJob, TxnCleaner

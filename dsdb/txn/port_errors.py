@@ -19,7 +19,7 @@ from dsdb.kv.errors import (
 )
 from dsdb.kv.intent_requests import TxnStatus
 from dsdb.sql.errors import DataCorruptedError, DiskFullError, InvalidParameterError, SqlError
-from dsdb.sql.ports import (
+from dsdb.sql.ports.transactions import (
     FREE_SPACE_HINT,
     AmbiguousCommitError,
     CommitDisturbedError,

@@ -80,7 +80,7 @@ class ReadSpans(msgspec.Struct, eq=False):
 
 
 class UnrecordedReadSpans:
-    """Spans read within `KvTransaction.unrecorded`; implements `dsdb.sql.ports.UnrecordedReads`."""
+    """Spans read within `KvTransaction.unrecorded`; implements `dsdb.sql.ports.transactions.UnrecordedReads`."""
 
     def __init__(self, spans: ReadSpans) -> None:
         self._recorded = spans

@@ -27,7 +27,7 @@ from dsdb.kv.errors import BelowThreshold, Conflict, KvError
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.lock_requests import EARLIER_KEYS_MAX, LockedReadReply, LockMode, LockWait, NewerReply
 from dsdb.sql.errors import InvalidTransactionStateError
-from dsdb.sql.ports import (
+from dsdb.sql.ports.transactions import (
     ConcurrentUpdateError,
     Isolation,
     KeyParts,
@@ -260,7 +260,7 @@ class TxnReads(TxnWrites, eq=False):
         return [found[key] if (own := self._buffer.get(key)) is None or key in found else (True, own.value) for key in keys]
 
     async def lock_many(self, parts: KeyParts, *, wait: RowWait, timeout_s: float | None, strength: LockStrength, is_checked: bool) -> None:
-        """Lock keys without reading them; see `dsdb.sql.ports.Transaction.lock_many`."""
+        """Lock keys without reading them; see `dsdb.sql.ports.transactions.Transaction.lock_many`."""
         if self._past is not None:
             raise InvalidTransactionStateError("a transaction that reads the past cannot lock rows")
         await self._undo_flushed()

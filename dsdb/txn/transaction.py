@@ -24,8 +24,8 @@ from dsdb.kv.intent_requests import TxnMeta
 from dsdb.kv.lock_requests import LockWait, mode_of_write
 from dsdb.kv.requests import NODE_COMMIT_BYTES_MAX, NODE_COMMIT_ITEMS_MAX
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTransactionStateError
-from dsdb.sql.notifications import Notification
-from dsdb.sql.ports import (
+from dsdb.sql.ports.notifications import Notification
+from dsdb.sql.ports.transactions import (
     DeadlineExceededError,
     PortError,
     TransactionRetryError,
@@ -59,7 +59,7 @@ MANY_WRITES = 1_024
 
 
 class KvTransaction(TxnReads, eq=False):
-    """One attempt of one transaction; implements `dsdb.sql.ports.Transaction`."""
+    """One attempt of one transaction; implements `dsdb.sql.ports.transactions.Transaction`."""
 
     _is_committing: bool = False
     _blocked: int = 0
@@ -200,7 +200,7 @@ class KvTransaction(TxnReads, eq=False):
     # ---- Committing ----
 
     async def commit(self, *, deadline: Timestamp | None = None, may_wait: bool = True) -> Timestamp:
-        """Commit; see `dsdb.sql.ports.Transaction.commit`.
+        """Commit; see `dsdb.sql.ports.transactions.Transaction.commit`.
 
         Cancellation: waits for the outcome, within the transaction's patience, because a commit that may have taken effect must not be
         reported as cancelled.  A wait for the lock of another transaction ends at once.

@@ -15,9 +15,9 @@ from dsdb.env.disk import Offload
 from dsdb.kv.errors import BelowThreshold, KvError
 from dsdb.kv.ids import AttemptId
 from dsdb.sql.errors import InvalidTransactionStateError, SqlError
-from dsdb.sql.memory_budget import FREE_BYTES, Holding
-from dsdb.sql.notifications import ChannelCommands, ListenChange, Notification
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.notifications import ChannelCommands, ListenChange, Notification
+from dsdb.sql.ports.transactions import PortError
+from dsdb.sql.resources.memory_budget import FREE_BYTES, Holding
 from dsdb.storage.keys import Span, point_span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.buffer import WriteBuffer

@@ -10,9 +10,9 @@ from typing import Any, NoReturn
 import msgspec
 
 from dsdb.sql.errors.conditions import is_sqlstate
-from dsdb.sql.names import quoted_name
 from dsdb.sql.python import messages
 from dsdb.sql.python.messages import Execute, Log, MoreRows, Prepare, Shape, Table
+from dsdb.sql.text.names import quoted_name
 from dsdb.worker.channel import Channel
 from dsdb.worker.exceptions import ATTRIBUTES, Error, Fatal, SPIError, spiexceptions
 from dsdb.worker.values import converted

@@ -24,7 +24,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import constant_of, datum_type, decimal_type, has_value, mark
 from dsdb.sql.errors import SqlError
-from dsdb.sql.fingerprint import string_value
+from dsdb.sql.text.fingerprint import string_value
 from dsdb.sql.types.sql_type import NUMERIC, SqlType
 from dsdb.storage.datum import INT64_MAX, Datum
 

@@ -15,7 +15,7 @@ from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.catalog.sequence_rows import Mark, Position, write_mark
 from dsdb.sql.catalog.stored.collation_versions import with_versions
 from dsdb.sql.catalog.stored.indexed_routines import changed_code, check_indexed_routines
-from dsdb.sql.ports import Transaction
+from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage.keys import system_key
 from dsdb.storage.timestamp import Timestamp
 

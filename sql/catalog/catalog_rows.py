@@ -40,9 +40,9 @@ from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.kinds.stored_kinds import MEMBER_KINDS
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.sequence_rows import delete_mark
+from dsdb.sql.catalog.stored.nul_characters import decode_without_nul
 from dsdb.sql.catalog.stored.replaced_columns import with_present_columns
-from dsdb.sql.nul_characters import decode_without_nul
-from dsdb.sql.ports import Transaction
+from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage import formats
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import prefix_span, system_key

@@ -8,7 +8,7 @@ Invariants:
 - COMMIT fails if another transaction has changed a descriptor that the draft replaces, or taken a name that it needs.
 - Ids that a draft has taken are not reused, even if the transaction rolls back.
 
-Not here: publishing a draft (`leases`), and DDL statements (`execute.ddl`).
+Not here: publishing a draft (`leases`), and DDL statements (`execute.schema`).
 """
 
 from collections.abc import Collection, Iterable
@@ -31,7 +31,7 @@ from dsdb.sql.catalog.stored.indexed_routines import changed_code, check_indexed
 from dsdb.sql.catalog.stored.needed_ids import needed_ids, place_and_name
 from dsdb.sql.catalog.stored.texts import ids_in, texts_of
 from dsdb.sql.errors import DependentObjectsError, SerializationError
-from dsdb.sql.ports import Transaction
+from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.types.enum_labels import EnumLabels
 
 _AGAIN = "Run the transaction again."

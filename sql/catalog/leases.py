@@ -43,7 +43,7 @@ from dsdb.sql.catalog.catalog_rows import VERSION_KEY, bootstrap, load_catalog, 
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft, changed_by_others
 from dsdb.sql.errors import CannotConnectNowError, FeatureNotSupportedError, SerializationError, SqlError, UnknownOutcomeError
-from dsdb.sql.ports import (
+from dsdb.sql.ports.transactions import (
     AmbiguousCommitError,
     DeadlineExceededError,
     PortError,

@@ -15,8 +15,8 @@ from typing import TypeAlias
 from dsdb.sql.catalog.code.routines import UNTRUSTED_LANGUAGES
 from dsdb.sql.catalog.descriptors import IMPLICIT_DATABASE, DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.member import Member
+from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT, Grant, Right, RoleDescriptor
-from dsdb.sql.catalog_port import CatalogSnapshot
 from dsdb.sql.errors import InsufficientPrivilegeError, InvalidAuthorizationError
 
 InSchema: TypeAlias = TableDescriptor | SequenceDescriptor | Member

@@ -23,11 +23,11 @@ from dsdb.sql.catalog.descriptors import IndexDescriptor, SchemaDescriptor, Sequ
 from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.kinds.named_types import id_of_type, named_type
 from dsdb.sql.catalog.object_ids import descriptor_id
+from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.rights import EVERY_RIGHT, Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS, read_only_error
-from dsdb.sql.catalog_port import CatalogSnapshot
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     FeatureNotSupportedError,
@@ -39,7 +39,7 @@ from dsdb.sql.errors import (
     UndefinedTableError,
     WrongObjectTypeError,
 )
-from dsdb.sql.names import hint_of_like, name_parts, quoted_name
+from dsdb.sql.text.names import hint_of_like, name_parts, quoted_name
 from dsdb.sql.types.collation import DEFAULT_NAME, Collation, built_in_collation, order_of
 from dsdb.sql.types.search.configurations import built_in_configuration
 from dsdb.sql.types.sql_type import DEFINITIONS, SqlType, TypeName

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from dsdb.sql.ports import Transaction
+from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage.keys import system_key
 
 

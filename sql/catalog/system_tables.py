@@ -1,7 +1,7 @@
 """The virtual tables of schema `system`, which show the state of the cluster.
 
     SELECT … FROM system.locks JOIN t ON …
-                  └ descriptor from this module ▸ rows collected before the engine runs (`execute.show.system_rows`)
+                  └ descriptor from this module ▸ rows collected before the engine runs (`execute.catalog_views.system_rows`)
 
 Invariants:
 - They are read-only, exist in every database, and are not stored in the catalogue.
@@ -16,7 +16,7 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, Tabl
 from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES, VIRTUAL_DATABASE_ID
 from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES, PG_CATALOG
 from dsdb.sql.errors import InsufficientPrivilegeError, SqlError, UndefinedTableError, WrongObjectTypeError
-from dsdb.sql.names import hint_of_like
+from dsdb.sql.text.names import hint_of_like
 from dsdb.sql.types.sql_type import BIGINT, BOOL, DOUBLE, TEXT, TIMESTAMPTZ, SqlType
 
 SYSTEM_SCHEMA = "system"

@@ -28,7 +28,7 @@ from dsdb.sql.catalog.draft import CatalogDraft
 from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.sequence_rows import delete_mark
 from dsdb.sql.catalog.stored.type_copies import with_present_types
-from dsdb.sql.ports import Transaction
+from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 

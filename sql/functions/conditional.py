@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from functools import reduce
 from typing import Any
 
-from dsdb.sql.call_record import recorded
+from dsdb.sql.functions.call_record import recorded
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import Volatility, define

@@ -11,7 +11,7 @@ from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.result_length import check_length
 from dsdb.sql.functions.strings import quote_literal
-from dsdb.sql.names import quoted_name
+from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import TEXT, SqlType
 
 _SPECIFIER = re.compile(r"(?:(\d+)\$)?(-*)(?:(\d+)|(\*)(?:(\d+)\$)?)?(.?)", re.DOTALL)

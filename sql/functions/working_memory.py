@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from contextlib import closing
 from typing import Any
 
-from dsdb.sql.memory_budget import Holding
+from dsdb.sql.resources.memory_budget import Holding
 
 UNCOUNTED_CHARS = 256 << 10
 """Calls with no longer argument run whatever memory the session has left."""

@@ -14,11 +14,11 @@ import msgspec
 from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError
-from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.statement_tokens import tokenize_statements
 from dsdb.sql.parse.token_fixes import fix_literals
 from dsdb.sql.parse.word_reader import Words
-from dsdb.sql.scanner import statement_spans
+from dsdb.sql.text.names import quoted_name
+from dsdb.sql.text.scanner import statement_spans
 from dsdb.sql.types.encodings import python_encoding
 
 _COPY = re.compile(r"copy(?![\w$])", re.IGNORECASE)

@@ -25,8 +25,6 @@ from sqlglot.errors import ParseError, TokenError
 from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError
-from dsdb.sql.fingerprint import Literals
-from dsdb.sql.limits import PARAMETERS_MAX
 from dsdb.sql.parse.alter_statements import AlterStatement, parse_alter
 from dsdb.sql.parse.analyze_statement import AnalyzeStatement, parse_analyze, parse_vacuum
 from dsdb.sql.parse.cluster_statements import ClusterStatement, parse_cluster
@@ -108,6 +106,8 @@ from dsdb.sql.parse.word_reader import DESCENDING, NAME_MARK, TableName, Words, 
 from dsdb.sql.parse.writes.forms import take_overriding, with_merge_forms
 from dsdb.sql.parse.writes.part_targets import parse_with_parts
 from dsdb.sql.parse.writes.parts import IS_OVERRIDING
+from dsdb.sql.resources.limits import PARAMETERS_MAX
+from dsdb.sql.text.fingerprint import Literals
 
 
 class SplitAtStatement(msgspec.Struct, frozen=True, kw_only=True):

@@ -14,9 +14,9 @@ from enum import Enum
 import msgspec
 from sqlglot.tokenizer_core import TokenType
 
-from dsdb.sql.catalog.placement_constraints import Constraints, read_constraints
 from dsdb.sql.errors import InvalidParameterError, SqlSyntaxError
 from dsdb.sql.parse.word_reader import TableName, Words, keywords
+from dsdb.sql.ports.placement_constraints import Constraints, read_constraints
 
 _BYTES = re.compile(r"\s*(\d+)\s*([a-z]*)\s*", re.IGNORECASE)
 _UNITS = {"": 1, "b": 1, "kb": 1000, "kib": 1 << 10, "mb": 1000**2, "mib": 1 << 20, "gb": 1000**3, "gib": 1 << 30}

@@ -1,6 +1,6 @@
 """Splits a text into tokens, and the tokens into statements.
 
-`dsdb.sql.scanner` finds the literals, quoted names and comments.  sqlglot's tokenizer reads only the text between them.
+`dsdb.sql.text.scanner` finds the literals, quoted names and comments.  sqlglot's tokenizer reads only the text between them.
 
 Invariants:
 - Every form of string literal is one STRING token and every quoted name one IDENTIFIER token, whose text is the value.
@@ -18,7 +18,7 @@ from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.parse.long_texts import STAND_IN, tokenize
 from dsdb.sql.parse.text_limits import check_token_count
 from dsdb.sql.parse.word_reader import keyword, keywords
-from dsdb.sql.scanner import Kind, Part, check_closed, replaced, value_of
+from dsdb.sql.text.scanner import Kind, Part, check_closed, replaced, value_of
 from dsdb.sql.types.sql_type import BIT
 from dsdb.sql.types.text_format import parse_text
 

@@ -6,8 +6,8 @@ That version took `E'\\u0e9'` for `u0e9` and `E'\\xff'` for `ÿ`, which are erro
 import re
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.names import quoted_text
-from dsdb.sql.scanner import Part, replaced, unquoted
+from dsdb.sql.text.names import quoted_text
+from dsdb.sql.text.scanner import Part, replaced, unquoted
 
 _ESCAPE = re.compile(r"(?:\\[0-7]{1,3}|\\x[0-9a-fA-F]{1,2})+|(?:\\u[0-9a-fA-F]{4}|\\U[0-9a-fA-F]{8})+|\\.|''", re.DOTALL)
 

@@ -7,7 +7,7 @@ Invariants:
 - The tree of an accepted token list is at most about CHAIN_MAX + NESTING_MAX nodes deep.  Chains of AND and OR can be longer, because
   the binder balances them.
 
-Not here: the values of most limits (`dsdb.sql.limits`), and limits on the rows and bytes of results (`execute`).
+Not here: the values of most limits (`dsdb.sql.resources.limits`), and limits on the rows and bytes of results (`execute`).
 """
 
 import re
@@ -16,8 +16,8 @@ from collections.abc import Sequence
 from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import CharacterError, NumericOutOfRangeError, ProgramLimitError, StatementTooComplexError
-from dsdb.sql.limits import CHAIN_MAX, CONNECTOR_MAX, NESTING_MAX, SET_OPERATION_MAX, TEXT_BYTES_MAX, TOKENS_MAX
-from dsdb.sql.memory_budget import TOKEN_BYTES, UNCOUNTED_TOKENS, Holding
+from dsdb.sql.resources.limits import CHAIN_MAX, CONNECTOR_MAX, NESTING_MAX, SET_OPERATION_MAX, TEXT_BYTES_MAX, TOKENS_MAX
+from dsdb.sql.resources.memory_budget import TOKEN_BYTES, UNCOUNTED_TOKENS, Holding
 
 NUMBER_CHARS_MAX = 1_000
 """Longest number, in characters.  NUMERIC holds no more digits, and Python takes minutes to convert millions of them."""

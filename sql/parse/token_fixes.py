@@ -25,8 +25,8 @@ from sqlglot.dialects.dialect import Dialect
 from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import NumericOutOfRangeError, SqlError, SqlSyntaxError
-from dsdb.sql.names import KEYWORDS
 from dsdb.sql.parse.word_reader import keyword, keywords, word_set
+from dsdb.sql.text.names import KEYWORDS
 from dsdb.sql.types.sql_type import DEFINITIONS
 from dsdb.sql.types.styles.interval_fields import ALL_DIGITS, FIELD_MASKS, IntervalFields
 from dsdb.sql.types.time_format import format_interval

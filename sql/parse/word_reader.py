@@ -8,7 +8,7 @@ from typing import TypeAlias
 from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import SqlSyntaxError
-from dsdb.sql.hidden_passwords import without_passwords
+from dsdb.sql.passwords.hiding import without_passwords
 
 TableName: TypeAlias = tuple[str, ...]
 """The parts of a dotted name, unquoted ones in lower case: (table,), (schema, table) or (database, schema, table)."""

@@ -17,7 +17,7 @@ from dsdb.sql.plan.estimate import LeafEstimate, StatisticsOf, estimate_leaf
 from dsdb.sql.plan.join_keys import KeyEdge
 from dsdb.sql.plan.partial import Partitioning
 from dsdb.sql.plan.select import LeafPlan, SelectPlan
-from dsdb.sql.ports import PartitionOrder, StageRunner
+from dsdb.sql.ports.transactions import PartitionOrder, StageRunner
 from dsdb.sql.statistics.table import serialize_table
 from dsdb.storage.datum import Datum
 

@@ -31,9 +31,9 @@ from dsdb.sql.plan.index_statistics import index_statistics
 from dsdb.sql.plan.sampled import SampledRows, UnclearError, constant_value
 from dsdb.sql.plan.select import LeafPlan
 from dsdb.sql.plan.spans import NULL_VALUE, values_for
+from dsdb.sql.resources.worker_thread import is_statement_heavy
 from dsdb.sql.statistics.table import COMMON_LEAST, ColumnStatistics, TableStatistics
 from dsdb.sql.table.table_rows import rows_of
-from dsdb.sql.worker_thread import is_statement_heavy
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import field_name
 

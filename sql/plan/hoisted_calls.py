@@ -29,7 +29,7 @@ from dsdb.sql.functions import OVERLOADS, TYPE_CODES, Overload
 from dsdb.sql.plan.estimate import StatisticsOf, estimate_leaf
 from dsdb.sql.plan.partial import LeafTail
 from dsdb.sql.plan.select import LeafPlan, SelectPlan
-from dsdb.sql.table_scan import ColumnCall
+from dsdb.sql.ports.table_scan import ColumnCall
 from dsdb.sql.types.sql_type import BOOL, SqlType, TypeName
 from dsdb.storage.datum import Datum
 

@@ -18,7 +18,7 @@ from dsdb.sql.plan.estimate import StatisticsOf, estimate_leaf
 from dsdb.sql.plan.select import LeafPlan
 from dsdb.sql.plan.semi_joins import looked_up_max
 from dsdb.sql.plan.stages import leaf_stage
-from dsdb.sql.ports import LeafStage
+from dsdb.sql.ports.transactions import LeafStage
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.datum import Datum
 

@@ -30,7 +30,7 @@ from dsdb.sql.plan.inverted_paths import InvertedPath
 from dsdb.sql.plan.nearest_paths import NearestOrder
 from dsdb.sql.plan.select import SelectPlan
 from dsdb.sql.plan.spans import KeyAccess
-from dsdb.sql.ports import LockStrength, RowWait
+from dsdb.sql.ports.transactions import LockStrength, RowWait
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum

@@ -47,7 +47,7 @@ from dsdb.sql.functions.sort_keys import engine_extreme
 from dsdb.sql.plan.block_rows import BlockRows, block_rows, has_query, written_out
 from dsdb.sql.plan.first_rows import first_rows
 from dsdb.sql.plan.join_keys import KeyEdge
-from dsdb.sql.ports import PartitionOrder
+from dsdb.sql.ports.transactions import PartitionOrder
 from dsdb.sql.types.sql_type import DOUBLE, NUMERIC, SqlType, TypeName
 
 _SAME_AGAIN = {

@@ -21,7 +21,7 @@ from dsdb.sql.plan.estimate import LeafEstimate, StatisticsOf, estimate_leaf, ma
 from dsdb.sql.plan.join_keys import KeyEdge
 from dsdb.sql.plan.select import SelectPlan
 from dsdb.sql.plan.stages import key_column
-from dsdb.sql.ports import LeafStage, StageRunner
+from dsdb.sql.ports.transactions import LeafStage, StageRunner
 from dsdb.storage.datum import Datum
 
 WAITING_ROWS_MIN = 50_000

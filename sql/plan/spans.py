@@ -24,8 +24,8 @@ from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.scalars.inlining import row_maker
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import NumericOutOfRangeError
+from dsdb.sql.ports.table_scan import ColumnBound
 from dsdb.sql.table.table_rows import TableRows, rows_of
-from dsdb.sql.table_scan import ColumnBound
 from dsdb.sql.types.key_forms import compare_alike, keeps_keys
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.storage.datum import Datum

@@ -28,11 +28,11 @@ from dsdb.sql.plan.estimate import StatisticsOf
 from dsdb.sql.plan.hoisted_calls import hoist_in_leaf
 from dsdb.sql.plan.partial import LeafTail, PartialQuery
 from dsdb.sql.plan.select import LeafPlan, SelectPlan
-from dsdb.sql.ports import ExchangeStage, LeafStage, PartitionedLeaf, SideTable
+from dsdb.sql.ports.table_scan import TableScan
+from dsdb.sql.ports.transactions import ExchangeStage, LeafStage, PartitionedLeaf, SideTable
 from dsdb.sql.python.vector_functions import functions_in
 from dsdb.sql.rows.result_columns import arrow_type
 from dsdb.sql.table.table_rows import rows_of
-from dsdb.sql.table_scan import TableScan
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import array_to_datums
 from dsdb.storage.errors import ValueRangeError

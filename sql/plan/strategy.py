@@ -31,9 +31,9 @@ from dsdb.sql.plan.late_materialisation import KeysFirst, plan_keys_first
 from dsdb.sql.plan.select import SelectPlan
 from dsdb.sql.plan.semi_joins import estimates, looked_up_max, plan_by_keys, plan_semi_joins
 from dsdb.sql.plan.stages import leaf_scan, leaf_stage, row_count
-from dsdb.sql.ports import LeafStage, StageRunner
-from dsdb.sql.table_scan import ColumnCall, TableScan
-from dsdb.sql.worker_thread import run_in_thread_if_heavy
+from dsdb.sql.ports.table_scan import ColumnCall, TableScan
+from dsdb.sql.ports.transactions import LeafStage, StageRunner
+from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy
 from dsdb.storage.datum import Datum
 
 NO_LOOKUPS: Mapping[str, float] = {}

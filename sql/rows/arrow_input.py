@@ -29,7 +29,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb.sql.errors import DuplicateColumnError, FeatureNotSupportedError, InvalidDataError
-from dsdb.sql.limits import COLUMNS_MAX
+from dsdb.sql.resources.limits import COLUMNS_MAX
 from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.nested_values import JSON_TEXTS, jsonb_of
 from dsdb.sql.types.array_format import text_of_items

@@ -15,7 +15,7 @@ import msgspec
 
 from dsdb.sql.catalog.catalog import IndexGarbage
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
-from dsdb.sql.ports import Transaction
+from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.types.sql_type import BIGINT
 from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import Timestamp

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence, Set
 from typing import Protocol
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.ports import Transaction
+from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.statistics.table import TableStatistics
 
 

@@ -14,8 +14,8 @@ import pyarrow as pa
 import trio
 
 from dsdb.sql.catalog.descriptors import IndexDescriptor, IndexState, TableDescriptor
-from dsdb.sql.ports import Transaction
-from dsdb.sql.slices import SLICE_ROWS_MAX
+from dsdb.sql.ports.transactions import Transaction
+from dsdb.sql.resources.slices import SLICE_ROWS_MAX
 from dsdb.sql.table.column_changes import datum_rows
 from dsdb.sql.table.inverted.stored_entries import ENTRY_BYTES, classes_of, stored_entries
 from dsdb.sql.table.table_rows import Row, out_of_range, picker, rows_of

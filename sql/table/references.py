@@ -18,7 +18,7 @@ import pyarrow.compute as pc
 
 from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, IndexDescriptor, IndexState, TableDescriptor
 from dsdb.sql.errors import ForeignKeyViolationError, concerning
-from dsdb.sql.slices import pause, slices
+from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.table.column_changes import datum_rows, differing, first_of_each, only_columns
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.table_rows import Row, TableRows, rows_of

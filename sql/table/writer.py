@@ -14,7 +14,7 @@ Invariants:
 - It notes each key that a foreign key adds or misses, and each new value of a deferrable index, in the statement's `changed_keys`, for
   the checks at its end.
 
-Not here: NOT NULL, CHECK and the check of foreign keys (`dsdb.sql.execute.dml`), and writes of Arrow columns (`bulk_changes` there).
+Not here: NOT NULL, CHECK and the check of foreign keys (`dsdb.sql.execute.writes`), and writes of Arrow columns (`bulk_changes` there).
 """
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Sequence
@@ -23,8 +23,8 @@ from typing import NamedTuple, Protocol, TypeAlias
 import pyarrow as pa
 
 from dsdb.sql.catalog.descriptors import IndexDescriptor, IndexState, TableDescriptor
-from dsdb.sql.ports import LockStrength, Transaction
-from dsdb.sql.slices import pause, slices
+from dsdb.sql.ports.transactions import LockStrength, Transaction
+from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.table.column_changes import datum_rows
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.references import ChangedKeys, TableReferences

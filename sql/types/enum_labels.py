@@ -16,7 +16,7 @@ from typing import Literal
 import msgspec
 
 from dsdb.sql.errors import DuplicateObjectError, InvalidParameterError, InvalidTextError, ProgramLimitError
-from dsdb.sql.names import quoted_name
+from dsdb.sql.text.names import quoted_name
 
 _GAP = 1 << 48
 """Distance between the numbers of labels that are declared together, or added at an end."""

@@ -36,7 +36,7 @@ from typing import Any, NamedTuple, TypeAlias
 import msgspec
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError
-from dsdb.sql.names import quoted_name, quoted_text
+from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.collation import Collation
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.styles.formats import Formats

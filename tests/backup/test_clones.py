@@ -17,8 +17,8 @@ from dsdb.sql.catalog.catalog import IndexGarbage
 from dsdb.sql.catalog.catalog_rows import garbage_key
 from dsdb.sql.catalog.temporary import all_listed, discard
 from dsdb.sql.errors import DiskFullError
-from dsdb.sql.execute.dml import bulk_limits
-from dsdb.sql.ports import AmbiguousCommitError
+from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.ports.transactions import AmbiguousCommitError
 
 
 @pytest.fixture(scope="module")

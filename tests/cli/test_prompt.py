@@ -15,7 +15,7 @@ from dsdb.cli.shell.backslash_commands import MetaCommands
 from dsdb.cli.shell.prompt import SqlCompleter, prompt_mark, run_prompt
 from dsdb.cli.shell.runner import Shell
 from dsdb.driver.target import parse_target
-from dsdb.sql.transaction_status import TransactionStatus
+from dsdb.sql.ports.transaction_status import TransactionStatus
 
 
 @pytest.fixture(autouse=True)

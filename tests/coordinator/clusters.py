@@ -23,7 +23,7 @@ from dsdb.coordinator.view import ClusterView, NodeState, RangeView, StoreState,
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor, ReplicaKind
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.raft.messages import ReplicaId
-from dsdb.sql.catalog.placement_constraints import read_constraints
+from dsdb.sql.ports.placement_constraints import read_constraints
 from dsdb.storage.keys import KEY_MAX, KEY_MIN, SYSTEM_END, Span, index_prefix, table_prefix
 from dsdb.store.load.range_settings import StoredSettings
 

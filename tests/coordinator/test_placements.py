@@ -12,8 +12,8 @@ from dsdb.coordinator.view import NodeState, RangeView, StoreState, voters_of
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import NodeId, RangeId
 from dsdb.raft.messages import ReplicaId
-from dsdb.sql.catalog.placement_constraints import constraints_text, is_met, read_constraints
 from dsdb.sql.errors import InvalidParameterError
+from dsdb.sql.ports.placement_constraints import constraints_text, is_met, read_constraints
 from dsdb.storage.keys import KEY_MAX, KEY_MIN, SYSTEM_END, table_prefix
 from dsdb.store.load.range_settings import StoredSettings
 from tests.coordinator.clusters import locality, parse

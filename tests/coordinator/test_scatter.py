@@ -16,7 +16,7 @@ from dsdb.coordinator.view import ClusterView, NodeState, RangeView, StoreState,
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
 from dsdb.kv.ids import NodeId, RangeId, StoreId
 from dsdb.raft.messages import ReplicaId
-from dsdb.sql.catalog.placement_constraints import read_constraints
+from dsdb.sql.ports.placement_constraints import read_constraints
 from dsdb.storage.keys import table_prefix
 from dsdb.store.load.range_settings import StoredSettings
 

@@ -20,13 +20,12 @@ from unittest import mock
 
 from dsdb.flow import fragment, local_scan, scanning
 from dsdb.node import parts
-from dsdb.sql.execute.dml import bulk_limits
 from dsdb.sql.execute.engine import query_engine
-from dsdb.sql.execute.operators import scans
-from dsdb.sql.execute.query import local_semi_joins
+from dsdb.sql.execute.engine_queries import local_semi_joins
+from dsdb.sql.execute.operators import bulk_limits, scans
 from dsdb.sql.plan import distributed_joins, late_materialisation, semi_joins, strategy, text_codes
 from dsdb.sql.plan.select import BroadcastPlans, SelectPlan
-from dsdb.sql.table_scan import TableScan
+from dsdb.sql.ports.table_scan import TableScan
 from dsdb.storage.columnar.blocks import chunk
 from dsdb.storage.columnar.nearest import search
 from dsdb.storage.columnar.scans import merge

@@ -15,7 +15,7 @@ import psycopg
 import pytest
 
 import dsdb
-from dsdb.sql.transaction_status import TransactionStatus
+from dsdb.sql.ports.transaction_status import TransactionStatus
 from tests.differential.postgres import NoPostgresError, run_postgres
 
 SCRIPTS = 25

@@ -8,8 +8,8 @@ import pytest
 
 import dsdb
 from dsdb.driver.cursor import Cursor
-from dsdb.sql.execute.dml import bulk_limits
-from dsdb.sql.execute.dml.bulk_limits import BLOCK_ROWS_MIN, GATHER_ROWS
+from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.execute.operators.bulk_limits import BLOCK_ROWS_MIN, GATHER_ROWS
 
 ROWS = 2 * BLOCK_ROWS_MIN
 

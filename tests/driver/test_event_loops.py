@@ -13,7 +13,7 @@ import trio
 import dsdb
 from dsdb.driver.aio.connection import AsyncConnection
 from dsdb.driver.connection import Connection
-from dsdb.sql.transaction_status import TransactionStatus
+from dsdb.sql.ports.transaction_status import TransactionStatus
 
 Runner = Callable[[Callable[[], Awaitable[None]]], None]
 LOOPS = pytest.mark.parametrize("run", [trio.run, lambda work: asyncio.run(work())], ids=["trio", "asyncio"])

@@ -17,7 +17,7 @@ from dsdb.driver.connection import Connection
 from dsdb.driver.parameters.bulk_rows import insert_select, table_of
 from dsdb.driver.statement_text import insert_text
 from dsdb.driver.target import parse_target
-from dsdb.sql.transaction_status import TransactionStatus
+from dsdb.sql.ports.transaction_status import TransactionStatus
 
 
 @pytest.fixture(scope="module")

@@ -12,8 +12,8 @@ import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.driver.parameters import executemany, pipelines
 from dsdb.session.native import runs
-from dsdb.sql.execute import next_runs
-from dsdb.sql.execute.dml import point_runs
+from dsdb.sql.execute.plans import point_runs
+from dsdb.sql.execute.statements import executemany as next_runs
 from tests.seeds import seeds
 
 KEYS = 24

@@ -20,7 +20,7 @@ from dsdb.driver.connection import Connection
 from dsdb.driver.errors import error_of
 from dsdb.driver.giving import Given
 from dsdb.driver.results import Answer
-from dsdb.sql.execute.copy import import_parts
+from dsdb.sql.execute.plans import import_parts
 
 COLUMNS = "id INT PRIMARY KEY, word TEXT NOT NULL, n SERIAL, m NUMERIC, i INTERVAL, d DATE DEFAULT '2024-01-01'"
 COUNT = 10_000

@@ -10,7 +10,7 @@ from scripted import Node
 import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.driver.wire import WireClosedError
-from dsdb.sql.transaction_status import TransactionStatus
+from dsdb.sql.ports.transaction_status import TransactionStatus
 from tests.driver.breaking_proxy import BreakingProxy
 from tests.sql.conformance import LocalDatabase
 

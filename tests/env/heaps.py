@@ -16,7 +16,7 @@ from dsdb.env import frozen_cycles, garbage_collector
 from dsdb.env.frozen_cycles import STEP_OBJECTS, CyclePass
 from dsdb.env.frozen_objects import FrozenObjects, has_known_links
 from dsdb.env.garbage_collector import PASS_INTERVAL_S, THRESHOLDS, GarbageCollector
-from dsdb.sql.sized_cache import SizedCache, eviction_listeners
+from dsdb.sql.resources.sized_cache import SizedCache, eviction_listeners
 
 
 class Thing:

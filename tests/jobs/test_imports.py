@@ -13,7 +13,7 @@ from dsdb.jobs.imports import BEAT_S, KEPT_MAX, SILENT_S, Imports
 from dsdb.kv.ids import NodeId
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
-from dsdb.sql.cluster_ports import ImportEnd, RefusedError
+from dsdb.sql.ports.cluster import ImportEnd, RefusedError
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.timestamp import from_milliseconds
 

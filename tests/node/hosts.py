@@ -20,7 +20,7 @@ from dsdb.node.parts import NodeParts
 from dsdb.rpc import RpcError
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.engine.query_engine import QueryEngine
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.errors import StorageError
 from tests.sim.network import SimClock, SimNetwork

@@ -13,7 +13,7 @@ import trio
 from dsdb.env import Address
 from dsdb.session.console import ConsoleRequest, ConsoleText
 from dsdb.session.web_client import WebClient
-from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import DiskFullError
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until

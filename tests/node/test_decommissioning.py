@@ -14,7 +14,7 @@ from dsdb.kv.requests import ChangeReplicasRequest
 from dsdb.node.cluster.administration import SetNodeStateRequest
 from dsdb.node.cluster.lost_quorums import find_lost, find_missing
 from dsdb.raft.messages import ReplicaId
-from dsdb.sql.ports import TransactionRetryError
+from dsdb.sql.ports.transactions import TransactionRetryError
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.keys import TABLE_PREFIX
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until

@@ -12,7 +12,7 @@ from dsdb.node.node_config import StartError
 from dsdb.rpc import Peers
 from dsdb.rpc.server import Hello
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.keys import TABLE_PREFIX, Span
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until

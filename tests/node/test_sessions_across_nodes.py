@@ -5,7 +5,7 @@ import struct
 import trio
 
 from dsdb.env import Address
-from dsdb.sql.cluster_ports import process_id
+from dsdb.sql.ports.cluster import process_id
 from tests.node.hosts import Host, Hosts, simulate
 from tests.session.postgres_client import Client, query
 

@@ -3,7 +3,7 @@
 import trio
 
 from dsdb.jobs.idle_watches import IDLE_S
-from dsdb.sql.lock_modes import LockMode
+from dsdb.sql.catalog.lock_modes import LockMode
 from tests.node.hosts import Hosts, simulate
 from tests.node.test_advisory_locks import Background, state_of, two_nodes
 from tests.sim.advisory_sessions import open_session

@@ -19,8 +19,8 @@ from dsdb.sql.bind.scalars.session_formats import in_formats
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.dml import whole_rows
-from dsdb.sql.execute.dml.whole_rows import ColumnConverter
+from dsdb.sql.execute.writes import whole_rows
+from dsdb.sql.execute.writes.whole_rows import ColumnConverter
 from dsdb.sql.parse.copy_command import CopyFormat, parse_format
 from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
 from dsdb.sql.types.sql_type import NUMERIC, UNKNOWN, SqlType, TypeName

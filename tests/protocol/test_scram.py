@@ -2,8 +2,8 @@
 
 import pytest
 
-from dsdb.sql.hidden_passwords import without_passwords
-from dsdb.sql.scram import (
+from dsdb.sql.passwords.hiding import without_passwords
+from dsdb.sql.passwords.scram import (
     BOUND,
     PLAIN,
     ClientExchange,

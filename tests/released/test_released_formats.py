@@ -19,7 +19,7 @@ from dsdb.ranges.router import CHANGES_CALL, LaterRequest
 from dsdb.sql.catalog import catalog_format
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import Grant, Right
-from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.types.collation import Collation
 from dsdb.sql.types.sql_type import JSONB, TEXT, SqlType, TypeName, array_of
 from dsdb.storage import formats

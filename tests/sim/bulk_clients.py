@@ -16,7 +16,7 @@ import trio
 
 from dsdb.node.node import Node
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.dml import bulk_limits
+from dsdb.sql.execute.operators import bulk_limits
 from tests.checkers.history import Violation
 from tests.sim.change_events import ChangeEvents
 from tests.sim.change_faults import lower_limits

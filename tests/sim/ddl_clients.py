@@ -15,7 +15,7 @@ import random
 
 from dsdb.node.node import Node
 from dsdb.sql.errors import SqlError, UndefinedTableError
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 from tests.checkers.history import Violation
 from tests.sim.sql_clients import OnSomeHost, RolledBack, Session
 

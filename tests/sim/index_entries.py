@@ -2,7 +2,7 @@
 
 Other states than PUBLIC are not compared: such an index may lack entries, and have some of earlier rows.
 
-Not here: the product's own comparison (`dsdb.sql.execute.ddl.index_comparison`).
+Not here: the product's own comparison (`dsdb.sql.execute.schema.table_changes.index_comparison`).
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -11,7 +11,7 @@ from typing import Any
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import FIRST_DATABASE_ID, IndexDescriptor, IndexState, TableDescriptor
-from dsdb.sql.ports import Transaction
+from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.datum import Datum

@@ -12,7 +12,7 @@ from contextlib import suppress
 
 import trio
 
-from dsdb.sql.ports import Isolation
+from dsdb.sql.ports.transactions import Isolation
 from dsdb.txn.transaction import KvTransaction
 from tests.sim.change_faults import ECHO_S
 from tests.sim.protocol_changes import ChangeClients, Statements

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
-from dsdb.sql.ports import Isolation, LockStrength, StatementRetryError
+from dsdb.sql.ports.transactions import Isolation, LockStrength, StatementRetryError
 from dsdb.storage.keys import Span
 from dsdb.txn import KvTransaction
 from tests.checkers.history import Append, Level, Pending, ReadList, Violation

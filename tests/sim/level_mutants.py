@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from dsdb.sql.ports import Isolation
+from dsdb.sql.ports.transactions import Isolation
 from dsdb.store.requests.node_commits import _Commit
 from dsdb.store.transactions import intents
 from dsdb.txn import commit_plan

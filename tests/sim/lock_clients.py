@@ -14,7 +14,7 @@ from typing import Any
 
 import trio
 
-from dsdb.sql.ports import DeadlockError, LockStrength, RowLockedError, TransactionRetryError
+from dsdb.sql.ports.transactions import DeadlockError, LockStrength, RowLockedError, TransactionRetryError
 from dsdb.store.concurrency.wait_graph import WaitGraph, WaitState
 from dsdb.txn import KvTransaction
 from dsdb.txn.locking.deadlocks import DeadlockDetector

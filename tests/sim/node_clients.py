@@ -21,10 +21,10 @@ import trio
 
 from dsdb.node.node import Node
 from dsdb.sql.errors import CannotConnectNowError, LockNotAvailableError, SerializationError, SqlError, UnknownOutcomeError
-from dsdb.sql.execute.port_failures import DeadlockDetectedError
-from dsdb.sql.execute.result import Parameter, Result
-from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.ports import AmbiguousCommitError, PortError, RangeUnavailableError, Transaction, TransactionRetryError
+from dsdb.sql.execute.connection.result import Parameter, Result
+from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.execute.context.port_failures import DeadlockDetectedError
+from dsdb.sql.ports.transactions import AmbiguousCommitError, PortError, RangeUnavailableError, Transaction, TransactionRetryError
 from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.types.sql_type import INT
 from tests.checkers.history import Append, ReadList, Recorder, Violation

@@ -46,7 +46,7 @@ from dsdb.kv.intent_requests import (
 from dsdb.kv.requests import CommitRequest, NodeCommitRequest, RefuseRequest, TransferLeaseRequest
 from dsdb.rpc import Peers, ReplyLost
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.errors import StorageError
 from dsdb.txn.flushed_commit import FlushedCommit
 from dsdb.txn.flushing import FlushedWrites

@@ -21,7 +21,7 @@ import trio
 
 from dsdb.node.node import Node
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.timestamp import Timestamp
 from tests.checkers.history import Violation
 from tests.sim.sql_clients import ACCOUNTS, MONEY, Session

@@ -25,7 +25,7 @@ from dsdb.kv.ids import SYSTEM_RANGE
 from dsdb.kv.intent_requests import LayBlockRequest, LayChangesRequest, PrewriteRequest
 from dsdb.kv.requests import SplitRequest
 from dsdb.sql.errors import DataCorruptedError
-from dsdb.sql.ports import PortError, RangeUnavailableError
+from dsdb.sql.ports.transactions import PortError, RangeUnavailableError
 from dsdb.store.load import key_sample, range_load
 from dsdb.store.load.range_settings import CLUSTER_TABLE, StoredSettings
 from dsdb.txn.parallel_commit import ParallelCommit

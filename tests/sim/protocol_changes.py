@@ -24,7 +24,7 @@ import pyarrow as pa
 import trio
 
 from dsdb.sql.errors import DataCorruptedError, SqlError
-from dsdb.sql.ports import Isolation
+from dsdb.sql.ports.transactions import Isolation
 from dsdb.storage.columnar.blocks.provisional import RowAction
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import COUNTER_BITS, Timestamp

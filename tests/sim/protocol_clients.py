@@ -24,7 +24,7 @@ import msgspec
 import trio
 
 from dsdb.sql.errors import DataCorruptedError, InvalidParameterError
-from dsdb.sql.ports import AmbiguousCommitError, PortError, RangeUnavailableError, RowLockedError, TransactionRetryError
+from dsdb.sql.ports.transactions import AmbiguousCommitError, PortError, RangeUnavailableError, RowLockedError, TransactionRetryError
 from dsdb.storage.encoding.row_codec import codec_for
 from dsdb.storage.keys import Span, index_prefix
 from dsdb.storage.timestamp import COUNTER_BITS, Timestamp

@@ -26,7 +26,7 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.kv.requests import TransferLeaseRequest
 from dsdb.rpc import ReplyLost
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.keys import KEY_MIN
 from tests.checkers.history import Violation
 from tests.sim.protocol_members import newest

@@ -35,7 +35,7 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
 from dsdb.kv.requests import NodeCommitRequest, SplitRequest, TransferLeaseRequest
 from dsdb.sql.errors import DataCorruptedError
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.keys import SYSTEM_END
 from tests.sim.change_faults import AIMED_AT_CHANGES, BUSY, RELEASED, UPGRADE
 from tests.sim.level_clients import LEVEL_KINDS

@@ -37,7 +37,7 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import SplitRequest
 from dsdb.sql.errors import DataCorruptedError, InvalidParameterError
-from dsdb.sql.ports import KeyExistsError, PortError, TransactionRetryError
+from dsdb.sql.ports.transactions import KeyExistsError, PortError, TransactionRetryError
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.directory_entry import chunk_key
 from dsdb.storage.columnar.folding.maintenance import verify
@@ -203,7 +203,7 @@ class IngestClients(Clients):
         return sorted(keys)
 
     async def _lay_all(self, txn: KvTransaction, record: Pending, keys: list[bytes], value: int) -> list[bytes]:
-        """Lay rows as `dsdb.sql.execute.copy.block_ingest` does: as blocks, or as single rows where blocks have no room.
+        """Lay rows as `dsdb.sql.execute.writes.block_ingest` does: as blocks, or as single rows where blocks have no room.
 
         Returns the keys of the single rows.
         """

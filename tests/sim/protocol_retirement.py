@@ -29,7 +29,7 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.kv.requests import ChangeReplicasRequest, SplitRequest
 from dsdb.raft.messages import ReplicaId
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.keys import system_key
 from dsdb.store import Store
 from dsdb.store.raft_loop.loop import RaftLoop

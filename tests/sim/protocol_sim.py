@@ -35,7 +35,7 @@ from dsdb.coordinator import store_reports
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
 from dsdb.sql.errors import DataCorruptedError
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.store.identity import CHANGES_SINCE
 from dsdb.txn import one_range_commit

@@ -23,10 +23,10 @@ from dsdb.node import parts, served_methods
 from dsdb.sql.bind.writes import actions
 from dsdb.sql.catalog import draft
 from dsdb.sql.catalog.descriptors import IndexState
-from dsdb.sql.execute.ddl import index_fill, part_writes
-from dsdb.sql.execute.ddl.online_change import OnlineChange
-from dsdb.sql.execute.dml import bulk_limits
 from dsdb.sql.execute.engine.query_engine import QueryEngine
+from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.execute.schema.table_changes import index_fill, part_writes
+from dsdb.sql.execute.schema.table_changes.online_change import OnlineChange
 from dsdb.storage import mvcc
 from dsdb.store.load import key_sample, range_load
 from dsdb.store.load.range_load import LoadWatch

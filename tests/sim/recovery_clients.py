@@ -26,7 +26,7 @@ from dsdb.kv.intent_requests import PrewriteRequest, StageRequest
 from dsdb.node.node import Node
 from dsdb.ranges import Router
 from dsdb.rpc import ReplyLost
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 from tests.checkers.history import Violation
 from tests.sim.rare_events import Hooks
 from tests.sim.sql_clients import OnSomeHost

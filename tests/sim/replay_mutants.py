@@ -5,11 +5,11 @@ from typing import Any
 import pytest
 import trio
 
-from dsdb.sql.call_record import CallRecord
-from dsdb.sql.execute.transactions import replay
-from dsdb.sql.execute.transactions.journal import Journal
+from dsdb.sql.execute.connection.journal import Journal
+from dsdb.sql.execute.statements.transactions import replay
+from dsdb.sql.functions.call_record import CallRecord
 from dsdb.sql.parse.transaction_statements import Verb
-from dsdb.sql.ports import AmbiguousCommitError
+from dsdb.sql.ports.transactions import AmbiguousCommitError
 from dsdb.txn import KvTransaction
 from tests.sim.node_mutants import Mutant
 from tests.sim.replay_clients import TICKETS

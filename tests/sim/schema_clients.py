@@ -37,7 +37,7 @@ from dsdb.sql.errors import (
     UndefinedColumnError,
     UniqueViolationError,
 )
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.errors import UnknownLayoutError
 from tests.checkers.history import Violation
 from tests.sim.index_entries import check_indexes

@@ -10,8 +10,8 @@ from dsdb.env import Address, InlineDisk
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
 from dsdb.node.parts import NodeParts
-from dsdb.sql.execute.result import Parameter
-from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.connection.result import Parameter
+from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.engine.memory import MemoryEngine

@@ -9,7 +9,7 @@ import trio
 
 from dsdb.coordinator import decommission
 from dsdb.kv.ids import NodeId
-from dsdb.sql.ports import RangeUnavailableError
+from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.txn import TransactionFactory
 from tests.checkers.history import Violation
 from tests.coordinator.test_transient_stores import a_live_quorum_is_enough

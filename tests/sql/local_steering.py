@@ -2,7 +2,7 @@
 
 import trio
 
-from dsdb.sql.cluster_ports import ImportEnd, JobInfo, RangeNote, RefusedError, ScatterResult, StoreInfo
+from dsdb.sql.ports.cluster import ImportEnd, JobInfo, RangeNote, RefusedError, ScatterResult, StoreInfo
 from dsdb.storage.keys import Span
 
 

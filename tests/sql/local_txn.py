@@ -14,8 +14,11 @@ import duckdb
 import pyarrow as pa
 
 from dsdb.flow.scanning import initials_of
-from dsdb.sql.catalog.placement_constraints import Constraints
-from dsdb.sql.cluster_ports import (
+from dsdb.sql.execute.engine.column_calls import with_calls
+from dsdb.sql.execute.engine.engine_errors import sql_error
+from dsdb.sql.execute.engine.python_functions import EngineFunctions
+from dsdb.sql.execute.engine.query_engine import QueryEngine
+from dsdb.sql.ports.cluster import (
     AuditEvent,
     EventInfo,
     LoadSample,
@@ -30,12 +33,9 @@ from dsdb.sql.cluster_ports import (
     StatementInfo,
     WaitInfo,
 )
-from dsdb.sql.execute.engine.column_calls import with_calls
-from dsdb.sql.execute.engine.engine_errors import sql_error
-from dsdb.sql.execute.engine.python_functions import EngineFunctions
-from dsdb.sql.execute.engine.query_engine import QueryEngine
-from dsdb.sql.notifications import ChannelCommands, ListenChange, Notification
-from dsdb.sql.ports import (
+from dsdb.sql.ports.notifications import ChannelCommands, ListenChange, Notification
+from dsdb.sql.ports.placement_constraints import Constraints
+from dsdb.sql.ports.transactions import (
     ConcurrentUpdateError,
     DeadlineExceededError,
     Isolation,

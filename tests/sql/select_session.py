@@ -20,16 +20,16 @@ from dsdb.sql.catalog.descriptors import (
     TableDescriptor,
 )
 from dsdb.sql.execute.engine.query_engine import EngineLimits, QueryEngine
-from dsdb.sql.execute.query.select import QueryRun
+from dsdb.sql.execute.engine_queries.select import QueryRun
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.plan.estimate import nothing_known
 from dsdb.sql.plan.explain.stages import explain_stages, text_lines
 from dsdb.sql.plan.select import SelectPlan, plan_select
 from dsdb.sql.plan.strategy import choose_strategy
-from dsdb.sql.ports import ExchangeStage, LeafStage
+from dsdb.sql.ports.table_scan import TableScan
+from dsdb.sql.ports.transactions import ExchangeStage, LeafStage
 from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.table.table_rows import Row, primary_key, row_value
-from dsdb.sql.table_scan import TableScan
 from dsdb.sql.types.sql_type import (
     BIGINT,
     BOOL,

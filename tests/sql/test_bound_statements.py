@@ -8,7 +8,7 @@ from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.bound_statement import bind_statement
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.parse.parser import parse_statements
 from tests.sql.conformance import LocalDatabase
 

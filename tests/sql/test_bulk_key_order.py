@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dsdb.sql.execute.copy.ordered_rows import SORTED_WIDTH_MAX, key_order
+from dsdb.sql.execute.writes.ordered_rows import SORTED_WIDTH_MAX, key_order
 
 
 @given(st.lists(st.tuples(st.binary(max_size=SORTED_WIDTH_MAX + 8), st.integers(0, 999)), min_size=1, unique=True), st.booleans())

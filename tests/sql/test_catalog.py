@@ -12,7 +12,7 @@ from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.errors import CannotConnectNowError
-from dsdb.sql.ports import AmbiguousCommitError, TransactionRetryError
+from dsdb.sql.ports.transactions import AmbiguousCommitError, TransactionRetryError
 from tests.sql.local_txn import LocalStore, LocalTransaction
 
 

@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.dml import bulk_limits
+from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from tests.sql.local_txn import LocalTransaction

@@ -7,7 +7,7 @@ import pytest
 import trio
 
 import dsdb
-from dsdb.sql.execute.ddl.table_work import TableWork
+from dsdb.sql.execute.schema.table_changes.table_work import TableWork
 
 OTHER_CHANGES = (
     "DROP INDEX old",

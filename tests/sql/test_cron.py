@@ -4,8 +4,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from dsdb.sql.cron import read_cron
 from dsdb.sql.errors import InvalidParameterError
+from dsdb.sql.text.cron import read_cron
 
 
 @pytest.mark.parametrize(

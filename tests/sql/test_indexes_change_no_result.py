@@ -11,7 +11,7 @@ import pytest
 import trio
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.types.text_format import format_text
 from tests.sql.conformance import LocalDatabase
 

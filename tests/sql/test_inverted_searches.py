@@ -11,11 +11,10 @@ from collections.abc import Awaitable, Callable
 import pytest
 import trio
 
-from dsdb.sql.execute.dml import bulk_limits
-from dsdb.sql.execute.operators import inverted_search
-from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.names import quoted_text
+from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.execute.operators import bulk_limits, inverted_search
 from dsdb.sql.table import inverted_entries
+from dsdb.sql.text.names import quoted_text
 from tests.sql.conformance import LocalDatabase
 from tests.sql.local_txn import LocalTransaction
 from tests.sql.test_indexes_change_no_result import outcome

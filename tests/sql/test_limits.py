@@ -1,4 +1,4 @@
-"""For each limit in `dsdb.sql.limits`: a value at the limit works, a larger one fails and names the limit, and the manual lists it."""
+"""For each limit in `resources.limits`: a value at the limit works, a larger one fails and names the limit, and the manual lists it."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 
 from dsdb.protocol.frames import REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX
-from dsdb.sql import limits
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import (
     DEFAULT_DATABASE,
@@ -18,11 +17,12 @@ from dsdb.sql.catalog.descriptors import (
     TableDescriptor,
 )
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.planning import StatementPlanner
-from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.execute.statements.planning import StatementPlanner
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.parse.plpgsql.tokens import tokens_of
 from dsdb.sql.parse.text_limits import check_text, check_token_count
+from dsdb.sql.resources import limits
 from dsdb.sql.table.table_rows import TableRows
 from dsdb.sql.types.sql_type import TEXT
 

@@ -7,7 +7,7 @@ import pyarrow as pa
 import pytest
 import trio
 
-from dsdb.sql.execute.query import local_semi_joins, select
+from dsdb.sql.execute.engine_queries import local_semi_joins, select
 from dsdb.sql.plan import key_filters
 from dsdb.sql.plan.key_filters import KeyFilter, filtered
 from tests.sql.select_session import SelectSession, shown

@@ -11,11 +11,11 @@ import trio
 from dsdb.protocol.postgres.values import decode_parameter, encoder
 from dsdb.sql.bind import large_values
 from dsdb.sql.errors import OutOfMemoryError, ProgramLimitError, SqlError
-from dsdb.sql.execute.result import Parameter
-from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.connection.result import Parameter
+from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.functions.arrays import search
-from dsdb.sql.memory_budget import ACCOUNT
 from dsdb.sql.plan import long_lists
+from dsdb.sql.resources.memory_budget import ACCOUNT
 from dsdb.sql.types.long_arrays import parse_long_array
 from dsdb.sql.types.sql_type import INT, TEXT, SqlType, TypeName, array_of
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS

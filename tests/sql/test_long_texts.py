@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from dsdb.sql.errors import SqlSyntaxError
-from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.parse.long_texts import PIECE_CHARS
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.parse.statement_tokens import tokenize_statements

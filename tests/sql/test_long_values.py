@@ -9,7 +9,7 @@ import dsdb
 from dsdb.sql.bind.cells import shapes
 from dsdb.sql.parse import parser, text_limits
 from dsdb.sql.parse.parser import parse_statements
-from dsdb.sql.scanner import statement_spans
+from dsdb.sql.text.scanner import statement_spans
 
 ROWS = 48
 _PAD = " " * 17_000

@@ -10,7 +10,8 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.sql.execute.dml import bulk_changes, bulk_limits
+from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.execute.writes import bulk_changes
 from dsdb.sql.table.writer import TableWriter
 
 ROWS = 60

@@ -6,10 +6,10 @@ import pytest
 import trio
 
 from dsdb.sql.errors import OutOfMemoryError, ProgramLimitError, SqlError, StatementTooComplexError
-from dsdb.sql.execute.plpgsql import body
-from dsdb.sql.execute.result import Notice
-from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.memory_budget import ACCOUNT
+from dsdb.sql.execute.connection.result import Notice
+from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.execute.routines.plpgsql import body
+from dsdb.sql.resources.memory_budget import ACCOUNT
 from tests.sql.conformance import LocalDatabase
 
 Run = Callable[[str], Awaitable[tuple[Notice, ...]]]
@@ -79,7 +79,7 @@ def test_variables_and_sets_count_as_memory(statement: str) -> None:
     "text", ["r record; BEGIN r := ROW(1); LOOP r := ROW(r, r); END LOOP;", "".join(f"v{n} ALIAS FOR found;" for n in range(99)) + "BEGIN"]
 )
 def test_fields_and_names_are_limited(text: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("dsdb.sql.execute.plpgsql.declarations.NAMES_MAX", 50)
+    monkeypatch.setattr("dsdb.sql.execute.routines.plpgsql.declarations.NAMES_MAX", 50)
 
     async def scenario(run: Run, _: Run) -> None:
         with pytest.raises(ProgramLimitError):
@@ -89,7 +89,7 @@ def test_fields_and_names_are_limited(text: str, monkeypatch: pytest.MonkeyPatch
 
 
 def test_notices_beyond_their_size_are_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("dsdb.sql.execute.routines.frame.NOTICE_CHARS_MAX", 2_500)
+    monkeypatch.setattr("dsdb.sql.execute.calls.frame.NOTICE_CHARS_MAX", 2_500)
 
     async def scenario(run: Run, _: Run) -> None:
         notices = await run("DO $$ BEGIN FOR i IN 1..9 LOOP RAISE NOTICE '%', repeat('x', 1000); END LOOP; END $$")

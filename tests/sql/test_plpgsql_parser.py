@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from dsdb.sql.errors import SqlError, StatementTooComplexError
-from dsdb.sql.limits import NESTING_MAX
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.parse.plpgsql.statements import parse_program
 from dsdb.sql.parse.plpgsql.tokens import tokens_of
+from dsdb.sql.resources.limits import NESTING_MAX
 
 SCRIPTS = sorted((Path(__file__).parent / "scripts").glob("plpgsql_*.sql"))
 BODIES = [body for path in SCRIPTS for body in re.findall(r"\$\$(.*?)\$\$", path.read_text(), re.DOTALL)]

@@ -24,13 +24,13 @@ from dsdb.session.statement_statistics import form_of
 from dsdb.sql import parse
 from dsdb.sql.bind.scalars.type_names import type_from
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.hidden_passwords import without_passwords
-from dsdb.sql.names import name_parts, quoted_text
+from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.parse.copy_command import split_copies
 from dsdb.sql.parse.parser import parse_expression, parse_statements, parse_type
 from dsdb.sql.parse.statement_tokens import tokenize_statements
-from dsdb.sql.scanner import unquoted
+from dsdb.sql.passwords.hiding import without_passwords
+from dsdb.sql.text.names import name_parts, quoted_text
+from dsdb.sql.text.scanner import unquoted
 from tests.sql.conformance import LocalDatabase
 
 PARSER_FILES = sorted(Path(parse.__file__).parent.rglob("*.py"))

@@ -4,9 +4,10 @@ import pytest
 import trio
 
 from dsdb.sql.errors import SerializationError
-from dsdb.sql.execute.result import Parameter
-from dsdb.sql.execute.transactions import journal, replay
-from dsdb.sql.ports import AmbiguousCommitError, TransactionRetryError
+from dsdb.sql.execute.connection import journal
+from dsdb.sql.execute.connection.result import Parameter
+from dsdb.sql.execute.statements.transactions import replay
+from dsdb.sql.ports.transactions import AmbiguousCommitError, TransactionRetryError
 from dsdb.sql.types.sql_type import BIGINT
 from tests.sql.local_txn import LocalTransaction
 from tests.sql.test_statement_transactions import Client, scenario

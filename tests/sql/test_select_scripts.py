@@ -21,7 +21,7 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.plan import distributed_joins, strategy
 from dsdb.sql.plan.partial import Partitioning
 from dsdb.sql.plan.select import LeafPlan, SelectPlan
-from dsdb.sql.ports import PartitionOrder
+from dsdb.sql.ports.transactions import PartitionOrder
 from dsdb.sql.statistics.table import serialize_table
 from dsdb.sql.types import sql_type
 from dsdb.sql.types.text_format import parse_text

@@ -11,13 +11,13 @@ from dsdb.sql.bind.literal_parameters import VALUE
 from dsdb.sql.bind.statements import text_cache
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute import planning
-from dsdb.sql.execute.plan_cache import CachedPlan
-from dsdb.sql.execute.planning import StatementPlanner
-from dsdb.sql.execute.result import Parameter
-from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.fingerprint import joined, scan
+from dsdb.sql.execute.connection.result import Parameter
+from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.execute.statements import planning
+from dsdb.sql.execute.statements.plan_cache import CachedPlan
+from dsdb.sql.execute.statements.planning import StatementPlanner
 from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.text.fingerprint import joined, scan
 from dsdb.sql.types.sql_type import INT
 from tests.seeds import seeds
 from tests.sql.conformance import LocalDatabase

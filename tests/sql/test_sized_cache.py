@@ -1,6 +1,6 @@
 """The cache of texts and plans keeps small values while large ones pass through."""
 
-from dsdb.sql.sized_cache import SizedCache
+from dsdb.sql.resources.sized_cache import SizedCache
 
 
 def test_a_stream_of_large_values_evicts_only_large_ones() -> None:

@@ -8,7 +8,7 @@ import numpy as np
 import pyarrow as pa
 import pytest
 
-from dsdb.sql.execute.copy.sorted_runs import SLICE_ROWS, Runs, Span
+from dsdb.sql.execute.writes.sorted_runs import SLICE_ROWS, Runs, Span
 
 
 @pytest.mark.parametrize("order", ["random", "jitter", "ascending"])

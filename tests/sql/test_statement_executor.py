@@ -22,11 +22,11 @@ from dsdb.sql.errors import (
     UniqueViolationError,
     UnknownOutcomeError,
 )
-from dsdb.sql.execute.executor import ATTEMPTS_MAX
-from dsdb.sql.execute.result import Parameter
-from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.execute.transactions.replay import RETRY_SECONDS_MAX
-from dsdb.sql.ports import (
+from dsdb.sql.execute.connection.result import Parameter
+from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.execute.statements.executor import ATTEMPTS_MAX
+from dsdb.sql.execute.statements.transactions.replay import RETRY_SECONDS_MAX
+from dsdb.sql.ports.transactions import (
     AmbiguousCommitError,
     DeadlineExceededError,
     MultiRangeWriteError,

@@ -7,10 +7,10 @@ import pytest
 import trio
 
 from dsdb.sql.errors import ActiveTransactionError, SqlError
-from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.ports import AmbiguousCommitError, DeadlineExceededError, PortError, RangeUnavailableError, TransactionRetryError
+from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
+from dsdb.sql.ports.transactions import AmbiguousCommitError, DeadlineExceededError, PortError, RangeUnavailableError, TransactionRetryError
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.transaction_status import Begin, TransactionStatus
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from tests.sql.conformance import LocalDatabase
 from tests.sql.local_txn import LocalTransaction

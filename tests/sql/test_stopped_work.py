@@ -8,11 +8,11 @@ import pytest
 import trio
 
 import dsdb
-from dsdb.sql import worker_thread
 from dsdb.sql.functions.search import dictionaries, headlines
 from dsdb.sql.functions.search.conversion import to_tsvector
-from dsdb.sql.stoppable_work import StoppableWork, WorkStopped
-from dsdb.sql.worker_thread import evaluate_in_thread, run_in_thread
+from dsdb.sql.resources import worker_thread
+from dsdb.sql.resources.stoppable_work import StoppableWork, WorkStopped
+from dsdb.sql.resources.worker_thread import evaluate_in_thread, run_in_thread
 
 PATIENCE_S = 120
 

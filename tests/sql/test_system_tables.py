@@ -7,11 +7,11 @@ import trio
 
 from dsdb.sql.catalog.descriptors import FIRST_DATABASE_ID
 from dsdb.sql.catalog.system_tables import SYSTEM_TABLES
-from dsdb.sql.cluster_ports import EventInfo, JobInfo, LockInfo, OpenTransactionInfo
 from dsdb.sql.errors import CannotConnectNowError, FeatureNotSupportedError
-from dsdb.sql.execute.result import Parameter
-from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.ports import RangeUnavailableError
+from dsdb.sql.execute.connection.result import Parameter
+from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.ports.cluster import EventInfo, JobInfo, LockInfo, OpenTransactionInfo
+from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.sql.table.table_rows import Row, primary_key
 from dsdb.sql.types.sql_type import BIGINT
 from dsdb.storage.keys import point_span

@@ -6,7 +6,7 @@ import pyarrow as pa
 import pytest
 import trio
 
-from dsdb.sql.execute.query import select
+from dsdb.sql.execute.engine_queries import select
 from dsdb.sql.plan import text_codes
 from dsdb.sql.plan.select import SelectPlan
 from tests.sql.select_session import SelectSession, shown

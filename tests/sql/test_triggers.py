@@ -6,7 +6,8 @@ from typing import Any
 import pytest
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.dml import bulk_limits, mutate
+from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.execute.writes import mutate
 from dsdb.sql.table import references
 from tests.seeds import seeds
 from tests.sql.test_constraints_model import check_indexes

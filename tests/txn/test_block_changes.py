@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from dsdb.kv.intent_requests import SpansReply
-from dsdb.sql.ports import Isolation, LockStrength, RowLockedError, RowWait, TransactionRetryError
+from dsdb.sql.ports.transactions import Isolation, LockStrength, RowLockedError, RowWait, TransactionRetryError
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.provisional import RowAction
 from dsdb.storage.columnar.folding.maintenance import verify

@@ -8,7 +8,13 @@ import trio
 from dsdb.kv.errors import AmbiguousResult, KvError
 from dsdb.kv.intent_requests import EndTxnRequest, PrewriteRequest, Pusher, RecordReply, StageRequest, TxnStatus
 from dsdb.kv.requests import CommitRequest, RefuseRequest, Reply, Request
-from dsdb.sql.ports import AmbiguousCommitError, CommitDisturbedError, KeyExistsError, RangeUnavailableError, TransactionRetryError
+from dsdb.sql.ports.transactions import (
+    AmbiguousCommitError,
+    CommitDisturbedError,
+    KeyExistsError,
+    RangeUnavailableError,
+    TransactionRetryError,
+)
 from tests.txn.directed import A, B, C, D, World, lose_reply, run
 
 

@@ -9,7 +9,7 @@ from collections import Counter
 import msgspec
 import trio
 
-from dsdb.sql.ports import AmbiguousCommitError, PortError
+from dsdb.sql.ports.transactions import AmbiguousCommitError, PortError
 from dsdb.storage.keys import Span
 from tests.checkers import listappend, timestamps
 from tests.checkers.history import Append, ReadList, Recorder, refuse

@@ -9,7 +9,7 @@ import trio
 from dsdb.kv.intent_requests import STAGED_KEYS_MAX, EndTxnRequest, PrewriteRequest, StageRequest
 from dsdb.kv.requests import BumpReply, CommitRequest, ReadRequest, Reply, Request
 from dsdb.sql.errors import InvalidParameterError, InvalidTransactionStateError
-from dsdb.sql.ports import DeadlineExceededError, KeyExistsError, TransactionRetryError
+from dsdb.sql.ports.transactions import DeadlineExceededError, KeyExistsError, TransactionRetryError
 from dsdb.storage.keys import Span
 from dsdb.txn import KvTransaction
 from dsdb.txn.cleanup import after_commit as finish_module

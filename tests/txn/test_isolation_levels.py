@@ -9,7 +9,7 @@ import pytest
 from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import SplitRequest
 from dsdb.sql.errors import InvalidTransactionStateError
-from dsdb.sql.ports import ConcurrentUpdateError, Isolation, LockStrength, StatementRetryError, TransactionRetryError
+from dsdb.sql.ports.transactions import ConcurrentUpdateError, Isolation, LockStrength, StatementRetryError, TransactionRetryError
 from dsdb.storage.keys import Span
 from dsdb.store.transactions import intents
 from dsdb.txn import KvTransaction

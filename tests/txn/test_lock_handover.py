@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
-from dsdb.sql.ports import CommitDisturbedError, Isolation, RowLockedError, RowWait
+from dsdb.sql.ports.transactions import CommitDisturbedError, Isolation, RowLockedError, RowWait
 from tests.txn.test_isolation_levels import change
 from tests.txn.test_large_transactions import ROWS, engine_in_the_loop  # noqa: F401 (a fixture)
 from tests.txn.test_node_commits import GATEWAY, ORACLE, placed

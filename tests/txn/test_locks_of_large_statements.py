@@ -6,10 +6,10 @@ import trio
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import SplitRequest
-from dsdb.sql.execute.dml import bulk_limits
 from dsdb.sql.execute.engine.query_engine import QueryEngine
+from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.locks import in_parts
-from dsdb.sql.ports import Isolation, LockStrength, RowLockedError, RowWait
+from dsdb.sql.ports.transactions import Isolation, LockStrength, RowLockedError, RowWait
 from dsdb.store.requests import lock_request_server
 from dsdb.txn import KvTransaction
 from dsdb.txn.isolation import checks

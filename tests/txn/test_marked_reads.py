@@ -10,8 +10,8 @@ import dsdb
 from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import ScanRequest, SplitRequest
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.ports import LeafStage, SpanScan, TransactionRetryError
-from dsdb.sql.table_scan import TableScan
+from dsdb.sql.ports.table_scan import TableScan
+from dsdb.sql.ports.transactions import LeafStage, SpanScan, TransactionRetryError
 from dsdb.storage.keys import TABLE_PREFIX, Span
 from dsdb.storage.versions import own_write
 from dsdb.txn import KvTransaction

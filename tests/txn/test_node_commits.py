@@ -9,7 +9,7 @@ import trio
 
 from bench.scale_out.counts import COMMANDS, MESSAGES, REQUESTS, counting, kinds_of
 from dsdb.kv.requests import TransferLeaseRequest
-from dsdb.sql.ports import Isolation, KeyExistsError, LockStrength, RowWait, StatementRetryError, TransactionRetryError
+from dsdb.sql.ports.transactions import Isolation, KeyExistsError, LockStrength, RowWait, StatementRetryError, TransactionRetryError
 from dsdb.storage.keys import KEY_MIN
 from dsdb.store.transactions.cleanups import Cleanups
 from dsdb.txn import KvTransaction

@@ -9,7 +9,7 @@ import trio
 from dsdb.kv.errors import AmbiguousResult, KvError, Unavailable
 from dsdb.kv.intent_requests import PrewriteRequest, ResolveRequest, StageRequest
 from dsdb.kv.requests import CommitRequest, Reply, Request
-from dsdb.sql.ports import TransactionRetryError
+from dsdb.sql.ports.transactions import TransactionRetryError
 from dsdb.storage.keys import Span
 from dsdb.txn import KvTransaction
 from tests.txn.directed import A, B, C, D, World, lose_reply, run

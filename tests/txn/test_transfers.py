@@ -16,7 +16,7 @@ from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
 from dsdb.node.parts import NodeParts
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.errors import StorageError
 from dsdb.storage.keys import TABLE_PREFIX, Span

@@ -28,9 +28,9 @@ from dsdb.sql.catalog.cluster_settings import SETTINGS_KEY
 from dsdb.sql.catalog.rights import Access, has_only_root
 from dsdb.sql.catalog.roles import ROOT_ID, RoleDescriptor
 from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError, SerializationError
-from dsdb.sql.execute.result import Notice
-from dsdb.sql.execute.roles.administration import check_superuser
-from dsdb.sql.execute.services import Execution
+from dsdb.sql.execute.connection.result import Notice
+from dsdb.sql.execute.context.administration import check_superuser
+from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.parse.transfer.backup_statements import RestoreStatement
 from dsdb.storage.timestamp import Timestamp
 

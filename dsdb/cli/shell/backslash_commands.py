@@ -20,8 +20,8 @@ from dsdb.cli.shell.statement_text import QuitShell, describe_error
 from dsdb.driver.errors import DataError, Error
 from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.roles.passwords import make_verifier
-from dsdb.sql.names import quoted_name
+from dsdb.sql.execute.schema.roles.passwords import make_verifier
+from dsdb.sql.text.names import quoted_name
 
 INCLUDES_MAX = 50
 """Files that include one another with \\i."""

@@ -14,8 +14,8 @@ from dsdb.cli.shell.statement_help import OUTLINES
 from dsdb.cli.shell.statement_text import StatementSplitter
 from dsdb.driver.errors import Error
 from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES
-from dsdb.sql.names import name_parts, quoted_name, quoted_text
-from dsdb.sql.scanner import Kind, replaced
+from dsdb.sql.text.names import name_parts, quoted_name, quoted_text
+from dsdb.sql.text.scanner import Kind, replaced
 
 TABLES_MAX = 20
 """Tables of one statement whose columns are looked up."""

@@ -6,7 +6,7 @@ A pattern has `*` and `?`, and perhaps a schema: `\\dt sales.order*`.
 from collections.abc import Callable
 from fnmatch import fnmatchcase
 
-from dsdb.sql.names import quoted_text
+from dsdb.sql.text.names import quoted_text
 
 _HIDDEN = "('system', 'information_schema', 'pg_catalog')"
 _TABLES = "SELECT table_schema AS schema_name, table_name FROM information_schema.tables WHERE table_type = 'BASE TABLE'"

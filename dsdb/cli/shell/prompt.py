@@ -18,8 +18,8 @@ from dsdb.cli.shell.backslash_commands import MetaCommands
 from dsdb.cli.shell.completion import SqlCompleter
 from dsdb.cli.shell.runner import Shell
 from dsdb.cli.shell.statement_text import BackslashCommand, QuitShell, StatementSplitter, is_farewell
-from dsdb.sql.hidden_passwords import without_passwords
-from dsdb.sql.transaction_status import TransactionStatus
+from dsdb.sql.passwords.hiding import without_passwords
+from dsdb.sql.ports.transaction_status import TransactionStatus
 
 HISTORY_FILE = "~/.dsdb_history"
 SETTINGS_FILE = "~/.dsdbrc"

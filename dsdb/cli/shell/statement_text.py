@@ -4,8 +4,8 @@ import re
 from typing import NamedTuple
 
 from dsdb.driver.errors import Error
-from dsdb.sql.hidden_passwords import without_passwords
-from dsdb.sql.scanner import after_comments, first_part, is_in_body
+from dsdb.sql.passwords.hiding import without_passwords
+from dsdb.sql.text.scanner import after_comments, first_part, is_in_body
 
 _END = re.compile(r"[;\\]")
 """Ends a statement, or begins a backslash command."""

@@ -2,7 +2,7 @@
 
 import re
 
-from dsdb.sql.scanner import MASKED_STRING, substituted, written
+from dsdb.sql.text.scanner import MASKED_STRING, substituted, written
 
 _USE = re.compile(rf"""::|:(?:[A-Za-z_]\w*|{MASKED_STRING}|"#+")""")
 """In a masked text: a cast, which stays as it is, or the use of a variable."""

@@ -32,10 +32,10 @@ from dsdb.coordinator.view import RangeView
 from dsdb.env import Clock
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
 from dsdb.sql.catalog.catalog import Catalog
-from dsdb.sql.cluster_ports import NO_NOTE, RangeNote
 from dsdb.sql.errors import SqlError
-from dsdb.sql.plurals import counted
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.cluster import NO_NOTE, RangeNote
+from dsdb.sql.ports.transactions import PortError
+from dsdb.sql.text.plurals import counted
 from dsdb.store.load.range_settings import SplitLimits
 
 log = logging.getLogger("dsdb.coordinator")

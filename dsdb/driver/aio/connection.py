@@ -30,7 +30,7 @@ from dsdb.driver.notifications.waiting import NotifyLimit
 from dsdb.driver.parameters.names import Parameters
 from dsdb.driver.retries import RUN_ATTEMPTS_MAX, pauses
 from dsdb.driver.target import Target, target_of
-from dsdb.sql.transaction_status import TransactionStatus
+from dsdb.sql.ports.transaction_status import TransactionStatus
 
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])

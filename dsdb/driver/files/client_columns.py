@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from dsdb.driver.errors import DataError
 from dsdb.driver.files.computed_decimals import WIDE_DIGITS_MAX, with_decimals
 from dsdb.protocol.messages import Column
-from dsdb.sql.plurals import counted
+from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.builtin.arrays import has_list_items
 from dsdb.sql.types.builtin.numeric import declared_digits
 from dsdb.sql.types.builtin.vectors import vector_type

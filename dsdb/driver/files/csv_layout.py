@@ -17,7 +17,7 @@ from dsdb.driver.errors import DataError, ProgrammingError
 from dsdb.driver.files.csv_grammar import CsvForm, Field, QuoteError, fields, records
 from dsdb.driver.files.options import FileOptions
 from dsdb.driver.files.text_pieces import quote_fault
-from dsdb.sql.plurals import counted
+from dsdb.sql.text.plurals import counted
 
 _CANDIDATES = (b",", b";", b"\t", b"|")
 _SAMPLE_ROWS = 50

@@ -21,7 +21,7 @@ import msgspec
 
 from dsdb.driver.errors import DatabaseError, NotSupportedError, OperationalError
 from dsdb.driver.files.object_stores.clients import client_of
-from dsdb.sql.hidden_passwords import without_passwords
+from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.storage.errors import full_disk_reason
 
 if TYPE_CHECKING:

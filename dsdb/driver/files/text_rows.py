@@ -25,7 +25,7 @@ from dsdb.driver.files.text_files import TextFile, check_column_names
 from dsdb.driver.files.text_pieces import Fault, Piece
 from dsdb.driver.files.text_values import NOT_NULL, WantedColumn, parse_column
 from dsdb.driver.files.type_inference import ColumnType
-from dsdb.sql.plurals import counted
+from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.sql_type import TEXT
 
 if TYPE_CHECKING:

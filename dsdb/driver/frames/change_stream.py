@@ -163,7 +163,7 @@ class ChangeStreams:
 def check_name(table: str) -> None:
     """Raises ProgrammingError unless the text is the name of a table."""
     # Not at the top: the scanner would take most of the time of `import dsdb`, which every run of pytest pays for the plugin.
-    from dsdb.sql.scanner import MASKED_NAME, masked
+    from dsdb.sql.text.scanner import MASKED_NAME, masked
 
     if re.fullmatch(rf"{MASKED_NAME}(?:\.{MASKED_NAME}){{0,2}}", masked(table)) is None:
         raise error_of("42601", f"{table!r} is not the name of a table", hint="Write it as in SQL, for example sales.orders.")

@@ -15,7 +15,7 @@ from dsdb.driver.errors import ProgrammingError
 from dsdb.driver.functions.hints import Hint, read_hint
 from dsdb.driver.functions.shipping import source_with_uses
 from dsdb.sql.errors import SqlError
-from dsdb.sql.names import name_parts, quoted_name
+from dsdb.sql.text.names import name_parts, quoted_name
 
 _POSITIONAL = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)
 

@@ -20,7 +20,7 @@ from dsdb.driver.parameters import bulk_rows
 from dsdb.driver.parameters.bad_rows import name_bad_row, of_row
 from dsdb.driver.parameters.pipelines import CHUNK_ROWS, Runs, pipelines
 from dsdb.driver.statement_text import InsertText, insert_of_rows, insert_text, is_pipelined
-from dsdb.sql.plurals import counted
+from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.sql_type import SqlType
 
 if TYPE_CHECKING:

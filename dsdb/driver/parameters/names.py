@@ -18,7 +18,7 @@ from typing import Any, TypeAlias
 
 from dsdb.driver.errors import ProgrammingError
 from dsdb.driver.parameters.bad_rows import of_row
-from dsdb.sql.scanner import substituted
+from dsdb.sql.text.scanner import substituted
 
 _PLACEHOLDER = re.compile(r"(?<![:\w\])]):(?P<colon>[^\W\d]\w*)|%\((?P<percent>\w+)\)s")
 _CONSTANT_TYPES = frozenset({int, float, str, bytes, bool, type(None), Decimal, date, datetime})

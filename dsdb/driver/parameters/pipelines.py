@@ -18,7 +18,7 @@ from dsdb.driver.errors import DatabaseError
 from dsdb.driver.outcomes import encode_execute
 from dsdb.driver.wire import Wire
 from dsdb.protocol.messages import Execute
-from dsdb.sql.transaction_status import Begin
+from dsdb.sql.ports.transaction_status import Begin
 
 CHUNK_ROWS = 256
 """Rows that are converted together."""

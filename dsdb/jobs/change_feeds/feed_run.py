@@ -20,10 +20,10 @@ from dsdb.jobs.change_feeds.sinks import Sink, sink_of
 from dsdb.jobs.job_loop import WHY_CHARS_MAX, Claim
 from dsdb.sql.catalog.change_feeds import ChangeFeed, FeedProgress, FeedState
 from dsdb.sql.errors import InvalidParameterError, SqlError, UndefinedTableError
-from dsdb.sql.execute.changes.shared_directories import feeds_beside
-from dsdb.sql.execute.services import Services
-from dsdb.sql.hidden_passwords import without_passwords
-from dsdb.sql.ports import PortError
+from dsdb.sql.execute.admin.shared_directories import feeds_beside
+from dsdb.sql.execute.context.services import Services
+from dsdb.sql.passwords.hiding import without_passwords
+from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 
 log = logging.getLogger("dsdb.jobs")

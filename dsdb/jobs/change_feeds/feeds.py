@@ -7,10 +7,10 @@ from dsdb.env.tasks import BackgroundTasks
 from dsdb.jobs.change_feeds.feed_run import FeedRun
 from dsdb.jobs.job_loop import Claim, JobLoop
 from dsdb.sql.catalog.change_feeds import ChangeFeed, FeedState, change_feeds
-from dsdb.sql.cluster_ports import JobInfo
-from dsdb.sql.execute.services import Services
-from dsdb.sql.hidden_passwords import without_passwords
-from dsdb.sql.ports import Transaction
+from dsdb.sql.execute.context.services import Services
+from dsdb.sql.passwords.hiding import without_passwords
+from dsdb.sql.ports.cluster import JobInfo
+from dsdb.sql.ports.transactions import Transaction
 
 
 class ChangeFeeds(JobLoop[ChangeFeed]):

@@ -19,8 +19,8 @@ from dsdb.jobs.change_feeds.json_rows import json_rows, too_large
 from dsdb.jobs.change_feeds.kafka_client import InvalidMessageError, KafkaClient, LargeMessageError
 from dsdb.jobs.change_feeds.rounds import NO_ROUND, Round
 from dsdb.sql.catalog.change_feeds import ChangeFeed
-from dsdb.sql.execute.changes.kafka_place import kafka_place
-from dsdb.sql.execute.changes.table_changes import ChangedRows, ChangeKind
+from dsdb.sql.execute.admin.kafka_place import kafka_place
+from dsdb.sql.execute.context.table_changes import ChangedRows, ChangeKind
 
 QUIET_S = 10.0
 """Time between two resolved timestamps while nothing changes."""

@@ -28,8 +28,8 @@ from dsdb.jobs.change_feeds.rounds import NO_ROUND, RefusedError, Round, SinkErr
 from dsdb.protocol.messages import Column
 from dsdb.sql.catalog.change_feeds import ChangeFeed
 from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.execute.changes import feed_commands
-from dsdb.sql.execute.changes.table_changes import ChangedRows
+from dsdb.sql.execute.admin import feed_commands
+from dsdb.sql.execute.context.table_changes import ChangedRows
 from dsdb.sql.rows.row_structs import as_texts
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.vector_arrays import as_lists

@@ -21,14 +21,14 @@ from dsdb.sql.bind.queries.from_clause import SHOWS_HIDDEN, hidden_name
 from dsdb.sql.bind.stored.showing import display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
-from dsdb.sql.cluster_ports import process_id
 from dsdb.sql.errors import CannotConnectNowError, InsufficientPrivilegeError, SqlError
-from dsdb.sql.execute.executor import StatementExecutor
-from dsdb.sql.execute.result import Parameter, Result, as_batches
-from dsdb.sql.execute.services import Services
-from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.names import quoted_name
+from dsdb.sql.execute.connection.result import Parameter, Result, as_batches
+from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.execute.context.services import Services
+from dsdb.sql.execute.statements.executor import StatementExecutor
 from dsdb.sql.parse.parser import parse_statements
+from dsdb.sql.ports.cluster import process_id
+from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import UNKNOWN
 
 LOCK_TIMEOUT = "500ms"

@@ -23,12 +23,12 @@ from dsdb.sql.bind.definitions.view_text import relation_name
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import read_version
 from dsdb.sql.catalog.jobs.ttl_jobs import TtlJob, put_ttl_job, ttl_jobs
-from dsdb.sql.cluster_ports import JobInfo
-from dsdb.sql.cron import read_cron
-from dsdb.sql.execute.executor import StatementExecutor
-from dsdb.sql.execute.services import Services
-from dsdb.sql.names import quoted_name
-from dsdb.sql.ports import Transaction
+from dsdb.sql.execute.context.services import Services
+from dsdb.sql.execute.statements.executor import StatementExecutor
+from dsdb.sql.ports.cluster import JobInfo
+from dsdb.sql.ports.transactions import Transaction
+from dsdb.sql.text.cron import read_cron
+from dsdb.sql.text.names import quoted_name
 
 log = logging.getLogger("dsdb.jobs")
 

@@ -21,7 +21,7 @@ from dsdb.kv.ids import NodeId
 from dsdb.rpc import Method, MethodKind, Peers, RpcError
 from dsdb.rpc.server import Hello
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 
 TRIES_S = 8.0
 """How long `administer` retries."""

@@ -10,7 +10,7 @@ from dsdb.node.node_config import StartError
 from dsdb.sql.catalog.catalog_format import NewerCatalogError
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 
 log = logging.getLogger("dsdb.node")
 

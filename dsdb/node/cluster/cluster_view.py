@@ -24,9 +24,9 @@ from dsdb.node.cluster.range_checks import RangeChecks
 from dsdb.node.cluster.range_descriptions import FEW, PAUSE_RANGES, RangeDescriptions
 from dsdb.ranges import Router
 from dsdb.rpc import RpcError
-from dsdb.sql.catalog.placement_constraints import Constraints
-from dsdb.sql.cluster_ports import EventInfo, NodeInfo, RangeInfo, RangeSettingsInfo, RefusedError
-from dsdb.sql.ports import RangeUnavailableError
+from dsdb.sql.ports.cluster import EventInfo, NodeInfo, RangeInfo, RangeSettingsInfo, RefusedError
+from dsdb.sql.ports.placement_constraints import Constraints
+from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.storage.keys import EVERYTHING, Span
 from dsdb.store.load.range_settings import CLUSTER_TABLE, RangeSettings, StoredSettings
 from dsdb.txn import TransactionFactory
@@ -44,7 +44,7 @@ COUNT_S = 5.0
 
 
 class NodeClusterView:
-    """Implements `dsdb.sql.ports.ClusterView`."""
+    """Implements `dsdb.sql.ports.transactions.ClusterView`."""
 
     def __init__(
         self,

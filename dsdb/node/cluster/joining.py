@@ -31,7 +31,7 @@ from dsdb.rpc.server import GIVEN_UP
 from dsdb.sql.catalog.catalog_rows import read_format
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import PortError, RangeUnavailableError, TransactionRetryError
+from dsdb.sql.ports.transactions import PortError, RangeUnavailableError, TransactionRetryError
 from dsdb.storage import formats
 from dsdb.storage.keys import system_key
 from dsdb.txn import TransactionFactory

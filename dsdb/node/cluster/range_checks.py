@@ -23,8 +23,8 @@ from dsdb.kv.requests import DescribeReply, DescribeRequest
 from dsdb.node.cluster.node_directory import Directory
 from dsdb.ranges import Router
 from dsdb.rpc import Method, MethodKind, Peers, RpcError
-from dsdb.sql.cluster_ports import ProblemInfo
-from dsdb.sql.ports import RangeUnavailableError
+from dsdb.sql.ports.cluster import ProblemInfo
+from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.storage.keys import EVERYTHING, KEY_MAX, KEY_MIN, META_PREFIX, Span, meta_key, prefix_end
 from dsdb.store import Store
 from dsdb.store.maintenance.consistency_check import RangeCheck, ReplicaCopy

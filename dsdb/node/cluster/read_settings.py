@@ -24,7 +24,7 @@ from dsdb.kv.requests import ScanReply, ScanRequest
 from dsdb.ranges import Router
 from dsdb.session import SessionServer
 from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS, NEW_CLUSTER_VALUES, SETTINGS_KEY, decode_settings
-from dsdb.sql.ports import RangeUnavailableError, TransactionRetryError
+from dsdb.sql.ports.transactions import RangeUnavailableError, TransactionRetryError
 from dsdb.storage.keys import KEY_MIN, point_span
 from dsdb.store.store import Store
 from dsdb.txn import TransactionFactory

@@ -22,8 +22,8 @@ from dsdb.kv.requests import SplitReply, SplitRequest
 from dsdb.node.cluster.joining import take_ids
 from dsdb.ranges import Router
 from dsdb.sql.errors import SqlError
-from dsdb.sql.plurals import counted
-from dsdb.sql.ports import PortError, RangeUnavailableError, TransactionRetryError
+from dsdb.sql.ports.transactions import PortError, RangeUnavailableError, TransactionRetryError
+from dsdb.sql.text.plurals import counted
 from dsdb.txn import TransactionFactory
 
 log = logging.getLogger("dsdb.node")

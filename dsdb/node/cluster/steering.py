@@ -27,8 +27,8 @@ from dsdb.node.cluster.read_settings import ClusterSettings
 from dsdb.ranges import Router
 from dsdb.rpc import Method, MethodKind, Peers, RpcError
 from dsdb.sql.catalog.catalog import IndexGarbage
-from dsdb.sql.cluster_ports import JobInfo, RangeNote, RefusedError, ScatterResult, StoreInfo
-from dsdb.sql.ports import RangeUnavailableError
+from dsdb.sql.ports.cluster import JobInfo, RangeNote, RefusedError, ScatterResult, StoreInfo
+from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.storage.keys import Span, prefix_span, system_key
 from dsdb.txn import TransactionFactory
 
@@ -96,7 +96,7 @@ SCATTER: Method[ScatterRequest, ScatterResult] = Method(
 
 
 class Steering:
-    """Implements `dsdb.sql.cluster_ports.ClusterSteering`.  One for each node."""
+    """Implements `dsdb.sql.ports.cluster.ClusterSteering`.  One for each node."""
 
     def __init__(
         self,

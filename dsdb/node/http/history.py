@@ -22,7 +22,7 @@ from dsdb.env.beats import sleep_to_beat
 from dsdb.env.memory import resident_bytes
 from dsdb.node.store_directory import measure_disk
 from dsdb.session.statement_outcomes import BOUNDS_S, StatementOutcomes
-from dsdb.sql.cluster_ports import LoadSample
+from dsdb.sql.ports.cluster import LoadSample
 from dsdb.storage.engine.port import Engine
 from dsdb.txn import TxnCounters
 

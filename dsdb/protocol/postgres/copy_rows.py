@@ -24,7 +24,7 @@ import pyarrow.csv
 from dsdb.protocol.postgres.errors import BadCopyFormatError, UntranslatableError
 from dsdb.sql.errors import CharacterError, InvalidColumnReferenceError
 from dsdb.sql.parse.copy_command import CopyFormat
-from dsdb.sql.plurals import counted
+from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.array_format import repeated
 from dsdb.sql.types.utf8 import decode_value
 from dsdb.storage.encoding.row_arrow import parts_of

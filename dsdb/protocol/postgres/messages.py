@@ -27,7 +27,7 @@ from dsdb.protocol.errors import ProtocolError
 from dsdb.protocol.postgres.frames import DROPPED, Fields, NotUtf8Error, decode_text, message
 from dsdb.sql.errors import SqlError
 from dsdb.sql.errors.notice import Notice
-from dsdb.sql.transaction_status import TransactionStatus
+from dsdb.sql.ports.transaction_status import TransactionStatus
 
 VERSION_3 = 3
 CANCEL_CODE, SSL_CODE, GSS_CODE = 80877102, 80877103, 80877104

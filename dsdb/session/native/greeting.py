@@ -16,7 +16,7 @@ from dsdb.session.native.connection import NativeConnection
 from dsdb.session.native.runs import RUNS_MAX
 from dsdb.session.session import Admission
 from dsdb.sql.errors import InvalidPasswordError, ProtocolViolationError, SqlError
-from dsdb.sql.scram import ServerExchange
+from dsdb.sql.passwords.scram import ServerExchange
 
 
 async def greet_native(

@@ -79,20 +79,20 @@ from dsdb.sql.errors import (
     SqlError,
     SqlSyntaxError,
 )
-from dsdb.sql.execute.cursors.fetched_rows import lacking_rows
-from dsdb.sql.execute.cursors.open_cursors import DuplicateCursorError, UndefinedCursorError
-from dsdb.sql.execute.prepared.execute import PreparedCall, check_columns
-from dsdb.sql.execute.result import Parameter, Result
-from dsdb.sql.execute.transactions.session_transaction import failed_transaction
-from dsdb.sql.notifications import Notification
+from dsdb.sql.execute.connection.open_cursors import DuplicateCursorError, UndefinedCursorError
+from dsdb.sql.execute.connection.result import Parameter, Result
+from dsdb.sql.execute.plans.fetched_rows import lacking_rows
+from dsdb.sql.execute.statements.execute import PreparedCall, check_columns
+from dsdb.sql.execute.statements.transactions.session_transaction import failed_transaction
 from dsdb.sql.parse.copy_command import CopyCommand, split_copies
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import FetchStatement, Way
 from dsdb.sql.parse.transaction_statements import TransactionStatement, Verb
-from dsdb.sql.scanner import masked
-from dsdb.sql.transaction_status import Begin, TransactionStatus
+from dsdb.sql.ports.notifications import Notification
+from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
+from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, are_heavy, run_in_thread
+from dsdb.sql.text.scanner import masked
 from dsdb.sql.types.sql_type import UNKNOWN
-from dsdb.sql.worker_thread import SYNCHRONOUS_CHARS_MAX, are_heavy, run_in_thread
 
 REPORTED = {
     name.lower(): name

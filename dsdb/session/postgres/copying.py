@@ -19,15 +19,15 @@ from dsdb.session.limits import SessionLimits
 from dsdb.session.postgres.portals import OpenRows
 from dsdb.session.session import Session
 from dsdb.sql.errors import QueryCanceledError, SqlSyntaxError
-from dsdb.sql.execute.client_inputs import inputs_of
-from dsdb.sql.execute.result import Parameter, Result
-from dsdb.sql.names import quoted_name
+from dsdb.sql.execute.connection.client_inputs import inputs_of
+from dsdb.sql.execute.connection.result import Parameter, Result
 from dsdb.sql.parse.copy_command import CopyCommand, CopyFormat
 from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.resources.worker_thread import run_in_thread
 from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
-from dsdb.sql.worker_thread import run_in_thread
 
 SMALL_BYTES = 64 << 10
 """Rows up to this size are parsed without a thread."""
@@ -137,7 +137,7 @@ def _text_row(writer: RowWriter, values: Sequence[bytes | None]) -> bytes:
 
 
 class ClientRows:
-    """The rows that a client sends for COPY (`dsdb.sql.execute.client_inputs.InputStream`)."""
+    """The rows that a client sends for COPY (`dsdb.sql.execute.connection.client_inputs.InputStream`)."""
 
     def __init__(self, connection: CopyConnection, form: CopyFormat, columns: Sequence[ResultColumn]) -> None:
         names = [column.name for column in columns]

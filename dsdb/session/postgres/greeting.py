@@ -44,7 +44,7 @@ from dsdb.sql.errors import (
     SqlError,
     SqlSyntaxError,
 )
-from dsdb.sql.scram import BOUND, PLAIN, ServerExchange
+from dsdb.sql.passwords.scram import BOUND, PLAIN, ServerExchange
 from dsdb.sql.types.builtin.boolean import BOOLEANS
 
 _LENGTH_BYTES = 4

@@ -14,19 +14,19 @@ from dsdb.protocol.postgres.messages import COLUMNS_MAX, NO_DATA, Bind, data_row
 from dsdb.protocol.postgres.values import check_binary_type, decode_parameter, describe_column, encoder
 from dsdb.session.postgres.prepared import Prepared
 from dsdb.sql.errors import ProgramLimitError, ProtocolViolationError
-from dsdb.sql.execute.cursors.cursor import Cursor
-from dsdb.sql.execute.result import Parameter, Result
-from dsdb.sql.execute.setting_values import Settings
-from dsdb.sql.memory_budget import hold_items
-from dsdb.sql.names import quoted_name
+from dsdb.sql.execute.connection.cursor import Cursor
+from dsdb.sql.execute.connection.result import Parameter, Result
+from dsdb.sql.execute.connection.setting_values import Settings
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import FetchStatement
-from dsdb.sql.plurals import counted
+from dsdb.sql.resources.memory_budget import hold_items
+from dsdb.sql.resources.worker_thread import BYTES_MAX
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.table.table_rows import Row
+from dsdb.sql.text.names import quoted_name
+from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.sql_type import UNKNOWN
 from dsdb.sql.types.styles.formats import Formats
-from dsdb.sql.worker_thread import BYTES_MAX
 
 PORTALS_MAX = 1_000
 """Portals of one session."""

@@ -11,8 +11,8 @@ from dsdb.protocol.postgres.values import sql_type
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.catalog.object_ids import declared_row_type
 from dsdb.sql.errors import DuplicatePreparedStatementError, ProgramLimitError, UndefinedPreparedStatementError
-from dsdb.sql.execute.prepared.prepare import PREPARED_MAX
-from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.execute.statements.prepare import PREPARED_MAX
 from dsdb.sql.parse.copy_command import CopyCommand
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.types.sql_type import UNKNOWN

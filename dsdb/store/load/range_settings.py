@@ -13,7 +13,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from dsdb.sql.catalog.placement_constraints import Constraints
+from dsdb.sql.ports.placement_constraints import Constraints
 from dsdb.storage.keys import Span, point_span, table_prefix
 
 CLUSTER_TABLE = 0

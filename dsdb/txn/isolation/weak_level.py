@@ -13,7 +13,7 @@ Invariants:
 from collections.abc import Sequence
 
 from dsdb.kv.ids import AttemptId
-from dsdb.sql.ports import Isolation, LockStrength
+from dsdb.sql.ports.transactions import Isolation, LockStrength
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.txn.buffer import WriteBuffer
 from dsdb.txn.counters import TxnCounters

@@ -20,7 +20,7 @@ import trio
 
 from dsdb.kv.ids import NodeId
 from dsdb.rpc import Method, MethodKind, Peers, RpcError
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.store.concurrency.wait_graph import Party, WaitGraph, WaitState, pid_of, victims
 
 PAUSE_MIN_S, PAUSE_MAX_S = 0.002, 0.04

@@ -46,7 +46,7 @@ from dsdb.kv.lock_requests import (
 from dsdb.kv.requests import Reply, Request
 from dsdb.oracle import OracleClient
 from dsdb.ranges import CachedRange, Router
-from dsdb.sql.ports import DeadlockError, RowLockedError
+from dsdb.sql.ports.transactions import DeadlockError, RowLockedError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.sender import CUTS_MAX, Groups, Sender, run_all
 

@@ -15,7 +15,7 @@ from dsdb.kv.ids import SYSTEM_RANGE
 from dsdb.kv.requests import ClearSpanRequest
 from dsdb.ranges import Router
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.timestamp import before
 from dsdb.store.store import Store
 from dsdb.txn.factory import TransactionFactory

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from dsdb.sql.notifications import Notification
+from dsdb.sql.ports.notifications import Notification
 from dsdb.storage.keys import Span, prefix_end, system_key
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 

@@ -12,8 +12,8 @@ import msgspec
 
 from dsdb.rpc import Method, MethodKind
 from dsdb.sql.errors import ProgramLimitError
-from dsdb.sql.notifications import COMMAND_BYTES, Channel, Notification
-from dsdb.sql.ports import Transaction
+from dsdb.sql.ports.notifications import COMMAND_BYTES, Channel, Notification
+from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage.timestamp import Timestamp, from_milliseconds, to_milliseconds
 from dsdb.txn.notifications.rows import KEPT_MS, encode_row, kept_from, row_key
 

@@ -31,11 +31,11 @@ from dsdb.sql.bind.literal_parameters import DIGITS, KIND, SLOT, STAND_IN, VALUE
 from dsdb.sql.bind.queries.state import QueryState
 from dsdb.sql.bind.rewriting import is_volatile, rewritten
 from dsdb.sql.errors import SqlError
-from dsdb.sql.fingerprint import joined
 from dsdb.sql.parse.parser import parse_general
 from dsdb.sql.parse.queries.values_cells import ValuesCells
 from dsdb.sql.parse.text_limits import check_token_count
-from dsdb.sql.scanner import unquoted
+from dsdb.sql.text.fingerprint import joined
+from dsdb.sql.text.scanner import unquoted
 from dsdb.sql.types.sql_type import BOOL, INT, SqlType
 from dsdb.storage.datum import INT64_MAX, Datum
 

@@ -8,7 +8,7 @@ Invariants:
 - Each clause is either used or refused.
 - Constraints without a name get PostgreSQL's: t_a_key, t_a_fkey, t_a_check.
 
-Not here: PRIMARY KEY and NOT NULL (`tables`), and enforcing constraints (`dsdb.sql.execute.dml`).
+Not here: PRIMARY KEY and NOT NULL (`tables`), and enforcing constraints (`dsdb.sql.execute.writes`).
 """
 
 from collections.abc import Sequence

@@ -19,10 +19,10 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.domain_defaults import domains_of, next_value_text
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import DatatypeMismatchError, DuplicateObjectError, SqlError, SqlSyntaxError, UndefinedObjectError
-from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.objects.domain_statements import AddCheck, ChangeCheck, DomainAction, SetDefault, SetRequired
 from dsdb.sql.parse.objects.type_syntax import TypeText
 from dsdb.sql.parse.parser import parse_general, parse_type
+from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import SqlType
 
 _replace = msgspec.structs.replace

@@ -24,8 +24,8 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, Tabl
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.errors import SqlSyntaxError
-from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.parse.parser import parse_expression, parse_statements, position_of, table_parts
+from dsdb.sql.text.names import quoted_name, quoted_text
 
 _replace = msgspec.structs.replace
 _OPTIONS = frozenset({"comments", "compression", "constraints", "defaults", "generated", "identity", "indexes", "statistics", "storage"})

@@ -10,7 +10,7 @@ from dsdb.sql.bind.stored.showing import Display
 from dsdb.sql.catalog.code.routines import DEFAULT_COST, DEFAULT_ROWS, ArgumentMode, RoutineArgument, RoutineDescriptor
 from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.catalog.search_path import Names, parse_search_path
-from dsdb.sql.names import quoted_name, quoted_text
+from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import SqlType
 
 _VOLATILITIES = {"i": "IMMUTABLE", "s": "STABLE", "v": ""}

@@ -16,10 +16,10 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TTL_BATCH_ROWS, TTL_CRON, RowTtl, TableDescriptor
 from dsdb.sql.catalog.options.storage_parameters import OF_ROW_TTL, is_on, with_parameters, without_parameters
 from dsdb.sql.catalog.stored.texts import Use
-from dsdb.sql.cron import read_cron
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlError, SqlSyntaxError, WrongObjectTypeError
 from dsdb.sql.parse.parser import parse_general
 from dsdb.sql.parse.tables.storage_clauses import StorageParameter
+from dsdb.sql.text.cron import read_cron
 
 WHOLE, EXPRESSION, CRON, PAUSE, BATCH = "ttl", "ttl_expiration_expression", "ttl_job_cron", "ttl_pause", "ttl_delete_batch_size"
 _EXPIRE_AFTER = "ttl_expire_after"

@@ -9,7 +9,7 @@ from dsdb.sql.bind.definitions.view_text import relation_name
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.sequence_owners import has_default_name, owning_column
-from dsdb.sql.names import quoted_name
+from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import TypeName
 
 SERIALS = {TypeName.SMALLINT: "smallserial", TypeName.INT: "serial", TypeName.BIGINT: "bigserial"}

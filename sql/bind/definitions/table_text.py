@@ -32,7 +32,7 @@ from dsdb.sql.catalog.kinds.named_types import named_type
 from dsdb.sql.catalog.options.storage_parameters import parameter_texts, with_clause
 from dsdb.sql.catalog.search_path import BUILT_IN_TYPE_NAMES, PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.sequence_owners import has_default_name
-from dsdb.sql.names import quoted_name, quoted_text
+from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import SqlType
 
 

@@ -48,13 +48,13 @@ from dsdb.sql.errors import (
     SqlSyntaxError,
     UndefinedColumnError,
 )
-from dsdb.sql.limits import COLUMNS_MAX
 from dsdb.sql.parse.objects.collation_statements import collation_parts
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.sequence_options import SequenceOptions, identity_options
 from dsdb.sql.parse.tables.alter_actions import AddElement
 from dsdb.sql.parse.tables.storage_clauses import COMPRESSION, parameters_of
 from dsdb.sql.parse.word_reader import DESCENDING
+from dsdb.sql.resources.limits import COLUMNS_MAX
 from dsdb.sql.types.collation import INDETERMINATE, IndeterminateCollationError
 from dsdb.sql.types.sql_type import BIGINT, INT, SMALLINT, SqlType
 from dsdb.sql.types.type_ids import entry_of

@@ -10,7 +10,7 @@ from dsdb.sql.catalog.code.triggers import (
 )
 from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import UPDATE
-from dsdb.sql.names import quoted_name, quoted_text
+from dsdb.sql.text.names import quoted_name, quoted_text
 
 
 def trigger_text(table: TableDescriptor, trigger: TriggerDescriptor, display: Display) -> str:

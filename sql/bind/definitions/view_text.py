@@ -5,7 +5,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.storage_parameters import with_clause
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
-from dsdb.sql.names import quoted_name
+from dsdb.sql.text.names import quoted_name
 
 
 def create_view_text(view: TableDescriptor, catalog: Catalog) -> str:

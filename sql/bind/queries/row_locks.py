@@ -24,7 +24,7 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.errors import FeatureNotSupportedError, UndefinedTableError, WrongObjectTypeError
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.ports import LockStrength, RowWait
+from dsdb.sql.ports.transactions import LockStrength, RowWait
 from dsdb.sql.table.table_rows import rows_of
 
 _REFUSED = {"distinct": "DISTINCT clause", "group": "GROUP BY clause", "having": "HAVING clause"}

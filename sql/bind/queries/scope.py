@@ -34,8 +34,8 @@ from dsdb.sql.errors import (
     UndefinedColumnError,
     UndefinedTableError,
 )
-from dsdb.sql.names import hint_of_like
 from dsdb.sql.rows.client_tables import is_given
+from dsdb.sql.text.names import hint_of_like
 from dsdb.sql.types.sql_type import SqlType
 
 

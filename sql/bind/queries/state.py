@@ -26,11 +26,11 @@ from dsdb.sql.bind.scalars.coerce import coerce_condition, common_type, unify
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES, sequence_table
+from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS, virtual_table
-from dsdb.sql.catalog_port import CatalogSnapshot
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidObjectDefinitionError, SqlSyntaxError
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.rows.client_tables import given_descriptor, transition_key

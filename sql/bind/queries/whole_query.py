@@ -20,7 +20,7 @@ from dsdb.sql.bind.scalars.variables import KEEPS_OIDS
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.catalog.dependencies import record_columns
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog_port import CatalogSnapshot
+from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.functions import OVERLOADS, Volatility
 from dsdb.sql.rows.result_columns import ResultColumn, with_origin
 from dsdb.sql.types.sql_type import BIGINT, SqlType

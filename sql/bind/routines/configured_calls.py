@@ -26,8 +26,8 @@ from dsdb.sql.functions import BY_NAME
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.search.conversion import CONFIGURATION_CALL
 from dsdb.sql.functions.search.dictionaries import value_of_mapping
-from dsdb.sql.names import name_parts, quoted_name
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.text.names import name_parts, quoted_name
 from dsdb.sql.types.search.configurations import REGCONFIG, configuration_named
 from dsdb.sql.types.sql_type import TEXT
 

@@ -14,8 +14,8 @@ from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.errors import DatatypeMismatchError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.texts.trigrams import SIMILARITY_THRESHOLD
-from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.collation import DEFAULT_NAME, INDETERMINATE
 from dsdb.sql.types.sql_type import BOOL, BYTEA, DATE, INT, REAL, TEXT, TIMESTAMP, TIMESTAMPTZ
 from dsdb.sql.types.type_ids import entry_of

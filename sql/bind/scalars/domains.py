@@ -29,7 +29,7 @@ from dsdb.sql.catalog.stored.domain_defaults import domains_of
 from dsdb.sql.errors import FeatureNotSupportedError, StatementTooComplexError
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.domains.checks import RULE, TESTED_ITEMS, TESTED_VALUE
-from dsdb.sql.names import quoted_name
+from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType
 
 IS_CHECKED = "is checked"

@@ -35,9 +35,9 @@ from dsdb.sql.catalog.roles import ROOT, Right
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedTableError
-from dsdb.sql.names import name_parts
 from dsdb.sql.parse.parser import ParsedStatement, position_of
 from dsdb.sql.rows.client_tables import by_key
+from dsdb.sql.text.names import name_parts
 from dsdb.sql.types.sql_type import DATE, TEXT, TIMESTAMP, TIMESTAMPTZ, UNKNOWN, SqlType, plain_type
 from dsdb.sql.types.styles.formats import Formats
 from dsdb.storage.datum import Datum

@@ -24,9 +24,9 @@ from dsdb.sql.bind.statements.text_cache import exact
 from dsdb.sql.catalog.dependencies import RecordingCatalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import SqlError, StatementTooComplexError
-from dsdb.sql.fingerprint import Literals, literal_nodes
 from dsdb.sql.parse.operators.names import OPERATOR_NODES
 from dsdb.sql.parse.parser import ParsedStatement, parse_expression, parse_general
+from dsdb.sql.text.fingerprint import Literals, literal_nodes
 from dsdb.storage.datum import Datum
 
 PASSES_MAX = 6

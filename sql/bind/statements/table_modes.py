@@ -11,10 +11,10 @@ from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.statements.bound_statement import BoundStatement, Declare, Explain
 from dsdb.sql.bind.writes.bound_write import write_of
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.policies import DELETE, UPDATE
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.lock_modes import LockMode
 from dsdb.sql.parse.alter_statements import AlterStatement
 from dsdb.sql.parse.analyze_statement import AnalyzeStatement
 from dsdb.sql.parse.copy_statement import CopyStatement

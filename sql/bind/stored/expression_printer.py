@@ -19,10 +19,10 @@ from sqlglot import exp
 from dsdb.sql.bind.scalars.type_names import type_from
 from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.errors import SqlError
-from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.parse.objects.collation_statements import collation_parts
 from dsdb.sql.parse.operators.names import OPERATOR_NODES
 from dsdb.sql.parse.operators.precedence import PREFIX_SYMBOL
+from dsdb.sql.text.names import quoted_name, quoted_text
 
 
 class Style(enum.Enum):

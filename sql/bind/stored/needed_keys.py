@@ -8,7 +8,7 @@ from dsdb.sql.bind.stored.notes import noting
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import SqlError
-from dsdb.sql.sized_cache import SizedCache
+from dsdb.sql.resources.sized_cache import SizedCache
 
 _found = SizedCache[frozenset[int]](bytes_max=16 << 20, entries_max=10_000)
 """Ids of the tables, by all that decides on them.  Binding a view takes milliseconds, and pg_dump asks ten times."""

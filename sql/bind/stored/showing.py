@@ -66,9 +66,9 @@ from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.time_zones import moment_in_zone, text_in_zone
-from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.writes.parts import WRITES
+from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import DEFINITIONS, TEXT, TIMESTAMPTZ, SqlType
 from dsdb.sql.types.time_fields import clock_word
 

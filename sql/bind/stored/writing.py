@@ -37,8 +37,8 @@ from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.texts import OID_END
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
-from dsdb.sql.names import name_parts, quoted_name
 from dsdb.sql.parse.parser import parse_type
+from dsdb.sql.text.names import name_parts, quoted_name
 from dsdb.sql.types.search.configurations import REGCONFIG
 from dsdb.sql.types.sql_type import BOOL, INT, OBJECT_NAMES, SqlType, TypeName
 from dsdb.sql.types.text_format import format_text

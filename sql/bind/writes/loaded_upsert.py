@@ -13,9 +13,9 @@ from sqlglot import exp
 from dsdb.sql.bind.writes.conflicts import CHECKS_INSERTED_ONLY
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.errors import InvalidColumnReferenceError
-from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.parser import ParsedStatement, parse_general
 from dsdb.sql.parse.word_reader import TableName
+from dsdb.sql.text.names import quoted_name
 
 
 def upsert_statement(name: TableName, target: Target, positions: Sequence[int]) -> ParsedStatement:

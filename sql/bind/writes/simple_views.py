@@ -10,8 +10,8 @@ from dsdb.sql.bind.stored.reading import marked_tree
 from dsdb.sql.bind.stored.routine_names import routine_id_of
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.options.storage_parameters import check_option_of
+from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.stored.texts import Use
-from dsdb.sql.catalog_port import CatalogSnapshot
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 

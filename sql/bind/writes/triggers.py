@@ -18,8 +18,8 @@ from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.catalog.code.triggers import BEFORE, NEW, OLD, SEARCH_UPDATE, TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import UPDATE
+from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.stored.texts import Use
-from dsdb.sql.catalog_port import CatalogSnapshot
 from dsdb.sql.errors import UndefinedFunctionError
 
 

@@ -9,8 +9,8 @@ Invariants:
 
 import msgspec
 
-from dsdb.sql.names import quoted_text
-from dsdb.sql.ports import Transaction
+from dsdb.sql.ports.transactions import Transaction
+from dsdb.sql.text.names import quoted_text
 from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, from_milliseconds
 

@@ -14,7 +14,7 @@ import enum
 
 import msgspec
 
-from dsdb.sql.ports import Transaction
+from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import Timestamp
 

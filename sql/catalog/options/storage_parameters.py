@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple, TypeAlias
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlError, SqlSyntaxError
-from dsdb.sql.names import quoted_name, quoted_text
+from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import BOOL
 from dsdb.sql.types.text_format import parse_text
 

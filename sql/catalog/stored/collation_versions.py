@@ -14,7 +14,7 @@ import msgspec
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.named_types import types_within
 from dsdb.sql.errors import FeatureNotSupportedError, ObjectNotInStateError
-from dsdb.sql.names import quoted_name
+from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types import collation
 from dsdb.sql.types.sql_type import SqlType
 

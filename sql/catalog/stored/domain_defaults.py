@@ -10,7 +10,7 @@ import msgspec
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IdentityKind, TableDescriptor
 from dsdb.sql.catalog.object_ids import descriptor_id, object_oid
-from dsdb.sql.catalog_port import CatalogSnapshot
+from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.types.sql_type import SqlType
 

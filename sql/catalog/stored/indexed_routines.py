@@ -12,9 +12,9 @@ from collections.abc import Iterable
 from dsdb.sql.catalog.catalog import Changes
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, SchemaDescriptor, TableDescriptor
+from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, parse_search_path
 from dsdb.sql.catalog.stored.texts import ids_in, routine_ids_in
-from dsdb.sql.catalog_port import CatalogSnapshot
 from dsdb.sql.errors import DependentObjectsError
 
 _NAME = r'(?:[^\W\d][\w$]*|"(?:[^"]|"")+")'

@@ -28,8 +28,8 @@ from dsdb.sql.errors import ProgramLimitError, SqlError
 from dsdb.sql.functions.arrays.engine import ARRAY_MACROS
 from dsdb.sql.functions.decimals import ENGINE_MACROS
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS, UDF_CALLS, PythonUdf
-from dsdb.sql.memory_budget import ACCOUNT, Account, Holding
-from dsdb.sql.stoppable_work import StoppableWork, WorkStopped
+from dsdb.sql.resources.memory_budget import ACCOUNT, Account, Holding
+from dsdb.sql.resources.stoppable_work import StoppableWork, WorkStopped
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_arrow import array_to_datums, datums_to_arrow, with_items

@@ -36,12 +36,12 @@ from dsdb.sql.errors import OutOfMemoryError, SqlError
 from dsdb.sql.execute.engine.call_steps import Split, Splits
 from dsdb.sql.execute.engine.engine_errors import EngineFaultError, sql_error, streamed_error
 from dsdb.sql.execute.engine.python_functions import EngineFunctions, with_uuids, without_uuids
+from dsdb.sql.execute.engine.python_pool import WorkerPool
+from dsdb.sql.execute.engine.python_vectors import EngineWorkers, engine_workers
 from dsdb.sql.execute.engine.spool import Spool
 from dsdb.sql.execute.engine.vector_calls import with_functions, with_results
-from dsdb.sql.execute.python.pool import WorkerPool
-from dsdb.sql.execute.python.vectors import EngineWorkers, engine_workers
-from dsdb.sql.memory_budget import MORE_MEMORY, tied
 from dsdb.sql.python.vector_functions import VectorFunction, functions_in
+from dsdb.sql.resources.memory_budget import MORE_MEMORY, tied
 
 T = TypeVar("T")
 

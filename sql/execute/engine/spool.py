@@ -21,7 +21,7 @@ import trio
 
 from dsdb.sql.errors import DiskFullError, OutOfMemoryError
 from dsdb.sql.errors.files import temporary_file_error
-from dsdb.sql.memory_budget import MORE_MEMORY, Holding, tied
+from dsdb.sql.resources.memory_budget import MORE_MEMORY, Holding, tied
 
 
 class Spool:

@@ -16,7 +16,7 @@ from duckdb.func import FunctionNullHandling, PythonUDFType
 from dsdb.sql.bind.engine_casts import engine_type
 from dsdb.sql.execute.engine.call_steps import Step
 from dsdb.sql.execute.engine.python_functions import plain_array, with_uuids
-from dsdb.sql.execute.python.vectors import BatchSize, EngineWorkers, messages_of
+from dsdb.sql.execute.engine.python_vectors import BatchSize, EngineWorkers, messages_of
 from dsdb.sql.python.vector_functions import VectorFunction, with_names
 
 JOINED_ROWS, JOINED_BYTES = 262_144, 8 << 20

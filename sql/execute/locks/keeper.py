@@ -38,7 +38,14 @@ from dsdb.sql.execute.locks.lock_rows import (
     put_queue,
 )
 from dsdb.sql.execute.locks.own_claims import Holder, OwnClaim, note_stored, reconciled
-from dsdb.sql.ports import AmbiguousCommitError, PortError, RangeUnavailableError, RowLockedError, Transaction, TransactionRetryError
+from dsdb.sql.ports.transactions import (
+    AmbiguousCommitError,
+    PortError,
+    RangeUnavailableError,
+    RowLockedError,
+    Transaction,
+    TransactionRetryError,
+)
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, from_milliseconds
 
 log = logging.getLogger("dsdb.locks")

@@ -18,8 +18,8 @@ from typing import NamedTuple, TypeAlias
 import msgspec
 
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
-from dsdb.sql.lock_modes import LockMode
-from dsdb.sql.ports import Transaction
+from dsdb.sql.catalog.lock_modes import LockMode
+from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import Timestamp
 

@@ -17,12 +17,12 @@ from itertools import islice
 import trio
 
 from dsdb.sql.catalog.catalog import Catalog, TableWatch
+from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.locks.keeper import LockKeeper
 from dsdb.sql.execute.locks.lock_rows import Lock, TargetKind
 from dsdb.sql.execute.locks.own_claims import OwnClaim
-from dsdb.sql.lock_modes import LockMode
-from dsdb.sql.ports import PortError, TransactionRetryError
+from dsdb.sql.ports.transactions import PortError, TransactionRetryError
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 
 RELEASE_S = 2.0

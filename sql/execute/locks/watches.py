@@ -18,11 +18,11 @@ from contextlib import suppress
 import trio
 
 from dsdb.sql.catalog.catalog import Catalog, TableWatch
+from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.locks.keeper import LockKeeper
 from dsdb.sql.execute.locks.session_locks import SessionLocks
-from dsdb.sql.lock_modes import LockMode
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports.transactions import PortError
 
 STORE_S = 2.0
 """How long a new watch delays the renewal of the catalogue's lease."""

@@ -1,1 +1,1 @@
-"""Creates and removes databases, schemas, tables, views and sequences.  Start with `statements`."""
+"""One class for each kind of object in the catalogue: its names, owner, dependencies and definition.  Start with `catalog_object`."""

@@ -11,7 +11,7 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TEMPORARY_PREFIX, SchemaDescriptor, SequenceDescriptor
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA, Names
 from dsdb.sql.errors import DuplicateObjectError, DuplicateTableError
-from dsdb.sql.execute.result import Notice
+from dsdb.sql.execute.connection.result import Notice
 
 
 async def names_for_new(parts: Sequence[str], editor: CatalogEditor, session: Session) -> Names:

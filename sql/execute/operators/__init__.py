@@ -1,5 +1,4 @@
 """The row executor: runs a tree of operators (`dsdb.sql.plan.operators`) at the gateway, on batches of tuples.
 
-Start with `run`, which has the protocol between operators, and `compiler`, which turns a tree into functions.  Each other module
-compiles one family of operators.
+Start with `run`, which has the protocol between operators.  Each other module compiles one family of operators for `plans.compiler`.
 """

@@ -18,7 +18,7 @@ from dsdb.sql.execute.operators.locks import check_count, key_finder, key_finder
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, collect, give
 from dsdb.sql.execute.operators.steps import compile_counts, projecting
 from dsdb.sql.plan.operators import SkipLocked
-from dsdb.sql.ports import RowWait
+from dsdb.sql.ports.transactions import RowWait
 from dsdb.sql.table.table_rows import Row
 
 CANDIDATES_MIN = 32

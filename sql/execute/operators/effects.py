@@ -8,13 +8,13 @@ from typing import Any
 import trio
 
 from dsdb.sql.errors import NullNotAllowedError
-from dsdb.sql.execute.locks.advisory import ADVISORY_FUNCTIONS
-from dsdb.sql.execute.notifications.statements import notify
-from dsdb.sql.execute.roles.administration import cancel_session, reset_statements
-from dsdb.sql.execute.sequences.functions import next_value, set_value
-from dsdb.sql.execute.services import Execution
-from dsdb.sql.execute.setting_changes import change_setting
-from dsdb.sql.execute.transactions.exported_snapshots import export_snapshot
+from dsdb.sql.execute.catalog_views.pg_catalog.sequence_functions import next_value, set_value
+from dsdb.sql.execute.context.administration import cancel_session, reset_statements
+from dsdb.sql.execute.context.advisory_locks import ADVISORY_FUNCTIONS
+from dsdb.sql.execute.context.exported_snapshots import export_snapshot
+from dsdb.sql.execute.context.notifications import notify
+from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.context.setting_changes import change_setting
 from dsdb.sql.functions.sessions.seeded_random import seeded_values
 from dsdb.storage.datum import Datum
 

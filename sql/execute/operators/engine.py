@@ -13,12 +13,12 @@ Invariants:
 from contextlib import aclosing
 
 from dsdb.sql.errors import FeatureNotSupportedError, NumericOutOfRangeError, OutOfMemoryError, SqlError
+from dsdb.sql.execute.connection.result import Result
+from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.engine_queries.select import batches_of
+from dsdb.sql.execute.operators.engine_runs import gathered, row_parts, run_stages, run_strategy, table_of
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Consumer, Meter, OverBudgetError, Producer, Run, collect, give
-from dsdb.sql.execute.query.engine_runs import gathered, row_parts, run_stages, run_strategy, table_of
-from dsdb.sql.execute.query.select import batches_of
-from dsdb.sql.execute.result import Result
-from dsdb.sql.execute.services import Execution
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, EngineStep
 from dsdb.sql.plan.tree.engine_parts import ENGINE_COST
 from dsdb.sql.rows.client_tables import GivenTable

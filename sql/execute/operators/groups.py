@@ -12,10 +12,10 @@ from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, collect
 from dsdb.sql.execute.operators.steps import SeenRows, Step, equality_key, filtering, projecting
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import comparison_key
-from dsdb.sql.memory_budget import HeldRows
 from dsdb.sql.plan.operators import Aggregate, Sort
+from dsdb.sql.resources.memory_budget import HeldRows
+from dsdb.sql.resources.worker_thread import evaluate_in_thread
 from dsdb.sql.table.table_rows import Row, picker
-from dsdb.sql.worker_thread import evaluate_in_thread
 
 ROWS_AT_ONCE_MAX = 10_000
 """More rows are sorted or folded in a thread."""

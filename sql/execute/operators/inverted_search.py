@@ -19,7 +19,7 @@ from itertools import chain
 from typing import TypeAlias
 
 from dsdb.sql.execute.operators.run import Run
-from dsdb.sql.ports import SpanScan
+from dsdb.sql.ports.transactions import SpanScan
 from dsdb.sql.table.inverted.operator_class import AtLeast, Between, Need
 from dsdb.storage.keys import Span, key_after, prefix_end
 

@@ -14,9 +14,9 @@ from dsdb.sql.bind.bound import call_of, constant_of, has_value, type_of
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.python_udfs import UDF_CALLS
-from dsdb.sql.memory_budget import Holding
+from dsdb.sql.resources.memory_budget import Holding
+from dsdb.sql.resources.worker_thread import BYTES_MAX, evaluate_in_thread, mark_statement
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.worker_thread import BYTES_MAX, evaluate_in_thread, mark_statement
 from dsdb.storage.datum import Datum
 
 LENGTHENING = frozenset({"repeat", "lpad", "rpad", "format", "factorial", "array_fill"})

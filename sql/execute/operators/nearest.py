@@ -26,10 +26,10 @@ from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, R
 from dsdb.sql.execute.operators.steps import filtering
 from dsdb.sql.plan.nearest_paths import NearestOrder
 from dsdb.sql.plan.operators import Scan
-from dsdb.sql.ports import LeafStage
+from dsdb.sql.ports.table_scan import TableScan
+from dsdb.sql.ports.transactions import LeafStage
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, rows_of_batch
 from dsdb.sql.table.table_rows import Row, picker, rows_of
-from dsdb.sql.table_scan import TableScan
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.storage.columnar.nearest.distances import Distances, Positions, Query, slices
 from dsdb.storage.columnar.nearest.request import DEFAULT_MARGIN, Nearest

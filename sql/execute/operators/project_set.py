@@ -18,8 +18,8 @@ from dsdb.sql.execute.operators.steps import projecting
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.sets import ORDINALITY
 from dsdb.sql.plan.operators import ProjectSet
+from dsdb.sql.resources.worker_thread import BYTES_MAX, evaluate_in_thread
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.worker_thread import BYTES_MAX, evaluate_in_thread
 from dsdb.storage.arrays import ShapedArray
 
 CHARS_PER_VALUE = 20

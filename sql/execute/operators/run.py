@@ -18,11 +18,11 @@ from typing import Any, Protocol, TypeAlias
 import msgspec
 import trio
 
-from dsdb.sql.execute.services import Execution
-from dsdb.sql.memory_budget import UNCOUNTED_ROWS, HeldRows
-from dsdb.sql.ports import SpanScan
+from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.ports.transactions import SpanScan
+from dsdb.sql.resources.memory_budget import UNCOUNTED_ROWS, HeldRows
+from dsdb.sql.resources.worker_thread import is_statement_heavy
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.worker_thread import is_statement_heavy
 from dsdb.storage.datum import Datum
 
 ALL = sys.maxsize

@@ -23,10 +23,10 @@ from dsdb.sql.execute.operators.steps import filtering
 from dsdb.sql.plan.operators import ReadPresent, Scan
 from dsdb.sql.plan.spans import SPANS_MAX
 from dsdb.sql.plan.tree.scans import LOOKUP_COST
-from dsdb.sql.ports import LockStrength, SpanScan
+from dsdb.sql.ports.transactions import LockStrength, SpanScan
+from dsdb.sql.resources.worker_thread import BYTES_MAX, run_in_thread
 from dsdb.sql.table.inverted.operator_class import EVERYTHING
 from dsdb.sql.table.table_rows import Row, picker, rows_of
-from dsdb.sql.worker_thread import BYTES_MAX, run_in_thread
 from dsdb.storage.keys import Span, key_after, prefix_span
 
 FILTERED_ROWS_MIN = 32

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, RowsFrom, Run, collect, give
 from dsdb.sql.execute.operators.steps import SeenRows, equality_key, through
-from dsdb.sql.memory_budget import HeldRows
 from dsdb.sql.plan.operators import Append, CteScan, RecursiveUnion, SetOperation, With
 from dsdb.sql.plan.tree.scalars import RUN_COST
+from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.table.table_rows import Row
 
 

@@ -26,9 +26,9 @@ from dsdb.sql.execute.operators.long_values import (
 )
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
 from dsdb.sql.functions.casts import comparison_key
-from dsdb.sql.memory_budget import HeldRows
 from dsdb.sql.plan.operators import Distinct, Filter, Limit, Project, Values, subplans_in
 from dsdb.sql.plan.tree.scalars import is_immediate
+from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.table.table_rows import Row, picker
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum

@@ -23,8 +23,8 @@ from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.aggregates.window_errors import FrameOffsetError, NthValueError, NtileError
 from dsdb.sql.functions.registry import Fold
 from dsdb.sql.plan.operators import Window
+from dsdb.sql.resources.worker_thread import evaluate_in_thread
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.worker_thread import evaluate_in_thread
 
 FOLDED_ROWS = 8
 """Folding so many rows has a cost of 1."""

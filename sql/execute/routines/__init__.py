@@ -1,4 +1,1 @@
-"""Calls of functions and procedures, and the statements that they run.
-
-statement ─▶ `invoke` ─▶ a language's compiled body ─▶ `frame` ─▶ `runner` ─▶ nested statement ─▶ `invoke` ─▶ …
-"""
+"""The bodies of functions and procedures in SQL, PL/pgSQL and Python.  Start with `invoke`."""

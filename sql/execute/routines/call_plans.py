@@ -7,14 +7,14 @@ from dsdb.sql.bind.routines.procedure_call import ProcedureCall
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.execute.operators.compiler import compile_operator
+from dsdb.sql.execute.connection.result import Result
+from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.operators.expressions import compile_awaited
 from dsdb.sql.execute.operators.run import begin_run
-from dsdb.sql.execute.python.trust import check_author
-from dsdb.sql.execute.result import Result
+from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.execute.routines.invoke import call_routine
 from dsdb.sql.execute.routines.languages import check_body, language_named
-from dsdb.sql.execute.services import Execution
+from dsdb.sql.execute.routines.python.trust import check_author
 from dsdb.sql.parse.session.procedure_calls import DoStatement
 from dsdb.sql.types.sql_type import VOID
 

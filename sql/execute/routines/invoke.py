@@ -12,13 +12,13 @@ import trio
 
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.errors import StatementTooComplexError
-from dsdb.sql.execute.client_inputs import NO_INPUTS
-from dsdb.sql.execute.routines.frame import WORK_MAX, Frame, TriggerEvent
+from dsdb.sql.execute.calls.frame import WORK_MAX, Frame, TriggerEvent
+from dsdb.sql.execute.calls.own_settings import own_settings
+from dsdb.sql.execute.calls.pauses import yield_now
+from dsdb.sql.execute.connection.client_inputs import NO_INPUTS
+from dsdb.sql.execute.connection.nesting import Nesting
+from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.routines.languages import Body, language_named
-from dsdb.sql.execute.routines.nesting import Nesting
-from dsdb.sql.execute.routines.own_settings import own_settings
-from dsdb.sql.execute.routines.pauses import yield_now
-from dsdb.sql.execute.services import Execution
 from dsdb.storage.datum import Datum
 
 DEPTH_MAX = 500

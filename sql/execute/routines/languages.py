@@ -5,11 +5,11 @@ from typing import Any, NamedTuple, Protocol
 
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.errors import UndefinedObjectError
-from dsdb.sql.execute.plpgsql import body as plpgsql
-from dsdb.sql.execute.python import language as python
-from dsdb.sql.execute.routines.frame import Frame
+from dsdb.sql.execute.calls.frame import Frame
+from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.routines.plpgsql import body as plpgsql
+from dsdb.sql.execute.routines.python import language as python
 from dsdb.sql.execute.routines.sql_bodies import SqlBody, check_sql
-from dsdb.sql.execute.services import Execution
 from dsdb.storage.datum import Datum
 
 

@@ -17,10 +17,10 @@ from dsdb.sql.bind.stored.reading import body_statements
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
+from dsdb.sql.execute.calls.frame import Frame
+from dsdb.sql.execute.connection.result import Parameter, Result
+from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.operators.run import ALL
-from dsdb.sql.execute.result import Parameter, Result
-from dsdb.sql.execute.routines.frame import Frame
-from dsdb.sql.execute.services import Execution
 from dsdb.sql.functions.casts import cast_function
 from dsdb.sql.parse.transaction_statements import TransactionStatement
 from dsdb.sql.table.table_rows import Row

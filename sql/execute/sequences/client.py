@@ -23,7 +23,7 @@ from dsdb.sql.catalog.sequence_rows import Position, read_marks
 from dsdb.sql.errors import CannotConnectNowError, SerializationError, SqlError, UnknownOutcomeError
 from dsdb.sql.execute.sequences.counting import Counting, check_settable, counting_of, limit_reached
 from dsdb.sql.execute.sequences.issuer import NotIssuerError, PeekRequest, SequenceIssuer, SequenceRequest, SetRequest, TakeRequest
-from dsdb.sql.ports import AmbiguousCommitError, RangeUnavailableError, Transaction, TransactionRetryError
+from dsdb.sql.ports.transactions import AmbiguousCommitError, RangeUnavailableError, Transaction, TransactionRetryError
 
 PATIENCE_S = 8.0
 """No further try of a request begins after this time.  It exceeds a fail-over; a try has time limits of its own."""

@@ -24,7 +24,7 @@ import trio
 from dsdb.sql.catalog.sequence_rows import Mark, Position, read_mark, write_mark
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.sequences.counting import Counting
-from dsdb.sql.ports import PortError, Transaction
+from dsdb.sql.ports.transactions import PortError, Transaction
 
 AHEAD_MIN = 32
 """Values that are reserved beyond a request, and so the gap that a crash leaves.  PostgreSQL logs as many ahead."""

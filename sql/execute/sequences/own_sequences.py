@@ -3,7 +3,7 @@
 from dsdb.sql.catalog.descriptors import SequenceDescriptor
 from dsdb.sql.catalog.sequence_rows import Mark, Position, write_mark
 from dsdb.sql.execute.sequences.counting import check_settable, counting_of, limit_reached
-from dsdb.sql.ports import Transaction
+from dsdb.sql.ports.transactions import Transaction
 
 
 class OwnSequences:

@@ -5,9 +5,9 @@ import hmac
 import os
 from functools import partial
 
-from dsdb.sql.call_record import recorded
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.errors.python import ExternalRoutineInvocationError
+from dsdb.sql.functions.call_record import recorded
 from dsdb.sql.functions.python_udfs import define_volatile_udf
 from dsdb.sql.functions.registry import Volatility, define
 from dsdb.sql.types.sql_type import BYTEA, INT

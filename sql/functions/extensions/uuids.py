@@ -4,7 +4,7 @@ import random
 import time
 import uuid
 
-from dsdb.sql.call_record import recorded
+from dsdb.sql.functions.call_record import recorded
 from dsdb.sql.functions.conditional import random_uuid
 from dsdb.sql.functions.python_udfs import define_volatile_udf
 from dsdb.sql.functions.registry import Volatility, define

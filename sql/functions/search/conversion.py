@@ -14,7 +14,7 @@ from dsdb.sql.functions.extensions.accents import unaccent
 from dsdb.sql.functions.registry import Volatility, define
 from dsdb.sql.functions.search.dictionaries import UNACCENT, analyzer_of, dictionary_named, lexeme_of, mapping_of
 from dsdb.sql.functions.search.tokens import PARSER_OID, TOKEN_TYPES, tokens_of
-from dsdb.sql.names import name_parts, quoted_name
+from dsdb.sql.text.names import name_parts, quoted_name
 from dsdb.sql.types.array_format import text_of_items
 from dsdb.sql.types.search.configurations import CONFIGURATIONS, DEFAULT_CONFIGURATION, configuration_named
 from dsdb.sql.types.search.documents import DOCUMENT_BYTES_MAX, PLACES_MAX, POSITION_MAX, checked_size, quoted_lexeme

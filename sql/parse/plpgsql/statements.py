@@ -6,7 +6,6 @@ Each function for a statement begins after the statement's first word, and ends 
 from collections.abc import Callable
 
 from dsdb.sql.errors import SqlSyntaxError, StatementTooComplexError
-from dsdb.sql.limits import NESTING_MAX
 from dsdb.sql.parse.plpgsql import commands, messages
 from dsdb.sql.parse.plpgsql.commands import Place, parse_arguments, parse_query
 from dsdb.sql.parse.plpgsql.declarations import parse_declarations
@@ -32,6 +31,7 @@ from dsdb.sql.parse.plpgsql.syntax import (
     While,
 )
 from dsdb.sql.parse.plpgsql.tokens import Kind, Reader
+from dsdb.sql.resources.limits import NESTING_MAX
 
 _ENDS_STATEMENTS = frozenset({"end", "else", "elsif", "elseif", "when", "exception"})
 _LOOPS = ("loop", "while", "for", "foreach")

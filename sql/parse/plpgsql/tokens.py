@@ -11,9 +11,9 @@ from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
 from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError
-from dsdb.sql.limits import BODY_CHARS_MAX
 from dsdb.sql.parse.plpgsql.syntax import Name, Sql
-from dsdb.sql.scanner import check_closed, masked, parts_of, unquoted
+from dsdb.sql.resources.limits import BODY_CHARS_MAX
+from dsdb.sql.text.scanner import check_closed, masked, parts_of, unquoted
 
 _TOKEN = re.compile(
     r"""(?P<WORD>[A-Za-z_\x80-\U0010ffff][\w$\x80-\U0010ffff]*+|\$\d++)|(?P<QUOTED>"\#*+")|(?P<STRING>'\#*+')"""

@@ -19,10 +19,10 @@ from typing import NamedTuple
 from sqlglot import exp
 
 from dsdb.sql.errors import SqlSyntaxError
-from dsdb.sql.fingerprint import LITERALS_MAX, SCANNED_CHARS_MAX, scan
-from dsdb.sql.limits import PARAMETERS_MAX
 from dsdb.sql.parse.writes.parts import WRITES
-from dsdb.sql.scanner import after_comments, find_unquoted, masked
+from dsdb.sql.resources.limits import PARAMETERS_MAX
+from dsdb.sql.text.fingerprint import LITERALS_MAX, SCANNED_CHARS_MAX, scan
+from dsdb.sql.text.scanner import after_comments, find_unquoted, masked
 
 CELLS = "cells"
 """Key in the meta of a parsed VALUES whose only row stands for `ValuesCells`."""

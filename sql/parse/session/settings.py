@@ -6,12 +6,12 @@ import msgspec
 from sqlglot.tokenizer_core import TokenType
 
 from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.constraint_words import SetConstraints, parse_set_constraints
 from dsdb.sql.parse.objects.object_names import ObjectName, take_object_name
 from dsdb.sql.parse.objects.type_syntax import single_words
 from dsdb.sql.parse.transaction_statements import TransactionStatement, parse_set_transaction
 from dsdb.sql.parse.word_reader import TableName, Words
+from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.calendar import HOUR_MICROSECONDS
 from dsdb.sql.types.time_format import parse_interval
 

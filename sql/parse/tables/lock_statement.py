@@ -2,7 +2,7 @@
 
 import msgspec
 
-from dsdb.sql.lock_modes import LockMode
+from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.parse.word_reader import TableName, Words
 
 

@@ -13,8 +13,8 @@ from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.bind.stored.expression_printer import ExpressionPrinter, Level, Printed, Style
 from dsdb.sql.functions import OVERLOADS
-from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.plan.operators import Subplan, SubplanKind, subplan_of, subplans_in
+from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.datum import Datum

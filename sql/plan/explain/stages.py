@@ -39,11 +39,11 @@ from dsdb.sql.plan.partial import Partitioning
 from dsdb.sql.plan.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.stages import INPUT, gateway_sql, view_sql
 from dsdb.sql.plan.strategy import GatherLeaves, RunLocally, Strategy, StreamLeaf
-from dsdb.sql.plurals import counted
-from dsdb.sql.ports import LeafStage, StageRunner
-from dsdb.sql.stage_reports import FragmentCounts, StageReport
+from dsdb.sql.ports.stage_reports import FragmentCounts, StageReport
+from dsdb.sql.ports.table_scan import ColumnCall
+from dsdb.sql.ports.transactions import LeafStage, StageRunner
 from dsdb.sql.table.table_rows import rows_of
-from dsdb.sql.table_scan import ColumnCall
+from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.key_forms import key_text
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.key_codec import key_codec

@@ -20,7 +20,7 @@ from dsdb.sql.plan.tree.blocks import Clauses, finished
 from dsdb.sql.plan.tree.joins import only_rows
 from dsdb.sql.plan.tree.scalars import plan_scalar, projected
 from dsdb.sql.plan.tree.scope import Request, Scope, parameter
-from dsdb.sql.ports import LockStrength, RowWait
+from dsdb.sql.ports.transactions import LockStrength, RowWait
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import BIGINT, BOOL
 

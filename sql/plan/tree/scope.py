@@ -26,7 +26,7 @@ from dsdb.sql.functions.sessions.effects import NEXT_VALUE
 from dsdb.sql.plan.estimate import StatisticsOf
 from dsdb.sql.plan.operators import Arguments, Operator
 from dsdb.sql.plan.tree.recursions import needs_lazy_steps
-from dsdb.sql.ports import RowWait
+from dsdb.sql.ports.transactions import RowWait
 from dsdb.sql.statistics.table import TableStatistics
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum

@@ -11,7 +11,7 @@ from dsdb.sql.plan.operators import Adaptive, Locking, Mutate, Operator, Snapsho
 from dsdb.sql.plan.tree.effects import locking_scan
 from dsdb.sql.plan.tree.scalars import plan_scalar, with_scalars
 from dsdb.sql.plan.tree.scope import Scope
-from dsdb.sql.ports import LockStrength, RowWait
+from dsdb.sql.ports.transactions import LockStrength, RowWait
 from dsdb.sql.python.vector_functions import VECTOR_LANGUAGE
 from dsdb.sql.types.sql_type import BOOL
 

@@ -6,7 +6,7 @@ Not here: how labels get their numbers (`enum_labels`).
 from collections.abc import Callable
 from typing import Any
 
-from dsdb.sql.names import quoted_text
+from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.sql_type import Conversion, SqlType, TypeDefinition, TypeName, define_types
 from dsdb.storage.datum import Kind

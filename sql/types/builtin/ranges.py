@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from dsdb.sql.errors import NumericOutOfRangeError
-from dsdb.sql.names import quoted_name
+from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.calendar import DATE_INFINITY, check_date
 from dsdb.sql.types.ranges.forms import RangeForms
 from dsdb.sql.types.ranges.values import EMPTY

@@ -6,7 +6,7 @@ Not here: the text of a row (`record_format`), and its binary form, which names 
 from collections.abc import Callable
 from typing import Any
 
-from dsdb.sql.names import quoted_name
+from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.record_format import row_function, row_reader, row_writer, shape_of
 from dsdb.sql.types.sql_type import Conversion, RowFields, SqlType, TypeDefinition, TypeName, define_types
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from dsdb.sql.errors import UndefinedObjectError
-from dsdb.sql.names import name_parts
+from dsdb.sql.text.names import name_parts
 from dsdb.sql.types.sql_type import Cast, CastContext, SqlType, TypeDefinition, TypeName, define_casts, define_types
 from dsdb.storage.datum import Datum
 

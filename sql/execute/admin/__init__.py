@@ -1,0 +1,1 @@
+"""SHOW, ANALYZE, schedules, changefeeds and commands for the cluster.  Start with `show`."""

@@ -1,0 +1,52 @@
+"""The user of a SECURITY DEFINER routine, and the settings of a routine's SET clauses, for the time of a call.
+
+As in PostgreSQL, a plain SET within the routine outlasts the call, and so does SET LOCAL of a setting without a clause.
+"""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.catalog.roles import ROOT
+from dsdb.sql.execute.connection.nesting import Nesting
+from dsdb.sql.execute.connection.session_state import IDENTITY_SETTINGS, SessionState
+from dsdb.sql.execute.connection.setting_values import RoleIds, Settings
+from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.context.setting_changes import change_setting
+
+
+@contextmanager
+def own_settings(execution: Execution, routine: RoutineDescriptor, nesting: Nesting) -> Iterator[None]:
+    """Give the session a routine's user and settings.  Raises SqlErrors about a setting."""
+    session = execution.session
+    before = entered = session.settings
+    nesting.security_definers += routine.is_security_definer
+    try:
+        if routine.is_security_definer:
+            act_as_owner(execution, routine.owner_id)
+        for name, value in routine.settings:
+            change_setting(execution, name, value, is_local=True)
+        entered = session.settings
+        yield
+    finally:
+        nesting.security_definers -= routine.is_security_definer
+        session.restore_settings(before if session.settings is entered else _after_call(session, routine, before))
+
+
+def act_as_owner(execution: Execution, owner_id: int) -> None:
+    """Give the session the role that owns an object.  The caller restores the settings."""
+    session, owner = execution.session, execution.root.catalog.role_by_id(owner_id)
+    role, ids = owner or ROOT, RoleIds(session.settings.role_ids.user, None if owner is None else owner.role_id)
+    session.act_as(session.user, role.name, ids, is_superuser=role.is_superuser, is_local=True)
+
+
+def _after_call(session: SessionState, routine: RoutineDescriptor, before: Settings) -> Settings:
+    """Return the settings after a call that has changed some."""
+    after, names = session.settings, [name.lower() for name, _ in routine.settings]
+    has_identity = routine.is_security_definer or any(name in IDENTITY_SETTINGS for name in names)
+    lasting, lasted = after.lasting or after, before.lasting or before
+    kept = {name: (before if lasting.get(name) == lasted.get(name) else lasting).get(name, "") for name in names}
+    identity = {name: before[name] for name in IDENTITY_SETTINGS if has_identity}
+    restored = after.with_values(kept | identity, before.role_ids if has_identity else None)
+    restored.lasting = after.lasting
+    return restored

@@ -1,0 +1,130 @@
+"""Converts between the names and oids of objects, for regclass and the types like it.
+
+    'public.t'::regclass ─▶ 16390        16390::regclass::text ─▶ t        (with its schema if search_path lacks that)
+
+Invariants:
+- An oid without an object is written as a number, and 0 as a dash.
+"""
+
+from collections.abc import Callable
+
+from dsdb.sql.bind.scalars.type_names import built_in_type
+from dsdb.sql.catalog.object_ids import object_oid, role_oid, type_oid
+from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS, virtual_table
+from dsdb.sql.errors import InvalidSchemaNameError, SqlError, UndefinedObjectError
+from dsdb.sql.execute.catalog_views.pg_catalog.composite_rows import composites
+from dsdb.sql.execute.catalog_views.pg_catalog.definitions import short_name
+from dsdb.sql.execute.catalog_views.pg_catalog.routine_names import read_function, read_signature, write_function, write_signature
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import USER_OID, Shown, relation_oid
+from dsdb.sql.functions.search.dictionaries import DICTIONARIES, dictionary_named
+from dsdb.sql.text.names import name_parts, quoted_name
+from dsdb.sql.types.sql_type import array_of
+from dsdb.sql.types.type_ids import EXTENSION_OF_TYPE, TYPE_ENTRIES, entry_of
+
+
+def relation_id(shown: Shown, text: str) -> int:
+    """Return the oid of a named table, view, sequence or index.  Raises UndefinedTableError."""
+    parts = shown.parts_of(text)
+    if len(parts) > 1 and parts[-2] in VIRTUAL_SCHEMAS:
+        return virtual_table(parts[-2], parts[-1]).table_id
+    found = shown.names.relation(parts)
+    if found is not None:
+        return relation_oid(found)
+    if (type_ := shown.names.type(parts)) is not None and type_.row_type_id and type_.domain is None:
+        return object_oid(type_.row_type_id)
+    if (indexed := shown.names.index(parts)) is not None:
+        return next(index.oid for index in shown.indexes_of(indexed[0]) if index.index is indexed[1])
+    if len(parts) == 1 and (known := shown.named_in_catalog(parts[0])) is not None:
+        return known.table_id
+    return relation_oid(shown.names.table(parts))
+
+
+def _relation_name(shown: Shown, oid: int) -> str | None:
+    found = shown.relation(oid)
+    if found is not None:
+        return short_name(shown, found)
+    for composite in composites(shown, {"oid": (oid,)}, "oid"):
+        return shown.type_text(type_oid(composite.defined_type))
+    index = shown.index(oid)
+    if index is None:
+        return None
+    name, visible = quoted_name(index.index.name), shown.names.index((index.index.name,))
+    is_visible = visible is not None and visible[0].table_id == index.table.table_id
+    return name if is_visible else f"{quoted_name(shown.names.schema_of(index.table))}.{name}"
+
+
+def _type_id(shown: Shown, text: str) -> int:
+    name = text.removeprefix("pg_catalog.").strip()
+    entry = next((entry for entry in TYPE_ENTRIES if name in (entry.name, f'"{entry.name}"')), None)
+    if entry is not None and name != "char":
+        return entry.oid
+    if name.endswith("[]"):
+        element = _type_id(shown, name.removesuffix("[]"))
+        if (own := shown.user_type(element)) is not None:
+            return type_oid(array_of(own))
+        return next(entry.array for entry in TYPE_ENTRIES if entry.oid == element)
+    parts = shown.parts_of(name)
+    if (found := shown.names.type(parts)) is not None:
+        return type_oid(found)
+    if len(parts) > 1 and any(entry.name == parts[-1] and entry.oid in EXTENSION_OF_TYPE for entry in TYPE_ENTRIES):
+        name = parts[-1]  # the type of an extension may have any schema
+    try:
+        return entry_of(built_in_type(name)).oid
+    except (SqlError, ValueError):
+        raise UndefinedObjectError(f'type "{text}" does not exist') from None
+
+
+def _schema_id(shown: Shown, text: str) -> int:
+    [name] = name_parts(text)[-1:]
+    found = next((oid for oid, known in shown.schemas() if known == name), None)
+    if found is None:
+        raise InvalidSchemaNameError(f'schema "{name}" does not exist')
+    return found
+
+
+def _schema_name(shown: Shown, oid: int) -> str | None:
+    return next((quoted_name(name) for known, name in shown.schemas() if known == oid), None)
+
+
+def _role_id(shown: Shown, text: str) -> int:
+    name = name_parts(text)[-1]
+    role = shown.named_role(name)
+    if role is None and name != shown.user:
+        raise UndefinedObjectError(f'role "{text}" does not exist')
+    return USER_OID if role is None else role_oid(role.role_id)
+
+
+def _dictionary_name(shown: Shown, oid: int) -> str | None:
+    name = next((name for name, known in DICTIONARIES.items() if known == oid), None)
+    return name and ".".join([*map(quoted_name, shown.names.extension_qualifiers(name)), name])
+
+
+_READERS: dict[str, Callable[[Shown, str], int]] = {
+    "regclass": relation_id,
+    "regtype": _type_id,
+    "regproc": read_function,
+    "regprocedure": read_signature,
+    "regnamespace": _schema_id,
+    "regrole": _role_id,
+    "regdictionary": lambda _, text: DICTIONARIES[dictionary_named(name_parts(text))],
+}
+_WRITERS: dict[str, Callable[[Shown, int], str | None]] = {
+    "regclass": _relation_name,
+    "regtype": lambda shown, oid: None if (name := shown.type_text(oid)) == "???" else name,
+    "regproc": write_function,
+    "regprocedure": write_signature,
+    "regnamespace": _schema_name,
+    "regdictionary": _dictionary_name,
+    "regrole": lambda shown, oid: None if (name := shown.role_name(oid)) is None else quoted_name(name),
+}
+
+
+def read_object(shown: Shown, kind: str, text: str) -> int:
+    """Return the oid of a named object.  kind: the type, such as regclass.  Raises SqlErrors for unknown names."""
+    word = text.strip()
+    return 0 if word == "-" else int(word) if word.isdecimal() else _READERS[kind](shown, word)
+
+
+def write_object(shown: Shown, kind: str, oid: int) -> str:
+    """Return the name of an object."""
+    return "-" if not oid else _WRITERS[kind](shown, oid) or str(oid)

@@ -1,0 +1,358 @@
+"""Rows of the tables about relations: pg_class, pg_attribute, pg_index, pg_constraint and the like."""
+
+from collections.abc import Iterator
+from typing import TypeAlias
+
+from dsdb.sql.bind.definitions.used_columns import columns_in_order
+from dsdb.sql.bind.stored.showing import Display
+from dsdb.sql.catalog.code.triggers import TriggerDescriptor
+from dsdb.sql.catalog.descriptors import (
+    CheckDescriptor,
+    ColumnDescriptor,
+    ForeignKeyAction,
+    ForeignKeyDescriptor,
+    IndexDescriptor,
+    SequenceDescriptor,
+    TableDescriptor,
+)
+from dsdb.sql.catalog.object_ids import (
+    collation_oid,
+    default_oid,
+    object_oid,
+    role_oid,
+    row_constraint_oids,
+    row_type_oid,
+    table_ids_of_trigger,
+    table_oid_of_toast,
+    toast_oid,
+    trigger_oid,
+    type_oid,
+)
+from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
+from dsdb.sql.catalog.options.operator_classes import class_oids, shown_method
+from dsdb.sql.catalog.options.storage_parameters import TOAST_PREFIX
+from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES, sequence_table
+from dsdb.sql.catalog.system_tables import is_virtual
+from dsdb.sql.execute.catalog_views.pg_catalog.access_lists import shown_list
+from dsdb.sql.execute.catalog_views.pg_catalog.composite_rows import composite_class, composites
+from dsdb.sql.execute.catalog_views.pg_catalog.domain_rows import domain_constraint_rows
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import Index, Shown, Wanted, attribute_numbers, relation_oid
+from dsdb.sql.execute.catalog_views.show_sequences import type_of_sequence
+from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.type_ids import entry_of, type_modifier
+from dsdb.storage.datum import Datum
+
+Fields: TypeAlias = dict[str, Datum]
+"""A row by column name.  Columns that it lacks are NULL in views, and 0, false or NULL in tables."""
+Rows: TypeAlias = Iterator[Fields]
+
+PG_CLASS, PG_CONSTRAINT = CATALOG_TABLES["pg_class"].table_id, CATALOG_TABLES["pg_constraint"].table_id
+_HEAP, _TOAST_SCHEMA = 2, 99
+_STORAGES = {"plain": "p", "main": "m", "external": "e", "extended": "x"}
+_ACTIONS = {
+    ForeignKeyAction.NO_ACTION: "a",
+    ForeignKeyAction.RESTRICT: "r",
+    ForeignKeyAction.CASCADE: "c",
+    ForeignKeyAction.SET_NULL: "n",
+    ForeignKeyAction.SET_DEFAULT: "d",
+}
+_CONSTRAINT_KINDS = "cfptu"
+"""Values of pg_constraint.contype."""
+
+
+def class_rows(shown: Shown, wanted: Wanted) -> Rows:
+    """Yield pg_class: tables, views, sequences and indexes."""
+    for relation in shown.relations(wanted):
+        common: Fields = {
+            "oid": relation_oid(relation),
+            "relname": relation.name,
+            "relnamespace": shown.schema_oid(relation),
+            "relowner": role_oid(relation.owner_id),
+            "relpersistence": persistence(shown, relation),
+            "relispopulated": True,
+            "relreplident": "n",
+            "relfilenode": relation_oid(relation),
+            "relacl": shown_list(shown, "r" if isinstance(relation, TableDescriptor) else "s", relation.owner_id, relation.grants),
+        }
+        if isinstance(relation, TableDescriptor):
+            yield common | _table_class(shown, relation)
+        else:
+            yield common | {"relkind": "S", "relnatts": len(sequence_table(relation).columns), "reltuples": 1.0}
+    yield from map(composite_class, composites(shown, wanted, "oid") if "c" in wanted.get("relkind", "c") else ())
+    if "t" in wanted.get("relkind", "t") and "relname" not in wanted:
+        yield from _toast_rows(shown, wanted)
+    for found in shown.indexes(wanted) if "i" in wanted.get("relkind", "i") else ():
+        yield {
+            "oid": found.oid,
+            "relname": found.index.name,
+            "relnamespace": shown.schema_oid(found.table),
+            "relowner": role_oid(found.table.owner_id),
+            "relam": ACCESS_METHODS[shown_method(found.table, found.index)].oid,
+            "reloptions": found.index.parameters or None,
+            "relpersistence": persistence(shown, found.table),
+            "relkind": "i",
+            "relnatts": len(found.index.columns) + len(found.index.stored),
+            "reltuples": _row_count(shown, found.table),
+            "relispopulated": True,
+            "relreplident": "n",
+            "relfilenode": found.oid,
+        }
+
+
+def _toast_rows(shown: Shown, wanted: Wanted) -> Rows:
+    """Yield a TOAST table for each table with `toast.` parameters, because clients look for these there."""
+    ids: Wanted = {"oid": [table_oid_of_toast(oid) for oid in wanted["oid"] if isinstance(oid, int)]} if "oid" in wanted else {}
+    for table in shown.tables(ids):
+        if options := tuple([each.removeprefix(TOAST_PREFIX) for each in table.parameters if each.startswith(TOAST_PREFIX)]):
+            names: Fields = {"oid": toast_oid(table), "relname": f"pg_toast_{relation_oid(table)}", "relnamespace": _TOAST_SCHEMA}
+            yield names | {"relkind": "t", "relowner": role_oid(table.owner_id), "relpersistence": "p", "reloptions": options}
+
+
+def _table_class(shown: Shown, table: TableDescriptor) -> Fields:
+    is_view = table.is_view or is_virtual(table)
+    parameters = [each for each in table.parameters if not each.startswith(TOAST_PREFIX)]
+    return {
+        "relkind": "m" if table.is_materialized else "v" if is_view else "r",
+        "reltype": 0 if is_virtual(table) else row_type_oid(table.table_id),
+        "relam": 0 if is_view else _HEAP,
+        "relnatts": sum(not column.hidden for column in table.columns),
+        "relhasindex": bool(shown.indexes_of(table)),
+        "relchecks": sum(check.not_null is None for check in table.checks),
+        "relhasrules": is_view or table.is_materialized,
+        "relreplident": "n" if is_view else table.replica_identity,
+        "relhastriggers": table.has_triggers,
+        "reltuples": -1.0 if is_view else _row_count(shown, table),
+        "relispopulated": table.is_populated,
+        "relrowsecurity": table.has_row_security,
+        "relforcerowsecurity": table.forces_row_security,
+        "reloptions": tuple(parameters) or None,
+        "reltoastrelid": toast_oid(table) if len(parameters) < len(table.parameters) else 0,
+    }
+
+
+def persistence(shown: Shown, relation: TableDescriptor | SequenceDescriptor) -> str:
+    """Return t for a temporary relation, u for an unlogged one and for the sequences of its columns, else p."""
+    owner_id = relation.owner_table_id if isinstance(relation, SequenceDescriptor) else None
+    owner = None if owner_id is None else shown.catalog.table_by_id(owner_id)
+    is_unlogged = relation.is_unlogged or (owner is not None and owner.is_unlogged)
+    schema = shown.catalog.schema_by_id(relation.schema_id) if relation.schema_id else None
+    return "t" if schema is not None and schema.is_temporary else "u" if is_unlogged else "p"
+
+
+def _row_count(shown: Shown, table: TableDescriptor) -> float:
+    statistics = shown.execution.services.statistics.of(table)
+    return -1.0 if statistics is None else float(statistics.rows)
+
+
+def attribute_rows(shown: Shown, wanted: Wanted) -> Rows:
+    """Yield pg_attribute: the columns of tables, views and sequences, and the keys of indexes."""
+    for relation in shown.relations(wanted, "attrelid", ""):
+        table = relation if isinstance(relation, TableDescriptor) else sequence_table(relation)
+        for number, column in enumerate((column for column in table.columns if not column.hidden), start=1):
+            own: Fields = {"attrelid": relation_oid(relation), "attnum": number}
+            own["attacl"] = shown_list(shown, "r", table.owner_id, table.grants, column.column_id)
+            own["attnotnull"] = not column.nullable or table is not relation
+            yield _type_columns(column.type) | _attribute(column) | own
+    for composite in composites(shown, wanted, "attrelid"):
+        for number, (name, type_) in enumerate(zip(composite.names, composite.types), start=1):
+            yield _type_columns(type_) | {"attrelid": object_oid(composite.type_id), "attname": name, "attnum": number}
+    for found in shown.indexes(wanted, "attrelid", ""):
+        types = {column.column_id: (column.name, column.type) for column in found.table.columns}
+        types |= {part.column_id: (part.word, part.type) for part in found.index.expressions}
+        for number, column_id in enumerate([*(part.column_id for part in found.index.columns), *found.index.stored], start=1):
+            name, type_ = types[column_id]
+            yield _type_columns(type_) | {"attrelid": found.oid, "attname": name, "attnum": number}
+
+
+def _attribute(column: ColumnDescriptor) -> Fields:
+    identity = column.identity
+    return {
+        "attname": column.name,
+        "attstattarget": column.statistics_target,
+        "attstorage": _STORAGES.get(column.storage) or entry_of(column.type).storage,
+        "attcompression": column.compression[:1],
+        "attoptions": column.parameters or None,
+        "atthasdef": column.default is not None or column.generated is not None or (identity is not None and identity.is_default),
+        "attidentity": "" if identity is None or identity.is_default else "a" if identity.always else "d",
+        "attgenerated": "" if column.generated is None else "s",
+    }
+
+
+def _type_columns(type_: SqlType) -> Fields:
+    entry = entry_of(type_)
+    return {
+        "atttypid": type_oid(type_),
+        "atttypmod": type_modifier(type_),
+        "attlen": entry.size,
+        "attbyval": 0 < entry.size <= 8,
+        "attalign": entry.alignment,
+        "attstorage": entry.storage,
+        "attcollation": collation_oid(type_),
+        "attndims": int(type_.is_array),
+        "attislocal": True,
+        "attcacheoff": -1,
+        "attstattarget": -1,
+        "attcompression": "",
+        "attidentity": "",
+        "attgenerated": "",
+    }
+
+
+def default_rows(shown: Shown, wanted: Wanted) -> Rows:
+    """Yield pg_attrdef: the expressions of DEFAULT and GENERATED."""
+    display = shown.display()
+    for table in shown.tables(wanted, "adrelid", ""):
+        for number, column in enumerate((column for column in table.columns if not column.hidden), start=1):
+            text = display.default(column, table) if column.identity is None or column.identity.is_default else None
+            if column.generated is not None:
+                text = display.expression(column.generated, table)
+            if text is not None:
+                yield {"oid": default_oid(table, number), "adrelid": relation_oid(table), "adnum": number, "adbin": text}
+
+
+def index_rows(shown: Shown, wanted: Wanted) -> Rows:
+    """Yield pg_index."""
+    if "indrelid" in wanted and "indexrelid" not in wanted:
+        found: Iterator[Index] = (index for table in shown.tables(wanted, "indrelid", "") for index in shown.indexes_of(table))
+    else:
+        found = shown.indexes(wanted, "indexrelid", "")
+    for each in found:
+        yield _index(each, shown.display())
+
+
+def _index(found: Index, display: Display) -> Fields:
+    index, numbers = found.index, attribute_numbers(found.table)
+    keys = [part.column_id for part in index.columns]
+    types = {column.column_id: column.type for column in found.table.columns} | {each.column_id: each.type for each in index.expressions}
+    return {
+        "indexrelid": found.oid,
+        "indrelid": relation_oid(found.table),
+        "indnatts": len(keys) + len(index.stored),
+        "indnkeyatts": len(keys),
+        "indisunique": found.is_primary or index.refuses_duplicates,
+        "indnullsnotdistinct": not index.nulls_distinct,
+        "indisprimary": found.is_primary or index.is_key,
+        "indisclustered": index.is_clustered,
+        "indisreplident": index.is_replica_identity,
+        "indimmediate": not index.is_deferrable,
+        "indisvalid": True,
+        "indisready": True,
+        "indislive": True,
+        "indkey": tuple([numbers.get(column_id, 0) for column_id in (*keys, *index.stored)]),
+        "indcollation": tuple([collation_oid(types[column_id]) for column_id in keys]),
+        "indclass": class_oids(found.table, index),
+        "indoption": tuple([part.descending + 2 * (part.descending != (at in index.other_nulls)) for at, part in enumerate(index.columns)]),
+        "indexprs": ", ".join([display.expression(each.text, found.table) for each in index.expressions]) or None,
+        "indpred": None if index.predicate is None else display.expression(index.predicate, found.table),
+    }
+
+
+def constraint_rows(shown: Shown, wanted: Wanted) -> Rows:
+    """Yield pg_constraint."""
+    kinds = wanted.get("contype", _CONSTRAINT_KINDS)
+    if "c" in kinds and 0 in wanted.get("conrelid", (0,)):
+        yield from domain_constraint_rows(shown)
+    for table in _constrained(shown, wanted):
+        common: Fields = {
+            "connamespace": shown.schema_oid(table),
+            "conrelid": relation_oid(table),
+            "convalidated": True,
+            "conislocal": True,
+            "connoinherit": True,
+            "confupdtype": " ",
+            "confdeltype": " ",
+            "confmatchtype": " ",
+        }
+        numbers = attribute_numbers(table)
+        for found in shown.indexes_of(table) if "p" in kinds or "u" in kinds else ():
+            if found.is_constraint:
+                key = [numbers[part.column_id] for part in found.index.columns]
+                kind = "p" if found.is_primary or found.index.is_key else "u"
+                own: Fields = {
+                    "oid": found.oid,
+                    "conname": found.index.name,
+                    "contype": kind,
+                    "conindid": found.oid,
+                    "conkey": tuple(key),
+                }
+                yield common | own | _timing(found.index)
+        for trigger in table.triggers if "t" in kinds else ():
+            if trigger.is_constraint:
+                own = {"oid": trigger_oid(table, trigger), "conname": trigger.name, "contype": "t"}
+                yield common | own | _timing(trigger)
+        for oid, constraint in row_constraint_oids(table) if "c" in kinds or "f" in kinds else ():
+            if isinstance(constraint, ForeignKeyDescriptor):
+                yield common | {"oid": oid} | _foreign_key(shown, table, constraint)
+            elif constraint.not_null is None:
+                yield common | {"oid": oid} | _check(table, constraint)
+
+
+def _timing(found: IndexDescriptor | TriggerDescriptor) -> Fields:
+    return {"condeferrable": found.is_deferrable, "condeferred": found.is_deferred}
+
+
+def _constrained(shown: Shown, wanted: Wanted) -> Iterator[TableDescriptor]:
+    """Yield the tables whose constraints a query may want."""
+    if "oid" in wanted and "conrelid" not in wanted:
+        parts = [shown.index(oid) or shown.row_constraint(oid) for oid in wanted["oid"] if isinstance(oid, int)]
+        tables = [part.table if isinstance(part, Index) else part[0] for part in parts if part is not None]
+        ids = [table_id for oid in wanted["oid"] if isinstance(oid, int) for table_id in table_ids_of_trigger(oid)]
+        tables += [table for table in filter(None, map(shown.catalog.table_by_id, ids)) if table.database_id == shown.database.database_id]
+        yield from {table.table_id: table for table in tables}.values()
+    elif "confrelid" in wanted and "conrelid" not in wanted:
+        parents = list(shown.tables(wanted, "confrelid", ""))
+        children = {child for parent in parents for child in (parent.table_id, *parent.referenced_by) if not is_virtual(parent)}
+        yield from (table for table_id in sorted(children) if (table := shown.catalog.table_by_id(table_id)) is not None)
+    else:
+        yield from (table for table in shown.tables(wanted, "conrelid", "") if not is_virtual(table))
+
+
+def _check(table: TableDescriptor, found: CheckDescriptor) -> Fields:
+    numbers = {table.column_by_id(column_id).name: number for column_id, number in attribute_numbers(table).items()}
+    key = tuple([numbers[name] for name in columns_in_order(found.expression) if name in numbers])
+    own: Fields = {"conname": found.name, "contype": "c", "convalidated": found.is_valid, "connoinherit": False}
+    return own | {"conbin": found.expression, "conkey": key or None}
+
+
+def parent_index(shown: Shown, found: ForeignKeyDescriptor) -> tuple[TableDescriptor, Index | None]:
+    """Return the table and the unique index that a foreign key refers to."""
+    parent = shown.catalog.table_by_id(found.parent_id)
+    assert parent is not None, "a parent table cannot be dropped alone"
+    keys = [each for each in shown.indexes_of(parent) if each.is_primary or (each.index.unique and each.index.predicate is None)]
+    return parent, next((each for each in keys if {part.column_id for part in each.index.columns} == set(found.parent_columns)), None)
+
+
+def _foreign_key(shown: Shown, table: TableDescriptor, found: ForeignKeyDescriptor) -> Fields:
+    parent, key = parent_index(shown, found)
+    numbers, theirs = attribute_numbers(table), attribute_numbers(parent)
+    return {
+        "conname": found.name,
+        "contype": "f",
+        "condeferrable": found.is_deferrable,
+        "condeferred": found.is_deferred,
+        "convalidated": found.is_valid,
+        "conindid": 0 if key is None else key.oid,
+        "confrelid": relation_oid(parent),
+        "confupdtype": _ACTIONS[found.on_update],
+        "confdeltype": _ACTIONS[found.on_delete],
+        "confmatchtype": "f" if found.is_full else "s",
+        "conkey": tuple([numbers[column_id] for column_id in found.columns]),
+        "confdelsetcols": tuple([numbers[column_id] for column_id in found.delete_columns]) or None,
+        "confkey": tuple([theirs[column_id] for column_id in found.parent_columns]),
+    }
+
+
+def sequence_rows(shown: Shown, wanted: Wanted) -> Rows:
+    """Yield pg_sequence."""
+    for found in shown.relations(wanted, "seqrelid", ""):
+        if isinstance(found, SequenceDescriptor):
+            yield {
+                "seqrelid": relation_oid(found),
+                "seqtypid": type_oid(type_of_sequence(shown.catalog, found)),
+                "seqstart": found.start,
+                "seqincrement": found.increment,
+                "seqmax": found.maximum,
+                "seqmin": found.minimum,
+                "seqcache": found.asked_cache,
+                "seqcycle": found.is_cyclic,
+            }

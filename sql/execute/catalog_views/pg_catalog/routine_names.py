@@ -1,0 +1,72 @@
+"""Converts between the names and oids of functions and procedures, for regproc and regprocedure."""
+
+from dsdb.sql.bind.definitions import routine_text
+from dsdb.sql.bind.definitions.routines import signature_in
+from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.catalog.object_ids import descriptor_id, object_oid, type_oid
+from dsdb.sql.catalog.pg_catalog import PG_CATALOG
+from dsdb.sql.errors import AmbiguousFunctionError, UndefinedFunctionError
+from dsdb.sql.execute.catalog_views.pg_catalog.functions_table import FUNCTION_ENTRIES, FUNCTION_NAMES, FunctionEntry, function_oid
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
+from dsdb.sql.text.names import quoted_name
+from dsdb.sql.types.type_ids import type_text
+
+BUILT_IN = {entry.oid: entry for entry in FUNCTION_ENTRIES}
+"""By oid."""
+
+
+def routine_of(shown: Shown, oid: int) -> RoutineDescriptor | None:
+    """Find a routine of the session's database by oid."""
+    found = shown.catalog.routine_by_id(descriptor_id(oid))
+    return found if found is not None and found.database_id == shown.database.database_id else None
+
+
+def read_function(shown: Shown, text: str) -> int:
+    """Return the oid of the only function of a name, for regproc.  Raises UndefinedFunctionError, AmbiguousFunctionError."""
+    parts = shown.parts_of(text)
+    found = [object_oid(each.routine_id) for each in shown.names.routines(parts)]
+    may_be_built_in = parts[:-1] in ((), (PG_CATALOG,)) or (not found and parts[-1] in EXTENSION_OF_FUNCTION)
+    if may_be_built_in and (built_in := function_oid(parts[-1])) is not None:
+        found.append(built_in)
+    if len(found) > 1:
+        raise AmbiguousFunctionError(f'more than one function named "{text}"')
+    if not found:
+        raise UndefinedFunctionError(f'function "{text}" does not exist')
+    return found[0]
+
+
+def read_signature(shown: Shown, text: str) -> int:
+    """Return the oid of a function with the types of its inputs, for regprocedure.  Raises UndefinedFunctionError, InvalidTextError."""
+    parts, types = signature_in(text, shown.names)
+    shown.names.check_usage(parts, shown.access)
+    if parts[:-1] in ((), (PG_CATALOG,)):
+        for entry in FUNCTION_ENTRIES:
+            if entry.name == parts[-1] and entry.arguments == tuple(map(type_oid, types)):
+                return entry.oid
+    for routine in shown.names.routines(parts):
+        if routine.takes(types):
+            return object_oid(routine.routine_id)
+    raise UndefinedFunctionError(f'function "{text}" does not exist')
+
+
+def write_function(shown: Shown, oid: int) -> str | None:
+    """Return the name of a function, with its schema unless the name alone finds only it."""
+    routine = routine_of(shown, oid)
+    if routine is None:
+        return FUNCTION_NAMES.get(oid)
+    is_alone = shown.names.routines((routine.name,)) == [routine] and function_oid(routine.name) is None
+    return quoted_name(routine.name) if is_alone else routine_text.qualified_name(routine, shown.names)
+
+
+def write_signature(shown: Shown, oid: int) -> str | None:
+    """Return the name of a function with the types of its inputs."""
+    if (routine := routine_of(shown, oid)) is not None:
+        return routine_text.routine_name(routine, shown.names)
+    entry = BUILT_IN.get(oid)
+    return None if entry is None else f"{quoted_name(entry.name)}({built_in_arguments(entry).replace(', ', ',')})"
+
+
+def built_in_arguments(entry: FunctionEntry) -> str:
+    """Return the types of a built-in function's arguments."""
+    return ", ".join([type_text(argument, None) for argument in entry.arguments])

@@ -1,0 +1,149 @@
+"""Functions and procedures in the catalogue: pg_proc, pg_language, and the pg_get_function…() functions.
+
+Not here: the oids of built-in functions (`functions_table`), and the texts of definitions (`dsdb.sql.bind.definitions.routine_text`).
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
+
+from dsdb.sql.bind.definitions import routine_text
+from dsdb.sql.bind.stored.showing import Display
+from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS, ArgumentMode, RoutineDescriptor
+from dsdb.sql.catalog.object_ids import ROOT_OID, object_oid, role_oid, schema_oid, type_oid
+from dsdb.sql.catalog.pg_catalog import PG_CATALOG
+from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.execute.catalog_views.pg_catalog.access_lists import object_list
+from dsdb.sql.execute.catalog_views.pg_catalog.functions_table import FUNCTION_ENTRIES, KINDS, FunctionEntry
+from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
+from dsdb.sql.execute.catalog_views.pg_catalog.routine_names import BUILT_IN, built_in_arguments, routine_of
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
+from dsdb.sql.execute.objects.members import Routine
+from dsdb.sql.functions import Volatility
+from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.type_ids import type_text
+
+_INTERNAL = 12
+"""Oid of the language of built-in functions."""
+_VOLATILITIES = {Volatility.IMMUTABLE: "i", Volatility.STABLE: "s", Volatility.VOLATILE: "v"}
+_ITEM_TYPES = {TypeName.ANYARRAY: TypeName.ANYELEMENT, TypeName.ANYCOMPATIBLEARRAY: TypeName.ANYCOMPATIBLE}
+
+
+def function_rows(shown: Shown, wanted: Wanted) -> Rows:
+    """Yield pg_proc."""
+    entries: Iterable[FunctionEntry] = FUNCTION_ENTRIES
+    routines: Iterable[object] = shown.catalog.members(shown.database.database_id)
+    if "oid" in wanted:
+        oids = sorted({oid for oid in wanted["oid"] if isinstance(oid, int)})
+        entries, routines = [BUILT_IN[oid] for oid in oids if oid in BUILT_IN], [routine_of(shown, oid) for oid in oids]
+    yield from map(_built_in_row, entries)
+    for routine in routines:
+        if isinstance(routine, RoutineDescriptor) and routine.name in wanted.get("proname", (routine.name,)):
+            yield _routine_row(shown, routine) | _argument_fields(shown, routine)
+
+
+def _built_in_row(entry: FunctionEntry) -> Fields:
+    return {
+        "oid": entry.oid,
+        "proname": entry.name,
+        "pronamespace": SCHEMA_OIDS[PG_CATALOG],
+        "proowner": ROOT_OID,
+        "prolang": _INTERNAL,
+        "procost": 1.0,
+        "provariadic": entry.arguments[-1] if entry.overload.variadic else 0,
+        "prokind": KINDS[entry.overload.kind],
+        "proisstrict": entry.overload.strict,
+        "provolatile": _VOLATILITIES[entry.overload.volatility],
+        "proparallel": "s",
+        "pronargs": len(entry.arguments),
+        "prorettype": entry.result,
+        "proargtypes": entry.arguments,
+        "proallargtypes": entry.arguments if entry.overload.variadic else None,
+        "proargmodes": (*["i"] * (len(entry.arguments) - 1), "v") if entry.overload.variadic else None,
+        "prosrc": entry.name,
+    }
+
+
+def _routine_row(shown: Shown, routine: RoutineDescriptor) -> Fields:
+    return {
+        "oid": object_oid(routine.routine_id),
+        "proname": routine.name,
+        "pronamespace": schema_oid(routine.schema_id),
+        "proowner": role_oid(routine.owner_id),
+        "prolang": LANGUAGE_OIDS[routine.language],
+        "procost": routine.cost,
+        "prorows": routine.rows,
+        "prokind": "p" if routine.is_procedure else "f",
+        "prosecdef": routine.is_security_definer,
+        "proleakproof": routine.is_leakproof,
+        "proisstrict": routine.is_strict,
+        "proretset": routine.returns_set,
+        "provolatile": routine.volatility,
+        "proparallel": routine.parallel,
+        "prorettype": type_oid(routine.result),
+        "prosrc": "" if routine.is_standard_body else routine.body,
+        "prosqlbody": routine_text.standard_body_text(routine, shown.display()),
+        "proconfig": tuple([f"{name}={value}" for name, value in routine_text.shown_settings(routine)]) or None,
+        "proacl": object_list(shown, "f", Routine(shown.place, routine)),
+    }
+
+
+def _argument_fields(shown: Shown, routine: RoutineDescriptor) -> Fields:
+    arguments, inputs = routine.arguments, routine.inputs
+    has_modes = any(each.mode is not ArgumentMode.IN for each in arguments)
+    items = [_item_type(each.type) for each in inputs if each.mode is ArgumentMode.VARIADIC]
+    defaults = [text for each in inputs if (text := routine_text.default_text(each, shown.display())) is not None]
+    return {
+        "provariadic": type_oid(items[0]) if items else 0,
+        "pronargs": len(inputs),
+        "pronargdefaults": len(defaults),
+        "proargtypes": tuple([type_oid(each.type) for each in inputs]),
+        "proallargtypes": tuple([type_oid(each.type) for each in arguments]) if has_modes else None,
+        "proargmodes": tuple([each.mode.value for each in arguments]) if has_modes else None,
+        "proargnames": tuple([each.name for each in arguments]) if any(each.name for each in arguments) else None,
+        "proargdefaults": ", ".join(defaults) or None,
+    }
+
+
+def _item_type(array: SqlType) -> SqlType:
+    return array.element or SqlType(_ITEM_TYPES[array.name])
+
+
+def language_rows(shown: Shown, _: Wanted) -> Rows:
+    """Yield pg_language.  Other languages than SQL are there with their extensions."""
+    yield {"oid": _INTERNAL, "lanname": "internal", "lanowner": ROOT_OID}
+    for name in ("sql", *[each.name for each in shown.extensions if each.name in LANGUAGE_OIDS]):
+        kind: Fields = {"lanispl": name != "sql", "lanpltrusted": name in ("sql", "plpgsql")}
+        yield kind | {"oid": LANGUAGE_OIDS[name], "lanname": name, "lanowner": ROOT_OID}
+
+
+def _no_definition(entry: FunctionEntry) -> None:
+    raise FeatureNotSupportedError(f"{entry.name} is a function of dsdb: it has no definition in SQL")
+
+
+def _by_oid(
+    of_routine: Callable[[RoutineDescriptor, Display], object], of_built_in: Callable[[FunctionEntry], object]
+) -> Callable[[Shown, int], object]:
+    def evaluate(shown: Shown, oid: int) -> object:
+        if (routine := routine_of(shown, oid)) is not None:
+            return of_routine(routine, shown.display())
+        return of_built_in(BUILT_IN[oid]) if oid in BUILT_IN else None
+
+    return evaluate
+
+
+def _argument_default(shown: Shown, oid: int, number: int) -> str | None:
+    routine = routine_of(shown, oid)
+    is_there = routine is not None and 0 < number <= len(routine.arguments)
+    return routine_text.default_text(routine.arguments[number - 1], shown.display()) if routine is not None and is_there else None
+
+
+ROUTINE_FUNCTIONS: Mapping[str, Callable[..., object]] = {
+    "pg_function_is_visible": _by_oid(lambda routine, display: routine in display.names.routines((routine.name,)), lambda _: True),
+    "pg_get_function_arg_default": _argument_default,
+    "pg_get_function_arguments": _by_oid(partial(routine_text.arguments_text, has_defaults=True), built_in_arguments),
+    "pg_get_function_identity_arguments": _by_oid(partial(routine_text.arguments_text, has_defaults=False), built_in_arguments),
+    "pg_get_function_result": _by_oid(routine_text.result_text, lambda entry: type_text(entry.result, None)),
+    "pg_get_function_sqlbody": _by_oid(routine_text.standard_body_text, lambda _: None),
+    "pg_get_functiondef": _by_oid(routine_text.create_routine_text, _no_definition),
+}
+"""By name."""

@@ -1,0 +1,318 @@
+"""Finds the objects that pg_catalog shows: those of the session's database, the virtual tables, and their oids.
+
+Invariants:
+- Looking for some oids or names takes time for these, not for all tables.
+"""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import cached_property
+from typing import TypeAlias
+
+import msgspec
+
+from dsdb.sql.bind.statements.session import current_database, names_of
+from dsdb.sql.bind.stored.expression_printer import Style
+from dsdb.sql.bind.stored.showing import Display
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.descriptors import (
+    CheckDescriptor,
+    ForeignKeyDescriptor,
+    IndexDescriptor,
+    IndexState,
+    SequenceDescriptor,
+    TableDescriptor,
+)
+from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
+from dsdb.sql.catalog.object_ids import (
+    DATABASE_OWNER,
+    FIRST_OID,
+    PUBLIC_OID,
+    ROOT_OID,
+    descriptor_id,
+    index_oids,
+    object_oid,
+    role_oid,
+    row_constraint_oids,
+    schema_oid,
+    table_ids_of_part,
+    type_id_of,
+    type_oid,
+)
+from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES, FUNCTION_TABLES, PG_CATALOG
+from dsdb.sql.catalog.rights import Access, Owned
+from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT, ROOT_ID, RoleDescriptor
+from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
+from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES, is_virtual, virtual_schema
+from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.objects.catalog_object import Place
+from dsdb.sql.execute.objects.domains import DomainConstraint
+from dsdb.sql.execute.objects.extensions import InstalledExtension
+from dsdb.sql.execute.objects.graph import KINDS, ObjectGraph
+from dsdb.sql.text.names import name_parts, quoted_name
+from dsdb.sql.types.enum_labels import EnumLabels
+from dsdb.sql.types.sql_type import SqlType, array_of
+from dsdb.sql.types.type_ids import EXTENSION_OF_TYPE, type_text
+from dsdb.storage.datum import Datum
+from dsdb.storage.keys import Span
+
+SCHEMA_OIDS = {PG_CATALOG: 11, SYSTEM_SCHEMA: 12, INFORMATION_SCHEMA: 13_000}
+USER_OID = 9
+"""Oid of the session's user, if it has no role."""
+_VIRTUAL = {
+    table.table_id: table
+    for tables in (SYSTEM_TABLES, INFORMATION_TABLES, CATALOG_TABLES)
+    for table in tables.values()
+    if table.name not in FUNCTION_TABLES
+}
+
+Relation: TypeAlias = TableDescriptor | SequenceDescriptor
+Wanted: TypeAlias = Mapping[str, Collection[Datum]]
+"""The only values of some columns, by column name, that a query asks a table for."""
+
+
+class Index:
+    """An index with its table."""
+
+    def __init__(self, oid: int, table: TableDescriptor, index: IndexDescriptor) -> None:
+        self.oid = oid
+        self.table = table
+        self.index = index
+        self.is_primary = index is table.primary
+
+    @property
+    def is_constraint(self) -> bool:
+        """Whether it belongs to a PRIMARY KEY or UNIQUE constraint."""
+        return self.is_primary or self.index.is_constraint
+
+    @property
+    def comment(self) -> str | None:
+        """The comment on the index itself."""
+        return self.index.index_comment if self.is_constraint else self.index.comment
+
+
+class Shown:
+    """The objects that a statement sees."""
+
+    def __init__(self, execution: Execution) -> None:
+        self.execution = execution
+        self.catalog: Catalog = execution.catalog
+        self.database = current_database(execution.catalog, execution.session)
+        self.user = execution.session.user
+        self.range_sizes: Sequence[tuple[Span, int]] = ()
+        """Size of each range in bytes, if the statement needs them."""
+        self.blockers: Mapping[int, tuple[int, ...]] = {}
+        """The processes that each waiting one waits for, if the statement needs them."""
+        self.names = names_of(self.catalog, execution.session)
+
+    @cached_property
+    def access(self) -> Access:
+        """What the user may do."""
+        return self.execution.access
+
+    @cached_property
+    def place(self) -> Place:
+        """The database, for the kinds of objects."""
+        return Place(self.catalog, self.database, self.names, self.execution.session)
+
+    @cached_property
+    def graph(self) -> ObjectGraph:
+        """All objects of the database."""
+        return ObjectGraph(self.place)
+
+    @cached_property
+    def comments(self) -> dict[str, dict[int, str]]:
+        """The comments on other objects than relations and their parts, by the table that lists them and by oid."""
+        found: dict[str, dict[int, str]] = {}
+        kinds = [kind for kind in KINDS if kind.DUMPED_AS not in ("", "sequence")]
+        kinds.append(DomainConstraint)
+        for each in [each for kind in kinds for each in kind.every(self.place)]:
+            if each.comment and (address := each.address) is not None:
+                found.setdefault(address.table, {})[address.oid] = each.comment
+        return found
+
+    @cached_property
+    def extensions(self) -> list[InstalledExtension]:
+        """The extensions of the database."""
+        return InstalledExtension.installed(self.place, self.graph.objects)
+
+    def extension_schema_oid(self, name: str | None) -> int:
+        """Return the oid of the schema that has the members of an extension, or with None those of no extension."""
+        schema = self.names.extension_schema(name)
+        return SCHEMA_OIDS[PG_CATALOG] if schema is None else next(oid for oid, known in self.schemas() if known == schema)
+
+    def parts_of(self, text: str) -> tuple[str, ...]:
+        """Split the name of an object that a function is given.  Raises InsufficientPrivilegeError without USAGE on its schema."""
+        parts = name_parts(text)
+        self.names.check_usage(parts, self.access)
+        return parts
+
+    def display(self, *, is_pretty: bool = False) -> Display:
+        """Return how the session is shown stored expressions and queries."""
+        session = self.execution.session
+        return Display(self.names, Style.PRETTY if is_pretty else Style.POSTGRES, session.settings["timezone"], session)
+
+    def role(self, oid: int) -> RoleDescriptor | None:
+        """Find a role by oid.  A user without a role acts as `root`."""
+        if oid == USER_OID:
+            return msgspec.structs.replace(ROOT, name=self.user)
+        if oid == role_oid(DATABASE_OWNER.role_id):
+            return DATABASE_OWNER
+        return self.catalog.role_by_id(ROOT_ID if oid == ROOT_OID else descriptor_id(oid))
+
+    def named_role(self, name: str) -> RoleDescriptor | None:
+        """Find a stored role, or pg_database_owner, by name."""
+        return self.catalog.role(name) or (DATABASE_OWNER if name == DATABASE_OWNER.name else None)
+
+    def role_name(self, oid: int) -> str | None:
+        """Return the name of the role with an oid."""
+        role = self.role(oid)
+        return None if role is None else role.name
+
+    def role_text(self, role_id: int) -> str:
+        """Return the name of a role for a list of rights; nothing for PUBLIC."""
+        role = self.role(role_oid(role_id))
+        return "" if role_id == PUBLIC_ID else str(role_oid(role_id)) if role is None else quoted_name(role.name)
+
+    def owner(self, held: Owned) -> str:
+        """Return the name of an object's owner."""
+        role = self.catalog.role_by_id(held.owner_id)
+        return f"unknown (OID={role_oid(held.owner_id)})" if role is None else role.name
+
+    # Schemas.
+
+    def schemas(self) -> Iterator[tuple[int, str]]:
+        """Yield oid and name of each schema."""
+        yield from ((oid, name) for name, oid in SCHEMA_OIDS.items())
+        yield PUBLIC_OID, PUBLIC_SCHEMA
+        for schema in self.catalog.schemas(self.database.database_id):
+            yield object_oid(schema.schema_id), schema.name
+
+    def schema_oid(self, relation: Relation) -> int:
+        """Return the oid of the schema that a relation is in."""
+        if isinstance(relation, TableDescriptor) and is_virtual(relation):
+            return SCHEMA_OIDS[virtual_schema(relation)]
+        return schema_oid(relation.schema_id)
+
+    def schema_name(self, relation: Relation) -> str:
+        """Return the name of the schema that a relation is in."""
+        if isinstance(relation, TableDescriptor) and is_virtual(relation):
+            return virtual_schema(relation)
+        return self.names.schema_of(relation)
+
+    def enum(self, oid: int) -> EnumLabels | None:
+        """Return the enum type with an oid."""
+        return next((labels for labels in self.database.types if object_oid(labels.type_id) == oid), None)
+
+    def user_type(self, oid: int) -> SqlType | None:
+        """Return the user's type with an oid, which may be the row type of a table or an array."""
+        found = self.names.type_by_id(type_id_of(oid)) if oid >= FIRST_OID else None
+        return None if found is None else next((each for each in (found, array_of(found)) if type_oid(each) == oid), None)
+
+    def type_text(self, oid: int, modifier: int | None = None) -> str:
+        """Return the SQL name of a type, with its schema if search_path lacks that."""
+        found = self.user_type(oid)
+        if found is None:
+            return ".".join([*map(quoted_name, self.names.extension_qualifiers(EXTENSION_OF_TYPE.get(oid))), type_text(oid, modifier)])
+        return ".".join(map(quoted_name, self.names.type_parts(found))) + "[]" * (found.is_array and found.domain is None)
+
+    # Relations.
+
+    def relations(self, wanted: Wanted, ids: str = "oid", names: str = "relname") -> Iterator[Relation]:
+        """Yield tables, views and sequences.  ids, names: the columns of `wanted` that restrict them."""
+        if ids in wanted:
+            found = (self.relation(oid) for oid in wanted[ids] if isinstance(oid, int))
+            yield from (relation for relation in found if relation is not None)
+        elif names in wanted:
+            yield from self._named(sorted({str(name) for name in wanted[names]}))
+        else:
+            every = self.catalog.relations(self.database.database_id)
+            yield from (each for each in every if not isinstance(each, SequenceDescriptor) or not self.is_hidden(each))
+            yield from _VIRTUAL.values()
+
+    def is_hidden(self, sequence: SequenceDescriptor) -> bool:
+        """Tell whether a sequence numbers the rows of a table without a primary key."""
+        table = self.catalog.table_by_id(sequence.owner_table_id) if sequence.owner_table_id is not None else None
+        columns = () if table is None else table.columns
+        return any(found.hidden and found.identity is not None and found.identity.sequence_id == sequence.sequence_id for found in columns)
+
+    def tables(self, wanted: Wanted, ids: str = "oid", names: str = "relname") -> Iterator[TableDescriptor]:
+        """Do the same, without sequences."""
+        yield from (found for found in self.relations(wanted, ids, names) if isinstance(found, TableDescriptor))
+
+    def _named(self, names: Collection[str]) -> Iterator[Relation]:
+        database_id = self.database.database_id
+        schemas = [database_id, *(schema.schema_id for schema in self.catalog.schemas(database_id))]
+        for name in names:
+            for schema_id in schemas:
+                found = self.catalog.table(schema_id, name) or self.catalog.sequence(schema_id, name)
+                if found is not None:
+                    yield found
+            yield from (tables[name] for tables in (SYSTEM_TABLES, INFORMATION_TABLES, CATALOG_TABLES) if name in tables)
+
+    def relation(self, oid: int) -> Relation | None:
+        """Find a table, view or sequence of this database by oid."""
+        if oid in _VIRTUAL:
+            return _VIRTUAL[oid]
+        number = descriptor_id(oid)
+        found = self.catalog.table_by_id(number) or self.catalog.sequence_by_id(number)
+        return found if found is not None and found.database_id == self.database.database_id else None
+
+    def is_visible(self, relation: Relation) -> bool:
+        """Tell whether the relation's name finds it without a schema."""
+        if isinstance(relation, TableDescriptor) and is_virtual(relation):
+            return virtual_schema(relation) == PG_CATALOG and self.names.relation((relation.name,)) is None
+        return self.names.relation((relation.name,)) is relation
+
+    def named_in_catalog(self, name: str) -> TableDescriptor | None:
+        """Find a table of schema pg_catalog by name."""
+        return CATALOG_TABLES.get(name)
+
+    # Indexes and constraints.
+
+    def indexes_of(self, table: TableDescriptor) -> list[Index]:
+        """Return the indexes that users know of, with that of the primary key."""
+        if is_virtual(table):
+            return []
+        oids = index_oids(table)
+        found = [] if table.query is not None or table.has_hidden_key(table.primary) else [table.primary]
+        found += [index for index in table.indexes if index.state is IndexState.PUBLIC]
+        return [Index(oids[index.index_id], table, index) for index in found]
+
+    def indexes(self, wanted: Wanted, ids: str = "oid", names: str = "relname") -> Iterator[Index]:
+        """Yield indexes, restricted as `relations` are."""
+        if ids in wanted:
+            yield from (found for oid in wanted[ids] if isinstance(oid, int) and (found := self.index(oid)) is not None)
+            return
+        named = wanted.get(names)
+        for table in self.catalog.relations(self.database.database_id):
+            if isinstance(table, TableDescriptor) and (
+                named is None or any(each.name in named for each in (table.primary, *table.indexes))
+            ):
+                yield from (found for found in self.indexes_of(table) if named is None or found.index.name in named)
+
+    def index(self, oid: int) -> Index | None:
+        """Find an index by oid."""
+        return next((found for table in self._tables_of_part(oid) for found in self.indexes_of(table) if found.oid == oid), None)
+
+    def row_constraint(self, oid: int) -> tuple[TableDescriptor, CheckDescriptor | ForeignKeyDescriptor] | None:
+        """Find a CHECK constraint or foreign key by oid."""
+        found = ((table, each) for table in self._tables_of_part(oid) for known, each in row_constraint_oids(table) if known == oid)
+        return next(found, None)
+
+    def _tables_of_part(self, oid: int) -> Iterator[TableDescriptor]:
+        for table_id in table_ids_of_part(oid):
+            found = self.catalog.table_by_id(table_id)
+            if found is not None and found.database_id == self.database.database_id:
+                yield found
+
+
+def relation_oid(relation: Relation) -> int:
+    """Return the oid of a table, view or sequence."""
+    if isinstance(relation, SequenceDescriptor):
+        return object_oid(relation.sequence_id)
+    return relation.table_id if is_virtual(relation) else object_oid(relation.table_id)
+
+
+def attribute_numbers(table: TableDescriptor) -> dict[int, int]:
+    """Return the number of each column that users know of, by column id."""
+    return {column.column_id: number for number, column in enumerate((column for column in table.columns if not column.hidden), start=1)}

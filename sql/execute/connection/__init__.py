@@ -1,0 +1,1 @@
+"""The state of a session: settings, open transaction, cursors.  Start with `session_state`."""

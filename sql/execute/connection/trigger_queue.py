@@ -1,0 +1,158 @@
+"""The queues of work that follows writes: one for each statement, and one for the transaction.
+
+    writes ─▶ `StatementQueue` ─ the statement's end ─▶ foreign keys ▸ deferrable unique keys ▸ AFTER triggers
+                                                           └──────── those that are deferred ────────┴─▶ `DeferredQueue` ─▶ COMMIT
+
+Invariants:
+- Rows in a queue count in the session's memory.
+- A rollback of the transaction's writes drops the events that were deferred since, and brings back those that have run since.
+
+Not here: running them (`dsdb.sql.execute.writes.statement_end`).
+"""
+
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from functools import partial
+from operator import itemgetter
+from typing import Any, Protocol, TypeAlias
+
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.errors import ObjectInUseError
+from dsdb.sql.ports.transactions import Transaction
+from dsdb.sql.resources.memory_budget import HeldRows
+from dsdb.sql.rows.client_tables import GivenTable
+from dsdb.sql.table.references import ChangedKeys
+from dsdb.sql.table.table_rows import Row
+
+Event: TypeAlias = tuple[Any, ...]
+"""A `Handler`, followed by the values of its rows."""
+Change: TypeAlias = tuple[int, str]
+"""The id of a table, and a command."""
+
+_WHAT = "the pending trigger events need"
+_HANDLER = itemgetter(0)
+
+
+class Constraint(Protocol):
+    """The descriptor of something that may wait until COMMIT."""
+
+    @property
+    def name(self) -> str:
+        """Its name in SET CONSTRAINTS."""
+
+    @property
+    def is_deferrable(self) -> bool:
+        """Whether SET CONSTRAINTS concerns it."""
+
+    @property
+    def is_deferred(self) -> bool:
+        """Whether it waits unless SET CONSTRAINTS says otherwise."""
+
+
+class Handler(Protocol):
+    """What an event is for: a trigger, or a deferrable unique index."""
+
+    @property
+    def constraint(self) -> Constraint:
+        """Its descriptor."""
+
+    @property
+    def table_id(self) -> int:
+        """The table that the event's rows are of."""
+
+    def handle(self, values: Row, execution: Any) -> Awaitable[None]:
+        """Fire the trigger, or check the key."""
+
+
+class Transition:
+    """The rows that a statement has changed in one table by one command, for transition tables."""
+
+    def __init__(self) -> None:
+        self.old: HeldRows[Row] = HeldRows("the transition tables need")
+        self.new: HeldRows[Row] = HeldRows("the transition tables need")
+        self.tables: dict[bool, GivenTable] = {}
+        """The same rows in Arrow form, by whether they are the new ones, once a trigger has needed them."""
+
+
+class StatementQueue:
+    """What a statement must do at its end, also for the actions of its foreign keys."""
+
+    __slots__ = ("begun", "ends", "events", "keys", "transitions")
+
+    def __init__(self) -> None:
+        self.keys = ChangedKeys()
+        self.events: HeldRows[Event] | None = None
+        """Of AFTER triggers for rows, in order."""
+        self.begun: tuple[Change, ...] = ()
+        """Changes whose BEFORE triggers for the statement have fired."""
+        self.ends: dict[Change, tuple[int, Sequence[Handler]]] = {}
+        """AFTER triggers for the statement, in order, each with the number of events before them."""
+        self.transitions: dict[Change, Transition] = {}
+
+    def add(self, events: Sequence[Event]) -> None:
+        """Add events of rows.  Raises OutOfMemoryError."""
+        if self.events is None:
+            self.events = HeldRows(_WHAT)
+        self.events.take(events)
+
+    def add_end(self, change: Change, handlers: Sequence[Handler]) -> None:
+        """Add triggers for the statement.  They replace those of the same change, so that they fire once, after all its rows."""
+        self.ends.pop(change, None)
+        self.ends[change] = len(self.events or ()), handlers
+
+    def in_order(self) -> Iterator[Event]:
+        """Yield the events of rows and of the statement."""
+        events, done = self.events or (), 0
+        for end, handlers in self.ends.values():
+            yield from events[done:end]
+            yield from ((handler,) for handler in handlers)
+            done = end
+        yield from events[done:]
+
+
+class DeferredQueue:
+    """What a transaction must do at COMMIT."""
+
+    def __init__(self) -> None:
+        self.keys = ChangedKeys()
+        """Of foreign keys.  A rollback to a savepoint leaves them, because their checks look at the rows."""
+        self.events: HeldRows[Event] = HeldRows(_WHAT)
+
+    def __bool__(self) -> bool:
+        """Whether there is anything to do."""
+        return bool(self.keys or self.events)
+
+    def add(self, events: Sequence[Event], txn: Transaction) -> None:
+        """Add events.  Raises OutOfMemoryError."""
+        if events:
+            txn.on_rollback(partial(self.events.__delitem__, slice(len(self.events), None)))
+            self.events.take(events)
+
+    def take(self, waits: Callable[[Constraint], bool], txn: Transaction) -> Sequence[Event]:
+        """Remove and return the events, except those of constraints that go on waiting."""
+        events = self.events
+        handlers = set(map(_HANDLER, events))
+        waiting = {handler for handler in handlers if waits(handler.constraint)}
+        if waiting == handlers:
+            return ()
+        txn.on_rollback(partial(setattr, self, "events", events))
+        self.events = HeldRows(_WHAT)
+        if not waiting:
+            return events
+        self.events.take([event for event in events if event[0] in waiting])
+        return [event for event in events if event[0] not in waiting]
+
+    def check_changes(self, changes: Iterable[tuple[object, object]]) -> None:
+        """Refuse schema changes after which events would not fit their tables.  Raises ObjectInUseError."""
+        tables = {handler.table_id for handler in set(map(_HANDLER, self.events))}
+        for old, new in changes if tables else ():
+            if isinstance(old, TableDescriptor) and old.table_id in tables and not (isinstance(new, TableDescriptor) and _fits(old, new)):
+                verb = "DROP TABLE" if new is None else "ALTER TABLE"
+                hint = "Run them first, by SET CONSTRAINTS ALL IMMEDIATE."
+                raise ObjectInUseError(f'cannot {verb} "{old.name}" because it has pending trigger events', hint=hint)
+
+
+def _fits(old: TableDescriptor, new: TableDescriptor) -> bool:
+    """Tell whether a change leaves the rows, indexes and deferrable triggers of a table as they are."""
+    deferrable = {(each.name, each.routine_id) for each in old.triggers if each.is_deferrable}
+    is_kept = deferrable <= {(each.name, each.routine_id) for each in new.triggers}
+    return is_kept and (old.name, old.columns, old.primary, old.indexes) == (new.name, new.columns, new.primary, new.indexes)

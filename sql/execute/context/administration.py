@@ -1,0 +1,48 @@
+"""Checks for statements that concern the cluster, or other sessions."""
+
+from dsdb.sql.catalog.rights import Access
+from dsdb.sql.errors import InsufficientPrivilegeError
+from dsdb.sql.execute.connection.result import Notice
+from dsdb.sql.execute.context.services import Execution
+
+
+def check_superuser(access: Access, what: str) -> None:
+    """Check that the user is a superuser.  what: for the message, as in `change cluster settings`.  Raises InsufficientPrivilegeError."""
+    if not access.role.is_superuser:
+        raise InsufficientPrivilegeError(f"permission denied to {what}", hint="It takes a superuser.")
+
+
+async def cancel_session(execution: Execution, pid: int, *, is_ended: bool) -> bool:
+    """Cancel the statement of a session, or end it.  Return whether it exists.  Raises InsufficientPrivilegeError for other users' ones."""
+    access = Access(execution.catalog, execution.session.current_user)
+    if not access.role.is_superuser:
+        sessions, _ = await execution.services.cluster.sessions()
+        users = {found.user for found in sessions if found.pid == pid}
+        if not users:
+            return False
+        _check_are_own(execution, users)
+    return await execution.services.cluster.cancel_session(pid, is_ended=is_ended)
+
+
+async def reset_statements(execution: Execution) -> str:
+    """Empty the statistics of statements on all nodes.  Raises InsufficientPrivilegeError."""
+    check_superuser(execution.access, "reset the statistics of statements")
+    execution.notices += [Notice(sentence, "01000", "WARNING") for sentence in await execution.services.cluster.reset_statements()]
+    return ""
+
+
+async def end_sessions_of(execution: Execution, database: str) -> None:
+    """End the sessions of a database on all nodes that answer.  Raises InsufficientPrivilegeError before it ends any."""
+    sessions, _ = await execution.services.cluster.sessions()
+    ended = [found for found in sessions if found.database == database]
+    if not Access(execution.catalog, execution.session.current_user).role.is_superuser:
+        _check_are_own(execution, {found.user for found in ended})
+    for found in ended:
+        await execution.services.cluster.cancel_session(found.pid, is_ended=True)
+
+
+def _check_are_own(execution: Execution, users: set[str]) -> None:
+    """Check that the current role, which is no superuser, has the rights of the users of some sessions, and that none is a superuser."""
+    access = Access(execution.catalog, execution.session.current_user)
+    if any(role is None or role.is_superuser or not access.owns(role.role_id) for role in map(execution.catalog.role, users)):
+        raise InsufficientPrivilegeError("must be a member of the role whose session is to be ended, or a superuser")

@@ -1,0 +1,114 @@
+"""Takes a lock for a statement, and waits for it: until it is granted, lock_timeout ends, or it is the victim of a deadlock."""
+
+import math
+from collections.abc import Sequence
+from contextlib import nullcontext
+from functools import partial
+
+import trio
+
+from dsdb.sql.catalog.lock_modes import LockMode
+from dsdb.sql.catalog.object_ids import object_oid
+from dsdb.sql.errors import CannotConnectNowError, LockNotAvailableError
+from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.execute.context.port_failures import DeadlockDetectedError
+from dsdb.sql.execute.context.services import Services
+from dsdb.sql.execute.locks.keeper import Blocking, LockKeeper
+from dsdb.sql.execute.locks.lock_rows import OBJECTS, Lock, TargetKind
+from dsdb.sql.execute.locks.own_claims import OwnClaim
+
+
+async def ask_for(wanted: Sequence[Lock], session: SessionState, services: Services, *, may_wait: bool = True) -> list[OwnClaim]:
+    """Return the session's claims for some locks, once each is granted, refused, or in its queue.
+
+    Raises FeatureNotSupportedError beside older nodes, OutOfMemoryError, LockLostError, CannotConnectNowError, PortError.
+    """
+    locks, keeper = session.locks, services.locks
+    locks.check()
+    if not keeper.has_lease:
+        # An older leader of the system range would never remove the locks of a dead node.
+        await services.catalogs.check_versions("advisory locks and LOCK TABLE are", format=3)
+    claims = [locks.claim(lock, keeper, may_wait=may_wait) for lock in wanted]
+    if new := [claim.lock for claim in claims if not claim.is_granted]:
+        # ACCESS SHARE is what a read takes anyway, so it keeps the snapshot.  pg_dump relies on that.
+        locks.is_newer_than_reads |= any(not lock.is_implicit and lock.mode is not LockMode.ACCESS_SHARE for lock in new)
+        try:
+            await keeper.store()
+        except BaseException:
+            for lock in new:
+                locks.withdraw(lock)
+            raise
+    _check(claims, session)
+    return claims
+
+
+async def wait_granted(claims: Sequence[OwnClaim], session: SessionState, services: Services) -> None:
+    """Wait for some claims.  If the wait fails, withdraw those that are not granted.
+
+    Raises LockNotAvailableError, DeadlockDetectedError, LockLostError, CannotConnectNowError, PortError.
+    """
+    session.locks.release_unneeded(besides={claim.lock for claim in claims})
+    try:
+        with trio.move_on_after(lock_timeout_s(session)):
+            for claim in claims:
+                while not claim.decided.is_set():
+                    await _wait_in_graph(claim, services.locks)
+    finally:
+        for claim in claims:
+            if not claim.is_granted:
+                session.locks.withdraw(claim.lock)
+    _check(claims, session)
+    if not all(claim.is_granted for claim in claims):
+        raise timed_out()
+
+
+async def _wait_in_graph(claim: OwnClaim, keeper: LockKeeper) -> None:
+    """Wait until a claim is decided, or until it has passed the claims before it to end a deadlock."""
+    refresh, passes, pid = partial(keeper.refresh, claim.lock.target), False, claim.holder.pid
+
+    def look() -> Blocking:
+        return claim.blockers, claim.only_queues
+
+    def interrupt() -> None:
+        nonlocal passes
+        passes = claim.only_queues
+        scope.cancel()
+
+    signals, event = keeper.signals, claim.lock.target.shown_kind
+    with trio.CancelScope() as scope, nullcontext() if signals is None else signals.waiting(pid, event, look, interrupt, refresh):
+        await claim.decided.wait()
+    if claim.decided.is_set():
+        return
+    if not passes:
+        raise deadlock(pid, claim.lock, claim.blockers)
+    claim.may_pass = True
+    await refresh()
+
+
+def deadlock(pid: int, lock: Lock, blockers: Sequence[int]) -> DeadlockDetectedError:
+    """Return the error for a session whose wait for a lock has closed a cycle."""
+    database_id, kind, number = lock.target
+    if kind is TargetKind.TABLE:
+        target = f"relation {object_oid(number)} of database {object_oid(database_id)}"
+    elif database_id == OBJECTS:
+        target = f"object {object_oid(number)}" if kind is TargetKind.ONE_KEY else "a name that another transaction has taken"
+    else:
+        target = f"advisory lock [{object_oid(database_id)},{number >> 32},{number % 2**32},{kind.value}]"
+    detail = f"Process {pid} waits for {lock.mode.shown} on {target}; blocked by process {', '.join(map(str, blockers))}."
+    return DeadlockDetectedError("deadlock detected", detail=detail)
+
+
+def lock_timeout_s(session: SessionState) -> float:
+    """Return the time limit of a wait for a lock."""
+    return session.lock_timeout_ms / 1000 or math.inf
+
+
+def timed_out() -> LockNotAvailableError:
+    """Return the error for a wait that has exceeded lock_timeout."""
+    return LockNotAvailableError("canceling statement due to lock timeout")
+
+
+def _check(claims: Sequence[OwnClaim], session: SessionState) -> None:
+    session.locks.check()
+    if any(claim.is_lost for claim in claims):
+        raise CannotConnectNowError("the lock cannot be taken now: this node has not reached the system range for too long")

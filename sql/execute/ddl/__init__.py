@@ -1,1 +1,0 @@
-"""Changes the catalogue, and administers the cluster.  Start with `table_change`."""

@@ -1,1 +1,0 @@
-"""Runs INSERT, UPDATE and DELETE.  Start with `insert`; `update` builds on it."""

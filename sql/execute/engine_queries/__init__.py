@@ -1,0 +1,1 @@
+"""Runs the stages of a query in the engine.  Start with `select`."""

@@ -1,0 +1,174 @@
+"""Databases and schemas as kinds of objects."""
+
+from collections.abc import Iterable, Iterator
+from typing import Any, Self
+
+import msgspec
+
+from dsdb.sql.bind.definitions.named_types import migrate_types
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE, DatabaseDescriptor, SchemaDescriptor
+from dsdb.sql.catalog.object_ids import PUBLIC_OID
+from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right
+from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
+from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS
+from dsdb.sql.errors import (
+    DuplicateDatabaseError,
+    DuplicateSchemaError,
+    FeatureNotSupportedError,
+    InvalidCatalogNameError,
+    ObjectInUseError,
+    ReservedNameError,
+    SqlError,
+)
+from dsdb.sql.execute.objects.catalog_object import Address, CatalogObject, DescribedObject, Place
+from dsdb.sql.parse.objects.object_names import ObjectName
+
+
+class Database(DescribedObject[DatabaseDescriptor]):
+    """A database.  Its objects are those of another `Place`, so DROP DATABASE does not go by dependencies."""
+
+    WORDS = ("DATABASE",)
+    LISTED_IN = "pg_database"
+    noun = "database"
+
+    @classmethod
+    def every(cls, place: Place) -> Iterable[Self]:
+        """List the databases of the cluster."""
+        return [cls(place, each) for each in place.catalog.databases()]
+
+    @classmethod
+    def find(cls, name: ObjectName, place: Place) -> Self | None:
+        """Find a database."""
+        found = place.catalog.database(name.parts[0])
+        return None if found is None else cls(place, found)
+
+    @classmethod
+    def missing(cls, name: ObjectName, place: Place) -> SqlError:
+        """Return the error for a name that no database has."""
+        return InvalidCatalogNameError(f'database "{name}" does not exist')
+
+    def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
+        """Rename it.  Other sessions that use it must connect anew."""
+        if any(database.name == name for database in editor.catalog.databases()):
+            raise DuplicateDatabaseError(f'database "{name}" already exists')
+        check_unused(self.name, self.place.database.name, "rename")
+        self.change(editor, name=name)
+
+    def forget_roles(self, editor: CatalogEditor, role_ids: set[int]) -> None:
+        """Remove the default privileges of and for some roles."""
+        left = tuple([each for each in self.held.default_grants if not {each.creator_id, each.grant.role_id} & role_ids])
+        if left != self.held.default_grants:
+            self.change(editor, default_grants=left)
+
+
+def check_unused(name: str, own: str, verb: str) -> None:
+    """Check that a database is neither the session's nor the default one.  Raises ObjectInUseError."""
+    if name in (own, DEFAULT_DATABASE):
+        why = "the session's database" if name == own else "the default database"
+        raise ObjectInUseError(f'cannot {verb} "{name}": it is {why}')
+
+
+class Schema(DescribedObject[SchemaDescriptor]):
+    """A schema other than `public`."""
+
+    WORDS = ("SCHEMA",)
+    LISTED_IN = "pg_namespace"
+    DUMPED_AS = "schema"
+    noun = "schema"
+
+    @classmethod
+    def every(cls, place: Place) -> Iterable[Self]:
+        """List the schemas."""
+        return [cls(place, each) for each in place.catalog.schemas(place.database.database_id)]
+
+    @classmethod
+    def find(cls, name: ObjectName, place: Place) -> Self | None:
+        """Find a schema.  Raises InvalidSchemaNameError, FeatureNotSupportedError."""
+        if name.parts[0] in VIRTUAL_SCHEMAS:
+            raise _built_in(name.parts[0])
+        found = place.names.schema(name.parts[0])
+        return None if found is None else cls(place, found)
+
+    def definition(self) -> str:
+        """Return CREATE SCHEMA."""
+        return f"CREATE {self.written()}"
+
+    def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
+        """Rename it."""
+        if is_schema(name, self.place.names):
+            raise DuplicateSchemaError(f'schema "{name}" already exists')
+        check_schema_name(name)
+        migrate_types([labels for labels in self.place.database.types if labels.schema_id == self.object_id], editor, self.place.session)
+        self.change(editor, name=name)
+
+
+def is_schema(name: str, names: Names) -> bool:
+    """Tell whether a schema has a name, a built-in one too."""
+    return name in VIRTUAL_SCHEMAS or names.schema_id(name) is not None
+
+
+def check_schema_name(name: str) -> None:
+    """Check that users may give a schema a name.  Raises ReservedNameError."""
+    if name.startswith("pg_"):
+        raise ReservedNameError(f'unacceptable schema name "{name}"', detail='The prefix "pg_" is reserved for system schemas.')
+
+
+def _built_in(name: str) -> FeatureNotSupportedError:
+    return FeatureNotSupportedError(f'schema "{name}" cannot be changed or dropped: each database has it')
+
+
+class PublicSchema(CatalogObject):
+    """Schema `public`.  It has the id and the owner of its database, whose descriptor has its grants and its comment."""
+
+    WORDS = ("SCHEMA",)
+    LISTED_IN = "pg_namespace"
+    DUMPED_AS = "schema"
+    FIRST_GRANTS = (Grant(PUBLIC_ID, Right.USAGE),)
+    noun, name = "schema", PUBLIC_SCHEMA
+
+    def __init__(self, place: Place) -> None:
+        database = place.database
+        self.place, self.object_id, self.stored_in = place, database.database_id, ("database", database.database_id)
+        self.owner_id, self.grants, self.comment = database.owner_id, database.public_grants, database.public_comment
+
+    @classmethod
+    def every(cls, place: Place) -> Iterator[Self]:
+        """Yield it."""
+        yield cls(place)
+
+    @classmethod
+    def find(cls, name: ObjectName, place: Place) -> Self | None:
+        """Find it by its name."""
+        return cls(place) if name.parts == (PUBLIC_SCHEMA,) else None
+
+    @property
+    def address(self) -> Address:
+        """It has PostgreSQL's oid."""
+        return Address(self.LISTED_IN, PUBLIC_OID)
+
+    @property
+    def is_owned_alone(self) -> bool:
+        """It belongs to the owner of the database."""
+        return False
+
+    def change(self, editor: CatalogEditor, **fields: Any) -> None:
+        """Store its grants or its comment.  No comment is an empty one, because None stands for that of PostgreSQL."""
+        database = editor.current(self.place.database)
+        assert database is not None, "the session's"
+        stored = {f"public_{name}": "" if value is None else value for name, value in fields.items()}
+        editor.put(msgspec.structs.replace(database, **stored))
+
+    def check_may_drop(self, access: Access) -> None:
+        """Refuse to drop it."""
+        raise _built_in(self.name)
+
+    def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
+        """Refuse to rename it."""
+        raise _built_in(self.name)
+
+    def give(self, editor: CatalogEditor, owner_id: int) -> None:
+        """Accept the owner that it has, which dumps name.  Raises FeatureNotSupportedError for another."""
+        if owner_id != self.owner_id:
+            raise FeatureNotSupportedError("schema public belongs to the owner of the database", hint="Use ALTER DATABASE ... OWNER TO.")

@@ -1,0 +1,128 @@
+"""Runs the engine's part of a statement, and converts its result."""
+
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import ExitStack, aclosing
+
+import pyarrow as pa
+import trio
+
+from dsdb.sql.execute.catalog_views.system_rows import VirtualTables
+from dsdb.sql.execute.connection.result import Result, as_batches
+from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.engine.spool import SpoolPart
+from dsdb.sql.execute.engine_queries.query_inputs import ChangeInputs
+from dsdb.sql.execute.engine_queries.select import QueryRun
+from dsdb.sql.execute.operators.run import ALL, Collected, Producer, Run
+from dsdb.sql.plan.explain.report import QueryReport
+from dsdb.sql.plan.index_choice import IndexedQuery, with_indexes
+from dsdb.sql.plan.operators import EngineQuery
+from dsdb.sql.plan.select import SelectPlan
+from dsdb.sql.plan.strategy import Strategy
+from dsdb.sql.resources.memory_budget import UNCOUNTED_ROWS, HeldRows
+from dsdb.sql.resources.slices import SLICE_ROWS_MAX
+from dsdb.sql.resources.worker_thread import is_statement_heavy, mark_if_long, run_in_thread_if_heavy
+from dsdb.sql.rows.client_tables import GivenTable
+from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows, rows_of_batch
+from dsdb.sql.table.table_rows import Row
+
+PART_BYTES_MAX = 16 << 20
+"""Rows of a result that take more memory go to the spool, however few they are."""
+PART_ROWS_MAX = 4_096
+"""Rows of one part of a query's result, for callers that process the result in parts."""
+
+
+async def indexed_stages(query: EngineQuery, execution: Execution) -> IndexedQuery:
+    """Return the stages of a query for this run.  Raises SqlErrors about a parameter's value."""
+    mark_if_long(execution.text)
+    stages = await run_in_thread_if_heavy(query.stages)
+    return with_indexes(stages, execution.parameters, execution.services.statistics.of, may_use=execution.may_use_indexes())
+
+
+async def run_stages(query: EngineQuery, execution: Execution) -> Result:
+    """Run a query in the engine."""
+    if execution.explain_stages is not None:
+        return await execution.explain_stages(query, execution)
+    return await run_strategy((await indexed_stages(query, execution)).query, execution)
+
+
+async def run_strategy(
+    stages: SelectPlan,
+    execution: Execution,
+    strategy: Strategy | None = None,
+    report: QueryReport | None = None,
+    given: Sequence[GivenTable] = (),
+) -> Result:
+    """Run stages.  strategy: one that was chosen for them already; report: is told what was done; given: replace the client's tables."""
+    services = execution.services
+    run = QueryRun(
+        execution.parameters,
+        execution.txn,
+        services.runner,
+        services.engine,
+        virtual_rows=VirtualTables(execution).rows,
+        given=given or execution.session.inputs.tables,
+        changes=ChangeInputs(execution),
+        statistics_of=services.statistics.of,
+        report=report,
+    )
+    return await run.result(stages, strategy)
+
+
+async def table_of(result: Result, execution: Execution) -> pa.Table:
+    """Read a result to its end.  Rows that exceed the memory limit are in a file that is mapped into memory."""
+    with execution.services.engine.spool().part(arrow_schema(result.columns)) as part:
+        async with aclosing(as_batches(result)) as batches:  # type: ignore[type-var]
+            async for batch in batches:
+                await part.add(batch)
+        return part.table()
+
+
+async def gathered(produce: Producer, run: Run, columns: Sequence[ResultColumn]) -> list[Row] | pa.Table:
+    """Run operators to their end.  Many rows become a table, which may wait in a file."""
+    found = _Gathered(ALL, "the rows of the result need", execution=run.execution, columns=columns)
+    try:
+        await produce(run, found.take, ALL)
+        return found.rows if found.part is None else (await found.spill()).table()
+    finally:
+        if found.stack is not None:
+            found.stack.close()
+
+
+class _Gathered(Collected, eq=False, kw_only=True):
+    """part: the rows before `rows`; stack: has it open."""
+
+    execution: Execution
+    columns: Sequence[ResultColumn]
+    part: SpoolPart | None = None
+    stack: ExitStack | None = None
+
+    async def take(self, rows: Sequence[Row]) -> int:
+        if len(self.rows) + len(rows) <= UNCOUNTED_ROWS and not is_statement_heavy():
+            self.rows += rows
+            return ALL
+        await Collected.take(self, rows)
+        if len(self.rows) > PART_ROWS_MAX or (isinstance(self.rows, HeldRows) and self.rows.counted_bytes > PART_BYTES_MAX):
+            await self.spill()
+        return ALL
+
+    async def spill(self) -> SpoolPart:
+        self.stack = self.stack or ExitStack()
+        self.part = self.part or self.stack.enter_context(self.execution.services.engine.spool().part(arrow_schema(self.columns)))
+        batch, self.rows = batch_of_rows(self.rows, self.columns), []
+        await self.part.add(batch)
+        return self.part
+
+
+async def row_parts(found: pa.Table, columns: Sequence[ResultColumn]) -> AsyncGenerator[list[Row], None]:
+    """Yield the rows of a table in parts, and free each batch after use."""
+    batches = found.to_batches()[::-1]
+    del found
+    while batches:
+        batch = batches.pop()
+        for begin in range(0, batch.num_rows, PART_ROWS_MAX):
+            part: list[Row] = []
+            for at in range(begin, min(begin + PART_ROWS_MAX, batch.num_rows), SLICE_ROWS_MAX):
+                size = min(SLICE_ROWS_MAX, begin + PART_ROWS_MAX - at)
+                part += rows_of_batch(batch.slice(at, size), columns)
+                await trio.lowlevel.checkpoint()
+            yield part

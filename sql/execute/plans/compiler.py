@@ -1,0 +1,45 @@
+"""Turns a tree of operators into the functions that run it (`run.Producer`)."""
+
+from collections.abc import Callable
+from typing import Any
+
+from dsdb.sql.execute.operators import candidates, engine, groups, joins, locks, next_values, project_set, scans, sets, steps, windows
+from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.run import Producer
+from dsdb.sql.execute.writes.mutate import compile_mutate
+from dsdb.sql.execute.writes.statement_writes import compile_snapshot
+from dsdb.sql.plan import operators
+
+COMPILERS: dict[type[operators.Operator], Callable[[Any, Compile], Producer]] = {
+    operators.Values: steps.compile_values,
+    operators.Scan: scans.compile_scan,
+    operators.EngineQuery: engine.compile_engine_query,
+    operators.Adaptive: engine.compile_adaptive,
+    operators.CteScan: sets.compile_cte_scan,
+    operators.Filter: steps.compile_filter,
+    operators.Project: steps.compile_project,
+    operators.ProjectSet: project_set.compile_project_set,
+    operators.NextValues: next_values.compile_next_values,
+    operators.Aggregate: groups.compile_aggregate,
+    operators.Window: windows.compile_window,
+    operators.EngineStep: engine.compile_engine_step,
+    operators.Sort: groups.compile_sort,
+    operators.Distinct: steps.compile_distinct,
+    operators.Limit: steps.compile_limit,
+    operators.ReadPresent: scans.compile_read_present,
+    operators.With: sets.compile_with,
+    operators.LockRows: locks.compile_lock_rows,
+    operators.SkipLocked: candidates.compile_skip_locked,
+    operators.Mutate: compile_mutate,
+    operators.Snapshot: compile_snapshot,
+    operators.NestedLoop: joins.compile_nested_loop,
+    operators.HashJoin: joins.compile_hash_join,
+    operators.Append: sets.compile_append,
+    operators.SetOperation: sets.compile_set_operation,
+    operators.RecursiveUnion: sets.compile_recursive_union,
+}
+
+
+def compile_operator(operator: operators.Operator) -> Producer:
+    """Compile an operator and those below it."""
+    return COMPILERS[type(operator)](operator, compile_operator)

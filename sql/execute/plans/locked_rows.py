@@ -1,0 +1,68 @@
+"""Opens the query of a cursor that has effects: it locks rows, or makes calls.
+
+If possible these happen when the rows are fetched (`fetched_rows`).  Otherwise opening locks all rows.  As in PostgreSQL, FETCH leaves out
+a row that the transaction has changed or deleted since.
+"""
+
+from collections.abc import AsyncIterator
+from typing import cast
+
+import pyarrow as pa
+
+from dsdb.sql.execute.connection.cursor import RowKeys
+from dsdb.sql.execute.connection.result import as_batches
+from dsdb.sql.execute.connection.waiting_batches import WaitingBatches
+from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.operators.on_demand import RowsOnDemand
+from dsdb.sql.execute.operators.run import ALL
+from dsdb.sql.execute.plans.fetched_rows import FetchedRows
+from dsdb.sql.execute.plans.query_plan import QueryPlan
+from dsdb.sql.plan.tree.effects import with_locked_keys
+from dsdb.sql.resources.memory_budget import HeldRows
+from dsdb.sql.rows.result_columns import batch_of_rows, rows_of_batch
+from dsdb.sql.table.table_rows import Row, rows_of
+
+
+class _InMemory(WaitingBatches):
+    """Batches that need no spool, and must not be read before they are fetched."""
+
+    async def hold(self) -> None:
+        """Do nothing."""
+
+
+async def open_with_effects(plan: QueryPlan, execution: Execution, *, with_keys: bool) -> tuple[WaitingBatches, RowKeys | None]:
+    """Return the rows of a query.  with_keys: it locks them, and the cursor needs their keys."""
+    services = execution.services
+    if not with_keys:
+        first = await plan.first_part(execution, 0)
+        return FetchedRows(first, services) if first.rest else services.waiting(as_batches(first), first.columns), None
+    query, tables = with_locked_keys(plan.query)
+    first = await QueryPlan(query).first_part(execution, 0)
+    places = [[query.engine_names.index(name) for name in each.key] for each in tables]
+    keys = RowKeys(tuple([each.table for each in tables]), [])
+    if first.rest and cast(RowsOnDemand, first.rest).locks_rows:
+        return FetchedRows(first, services, keys, places), keys
+    rows: HeldRows[Row] = HeldRows("the rows that the statement reads need")
+    if first.rest:
+        rows.take(await cast(RowsOnDemand, first.rest).take(ALL, execution))
+    async for batch in as_batches(first):
+        rows.take(rows_of_batch(batch, first.columns))
+    keys.rows.extend([tuple([tuple([row[place] for place in of_table]) for of_table in places]) for row in rows])
+    return await _unchanged_rows([row[: len(plan.columns)] for row in rows], keys, plan, execution)
+
+
+async def _unchanged_rows(rows: list[Row], found: RowKeys, plan: QueryPlan, execution: Execution) -> tuple[WaitingBatches, RowKeys]:
+    """Return locked rows one in a batch, so that each is checked when it is fetched."""
+    encoders = [rows_of(table).key_of for table in found.tables]
+    keys = [[key_of(values) for key_of, values in zip(encoders, of_row)] for of_row in found.rows]
+    every = list(dict.fromkeys(key for of_row in keys for key in of_row))
+    stored, txn = dict(zip(every, await execution.txn.get(every))), execution.txn
+    batch, fetched = batch_of_rows(rows, plan.columns), RowKeys(found.tables, [])
+
+    async def unchanged() -> AsyncIterator[pa.RecordBatch]:
+        for at, of_row in enumerate(keys):
+            if await txn.get(of_row) == [stored[key] for key in of_row]:
+                fetched.rows.append(found.rows[at])
+                yield batch.slice(at, 1)
+
+    return _InMemory(unchanged(), batch.schema, execution.services.engine.spool), fetched

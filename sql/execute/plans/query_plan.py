@@ -1,0 +1,263 @@
+"""A query as a statement, or as the source of another: plans its operators at its first run, and runs them.
+
+    bound query ─▶ tree of operators ─▶ functions ─▶ result: tuples if they are few, else record batches
+
+Invariants:
+- The tree is planned again when the statistics that it rests on have changed.
+"""
+
+from collections.abc import AsyncGenerator, Coroutine
+from contextlib import aclosing
+from functools import cached_property
+from typing import Any
+
+import pyarrow as pa
+
+from dsdb.sql.bind.queries.whole_query import WholeQuery, with_limit
+from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
+from dsdb.sql.bind.statements.binder import Compiled
+from dsdb.sql.catalog.system_tables import is_virtual, shows_catalog
+from dsdb.sql.execute.catalog_views.pg_catalog.reader import FETCHING_FUNCTIONS, StatementReader
+from dsdb.sql.execute.connection.result import Result
+from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.engine_queries.select import batches_of
+from dsdb.sql.execute.operators.engine import Trials, engine_result
+from dsdb.sql.execute.operators.engine_runs import gathered, row_parts, table_of
+from dsdb.sql.execute.operators.expressions import compile_awaited, compile_single_value
+from dsdb.sql.execute.operators.long_values import LENGTHENING
+from dsdb.sql.execute.operators.next_values import with_numbers, without_numbers
+from dsdb.sql.execute.operators.on_demand import CutPlan, RowsOnDemand, cut_plan
+from dsdb.sql.execute.operators.run import Producer, Run, begin_run, collect
+from dsdb.sql.execute.plans.compiler import compile_operator
+from dsdb.sql.functions.sessions.effects import EXPORT_SNAPSHOT, SLEEP
+from dsdb.sql.plan.operators import Adaptive, EngineQuery
+from dsdb.sql.plan.tree.queries import plan_tree
+from dsdb.sql.plan.tree.scope import Executor, Options
+from dsdb.sql.ports.transactions import RowWait
+from dsdb.sql.resources.memory_budget import FREE_BYTES, HeldRows
+from dsdb.sql.resources.worker_thread import mark_if_long, run_in_thread_if_heavy
+from dsdb.sql.rows.client_tables import is_given
+from dsdb.sql.rows.result_columns import arrow_schema
+from dsdb.sql.table.table_rows import Row
+
+LIMITED_ROWS_MAX = 2
+"""A routine that wants at most so many rows of a query gets a plan with a LIMIT."""
+
+
+def _tree_key(execution: Execution) -> tuple[str, bool, bool, bool]:
+    """Return what the `Options` of a tree take from the session and its transaction."""
+    settings = execution.session.settings
+    return settings["executor"], execution.may_use_indexes(), execution.session.reads_past, settings["enable_indexscan"] == "on"
+
+
+class CompiledTree:
+    """The operators of a query, ready to run.  Its root is the engine's, or the row executor's, or tries the one before the other."""
+
+    def __init__(self, query: WholeQuery, options: Options) -> None:
+        self.root, self.statistics = plan_tree(query, options)
+        root = without_numbers(self.root)
+        self.adds_numbers = root is not self.root
+        self.trials = Trials(root, compile_operator) if isinstance(root, Adaptive) else None
+        self.in_engine = root.in_engine if isinstance(root, Adaptive) else root if isinstance(root, EngineQuery) else None
+        self.by_rows = compile_operator(root) if self.in_engine is None else None
+
+    @cached_property
+    def whole(self) -> Producer:
+        """All operators as one function, for a consumer that wants only some rows."""
+        return self.by_rows or compile_operator(self.root)
+
+
+class QueryPlan:
+    """A query.  One over the tables of schema `system` alone needs neither a timestamp nor a lease."""
+
+    is_writing = False
+
+    def __init__(self, query: WholeQuery) -> None:
+        tables, calls = query.effects.reads, query.effects.calls
+        self.query = query
+        self.columns = query.columns
+        self._fetching = FETCHING_FUNCTIONS.intersection(calls)
+        self._computed = [compile_awaited(value, (), compile_operator) for value in query.computed]
+        self._needs_values = bool(self._fetching or self._computed)
+        self.sleeps = SLEEP in calls
+        self._makes_long_values = not LENGTHENING.isdisjoint(calls)
+        self.has_effects = not query.effects.is_repeatable
+        self.is_locking = query.effects.locks
+        self.is_reading = any(shows_catalog(table) if is_virtual(table) else not is_given(table) for table in tables)
+        self.is_reading |= query.effects.has_routines or query.effects.has_domains or EXPORT_SNAPSHOT in calls
+        self._cut_plans: dict[object, tuple[CompiledTree, CutPlan | None]] = {}
+        """By `_tree_key` and the isolation, each with the tree whose statistics it shares."""
+        self._limited: dict[int, QueryPlan] = {}
+        """The query with a LIMIT, by its count."""
+        self._trees: dict[tuple[str, bool, bool, bool], CompiledTree] = {}
+        """By `_tree_key`."""
+
+    @cached_property
+    def scalar(self) -> Compiled | None:
+        """The function for the value of `SELECT expression`, if that takes no operators and little time."""
+        return None if self._fetching or self._makes_long_values else compile_single_value(self.query)
+
+    async def tree(self, execution: Execution) -> CompiledTree:
+        """Return the operators for a run.  Raises FeatureNotSupportedError."""
+        tree = self._known_tree(execution)
+        if tree is None:
+            mark_if_long(execution.text)
+            tree = self._trees[_tree_key(execution)] = await run_in_thread_if_heavy(CompiledTree, self.query, self._options(execution))
+        return tree
+
+    def _options(self, execution: Execution) -> Options:
+        statistics_of = execution.services.statistics.of
+        executor, uses_indexes, reads_past, may_approximate = _tree_key(execution)
+        known = {source.table.table_id: statistics_of(source.table) for source in self.query.sources if source.is_stored}
+        values = execution.parameters
+        return Options(Executor(executor), uses_indexes, reads_past, lambda table: known[table.table_id], values, may_approximate)
+
+    def _known_tree(self, execution: Execution) -> CompiledTree | None:
+        """Return the operators of an earlier run, unless statistics have changed since."""
+        tree = self._trees.get(_tree_key(execution))
+        for table, known in () if tree is None else tree.statistics:
+            if execution.services.statistics.of(table) is not known:
+                return None
+        return tree
+
+    def run(self, execution: Execution) -> Coroutine[Any, Any, Result]:
+        """Run it as a statement."""
+        if execution.session.portal_rows_max and self.has_effects and execution.outermost is None and not execution.is_replay:
+            return self.first_part(execution, execution.session.portal_rows_max)
+        return (self.result if self._needs_values else self._result)(execution, is_statement=True)
+
+    async def result(self, execution: Execution, *, is_statement: bool = False) -> Result:
+        """Run it.  is_statement: nothing follows it, so a query in the engine, which may be long, need not delay schema changes."""
+        if self._needs_values:
+            await self.fetch_values(execution)
+        return await self._result(execution, is_statement=is_statement)
+
+    async def _result(self, execution: Execution, *, is_statement: bool) -> Result:
+        tree, run = self._known_tree(execution) or await self.tree(execution), begin_run(execution)
+        if self._makes_long_values:
+            run.meter.is_heavy = True
+        if self.sleeps and is_statement and not self.is_writing:
+            if self.is_reading:
+                await execution.check_and_release_catalog()
+            execution.release_catalog()
+        if tree.adds_numbers:
+            return await self._numbered(tree, run)
+        if tree.by_rows is not None:
+            found = await gathered(tree.by_rows, run, self.columns)
+            if isinstance(found, list):
+                return await self._counted(found, execution) if self._makes_long_values else self._of_rows(found)
+            return self._of_table(found)
+        if tree.trials is not None and (rows := await tree.trials.rows(run)) is not None:
+            return await self._counted(rows, execution) if self._makes_long_values else self._of_rows(rows)
+        if is_statement and self.is_reading:
+            await execution.check_and_release_catalog()
+        assert tree.in_engine is not None, "one of the executors runs it"
+        return await engine_result(tree.in_engine, run, execution, compile_operator)
+
+    async def first_rows(self, execution: Execution, count: int) -> Result:
+        """Run it for its first rows only: later ones are not locked, and make no calls.  The result may have more."""
+        if self._needs_values:
+            await self.fetch_values(execution)
+        tree = self._known_tree(execution) or await self.tree(execution)
+        if not tree.root.estimate.is_single:
+            if count not in self._limited and count <= LIMITED_ROWS_MAX and (limited := with_limit(self.query, count)) is not None:
+                self._limited[count] = QueryPlan(limited)
+            if count in self._limited:
+                return await self._limited[count]._result(execution, is_statement=True)
+            if self.has_effects:
+                return self._of_rows(await collect(tree.whole, begin_run(execution), count))
+        return await self._result(execution, is_statement=True)
+
+    async def first_part(self, execution: Execution, count: int) -> Result:
+        """Run it for a reader that takes so many rows first.  The result has all rows, or the first ones and the `rest`."""
+        if self._needs_values:
+            await self.fetch_values(execution)
+        is_single = (self._known_tree(execution) or await self.tree(execution)).root.estimate.is_single
+        rest = None if is_single and count else await self._on_demand(execution)
+        if rest is None:
+            return await self._result(execution, is_statement=True)
+        result = self._of_rows(await rest.take(count, execution))
+        result.rest = None if rest.is_over else rest
+        return result
+
+    async def _on_demand(self, execution: Execution) -> RowsOnDemand | None:
+        """Open the query, if it has effects that can wait until their rows are fetched."""
+        if not self.has_effects:
+            return None
+        tree, key = await self.tree(execution), (_tree_key(execution), execution.is_weak)
+        if key not in self._cut_plans or self._cut_plans[key][0] is not tree:
+            # A serializable transaction that waited for a row after it has read others would have a conflict.  So it locks all at once.
+            options = self._options(execution)._replace(locks_on_demand=frozenset(RowWait if execution.is_weak else [RowWait.SKIP]))
+            plan = await run_in_thread_if_heavy(lambda: cut_plan(plan_tree(self.query, options).root, compile_operator))
+            self._cut_plans[key] = (tree, plan)
+        cut = self._cut_plans[key][1]
+        return None if cut is None else await RowsOnDemand.open(cut, begin_run(execution))
+
+    async def _numbered(self, tree: CompiledTree, run: Run) -> Result:
+        """Run a query to its end, and then add the values of nextval() to all its rows."""
+        assert tree.in_engine is not None, "as `without_numbers` checks"
+        rows = None if tree.trials is None else await tree.trials.rows(run)
+        if rows is None:
+            result = await engine_result(tree.in_engine, run, run.execution, compile_operator)
+        else:
+            result = Result("", columns=tree.in_engine.results, rows=rows)
+        found = await with_numbers(tree.root, await table_of(result, run.execution), run)
+        return self._of_table(pa.Table.from_arrays(found.columns, schema=arrow_schema(self.columns)))
+
+    async def fetch_values(self, execution: Execution) -> None:
+        """Read what the query's functions need of the cluster, because they cannot wait themselves, and add its computed values."""
+        if isinstance(reader := execution.session.caller.reader, StatementReader):
+            await reader.fetch(self._fetching)
+        # An argument of an inlined function may be an earlier one of these values.
+        for count, compute in enumerate(self._computed, start=len(STATEMENT_VALUES)):
+            value, known = await compute((), begin_run(execution)), execution.parameters
+            execution.parameters = (*known[:-count], value, *known[-count:])
+
+    async def _counted(self, rows: list[Row], execution: Execution) -> Result:
+        """Return rows that may have long values.  Then they become a table, whose memory counts."""
+        if sum([len(value) for row in rows for value in row if isinstance(value, str | bytes)]) <= FREE_BYTES:
+            return self._of_rows(rows)
+        if isinstance(rows, HeldRows):
+            rows.release()
+        return self._of_table(await table_of(self._of_rows(rows), execution))
+
+    def _of_table(self, found: pa.Table) -> Result:
+        return Result("SELECT", columns=self.columns, batches=batches_of(found), row_count=found.num_rows)
+
+    def _of_rows(self, rows: list[Row]) -> Result:
+        # A query without columns has one for the engine.
+        return Result(f"SELECT {len(rows)}", columns=self.columns, rows=rows if self.columns else [()] * len(rows), row_count=len(rows))
+
+    async def table(self, execution: Execution) -> pa.Table:
+        """Run it to its end, and return its rows as a table."""
+        return await table_of(await self.result(execution), execution)
+
+    async def snapshot_table(self, execution: Execution) -> pa.Table:
+        """Run a query whose rows make up a new table, or the new contents of a materialised view.
+
+        If the statement is a transaction of its own, the query is another one that reads as of its beginning.  So writes to the tables of
+        the query do not disturb it: nobody can have seen the new rows in between.
+        """
+        # The rows may be many.  COMMIT checks the tables of the transaction, so other schema changes need not wait.
+        await execution.check_and_release_catalog()
+        if not execution.is_alone or self.has_effects:
+            return await self.table(execution)
+        return await self.table(execution.within(execution.services.begin(read_ts=await execution.txn.read_timestamp())))
+
+    async def parts(self, execution: Execution) -> AsyncGenerator[list[Row], None]:
+        """Run it to its end, then yield its rows in parts.  So the caller may write between two parts without affecting the query."""
+        result = await self.result(execution)
+        if result.rows is not None:
+            yield result.rows
+            return
+        async with aclosing(row_parts(await table_of(result, execution), self.columns)) as parts:
+            async for part in parts:
+                yield part
+
+    async def rows(self, execution: Execution) -> list[Row]:
+        """Run it, and return its rows.  Raises OutOfMemoryError."""
+        rows: HeldRows[Row] = HeldRows("the rows that the statement reads need")
+        async with aclosing(self.parts(execution)) as parts:
+            async for part in parts:
+                rows.take(part)
+        return rows

@@ -1,0 +1,57 @@
+"""A statement that changes rows: runs its tree of operators to its end, and makes its result."""
+
+import pyarrow as pa
+
+from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.writes.bound_write import write_node_of, write_of
+from dsdb.sql.catalog.policies import INSERT
+from dsdb.sql.execute.connection.result import Result
+from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.operators.run import begin_run, collect
+from dsdb.sql.execute.plans.query_plan import QueryPlan
+from dsdb.sql.execute.writes.keyed_writes import keyed_write
+from dsdb.sql.execute.writes.source_rows import SENT_ROWS
+from dsdb.sql.execute.writes.statement_writes import writes_of
+
+
+class WritePlan(QueryPlan):
+    """INSERT, UPDATE, DELETE or MERGE, or a query with such statements in its WITH."""
+
+    is_writing = True
+
+    def __init__(self, query: WholeQuery) -> None:
+        super().__init__(query)
+        self.is_reading = True
+        node = write_node_of(query.tree)
+        self.write = None if node is None else write_of(node)
+        """What the statement itself does; None for a query."""
+        self.command = "SELECT" if self.write is None else "INSERT 0" if self.write.command == INSERT else self.write.command.upper()
+        """The command tag without its number."""
+        self._is_returning = self.write is None or self.write.is_returning
+        self.keyed = keyed_write(query)
+        """The quicker way, if the statement allows it."""
+
+    async def run(self, execution: Execution) -> Result:
+        """Perform all writes."""
+        if self._needs_values:
+            await self.fetch_values(execution)
+        if self.keyed is not None:
+            count, rows = await self.keyed.run(execution)
+        else:
+            tree, run = self._known_tree(execution) or await self.tree(execution), begin_run(execution)
+            assert tree.by_rows is not None, "only the row executor writes"
+            rows = await collect(tree.by_rows, run)
+            count = len(rows) if self.write is None else writes_of(run).row_count
+        if not self._is_returning:
+            return Result(f"{self.command} {count}", row_count=count)
+        return Result(f"{self.command} {count}", columns=self.columns, rows=rows if self.columns else [()] * count, row_count=count)
+
+    async def insert(self, rows: pa.Table, execution: Execution) -> int:
+        """Run an INSERT of VALUES with other rows, which have the types of their columns.  Return the number of written rows."""
+        if self._needs_values:
+            await self.fetch_values(execution)
+        tree, run = await self.tree(execution), begin_run(execution)
+        assert tree.by_rows is not None, "only the row executor writes"
+        run.shared[SENT_ROWS] = rows
+        await collect(tree.by_rows, run)
+        return writes_of(run).row_count

@@ -1,0 +1,1 @@
+"""Changes of schemas, roles and rights.  Start with `ddl_plan`."""

@@ -1,0 +1,128 @@
+"""CREATE, ALTER and DROP DATABASE, and CREATE SCHEMA.
+
+Not here: copying a template (`dsdb.backup.cloning`).
+"""
+
+from functools import partial
+
+import msgspec
+
+from dsdb.sql.bind.statements.session import names_of
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor
+from dsdb.sql.catalog.rights import Access
+from dsdb.sql.errors import (
+    DuplicateDatabaseError,
+    DuplicateSchemaError,
+    InvalidCatalogNameError,
+    WrongObjectTypeError,
+)
+from dsdb.sql.execute.connection.result import Notice
+from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.objects.containers import check_schema_name, check_unused, is_schema
+from dsdb.sql.execute.schema.ddl_plan import DdlPlan, Edit
+from dsdb.sql.execute.schema.objects.database_users import DatabaseRemovalPlan
+from dsdb.sql.execute.schema.roles.grants import PRESENT_USER
+from dsdb.sql.execute.schema.roles.owners import new_owner_id
+from dsdb.sql.parse.object_statements import (
+    AlterDatabaseStatement,
+    CreateDatabaseStatement,
+    CreateSchemaStatement,
+    DropDatabaseStatement,
+)
+from dsdb.sql.parse.objects.database_options import DatabaseFlags
+
+
+def plan_create_database(statement: CreateDatabaseStatement) -> DdlPlan:
+    """Plan CREATE DATABASE."""
+    return DdlPlan("CREATE DATABASE", lambda execution: partial(add_database, statement, execution.session))
+
+
+async def add_database(statement: CreateDatabaseStatement, session: SessionState, editor: CatalogEditor) -> tuple[Notice, ...]:
+    """Add an empty database; or return a notice if the statement is skipped.  Raises SqlErrors."""
+    name = statement.name
+    if _is_stored(name, editor):
+        if statement.if_not_exists:
+            return (Notice(f'database "{name}" already exists, skipping', DuplicateDatabaseError.sqlstate),)
+        raise DuplicateDatabaseError(f'database "{name}" already exists')
+    owner_id = new_owner_id(statement.owner, editor, session)
+    database = _with_flags(DatabaseDescriptor(database_id=await editor.new_id(), name=name, owner_id=owner_id), statement.flags)
+    editor.add_database(database)
+    if statement.owner is not None and Access(editor.catalog, session.current_user).role.is_superuser:
+        # Otherwise root would be taken for no owner, and replaced by the user.
+        editor.excused.add(("database", database.database_id))
+    return ()
+
+
+def plan_alter_database(statement: AlterDatabaseStatement) -> DdlPlan:
+    """Plan ALTER DATABASE with options."""
+
+    async def edit(session: SessionState, editor: CatalogEditor) -> tuple[Notice, ...]:
+        database = editor.catalog.database(statement.name)
+        if database is None:
+            raise InvalidCatalogNameError(f'database "{statement.name}" does not exist')
+        Access(editor.catalog, session.current_user).check_owner(database)
+        if statement.flags.allows_connections is False:
+            check_unused(database.name, session.database, "disallow connections for")
+        if (changed := _with_flags(database, statement.flags)) != database:
+            editor.replace_database(database, changed)
+        return ()
+
+    return DdlPlan("ALTER DATABASE", lambda execution: partial(edit, execution.session))
+
+
+def _with_flags(database: DatabaseDescriptor, flags: DatabaseFlags) -> DatabaseDescriptor:
+    return msgspec.structs.replace(database, **{name: value for name, value in flags._asdict().items() if value is not None})
+
+
+def _is_stored(name: str, editor: CatalogEditor) -> bool:
+    return any(database.name == name for database in editor.catalog.databases())
+
+
+def plan_drop_database(statement: DropDatabaseStatement) -> DdlPlan:
+    """Plan DROP DATABASE with all that is in it.  The session's database and the default one cannot be dropped."""
+    name = statement.name
+
+    def start(execution: Execution) -> Edit:
+        async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+            database = editor.catalog.database(name)
+            if database is None:
+                if statement.if_exists:
+                    return (Notice(f'database "{name}" does not exist, skipping'),)
+                raise InvalidCatalogNameError(f'database "{name}" does not exist')
+            check_unused(name, execution.session.database, "drop")
+            if database.is_template:
+                raise WrongObjectTypeError("cannot drop a template database", hint="Run ALTER DATABASE ... IS_TEMPLATE false first.")
+            editor.remove_database(database)
+            return ()
+
+        return edit
+
+    return DatabaseRemovalPlan("DROP DATABASE", start, is_forced=statement.is_forced)
+
+
+def plan_create_schema(statement: CreateSchemaStatement) -> DdlPlan:
+    """Plan CREATE SCHEMA."""
+
+    def start(execution: Execution) -> Edit:
+        session = execution.session
+        owner = None if statement.owner in PRESENT_USER else statement.owner
+        name = statement.name or owner or session.current_user
+
+        async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+            names = names_of(editor.catalog, session)
+            if is_schema(name, names):
+                if statement.if_not_exists:
+                    return (Notice(f'schema "{name}" already exists, skipping', DuplicateSchemaError.sqlstate),)
+                raise DuplicateSchemaError(f'schema "{name}" already exists')
+            check_schema_name(name)
+            owner_id = new_owner_id(owner, editor, session)
+            editor.add_schema(
+                SchemaDescriptor(schema_id=await editor.new_id(), database_id=names.database_id, name=name, owner_id=owner_id)
+            )
+            return ()
+
+        return edit
+
+    return DdlPlan("CREATE SCHEMA", start)

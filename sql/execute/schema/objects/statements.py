@@ -1,0 +1,83 @@
+"""Finds the plan of a statement about databases, schemas, types and relations."""
+
+from collections.abc import Callable, Mapping
+from typing import Any, assert_never
+
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.execute.context.services import Plan
+from dsdb.sql.execute.schema.backups import BackupPlan
+from dsdb.sql.execute.schema.objects.collations import plan_collation
+from dsdb.sql.execute.schema.objects.composites import CompositePlan
+from dsdb.sql.execute.schema.objects.domains import DomainPlan
+from dsdb.sql.execute.schema.objects.enum_types import plan_alter_type, plan_create_type
+from dsdb.sql.execute.schema.objects.extensions import plan_extension
+from dsdb.sql.execute.schema.objects.kind_plans import plan_alter, plan_comment, plan_drop
+from dsdb.sql.execute.schema.objects.range_types import plan_range_type
+from dsdb.sql.execute.schema.objects.routines import CreateRoutinePlan, plan_alter_routine
+from dsdb.sql.execute.schema.objects.schemas import (
+    plan_alter_database,
+    plan_create_database,
+    plan_create_schema,
+    plan_drop_database,
+)
+from dsdb.sql.execute.schema.objects.search_configurations import plan_create_configuration, plan_mapping
+from dsdb.sql.execute.schema.objects.triggers import plan_create_trigger
+from dsdb.sql.execute.schema.objects.truncate import plan_truncate
+from dsdb.sql.parse.object_statements import (
+    AlterDatabaseStatement,
+    AlterTypeStatement,
+    CreateDatabaseStatement,
+    CreateSchemaStatement,
+    CreateTypeStatement,
+    DropDatabaseStatement,
+    ObjectStatement,
+    TruncateStatement,
+)
+from dsdb.sql.parse.objects.collation_statements import CollationStatement
+from dsdb.sql.parse.objects.composite_statements import CompositeStatement
+from dsdb.sql.parse.objects.definition import Definition
+from dsdb.sql.parse.objects.domain_statements import DomainStatement
+from dsdb.sql.parse.objects.extension_statements import ExtensionStatement
+from dsdb.sql.parse.objects.kind_statements import AlterObject, CommentOnObject, DropObjects
+from dsdb.sql.parse.objects.range_types import CreateRangeType
+from dsdb.sql.parse.objects.routine_statements import AlterRoutineStatement, CreateRoutineStatement
+from dsdb.sql.parse.objects.search_statements import CreateConfigurationStatement, MappingStatement
+from dsdb.sql.parse.objects.trigger_statements import CreateTriggerStatement
+
+PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
+    DropObjects: plan_drop,
+    AlterObject: plan_alter,
+    CommentOnObject: plan_comment,
+    CollationStatement: plan_collation,
+    CompositeStatement: CompositePlan,
+    CreateRangeType: plan_range_type,
+    DomainStatement: DomainPlan,
+    CreateRoutineStatement: CreateRoutinePlan,
+    CreateConfigurationStatement: plan_create_configuration,
+    MappingStatement: plan_mapping,
+    ExtensionStatement: plan_extension,
+    CreateTriggerStatement: plan_create_trigger,
+    AlterRoutineStatement: plan_alter_routine,
+}
+"""The function that plans each kind of `Definition`."""
+
+
+def plan_object(statement: ObjectStatement, binder: StatementBinder) -> Plan:
+    """Plan a statement.  Raises SqlErrors."""
+    match statement:
+        case CreateDatabaseStatement():
+            return plan_create_database(statement) if statement.template is None else BackupPlan(statement)
+        case AlterDatabaseStatement():
+            return plan_alter_database(statement)
+        case DropDatabaseStatement():
+            return plan_drop_database(statement)
+        case CreateSchemaStatement():
+            return plan_create_schema(statement)
+        case TruncateStatement():
+            return plan_truncate(statement, binder)
+        case CreateTypeStatement():
+            return plan_create_type(statement, binder)
+        case AlterTypeStatement():
+            return plan_alter_type(statement, binder)
+        case _:
+            assert_never(statement)

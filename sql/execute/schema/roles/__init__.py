@@ -1,0 +1,1 @@
+"""Runs the statements about roles, rights and policies."""

@@ -1,1 +1,0 @@
-"""Runs SHOW and SET (`show`), and fills the virtual tables of schema `system` (`system_rows`)."""

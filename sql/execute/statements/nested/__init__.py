@@ -1,0 +1,1 @@
+"""Runs the statements of routines within the statement that calls them.  Start with `runner`."""

@@ -1,1 +1,0 @@
-"""The session's transaction from BEGIN to COMMIT (`session_transaction`), and AS OF SYSTEM TIME."""

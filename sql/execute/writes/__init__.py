@@ -1,0 +1,1 @@
+"""The steps that write rows.  Start with `mutate`."""

@@ -1,0 +1,257 @@
+"""Writes many changes of one index as columnar blocks, as part of a transaction.
+
+    rows, each with a `RowAction` ─▶ gathered, sorted ─┬─ they came in key order ──────────────────────────┬─▶ blocks, several at a time
+                                                       └─ `Runs` in a file ─▶ sorted when all have come ───┘        │ left out, or few
+                                                                                                                    ▼
+                                                                                                              `SingleRows`
+
+Invariants:
+- A duplicate key raises 23505 before `finish` returns, whether the other row is older or part of the same ingest.
+- If keys may be deleted, no key is inserted before all deletions have come.  A key that is both deleted and inserted is replaced.
+- Memory does not grow with the number of rows.  It is limited by the gathered rows and the blocks in flight.
+- An error waits for the blocks in flight.  A transaction could not go on after a savepoint if their outcome were unknown.
+
+Not here: the entries that a row has in each index (`dsdb.sql.execute.writes.bulk_changes`).
+"""
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from functools import partial
+from pathlib import Path
+from typing import TypeAlias, TypeVar
+
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+import trio
+
+from dsdb.sql.errors import SqlError
+from dsdb.sql.errors.files import temporary_file_error
+from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.execute.writes.ordered_rows import Ordered, add_run, in_order, of_span
+from dsdb.sql.execute.writes.sorted_runs import Runs
+from dsdb.sql.ports.transactions import BlockWriter, PortError
+from dsdb.sql.resources.memory_budget import FREE_BYTES, Holding
+from dsdb.sql.table.table_rows import TableRows
+from dsdb.storage.columnar.blocks.provisional import RowAction
+
+T = TypeVar("T")
+
+RUNS_BYTES_MAX = 8 << 30
+"""Most Arrow data of unsorted new rows in the file.  Beyond that, the file is written, and later rows are written as they come."""
+BLOCKS_IN_FLIGHT_MAX = 4
+"""Blocks that are encoded or sent at a time.  They take some 30 MB."""
+GATHERED_TIMES = 4
+"""An ingest takes so many times the memory of the rows that it gathers: also for their sorted copy, and for the blocks in flight."""
+
+SingleRows: TypeAlias = Callable[[Ordered], Awaitable[None]]
+"""Stores rows that are in no block."""
+
+
+@asynccontextmanager
+async def open_blocks(
+    rows: TableRows,
+    block_writer: BlockWriter | None,
+    singles: SingleRows,
+    flush: Callable[[], Awaitable[None]],
+    spill_directory: Path,
+    *,
+    times_gathered: int = 1,
+    is_unique: bool = True,
+    deletes: bool = False,
+) -> AsyncIterator["BlockIngest"]:
+    """Begin to write blocks.  Without a `block_writer`, all rows go to `singles`.
+
+    flush: stores earlier writes of the transaction; times_gathered: how many times GATHER_ROWS are sorted together; is_unique: two rows
+    with one key are an error, otherwise one of them is written; deletes: keys may be deleted.
+    """
+    failed: Exception | None = None
+    async with trio.open_nursery() as nursery:
+        ingest = BlockIngest(rows, block_writer, singles, nursery, flush, spill_directory, times_gathered, is_unique, deletes)
+        try:
+            yield ingest
+        except (SqlError, PortError) as error:
+            # Raise it outside the nursery, which would wrap it in an ExceptionGroup.
+            failed = error
+        finally:
+            ingest.close()
+    if failed is not None:
+        raise failed
+
+
+class BlockIngest:
+    """Sorts the changes of one index, and writes them as blocks.  See `open_blocks`."""
+
+    def __init__(
+        self,
+        rows: TableRows,
+        block_writer: BlockWriter | None,
+        singles: SingleRows,
+        nursery: trio.Nursery,
+        flush: Callable[[], Awaitable[None]],
+        spill_directory: Path,
+        times_gathered: int,
+        is_unique: bool,
+        deletes: bool,
+    ) -> None:
+        self._rows = rows
+        self._gather_rows_max = bulk_limits.GATHER_ROWS * times_gathered
+        self._flush = flush
+        self._spill_directory = spill_directory
+        self._block_writer = block_writer
+        self._singles = singles
+        self._nursery = nursery
+        self._is_unique, self._deletes = is_unique, deletes
+        self._block_slots = trio.Semaphore(BLOCKS_IN_FLIGHT_MAX)
+        self._holding = Holding()
+        self._gathered: list[pa.RecordBatch] = []
+        self._actions: list[RowAction] = []
+        """The action for all rows of each gathered batch."""
+        self._gathered_rows = self._gathered_bytes = 0
+        self._left_out: list[Ordered] = []
+        """Rows that blocks could not take."""
+        self._failure: Exception | None = None
+        """The first error of a block that was written in the background."""
+        self._is_begun = False
+        self._runs: Runs | None = None
+        self._may_spill = block_writer is not None or deletes
+        """Whether rows may wait in the file."""
+
+    async def write(self, rows: pa.RecordBatch, action: RowAction = RowAction.INSERT) -> None:
+        """Gather rows.  Write them when there are enough for some blocks.  Raises SqlErrors, PortError."""
+        begin = 0
+        while begin < rows.num_rows:
+            part = rows.slice(begin, self._gather_rows_max - self._gathered_rows)
+            self._gathered.append(part)
+            self._actions.append(action)
+            self._gathered_rows += part.num_rows
+            self._gathered_bytes += part.nbytes
+            begin += part.num_rows
+            if self._gathered_rows >= self._gather_rows_max or self._gathered_bytes >= bulk_limits.GATHER_BYTES or not self._has_memory():
+                await self._write_gathered()
+
+    def _has_memory(self) -> bool:
+        """Return whether more rows may be gathered.  Raises OutOfMemoryError at the beginning if even the least memory is missing."""
+        size = GATHERED_TIMES * self._gathered_bytes
+        if size > FREE_BYTES:
+            self._holding.cover_or_fail(GATHERED_TIMES * bulk_limits.BLOCK_BYTES_MIN, "writing many rows needs")
+        return self._holding.cover(size)
+
+    async def finish(self) -> None:
+        """Write all remaining rows.  Raises SqlErrors, PortError."""
+        self._may_spill = self._runs is not None
+        await self._write_gathered()
+        await self._write_runs()
+        await self.wait_for_blocks()
+
+    async def _write_gathered(self) -> None:
+        gathered, actions, rows, size = self._gathered, self._actions, self._gathered_rows, self._gathered_bytes
+        self._gathered, self._actions, self._gathered_rows, self._gathered_bytes = [], [], 0, 0
+        if not rows:
+            return
+        sort = partial(in_order, self._rows, gathered, actions, drops_duplicates=not self._is_unique)
+        ordered = sort() if _are_few(rows, size) else await self._in_thread(sort)
+        must_wait = self._runs is not None or not ordered.was_ordered or (self._deletes and RowAction.INSERT in actions)
+        if not (self._may_spill and must_wait):
+            await self._write_sorted(ordered, size)
+            return
+        if self._runs is None:
+            self._runs = await self._run_file_work(partial(Runs, self._spill_directory))
+        await self._run_file_work(partial(add_run, self._runs, ordered))
+        if self._runs.size > RUNS_BYTES_MAX and not self._deletes:
+            self._may_spill = False
+            await self._write_runs()
+
+    async def _write_runs(self) -> None:
+        """Merge the unsorted rows from the file, and write them."""
+        if self._runs is None:
+            return
+        for span in self._runs.spans(bulk_limits.SPAN_BYTES):
+            ordered = await self._run_file_work(partial(of_span, self._rows, self._runs, span, drops_duplicates=not self._is_unique))
+            if ordered.keys:
+                await self._write_sorted(ordered, sum(column.nbytes for column in ordered.columns))
+        self.close()
+
+    async def _in_thread(self, work: Callable[[], T]) -> T:
+        return work() if self._block_writer is None else await self._block_writer.run_in_thread(work)
+
+    async def _run_file_work(self, work: Callable[[], T]) -> T:
+        """Run work on the file of runs in a worker thread.  Raises DiskFullError."""
+        try:
+            return await self._in_thread(work)
+        except OSError as error:
+            raise temporary_file_error("for sorting rows", error) from error
+
+    def close(self) -> None:
+        """Close the file of runs, if there is one."""
+        runs, self._runs = self._runs, None
+        if runs is not None:
+            runs.close()
+
+    async def _write_sorted(self, ordered: Ordered, size: int) -> None:
+        if not self._is_begun:
+            # Flush earlier writes, so that the ranges find duplicates of them.  In the buffer, a new write would replace an old one.
+            await self._flush()
+            self._is_begun = True
+        writer = self._block_writer
+        is_possible = writer is not None and (writer.can_change or (not self._deletes and ordered.are_all(RowAction.INSERT)))
+        if not is_possible or _are_few(len(ordered.keys), size):
+            await self.wait_for_blocks()
+            await self._singles(ordered)
+            return
+        if self._deletes and (ordered.actions == RowAction.INSERT).any():
+            # A block in flight may delete a key that these rows take.
+            await self.wait_for_blocks()
+        await self.write_ordered(ordered, size)
+
+    async def write_ordered(self, ordered: Ordered, size: int) -> None:
+        """Write at least one row as blocks, in key order.  size: bytes of Arrow data.  Raises SqlErrors, PortError."""
+        rows, writer = len(ordered.keys), self._block_writer
+        assert writer is not None, "the caller has checked that"
+        await writer.begin(ordered.keys[0], ordered.keys[-1])
+        blocks = min(max(-(-rows // bulk_limits.BLOCK_ROWS_MAX), -(-size // bulk_limits.BLOCK_BYTES_MAX)), rows)
+        for number in range(blocks):
+            await self._block_slots.acquire()
+            self._raise_failure()
+            # The block must have begun before the next call of `begin`.
+            await self._nursery.start(self._write_block, writer, ordered.part(number * rows // blocks, (number + 1) * rows // blocks))
+        if self._left_out:
+            await self.wait_for_blocks()
+
+    async def _write_block(self, writer: BlockWriter, part: Ordered, *, task_status: trio.TaskStatus[None]) -> None:
+        task_status.started()
+        try:
+            if len(places := await _lay(writer, part)):
+                self._left_out.append(part.take(places))
+        except (SqlError, PortError) as error:
+            self._failure = self._failure or error
+        finally:
+            self._block_slots.release()
+
+    def _raise_failure(self) -> None:
+        if self._failure is not None:
+            raise self._failure
+
+    async def wait_for_blocks(self) -> None:
+        """Wait for all blocks, so that duplicates of their rows are found, and write the rows that they have left out."""
+        for _ in range(BLOCKS_IN_FLIGHT_MAX):
+            await self._block_slots.acquire()
+        for _ in range(BLOCKS_IN_FLIGHT_MAX):
+            self._block_slots.release()
+        self._raise_failure()
+        left_out, self._left_out = self._left_out, []
+        for ordered in left_out:
+            await self._singles(ordered)
+
+
+def _are_few(rows: int, size: int) -> bool:
+    return rows < bulk_limits.BLOCK_ROWS_MIN and size < bulk_limits.BLOCK_BYTES_MIN
+
+
+async def _lay(writer: BlockWriter, part: Ordered) -> npt.NDArray[np.int64]:
+    """Write rows as a block.  Return the places of those that were left out."""
+    if writer.can_change:
+        return await writer.change(part.keys, () if part.are_all(RowAction.DELETE) else part.columns, part.actions)
+    # Nodes of dsdb 0.1 only take new rows in an empty span.
+    missed = await writer.write(part.keys, part.columns)
+    return np.concatenate([np.arange(begin, end) for begin, end in [(0, 0), *sorted(missed)]])

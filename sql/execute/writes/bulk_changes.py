@@ -1,0 +1,237 @@
+"""Writes many changed rows of a table as Arrow columns: what `TableWriter` does for few.
+
+    (olds, news) ─▶ for each index: the entries that go, come, or get new values ─▶ `BlockIngest` ─▶ blocks
+                 └▶ foreign keys and deferrable unique keys, noted for the statement's end          └ left out ─▶ single intents
+
+Invariants:
+- Unique keys count at the end: one row may take the key that another gives up, in any order.
+- An entry of a finished index is not written if the columns that it is made of keep their values.  An unfinished index may lack it.
+
+Not here: completing and checking the rows (`whole_rows`, `new_columns`).
+"""
+
+from collections.abc import AsyncIterator, Collection, Iterator, Sequence
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager
+from functools import partial
+
+import pyarrow as pa
+import pyarrow.compute as pc
+import trio
+
+from dsdb.sql.catalog.descriptors import IndexState
+from dsdb.sql.execute.context.services import LOCKED_ROWS_MAX, Execution
+from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.execute.writes.block_ingest import BlockIngest, open_blocks
+from dsdb.sql.execute.writes.ordered_rows import Ordered, duplicate, values_of
+from dsdb.sql.resources.slices import SLICE_ROWS_MAX
+from dsdb.sql.table.column_changes import differing, only_columns
+from dsdb.sql.table.table_rows import TableRows
+from dsdb.sql.table.writer import IndexEntries, TableWriter, WritingStatement
+from dsdb.storage.columnar.blocks.provisional import RowAction
+from dsdb.storage.encoding.row_arrow import array_to_datums
+
+SLICE_ROWS = 2_048
+"""Single rows that are encoded and buffered between two checkpoints: some milliseconds of work."""
+
+
+def may_write_columns(writer: TableWriter, execution: Execution, statement: WritingStatement) -> bool:
+    """Tell whether `open_changes` may be used: not under a `Snapshot` beside nodes of dsdb 0.1, where nothing can be flushed."""
+    return execution.txn is statement.txn or statement.txn.block_writer(writer.rows.layout) is not None
+
+
+def batches_of(rows: pa.Table) -> Iterator[pa.RecordBatch]:
+    """Yield the rows of a table in batches of the size that is worth computing and sorting together."""
+    gathered: list[pa.RecordBatch] = []
+    count = size = 0
+    for batch in rows.to_batches(max_chunksize=bulk_limits.GATHER_ROWS):
+        if count and (count + batch.num_rows > bulk_limits.GATHER_ROWS or size >= bulk_limits.GATHER_BYTES):
+            yield gathered[0] if len(gathered) == 1 else pa.concat_batches(gathered)
+            gathered, count, size = [], 0, 0
+        gathered.append(batch)
+        count, size = count + batch.num_rows, size + batch.nbytes
+    if count:
+        yield gathered[0] if len(gathered) == 1 else pa.concat_batches(gathered)
+
+
+@asynccontextmanager
+async def open_changes(
+    writer: TableWriter,
+    execution: Execution,
+    positions: Collection[int] = (),
+    *,
+    deletes: bool = True,
+    statement: WritingStatement | None = None,
+    reads_first: bool = True,
+) -> AsyncIterator["TableChanges"]:
+    """Begin to change rows in the statement's transaction.
+
+    positions: of the columns that updates may change; deletes: rows may be deleted; statement: needed under a `Snapshot`; reads_first: a
+    new key that no block takes is read, so that a concurrent insert of it is a conflict, and no duplicate.
+    """
+    statement = statement or execution
+    async with AsyncExitStack() as opened:
+        indexes = []
+        for index in (writer.primary, *writer.secondary):
+            ingest = open_blocks(
+                index.rows,
+                statement.txn.block_writer(index.rows.layout),
+                partial(_write_singles, index, execution, statement, reads_first),
+                statement.flush,
+                execution.services.engine.spill_directory,
+                times_gathered=1 if index.is_primary else bulk_limits.ENTRIES_GATHERED,
+                is_unique=index.is_unique,
+                deletes=deletes or bool(index.moved_by(positions)),
+            )
+            indexes.append(_IndexChanges(index, await opened.enter_async_context(ingest), positions, statement))
+        yield TableChanges(writer, indexes, positions, statement, execution)
+
+
+class TableChanges:
+    """The changes of one write to a table."""
+
+    def __init__(
+        self,
+        writer: TableWriter,
+        indexes: Sequence["_IndexChanges"],
+        positions: Collection[int],
+        statement: WritingStatement,
+        execution: Execution,
+    ) -> None:
+        self._table_id, self._execution = writer.table.table_id, execution
+        self._references, self._indexes, self._positions, self._statement = writer.references, indexes, positions, statement
+        self._had_flushed = statement.txn.has_flushed
+        self._count = 0
+
+    async def write(self, olds: pa.RecordBatch | None, news: pa.RecordBatch | None) -> None:
+        """Replace rows, row for row.  Without `olds` they are inserted, without `news` deleted.  No old row may come twice.
+
+        Both have all columns of the table, in its order and Arrow types.  The caller has checked NOT NULL and CHECK.
+        Raises UniqueViolationError, NumericOutOfRangeError, ProgramLimitError, PortError.
+        """
+        rows = olds if news is None else news
+        assert rows is not None, "old or new rows"
+        if not rows.num_rows:
+            return
+        self._count += rows.num_rows
+        if self._count > bulk_limits.ROWS_ONE_BY_ONE_MAX:
+            self._allow_replacing()
+        for index in self._indexes:
+            await index.write(olds, news)
+            await trio.lowlevel.checkpoint()
+        if self._references is not None:
+            await self._references.note_columns(olds, news, self._positions, self._statement.changed_keys)
+
+    def _allow_replacing(self) -> None:
+        """Let the blocks replace rows of the transaction's earlier blocks, as after DELETE and INSERT of the same keys.
+
+        No savepoint may lie between the two, but under READ COMMITTED each statement has one.  Without it, a conflict in the rest of
+        the statement repeats the transaction.  Single rows would take some fifty times as long.
+        """
+        execution, session = self._execution, self._execution.session
+        transaction, is_outermost = session.transaction, execution.caller is None and not session.next_runs
+        if transaction is not None and is_outermost and self._table_id in transaction.written and self._had_flushed:
+            transaction.release_statement_mark()
+
+    async def wait_for_blocks(self) -> None:
+        """Wait until no block is in flight, so that the transaction may read.  Raises the same errors as `write`."""
+        for index in self._indexes:
+            await index.ingest.wait_for_blocks()
+
+    async def finish(self) -> int:
+        """Store the remaining changes, so that only the commit is missing.
+
+        Return the number of all rows.  Raises the same errors as `write`.
+        """
+        for index in self._indexes:
+            await index.ingest.finish()
+        return self._count
+
+
+class _IndexChanges:
+    """Turns changes of rows into those of one index."""
+
+    def __init__(self, index: IndexEntries, ingest: BlockIngest, positions: Collection[int], statement: WritingStatement) -> None:
+        self._index, self.ingest, self._statement = index, ingest, statement
+        self._moving = index.moved_by(positions)
+
+    async def write(self, olds: pa.RecordBatch | None, news: pa.RecordBatch | None) -> None:
+        index = self._index
+        if olds is not None and news is not None:
+            if not self._moving:
+                if index.is_primary:
+                    await self.ingest.write(news, RowAction.PUT)
+                return
+            if index.index.state is IndexState.PUBLIC:
+                moves = differing(olds, news, self._moving)
+                if index.is_primary:
+                    await self.ingest.write(news.filter(pc.invert(moves)), RowAction.PUT)
+                if moves.false_count:
+                    olds, news = olds.filter(moves), news.filter(moves)
+        if olds is not None:
+            await self._write_entries(only_columns(olds, index.rows.key_positions) if index.is_primary else olds, RowAction.DELETE)
+        if news is not None and index.is_kept:
+            await self._write_entries(news, RowAction.INSERT)
+
+    async def _write_entries(self, rows: pa.RecordBatch, action: RowAction) -> None:
+        if self._index.is_primary:
+            await self.ingest.write(rows, action)
+            return
+        async with aclosing(self._index.batches(rows)) as batches:
+            async for entries in batches:
+                await self.ingest.write(entries, action)
+                if self._index.is_deferrable and action is RowAction.INSERT:
+                    await self._note_deferrable(entries)
+
+    async def _note_deferrable(self, entries: pa.RecordBatch) -> None:
+        changed, index = self._statement.changed_keys, self._index.rows
+        for begin in range(0, entries.num_rows, SLICE_ROWS_MAX):
+            if changed.unique.get(index, ()) is None:
+                return
+            columns = map(array_to_datums, index.layout.columns, entries.slice(begin, SLICE_ROWS_MAX).columns)
+            changed.note_unique(index, filter(None, map(index.span_of_equals, zip(*columns))))
+            await trio.lowlevel.checkpoint()
+
+
+async def _write_singles(index: IndexEntries, execution: Execution, statement: WritingStatement, reads_first: bool, rows: Ordered) -> None:
+    """Write changes through the transaction's buffer.  Flush it, so that a duplicate key is found now and not at the commit."""
+    txn = statement.txn
+    for begin in range(0, len(rows.keys), SLICE_ROWS):
+        part = rows.part(begin, min(begin + SLICE_ROWS, len(rows.keys)))
+        is_checked = not index.is_unique
+        if not is_checked and (reads_first or _must_read_keys(index.rows, execution)):
+            await _check_absent(index.rows, part, statement)
+            is_checked = True
+        values = [b""] * len(part.keys) if part.are_all(RowAction.DELETE) else values_of(index.rows, part.batch())
+        for key, value, action in zip(part.keys, values, part.actions.tolist()):
+            if action == RowAction.DELETE:
+                txn.delete(key)
+            elif action == RowAction.PUT or is_checked:
+                txn.put(key, value)
+            else:
+                txn.insert(key, value)
+            if txn.is_full:
+                await statement.flush()
+        await trio.lowlevel.checkpoint()
+    await statement.flush()
+
+
+async def _check_absent(index: TableRows, rows: Ordered, statement: WritingStatement) -> None:
+    """Raise UniqueViolationError if an inserted key exists."""
+    places = [at for at, action in enumerate(rows.actions.tolist()) if action == RowAction.INSERT]
+    for at, value in zip(places, await statement.get_unique([rows.keys[at] for at in places]) if places else ()):
+        if value is not None:
+            raise duplicate(index, rows.columns, at)
+
+
+def _must_read_keys(rows: TableRows, execution: Execution) -> bool:
+    """Tell whether unique keys are read before they are written.  A table that the transaction itself has created needs no such reads.
+
+    A duplicate key that a flush finds ends the transaction, because it is unknown which other rows were stored; but with a savepoint it
+    must be able to continue.  Below SERIALIZABLE the read locks the keys: to a flush, one that others wrote since the statement
+    began would be a conflict.
+    """
+    transaction = execution.session.transaction
+    is_locking = execution.is_weak and execution.unique_keys_locked < LOCKED_ROWS_MAX
+    if transaction is None or not (transaction.savepoints or is_locking):
+        return False
+    return transaction.catalog is None or transaction.catalog.table_by_id(rows.table.table_id) is not None

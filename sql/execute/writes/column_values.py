@@ -1,0 +1,125 @@
+"""Computes scalars for all rows of an Arrow batch.
+
+    a bare column ─▶ its array          no column ─▶ evaluated once          pure ─▶ one query in the engine          others ─▶ row by row
+
+Invariants:
+- The values and the errors are those of the evaluator.  If the engine fails in any way, the evaluator computes the batch again.
+- Volatile calls are made once for each row, in the order of the rows.
+"""
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+import pyarrow as pa
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import type_of
+from dsdb.sql.bind.large_values import large_values_as_tables
+from dsdb.sql.bind.render import engine_output, render
+from dsdb.sql.bind.rewriting import column_names, is_effect, is_volatile, substitute_parameters
+from dsdb.sql.bind.scalars.evaluate import compares_one_column, is_fixed
+from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.errors import SqlError
+from dsdb.sql.execute.engine.engine_errors import EngineFaultError
+from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.run import Run
+from dsdb.sql.execute.operators.steps import Step, projecting
+from dsdb.sql.plan.operators import subplan_of
+from dsdb.sql.plan.tree.scalars import is_immediate
+from dsdb.sql.resources.slices import pause, slices
+from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy
+from dsdb.sql.rows.result_columns import ResultColumn, arrow_type
+from dsdb.sql.table.column_changes import datum_rows
+from dsdb.sql.table.table_rows import Row, out_of_range
+from dsdb.sql.table.writer import RowFunction
+from dsdb.storage.encoding.row_arrow import datums_to_arrow
+from dsdb.storage.errors import ValueRangeError
+
+ENGINE_BRANCHES_MAX = 200
+
+
+class ColumnValues:
+    """Scalars over batches with some columns.
+
+    evaluator: compiles planned scalars; or for each bound scalar its compiled function.
+    """
+
+    def __init__(self, scalars: Sequence[exp.Expr], columns: Sequence[ResultColumn], evaluator: Compile | Sequence[RowFunction]) -> None:
+        self._scalars, self._evaluator = scalars, evaluator
+        self._positions = {column.name: position for position, column in enumerate(columns)}
+        self._layouts = [layout_column(0, column.type) for column in columns]
+        self._bare = {at: self._positions[node.name] for at, node in enumerate(scalars) if isinstance(node, exp.Column)}
+        self._fixed = [at for at, node in enumerate(scalars) if is_immediate(node) and is_fixed(node)]
+        self._pure = [at for at, node in enumerate(scalars) if at not in self._bare and at not in self._fixed and _is_pure(node)]
+        self._steps: dict[tuple[int, ...], Step] = {}
+        """By the numbers of their scalars."""
+
+    async def of(self, batch: pa.RecordBatch, run: Run) -> list[pa.Array]:
+        """Return an array for each scalar, in the Arrow form of its type.  Raises the errors of the expressions."""
+        types = [arrow_type(type_of(node)) for node in self._scalars]
+        if not batch.num_rows:
+            return [pa.nulls(0, type_) for type_ in types]
+        found = {at: batch.column(position) for at, position in self._bare.items()}
+        if self._fixed:
+            firsts = pa.repeat(0, batch.num_rows)
+            found |= {at: value.take(firsts) for at, value in zip(self._fixed, await self._by_rows(self._fixed, batch[:1], run))}
+        if self._pure:
+            with suppress(SqlError, EngineFaultError):
+                found |= zip(self._pure, await self._in_engine(batch, run))
+        if others := [at for at in range(len(types)) if at not in found]:
+            found |= zip(others, await self._by_rows(others, batch, run))
+        return [found[at] if found[at].type == type_ else found[at].cast(type_) for at, type_ in enumerate(types)]
+
+    def _operands(self, scalars: Sequence[exp.Expr]) -> list[str]:
+        """Return the names of the columns that some scalars read."""
+        passed = [name for node in scalars for part in node.walk() if (plan := subplan_of(part)) for name in plan.arguments.columns]
+        return sorted(column_names(scalars).union(passed).intersection(self._positions))
+
+    async def _in_engine(self, batch: pa.RecordBatch, run: Run) -> list[pa.Array]:
+        scalars = [self._scalars[at] for at in self._pure]
+        # Counting the rows needs some column.
+        names = self._operands(scalars) or list(self._positions)[:1]
+        with large_values_as_tables() as large_values:
+            outputs = [engine_output(render(substitute_parameters(node, run.values)), type_of(node)) for node in scalars]
+        listed = ", ".join([f"{output} AS value_{number}" for number, output in enumerate(outputs)])
+        inputs = {"given": pa.table([batch.column(self._positions[name]) for name in names], names=names), **large_values}
+        if large_values:
+            # The engine joins with these tables, and may change the order of the rows.
+            inputs["given"] = inputs["given"].append_column("place", pa.array(range(batch.num_rows)))
+        sql = f"SELECT {listed} FROM given{' ORDER BY place' if large_values else ''}"
+        return [column.combine_chunks() for column in (await run.execution.services.engine.run(sql, inputs, is_bounded=True)).columns]
+
+    async def _by_rows(self, chosen: Sequence[int], batch: pa.RecordBatch, run: Run) -> list[pa.Array]:
+        scalars = [self._scalars[at] for at in chosen]
+        step = self._steps[tuple(chosen)] = self._steps.get(tuple(chosen)) or await run_in_thread_if_heavy(self._step, chosen)
+        read = {self._positions[name] for name in self._operands(scalars)}
+        layouts = [layout_column(0, type_of(node)) for node in scalars]
+        pieces: list[list[pa.Array]] = []
+        for part in slices(range(batch.num_rows), len(read) + len(chosen)):
+            made = await step(list(datum_rows(self._layouts, batch.slice(part.start, len(part)), read)), run)
+            try:
+                pieces.append(list(map(datums_to_arrow, layouts, zip(*made))))
+            except ValueRangeError as error:
+                raise out_of_range("a computed value", error) from error
+            await pause(part)
+        return [pa.concat_arrays(arrays) for arrays in zip(*pieces)]
+
+    def _step(self, chosen: Sequence[int]) -> Step:
+        if callable(self._evaluator):
+            return projecting([self._scalars[at] for at in chosen], list(self._positions), self._evaluator)
+        functions = [self._evaluator[at] for at in chosen]
+
+        async def step(rows: Sequence[Row], run: Run) -> Sequence[Row]:
+            return [tuple([function(row, run.values) for function in functions]) for row in rows]
+
+        return step
+
+
+def _is_pure(node: exp.Expr) -> bool:
+    """Tell whether the engine may compute a scalar, as often and in whatever order it likes.
+
+    It would test all branches of a long CASE for each row, where the evaluator looks up the right one.
+    """
+    if any(len(case.args["ifs"]) > ENGINE_BRANCHES_MAX for case in node.find_all(exp.Case) if compares_one_column(case)):
+        return False
+    return not any(is_effect(part) or is_volatile(part) or subplan_of(part) is not None for part in node.walk())

@@ -1,0 +1,476 @@
+"""Foreign keys at the end of a statement: runs their actions, then checks that each key which rows refer to exists.
+
+    rows written ─▶ removed keys ─▶ each foreign key to them: NO ACTION, RESTRICT: check       CASCADE, SET …: change the children ─┐
+                        ▲                                                                                       more rows written  │
+                        └───────────────────────────────────────────────────────────────────────────────────────────────────────────┘
+                 ─▶ added keys, in the end: check that the parents have them
+
+The actions write in the statement's transaction, as statements on the children would.  As in PostgreSQL, foreign keys to one table take
+their turns in the order of their creation, so NO ACTION may refuse what a later CASCADE would have solved.  A write of Arrow columns
+notes its keys as columns, and many removed ones are joined with the child (`many_references`).
+
+Invariants:
+- The checks read the rows as the statement leaves them, so rows may refer to each other in any order.
+- A deferred foreign key is checked at COMMIT, against the rows as they then are.
+- The commit checks these reads at every level.  A transaction that removes a key, and one that refers to it, cannot both commit.
+- Below SERIALIZABLE the second of the two waits for the first: a new reference takes KEY SHARE on its key, and the writer has locked a
+  removed one.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import aclosing
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
+from dsdb.sql.bind.statements.binder import Compiled, StatementBinder
+from dsdb.sql.bind.writes.target_table import RowRules, Target, bind_writer, compile_default
+from dsdb.sql.bind.writes.triggers import as_owner, bind_triggers
+from dsdb.sql.catalog.catalog_rows import read_version
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, ForeignKeyAction, TableDescriptor
+from dsdb.sql.catalog.lock_modes import LockMode
+from dsdb.sql.catalog.policies import DELETE, UPDATE
+from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.execute.connection.trigger_queue import Constraint, StatementQueue
+from dsdb.sql.execute.context.services import LOCKED_ROWS_MAX, Execution
+from dsdb.sql.execute.locks.lock_rows import table_lock
+from dsdb.sql.execute.operators.locks import in_parts
+from dsdb.sql.execute.writes.many_references import RemovedJoin, is_worth_a_join, single_keys
+from dsdb.sql.execute.writes.row_writes import RowWrites
+from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX
+from dsdb.sql.execute.writes.triggers import TableTriggers, compile_triggers
+from dsdb.sql.execute.writes.whole_rows import assignment
+from dsdb.sql.ports.transactions import DeadlineExceededError, LeafStage, LockStrength, SpanScan, StatementRetryError, Transaction
+from dsdb.sql.resources.slices import pause, slices
+from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
+from dsdb.sql.table.references import ChangedKeys, Reference, RemovedKey, RemovedRows, TableLookup, is_exact, note_added
+from dsdb.sql.table.table_rows import Row, TableRows, rows_of
+from dsdb.sql.table.violations import missing_parent, referenced_row
+from dsdb.storage.datum import Datum
+from dsdb.storage.encoding.row_arrow import datums_to_arrow
+from dsdb.storage.errors import ValueRangeError
+from dsdb.storage.keys import Span, key_after
+
+SPANS_SCANNED_MAX = 8
+"""Up to so many spans are read by the transaction itself, and more by a stage."""
+CHILDREN_LOCKED_MAX = 64
+"""A serializable action locks up to so many rows before it changes them."""
+PARENTS_KEPT_MAX, PARENT_KEY_BYTES_MAX = 100_000, 100
+"""Keys that the validation of a foreign key remembers, so that it reads a parent once for all its children."""
+KEYS_READ_MAX = 4_096
+"""Keys that are read together."""
+
+
+async def enforce_foreign_keys(queue: StatementQueue, deferred: ChangedKeys, execution: Execution) -> None:
+    """Run the actions that a statement's changes ask for, and check its foreign keys, or add them to the deferred ones.
+
+    Raises ForeignKeyViolationError, and the errors of statements on the children.
+    """
+    added: dict[tuple[Reference, bytes], Row] = {}
+    changed = queue.keys
+    if changed.has_unknown_children:
+        await _check_catalog(execution)
+    added_rows: list[tuple[Reference, pa.RecordBatch]] = []
+    while changed:
+        new, lost, changed.added, changed.removed = changed.added, changed.removed, {}, {}
+        new_rows, lost_rows, changed.added_rows, changed.removed_rows = changed.added_rows, changed.removed_rows, [], {}
+        _note_locks([*[reference.parent for reference, _ in (*new, *new_rows)], *[reference.child for reference in lost]], execution)
+        for reference, rows in new_rows:
+            if execution.session.defers(reference.foreign_key):
+                await note_added(reference, rows, new)
+            else:
+                added_rows.append((reference, rows))
+        for (reference, key), row in new.items():
+            (deferred.added if execution.session.defers(reference.foreign_key) else added)[reference, key] = row
+        for reference, removed in lost.items():
+            if many := lost_rows.get(reference):
+                is_joined = not removed and is_worth_a_join(reference, many, execution)
+                removed |= await single_keys(reference, await _after_join(reference, many, execution) if is_joined else many)
+            for action, keys in _by_action(reference, removed).items():
+                if action not in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.RESTRICT):
+                    await _Action(reference, action, execution).run(keys)
+                if action is ForeignKeyAction.RESTRICT:
+                    await _check_unreferenced(reference, keys, execution)
+                elif action in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.SET_DEFAULT):
+                    # The default may be the removed key itself.
+                    if execution.session.defers(reference.foreign_key):
+                        deferred.removed.setdefault(reference, {}).update(keys)
+                    else:
+                        await _check_unreferenced(reference, await _absent(reference, keys, execution), execution)
+    for reference, rows in added_rows:
+        await note_added(reference, await _without_parents(reference, rows, execution), added)
+    await _check_present(added, execution)
+
+
+def _note_locks(tables: Sequence[TableDescriptor], execution: Execution) -> None:
+    """Note the locks on tables that the checks read.  The statement takes them at its end."""
+    for table in {table.table_id: table for table in tables}.values():
+        execution.session.locks.of_transaction[table_lock(table, LockMode.ROW_SHARE, is_implicit=True)] = None
+
+
+async def _after_join(reference: Reference, removed: Sequence[RemovedRows], execution: Execution) -> Sequence[RemovedRows]:
+    """Handle as many removed keys as a join can, and return the others."""
+    join, txn = RemovedJoin(reference, removed, execution), execution.txn
+    if join.action is ForeignKeyAction.NO_ACTION and execution.session.defers(reference.foreign_key):
+        return removed
+    if join.action not in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.RESTRICT):
+        return () if await _Action(reference, join.action, execution).run_joined(join) else removed
+    if not execution.is_weak:
+        return await join.referenced()
+    mark = txn.savepoint()
+    try:
+        with txn.checked():
+            if not await join.referenced():
+                return ()
+        # The holders of their locks may change the referring rows, so the commit must not check this search.
+        txn.rollback_to(mark)
+        return removed
+    finally:
+        txn.release(mark)
+
+
+async def check_deferred_keys(changed: ChangedKeys, execution: Execution, waits: Callable[[Constraint], bool]) -> None:
+    """Check the deferred foreign keys, except those that go on waiting.  Raises ForeignKeyViolationError.
+
+    They stay noted for COMMIT, because a rollback to a savepoint may remove what satisfies them now.
+    """
+    added: dict[tuple[Reference, bytes], Row] = {}
+    altered: dict[tuple[int, str], None] = {}
+    for (reference, key), row in changed.added.items():
+        if waits(reference.foreign_key):
+            continue
+        if _is_present(reference, execution):
+            added[reference, key] = row
+        else:
+            altered[reference.child.table_id, reference.foreign_key.name] = None
+    for reference, removed in changed.removed.items():
+        if waits(reference.foreign_key):
+            continue
+        if _is_present(reference, execution):
+            await _check_unreferenced(reference, await _absent(reference, removed, execution), execution)
+        else:
+            altered[reference.child.table_id, reference.foreign_key.name] = None
+    await _check_present(added, execution)
+    for table_id, name in altered:
+        await _check_all(execution.catalog.table_by_id(table_id), name, execution)
+
+
+def _is_present(reference: Reference, execution: Execution) -> bool:
+    """Tell whether the transaction has changed neither of the two tables since."""
+    found = [execution.catalog.table_by_id(table.table_id) for table in (reference.child, reference.parent)]
+    return [table and table.version for table in found] == [reference.child.version, reference.parent.version]
+
+
+async def _check_all(table: TableDescriptor | None, name: str, execution: Execution) -> None:
+    """Check all rows of a table, if it still has the foreign key."""
+    if table is None or all(key.name != name for key in table.foreign_keys):
+        return
+    rows = rows_of(table)
+    rest = rows.span
+    while found := await execution.txn.scan(rest, limit=KEYS_READ_MAX):
+        await check_parents(table, name, [rows.decode(value) for _, value in found], execution.catalog, execution.txn, set())
+        rest = Span(key_after(found[-1][0]), rest.end)
+
+
+async def _check_catalog(execution: Execution) -> None:
+    """Check that the catalogue has not changed, because a table that refers to a changed one is being created.
+
+    The read is recorded, so the creation and the change cannot both commit without knowing of each other.  Raises DeadlineExceededError.
+    """
+    transaction = execution.session.transaction
+    known = execution.catalog.version if transaction is None or transaction.catalog is None else transaction.version
+    with execution.txn.checked():
+        present = await read_version(execution.txn)
+    if present != known:
+        raise DeadlineExceededError("a table with a foreign key to a changed one was created")
+
+
+def _by_action(reference: Reference, keys: Mapping[bytes, RemovedKey]) -> dict[ForeignKeyAction, dict[bytes, RemovedKey]]:
+    found: dict[ForeignKeyAction, dict[bytes, RemovedKey]] = {}
+    for key, removed in keys.items():
+        action = reference.foreign_key.on_delete if removed.new is None else reference.foreign_key.on_update
+        found.setdefault(action, {})[key] = removed
+    return found
+
+
+# ---- Checks ----
+
+
+async def check_parents(
+    table: TableDescriptor, name: str, rows: Sequence[Row], tables: TableLookup, txn: Transaction, present: set[bytes]
+) -> None:
+    """Check that some rows of a table satisfy one of its foreign keys, which writers already obey.  Raises ForeignKeyViolationError.
+
+    present: keys of parents that earlier calls have found, to which this one adds.  No writer can remove one that still has children.
+    """
+    key = next(key for key in table.foreign_keys if key.name == name)
+    parent = table if key.parent_id == table.table_id else tables.table_by_id(key.parent_id)
+    assert parent is not None, "the parent of a foreign key exists"
+    reference = Reference(table, key, parent)
+    wanted = {found: row for row in rows if (found := reference.key_of_new(row)) is not None and found not in present}
+    for row, exists in zip(wanted.values(), await txn.exist(list(wanted))):
+        if not exists:
+            raise missing_parent(reference, row)
+    if len(present) < PARENTS_KEPT_MAX:
+        present.update([key for key in wanted if len(key) <= PARENT_KEY_BYTES_MAX])
+
+
+async def _exist(keys: Sequence[bytes], execution: Execution) -> list[bool]:
+    """Tell which referenced keys exist, and keep others from removing them."""
+    found: list[bool] = []
+    for begin in range(0, len(keys), KEYS_READ_MAX):
+        some = keys[begin : begin + KEYS_READ_MAX]
+        if execution.is_weak:
+            found += [value is not None for value in await execution.get_unique(some, LockStrength.KEY_SHARE)]
+        else:
+            found += await execution.txn.exist(some)
+    return found
+
+
+async def _without_parents(reference: Reference, rows: pa.RecordBatch, execution: Execution) -> pa.RecordBatch:
+    """Return the rows of the child whose keys do not exist."""
+    keys = reference.parent_rows.keys_of([rows.column(position) for position in reference.child_positions])
+    return rows.filter(pc.invert(pa.array(await _exist(keys, execution), pa.bool_())))
+
+
+async def _check_present(added: Mapping[tuple[Reference, bytes], Row], execution: Execution) -> None:
+    """Check that each key has a row in its parent, unless the row that refers to it has changed since."""
+    keys = list(dict.fromkeys([key for _, key in added]))
+    missing = {key for key, exists in zip(keys, await _exist(keys, execution)) if not exists}
+    for (reference, key), row in added.items():
+        if key in missing and await _is_referring(reference, key, row, execution):
+            raise missing_parent(reference, row)
+
+
+async def _is_referring(reference: Reference, key: bytes, row: Row, execution: Execution) -> bool:
+    """Tell whether a row that referred to a key still does, or another row does."""
+    table = rows_of(reference.child)
+    [stored] = await execution.txn.get([table.key(row)])
+    if stored is not None and reference.key_in_child(table.decode(stored)) == key:
+        return True
+    return bool(await _referencing(reference, {key: reference.child_values(row)}, execution, rows_max=1))
+
+
+async def _absent(reference: Reference, keys: Mapping[bytes, RemovedKey], execution: Execution) -> dict[bytes, RemovedKey]:
+    """Return the keys that no other row of the parent has taken over."""
+    listed = list(keys)
+    absent: dict[bytes, RemovedKey] = {}
+    for begin in range(0, len(listed), KEYS_READ_MAX):
+        some = listed[begin : begin + KEYS_READ_MAX]
+        absent.update({key: keys[key] for key, value in zip(some, await execution.txn.get(some)) if value is None})
+    return absent
+
+
+async def _check_unreferenced(reference: Reference, keys: Mapping[bytes, RemovedKey], execution: Execution) -> None:
+    found = await _referencing(reference, _values(reference, keys), execution, rows_max=1)
+    if found:
+        key = reference.key_in_child(found[0])
+        assert key is not None, "it refers to a key"
+        raise referenced_row(reference, keys[key].old)
+
+
+def _values(reference: Reference, keys: Mapping[bytes, RemovedKey]) -> dict[bytes, Sequence[Datum]]:
+    return {key: reference.parent_values(removed.old) for key, removed in keys.items()}
+
+
+# ---- Actions ----
+
+
+class _Action:
+    """CASCADE, SET NULL or SET DEFAULT of a foreign key."""
+
+    def __init__(self, reference: Reference, action: ForeignKeyAction, execution: Execution) -> None:
+        parameter_count = len(execution.parameters) - len(STATEMENT_VALUES)
+        binder = StatementBinder(execution.catalog, execution.session, (), parameter_count)
+        self._reference = reference
+        self._action = action
+        self._execution = execution
+        self._binder = binder
+        self._target = target = Target(reference.child, binder.database.name)
+        self._writer = bind_writer(target, binder)
+        self._rules = RowRules(target, binder, reference.child_positions)
+        pairs = zip(reference.child_positions, reference.parent_positions)
+        self._casts = {ours: assignment(reference.parent.columns[theirs].type, reference.child.columns[ours]) for ours, theirs in pairs}
+        self._defaults: dict[int, Compiled | None] = {}
+        if action is ForeignKeyAction.SET_DEFAULT:
+            columns = reference.child.columns
+            self._defaults = {position: compile_default(target, columns[position], binder) for position in reference.child_positions}
+
+    async def run(self, keys: Mapping[bytes, RemovedKey]) -> None:
+        """Change the rows that refer to removed keys."""
+        reference, execution = self._reference, self._execution
+        is_cascade = self._action is ForeignKeyAction.CASCADE
+        commands = {DELETE if is_cascade and removed.new is None else UPDATE for removed in keys.values()}
+        if (triggers := self._triggers(commands)) is not None:
+            await triggers.begin(execution)
+        strength = execution.write_strength(deletes=DELETE in commands)
+        rows = await _referencing(reference, _values(reference, keys), execution, strength=strength)
+        writes = self._writes(triggers)
+        for part in slices(rows, len(reference.child.columns)):
+            for row in part:
+                parent = self._parent_of(row, keys).new
+                await writes.change(row, None if is_cascade and parent is None else self._changed(row, parent), self._rules.completed)
+            await pause(part)
+        await writes.finish()
+
+    async def run_joined(self, join: RemovedJoin) -> bool:
+        """Do the same as `run` on Arrow columns.  Return False, and do nothing, if the rows need locks, triggers or casts."""
+        triggers = self._triggers({DELETE if self._action is ForeignKeyAction.CASCADE and join.is_deleted else UPDATE})
+        if self._execution.is_weak or not join.can_act or (triggers is not None and triggers.needs_rows):
+            return False
+        if triggers is not None:
+            await triggers.begin(self._execution)
+        writes = self._writes(triggers)
+        writes.count = await join.act(self._target, self._writer, self._rules)
+        await writes.finish()
+        return True
+
+    def _triggers(self, commands: set[str]) -> TableTriggers | None:
+        child = self._reference.child
+        bound = bind_triggers(child, self._binder, commands, self._reference.child_positions)
+        return compile_triggers(bound if bound is None or self._binder.access.role.role_id == child.owner_id else as_owner(bound))
+
+    def _writes(self, triggers: TableTriggers | None) -> RowWrites:
+        reference, execution = self._reference, self._execution
+        execution.session.locks.of_transaction[table_lock(reference.child, LockMode.ROW_EXCLUSIVE, is_implicit=True)] = None
+        return RowWrites(self._writer, triggers, execution, execution, self._rules.with_generated(reference.child_positions))
+
+    def _parent_of(self, row: Row, keys: Mapping[bytes, RemovedKey]) -> RemovedKey:
+        key = self._reference.key_in_child(row)
+        assert key is not None, "it refers to a key"
+        return keys[key]
+
+    def _changed(self, row: Row, parent: Row | None) -> Row:
+        changed, named = list(row), self._reference.foreign_key.delete_columns
+        for position, parent_position in zip(self._reference.child_positions, self._reference.parent_positions):
+            if parent is None and named and self._reference.child.columns[position].column_id not in named:
+                continue
+            default = self._defaults.get(position)
+            if self._action is ForeignKeyAction.CASCADE and parent is not None:
+                value = parent[parent_position]
+                changed[position] = None if value is None else self._casts[position](value)
+            else:
+                changed[position] = None if default is None else default((), self._execution.parameters)
+        return tuple(changed)
+
+
+# ---- Finding the rows that refer to keys ----
+
+
+async def _referencing(
+    reference: Reference,
+    keys: Mapping[bytes, Sequence[Datum]],
+    execution: Execution,
+    *,
+    rows_max: int | None = None,
+    strength: LockStrength = LockStrength.KEY_SHARE,
+) -> list[Row]:
+    """Return the newest rows of the child that refer to some keys, at most `rows_max`.
+
+    keys: with their values, as in the parent's index; strength: of the locks on these rows, which is higher if they will be changed.
+    """
+    if not keys:
+        return []
+    if not execution.is_weak:
+        return await _search(reference, keys, execution, rows_max, is_locking=strength > LockStrength.KEY_SHARE)
+    txn, key_of, locked = execution.txn, rows_of(reference.child).key, set[bytes]()
+    mark = txn.savepoint()
+    try:
+        for _ in range(SEARCHES_MAX):
+            with txn.checked():
+                rows = await _search(reference, keys, execution, rows_max, is_locking=False)
+            new = sorted(set(map(key_of, rows)) - locked)
+            if not new or (len(rows) > LOCKED_ROWS_MAX and strength is LockStrength.KEY_SHARE):
+                return rows
+            # The holders of their locks may change these rows, so the commit must not check this search.
+            txn.rollback_to(mark)
+            if len(new) > KEYS_READ_MAX and strength is not LockStrength.KEY_SHARE:
+                await execution.lock_many(in_parts(new), strength)
+            else:
+                for begin in range(0, len(new), KEYS_READ_MAX):
+                    await execution.get_unique(new[begin : begin + KEYS_READ_MAX], strength)
+            if strength is LockStrength.KEY_SHARE:
+                txn.rollback_to(mark)
+            locked.update(new)
+    finally:
+        txn.release(mark)
+    raise StatementRetryError("other transactions changed the referring rows too often")
+
+
+async def _search(
+    reference: Reference, keys: Mapping[bytes, Sequence[Datum]], execution: Execution, rows_max: int | None, *, is_locking: bool
+) -> list[Row]:
+    if reference.child_rows is None:
+        row_keys = await _scan_table(reference, keys, execution)
+    else:
+        spans = [span for values in keys.values() if (span := reference.span(values)) is not None]
+        row_keys = await _scan_index(
+            reference, reference.child_rows, sorted(set(spans)), execution, rows_max if reference.is_exact else None
+        )
+    table = rows_of(reference.child)
+    found: list[Row] = []
+    for begin in range(0, len(row_keys), KEYS_READ_MAX):
+        some = row_keys[begin : begin + KEYS_READ_MAX]
+        is_few = is_locking and len(row_keys) <= CHILDREN_LOCKED_MAX
+        stored = await (execution.get_for_update(some) if is_few else execution.txn.get(some))
+        rows = [table.decode(value) for value in stored if value is not None]
+        found += [row for row in rows if reference.key_in_child(row) in keys]
+        if rows_max is not None and len(found) >= rows_max:
+            return found[:rows_max]
+    return found
+
+
+async def _scan_index(
+    reference: Reference, index: TableRows, spans: Sequence[Span], execution: Execution, limit: int | None
+) -> list[bytes]:
+    """Return the primary keys of the entries in some spans of an index of the child."""
+    positions = {column.column_id: position for position, column in enumerate(index.table.columns)}
+    key_positions = [positions[part.column_id] for part in reference.child.primary.columns]
+    table = rows_of(reference.child)
+    if len(spans) <= SPANS_SCANNED_MAX:
+        scanned = await execution.txn.scan_many([SpanScan(span, limit) for span in spans])
+        entries = [index.decode(value) for pairs in scanned for _, value in pairs]
+        return [table.key_of([entry[position] for position in key_positions]) for entry in entries]
+    columns = [index.table.columns[position] for position in key_positions]
+    scan = index.scan(key_positions, [f"c{number}" for number in range(len(columns))], spans=tuple(spans), limit=limit)
+    found: list[bytes] = []
+    async with aclosing(execution.services.runner.run(LeafStage(scan=scan), execution.txn)) as batches:  # type: ignore[type-var]
+        async for batch in batches:
+            for part in slices(rows_of_batch(batch, [ResultColumn(column.name, column.type) for column in columns]), len(columns)):
+                found += map(table.key_of, part)
+                await pause(part)
+    return found
+
+
+async def _scan_table(reference: Reference, keys: Mapping[bytes, Sequence[Datum]], execution: Execution) -> list[bytes]:
+    """Return the primary keys of the rows of the child that may refer to some keys, without an index."""
+    table = rows_of(reference.child)
+    positions = [*reference.child_positions, *table.key_positions]
+    columns = [reference.child.columns[position] for position in positions]
+    width = len(reference.child_positions)
+    wanted = [_arrow_values(column, values) if reference.is_alike else None for column, values in zip(columns, zip(*keys.values()))]
+    scan = table.scan(positions, [f"c{number}" for number in range(len(columns))])
+    found: list[bytes] = []
+    async with aclosing(execution.services.runner.run(LeafStage(scan=scan), execution.txn)) as batches:  # type: ignore[type-var]
+        async for batch in batches:
+            for number, values in enumerate(wanted):
+                if values is not None:
+                    batch = batch.filter(pc.is_in(batch.column(number), value_set=values))
+            for part in slices(rows_of_batch(batch, [ResultColumn(column.name, column.type) for column in columns]), len(columns)):
+                found += [table.key_of(row[width:]) for row in part]
+                await pause(part)
+    return found
+
+
+def _arrow_values(column: ColumnDescriptor, values: Sequence[Datum]) -> pa.Array | None:
+    """Return values as Arrow compares them with a column; None if it cannot tell whether they are equal."""
+    if not is_exact(column.type):
+        return None
+    try:
+        return datums_to_arrow(layout_column(column.column_id, column.type), values)
+    except ValueRangeError:
+        return None
+
+
+__all__ = ["check_deferred_keys", "check_parents", "enforce_foreign_keys"]

@@ -1,0 +1,177 @@
+"""Finds the rows that refer to many removed keys by a join.  Whatever needs a closer look goes to `foreign_keys`, as single keys.
+
+    removed keys ─▶ join them with one scan of the child ─┬─ NO ACTION, RESTRICT ───────▶ the keys that rows refer to
+                                                          └─ CASCADE, SET NULL ─▶ `bulk_changes` on these rows
+
+Invariants:
+- A scan reads no more of the child's index than the span from the least removed key to the greatest.
+- Below SERIALIZABLE a join only proves that no row refers to the keys.  Rows that do must be locked one by one.
+"""
+
+from collections.abc import Sequence
+from contextlib import aclosing
+
+import numpy as np
+import pyarrow as pa
+import trio
+
+from dsdb.sql.bind.writes.target_table import RowRules, Target
+from dsdb.sql.catalog.descriptors import ForeignKeyAction
+from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.execute.operators.run import begin_run
+from dsdb.sql.execute.writes.bulk_changes import batches_of, open_changes
+from dsdb.sql.execute.writes.column_rules import ColumnRules
+from dsdb.sql.ports.transactions import LeafStage
+from dsdb.sql.resources.slices import pause, slices
+from dsdb.sql.table.column_changes import datum_rows, table_batch
+from dsdb.sql.table.references import Reference, RemovedKey, RemovedRows, is_exact
+from dsdb.sql.table.table_rows import TableRows, rows_of
+from dsdb.sql.table.writer import TableWriter
+from dsdb.storage.encoding.row_arrow import array_to_datums
+from dsdb.storage.keys import Span, key_after
+
+SCANNED_ROWS_PER_KEY = 500
+"""A scan reads so many rows in the time that the search for one key in an index takes."""
+JOINED_BYTES = 64 << 20
+"""Rows of the child that are joined with the removed keys at a time."""
+
+
+async def single_keys(reference: Reference, removed: Sequence[RemovedRows]) -> dict[bytes, RemovedKey]:
+    """Return the keys that rows of the parent no longer have."""
+    layouts, positions, keys = rows_of(reference.parent).layout.columns, reference.parent_positions, dict[bytes, RemovedKey]()
+    for olds, news in removed:
+        for part in slices(range(olds.num_rows), len(layouts)):
+            before = list(datum_rows(layouts, olds[part.start : part.stop], positions))
+            after = [None] * len(before) if news is None else datum_rows(layouts, news[part.start : part.stop], positions)
+            keys |= reference.removed_keys(zip(before, after))
+            await pause(part)
+    return keys
+
+
+def is_worth_a_join(reference: Reference, removed: Sequence[RemovedRows], execution: Execution) -> bool:
+    """Tell whether a join can find the rows that refer to removed keys, and costs less than a search for each key."""
+    count = sum(each.olds.num_rows for each in removed)
+    if count <= bulk_limits.ROWS_ONE_BY_ONE_MAX or len({each.news is None for each in removed}) > 1 or not reference.is_alike:
+        return False
+    types = [reference.child.columns[position].type for position in reference.child_positions]
+    if not all(map(is_exact, types)):
+        return False
+    statistics = None if reference.child_rows is None else execution.services.statistics.of(reference.child)
+    return statistics is None or statistics.rows <= count * SCANNED_ROWS_PER_KEY
+
+
+class RemovedJoin:
+    """Joins the child of a foreign key with keys that rows of its parent have lost, all by deletion or all by update."""
+
+    def __init__(self, reference: Reference, removed: Sequence[RemovedRows], execution: Execution) -> None:
+        self._reference, self._removed, self._execution = reference, removed, execution
+        self.is_deleted = removed[0].news is None
+        self.action = reference.foreign_key.on_delete if self.is_deleted else reference.foreign_key.on_update
+        self._child = rows_of(reference.child)
+        positions = reference.parent_positions
+        keys = {f"old_{at}": pa.chunked_array([olds.column(position) for olds, _ in removed]) for at, position in enumerate(positions)}
+        if news := [news for _, news in removed if news is not None]:
+            keys |= {f"new_{at}": pa.chunked_array([rows.column(position) for rows in news]) for at, position in enumerate(positions)}
+        self._keys = pa.table(keys)
+
+    async def referenced(self) -> list[RemovedRows]:
+        """Return the removed rows to which the child refers."""
+        keys = self._keys.append_column("place", pa.array(np.arange(self._keys.num_rows)))
+        places = await self._joined(*await self._index_span(), (), keys, "DISTINCT place")
+        if places is None:
+            return []
+        is_referenced, found, begin = np.zeros(keys.num_rows, np.bool_), list[RemovedRows](), 0
+        is_referenced[places.column(0).to_numpy()] = True
+        for olds, news in self._removed:
+            own = pa.array(is_referenced[begin : begin + olds.num_rows])
+            found.append(RemovedRows(olds.filter(own), None if news is None else news.filter(own)))
+            begin += olds.num_rows
+        return found
+
+    @property
+    def can_act(self) -> bool:
+        """Whether `act` can perform the action."""
+        reference = self._reference
+        pairs = zip(reference.child_positions, reference.parent_positions)
+        needs_cast = any(reference.child.columns[ours].type != reference.parent.columns[theirs].type for ours, theirs in pairs)
+        return self.action is ForeignKeyAction.SET_NULL or (self.action is ForeignKeyAction.CASCADE and (self.is_deleted or not needs_cast))
+
+    async def act(self, target: Target, writer: TableWriter, rules: RowRules) -> int:
+        """Change the rows of the child that refer to the keys.  Return their number.  Raises SqlErrors, PortError."""
+        reference, execution, width = self._reference, self._execution, len(self._child.table.columns)
+        is_cascade, named = self.action is ForeignKeyAction.CASCADE, reference.foreign_key.delete_columns if self.is_deleted else ()
+        assigned = [at for at in reference.child_positions if not named or reference.child.columns[at].column_id in named]
+        deletes, found = is_cascade and self.is_deleted, await self._children(with_new_keys=is_cascade and not self.is_deleted)
+        column_rules, run = ColumnRules(rules, target), begin_run(execution)
+        async with open_changes(writer, execution, () if deletes else rules.with_generated(assigned), deletes=deletes) as changes:
+            for batch in () if found is None else batches_of(found):
+                olds, news = table_batch(self._child, batch.columns[:width]), None
+                if not deletes:
+                    values = dict(zip(assigned, batch.columns[width:] if is_cascade else [pa.nulls(batch.num_rows)] * len(assigned)))
+                    news = table_batch(self._child, [values.get(at, column) for at, column in enumerate(olds.columns)])
+                    await column_rules.check(news := await column_rules.with_generated_values(news, run), run)
+                await changes.write(olds, news)
+            return await changes.finish()
+
+    async def _children(self, *, with_new_keys: bool) -> pa.Table | None:
+        """Return the whole rows of the child that refer to the keys, if there are any.  with_new_keys: followed by these."""
+        index, span = await self._index_span()
+        if index is not self._child:
+            span = await self._span_of_rows(index, span)
+        positions = range(len(self._child.table.columns))
+        outputs = [f"c{at}" for at in positions] + [name for name in self._keys.column_names if with_new_keys and name.startswith("new")]
+        return await self._joined(self._child, span, positions, self._keys, ", ".join(outputs))
+
+    async def _span_of_rows(self, index: TableRows, span: Span | None) -> Span | None:
+        """Return the span of the child's primary index with all rows that refer to the keys, given that of a secondary index."""
+        positions, ends = self._child.key_positions, list[bytes]()
+        joined = await self._joined(index, span, positions, self._keys, ", ".join([f"c{at}" for at in positions]))
+        for batch in () if joined is None else joined.to_batches(max_chunksize=bulk_limits.BLOCK_ROWS_MAX):
+            keys = self._child.keys_of(batch.columns) + ends
+            ends = [min(keys), max(keys)] if keys else []
+            await trio.lowlevel.checkpoint()
+        return Span(ends[0], key_after(ends[1])) if ends else None
+
+    async def _index_span(self) -> tuple[TableRows, Span | None]:
+        """Return the child's index to scan, and its span with all rows that refer to the keys."""
+        reference = self._reference
+        if reference.child_rows is None:
+            return self._child, self._child.span
+        first = reference.leading_column
+        sql = f"SELECT min(old_{first}), max(old_{first}) FROM removed"
+        bounds = await self._execution.services.engine.run(sql, {"removed": self._keys}, is_bounded=True)
+        layout = rows_of(reference.parent).layout.columns[reference.parent_positions[first]]
+        values = [array_to_datums(layout, bound.combine_chunks().cast(self._keys.column(first).type))[0] for bound in bounds.columns]
+        return reference.child_rows, None if None in values else reference.span_between(values)
+
+    async def _joined(self, index: TableRows, span: Span | None, positions: Sequence[int], keys: pa.Table, outputs: str) -> pa.Table | None:
+        """Join a span of an index with the keys; None if no row matches.  positions: of the child's columns that `outputs` call c0, …"""
+        if span is None:
+            return None
+        reference, services = self._reference, self._execution.services
+        read = sorted({*positions, *reference.child_positions})
+        within = {column.column_id: position for position, column in enumerate(index.table.columns)}
+        scan = index.scan([within[reference.child.columns[at].column_id] for at in read], [f"c{at}" for at in read], spans=(span,))
+        equal = " AND ".join([f"c{position} = old_{at}" for at, position in enumerate(reference.child_positions)])
+        sql = f"SELECT {outputs} FROM child JOIN removed ON {equal}"
+        spool, parts, gathered = services.engine.spool(), list[pa.Table](), list[pa.RecordBatch]()
+
+        async def join() -> None:
+            joined = await services.engine.run(sql, {"child": pa.Table.from_batches(gathered), "removed": keys}, is_bounded=True)
+            gathered.clear()
+            with spool.part(joined.schema) as part:
+                for rows in joined.to_batches():
+                    await part.add(rows)
+                parts.append(part.table())
+
+        size = 0
+        async with aclosing(services.runner.run(LeafStage(scan=scan), self._execution.txn)) as batches:  # type: ignore[type-var]
+            async for batch in batches:
+                size = batch.nbytes + (size if gathered else 0)
+                gathered.append(batch)
+                if size >= JOINED_BYTES:
+                    await join()
+        if gathered:
+            await join()
+        return pa.concat_tables(parts) if any(part.num_rows for part in parts) else None

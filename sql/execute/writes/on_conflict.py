@@ -1,0 +1,199 @@
+"""INSERT … ON CONFLICT: finds the existing rows that proposed rows conflict with, and leaves or updates them.
+
+    proposed row ─▶ its keys in the arbiters ─┬─ none exists       insert it
+                                              └─ one exists        DO NOTHING: skip it        DO UPDATE: lock and update the existing row
+
+The *arbiters* are the unique indexes that ON CONFLICT names; DO NOTHING without a target means all.  Other unique indexes raise 23505.
+
+Invariants:
+- Proposed rows are handled one after the other, each as if the earlier ones were stored.
+- With BEFORE triggers for rows, which may change any key, the caller gives one row at a time.
+- DO UPDATE changes no row twice in a statement: 21000.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+import trio
+
+from dsdb.sql.bind.rewriting import is_volatile, with_columns
+from dsdb.sql.bind.scalars.evaluate import compile_scalar
+from dsdb.sql.catalog.policies import INSERT, UPDATE
+from dsdb.sql.errors import CardinalityViolationError
+from dsdb.sql.execute.context.services import LOCKED_ROWS_MAX, Execution
+from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.matching_rows import lock_ahead
+from dsdb.sql.execute.operators.run import Run
+from dsdb.sql.execute.writes.new_rows import CompiledAction
+from dsdb.sql.execute.writes.row_writes import RowWrites
+from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX
+from dsdb.sql.execute.writes.statement_writes import StatementWrites
+from dsdb.sql.plan.operators import Mutate, Values
+from dsdb.sql.plan.tree.scalars import is_immediate
+from dsdb.sql.ports.transactions import StatementRetryError, Transaction
+from dsdb.sql.resources.slices import SLICE_ROWS_MAX, pause, slices
+from dsdb.sql.table.table_rows import Row, TableRows, picker
+from dsdb.sql.table.violations import spelled_key
+from dsdb.sql.table.writer import IndexEntries, RowFunction
+from dsdb.storage.datum import Datum
+
+UPSERTED_ROWS_LOCKED_MAX = 64
+"""A serializable DO UPDATE locks up to so many rows, as for a counter.  For a bulk load, locks would cost more than they save."""
+
+
+class RepeatedKeyError(CardinalityViolationError):
+    """DO UPDATE meets a row that its statement has written.  key: the primary key of the proposed row, as `(a, b)=(1, 2)`."""
+
+    def __init__(self, rows: TableRows, proposed: Row) -> None:
+        super().__init__(
+            "ON CONFLICT DO UPDATE command cannot affect row a second time",
+            hint="Ensure that no rows proposed for insertion within the same command have duplicate constrained values.",
+        )
+        self.key = spelled_key(rows.table, [part.column_id for part in rows.table.primary.columns], picker(rows.key_positions)(proposed))
+
+
+class OnConflict:
+    """The compiled ON CONFLICT of a write."""
+
+    def __init__(self, mutate: Mutate, insert: CompiledAction, compile_: Compile) -> None:
+        write = mutate.write
+        assert write.conflict is not None, "the write has the clause"
+        self._target, self._writer, self._insert = write.target, write.writer, insert
+        self._arbiters, update, excluded, _ = write.conflict
+        self._update = None if update is None else CompiledAction(update, write, mutate.scalars, (*write.names, *excluded), compile_)
+        self._moves_keys = write.writer.moves_keys(write.rules.with_generated(() if update is None else update.assigned))
+        self._listed_keys = _listed_keys(mutate) if update is not None and self._arbiters == (write.writer.primary,) else []
+
+    async def lock_ahead(self, execution: Execution) -> None:
+        """Lock the rows at the primary keys that this run and the next ones propose, as far as VALUES gives them."""
+
+        def keys_of(parameters: Sequence[Datum]) -> list[bytes]:
+            keys = [[value((), parameters) for value in key] for key in self._listed_keys]
+            return [self._target.rows.key_of(key) for key in keys if None not in key]
+
+        if self._listed_keys:
+            await lock_ahead(execution, keys_of, inserts=True)
+
+    async def write(self, rows: Sequence[Row], writes: RowWrites, statement: StatementWrites, run: Run) -> list[Row]:
+        """Insert rows, or update those that they conflict with.  Return all written rows, in the order of the proposed ones."""
+        keys: list[dict[bytes, IndexEntries]] = []
+        for part in slices(rows, len(self._target.table.columns)):
+            keys += [{index.rows.key(entry): index for index, entry in self._entries(row)} for row in part]
+            await pause(part)
+        touched = statement.touched
+        owners, existing = await self.existing(keys, statement)
+        written: list[Row] = []
+        new: list[Row] = []
+        updated: set[bytes] = set()
+        for number, (row, own_keys) in enumerate(zip(rows, keys)):
+            if number % SLICE_ROWS_MAX == SLICE_ROWS_MAX - 1:
+                await trio.lowlevel.checkpoint()
+            owner = next((found for key in own_keys if (found := owners.get(key)) is not None), None)
+            if owner is None:
+                owner = self._target.rows.key(row)
+                owners.update(dict.fromkeys(own_keys, owner))
+                touched.add(owner)
+                new.append(row)
+                await writes.add(INSERT, (), (row,))
+                written.append(row)
+                continue
+            if self._update is None:
+                continue
+            if owner in touched:
+                if owner in existing and owner not in updated:
+                    await writes.store()  # raises 23505 if an earlier row has taken the primary key of this one
+                raise RepeatedKeyError(self._target.rows, row)
+            old = existing[owner]
+            changed = await _changed(self._update, old, row, writes, run)
+            if changed is None:
+                continue
+            updated.add(owner)
+            if self._moves_keys:
+                owners.update({index.rows.key(entry): None for index, entry in self._entries(old)})
+                owner = self._target.rows.key(changed)
+                owners.update({index.rows.key(entry): owner for index, entry in self._entries(changed)})
+            touched.add(owner)
+            await writes.add(UPDATE, (old,), (changed,))
+            written.append(changed)
+        if new:
+            await self._insert.check_inserted(new, run)
+        # The reads of the absent keys are recorded.  If another transaction inserts one, the statement is retried and updates the row.
+        # But an updated row may have taken the key of a new one.
+        await writes.store(known=() if self._moves_keys and len(written) > len(new) else self._arbiters)
+        return written
+
+    def _entries(self, row: Row) -> Iterator[tuple[IndexEntries, Row]]:
+        """Yield the entries of a row that conflict with equal ones."""
+        for index in self._arbiters:
+            entry = index.row(row)
+            if entry is not None and index.rows.is_checked(entry):
+                yield index, entry
+
+    async def existing(
+        self, keys: Sequence[Mapping[bytes, IndexEntries]], statement: StatementWrites
+    ) -> tuple[dict[bytes, bytes | None], dict[bytes, Row]]:
+        """Read the rows that have some keys of arbiters.  Lock them for DO UPDATE if they are few, or the level is below SERIALIZABLE.
+
+        keys: of each proposed row.  Return the primary key of the row that has each key, if there is one, and for DO UPDATE the rows.
+        """
+        table_rows, txn = self._target.rows, statement.txn
+        wanted = {key: index for some in keys for key, index in some.items()}
+        is_locking = len(keys) <= (LOCKED_ROWS_MAX if statement.is_weak else UPSERTED_ROWS_LOCKED_MAX)
+        is_by_primary = self._arbiters == (self._writer.primary,)
+        if is_locking and statement.is_weak and (self._update is None or not is_by_primary):
+            return await self._locked(keys, wanted, statement)
+        is_locking = is_locking and self._update is not None
+        if is_by_primary:
+            stored = await (statement.get_for_update(list(wanted)) if is_locking else txn.get(list(wanted)))
+            existing = {key: table_rows.decode(value) for key, value in zip(wanted, stored) if value is not None}
+            return {key: key if key in existing else None for key in wanted}, existing
+        owners = await _owners(wanted, txn)
+        found = sorted({owner for owner in owners.values() if owner is not None}) if self._update is not None else []
+        values = await (statement.get_for_update(found) if is_locking and found else txn.get(found))
+        return owners, {key: table_rows.decode(value) for key, value in zip(found, values) if value is not None}
+
+    async def _locked(
+        self, keys: Sequence[Mapping[bytes, IndexEntries]], wanted: Mapping[bytes, IndexEntries], statement: StatementWrites
+    ) -> tuple[dict[bytes, bytes | None], dict[bytes, Row]]:
+        """Do what `existing` does, with locks on the keys that will be inserted and the rows that will be updated, and on no others.
+
+        So DO NOTHING does not hold up the users of an existing row, and DO UPDATE locks a row before its entries, as other writes do.
+        """
+        txn = statement.txn
+        for _ in range(SEARCHES_MAX):
+            with txn.unrecorded():
+                owners = await _owners(wanted, txn)
+            found = sorted({owner for owner in owners.values() if owner is not None}) if self._update is not None else []
+            absent = [key for some in keys if all(owners[key] is None for key in some) for key in some]
+            read_ts = await txn.read_timestamp()
+            values = await statement.get_for_update([*found, *absent]) if found or absent else []
+            if txn.read_ts == read_ts:
+                return owners, {key: self._target.rows.decode(value) for key, value in zip(found, values) if value is not None}
+        raise StatementRetryError("other transactions changed the conflicting rows too often")
+
+
+async def _owners(keys: Mapping[bytes, IndexEntries], txn: Transaction) -> dict[bytes, bytes | None]:
+    """Return the primary key of the row that has each of some keys of indexes, if there is one."""
+    stored = zip(keys.items(), await txn.get(list(keys)))
+    return {key: None if value is None else index.row_key(index.rows.decode(value)) for (key, index), value in stored}
+
+
+async def _changed(update: CompiledAction, old: Row, excluded: Row, writes: RowWrites, run: Run) -> Row | None:
+    """Return the updated row, or None if the WHERE clause is not true or a trigger skips it."""
+    rows, _ = await update.split((old + excluded,), run)
+    if not rows:
+        return None
+    await update.check_old(rows, run)
+    new = await writes.before(UPDATE, old, (await update.proposed(rows, run))[0])
+    return None if new is None else (await update.completed((new,), run))[0]
+
+
+def _listed_keys(mutate: Mutate) -> list[list[RowFunction]]:
+    """Compile the primary key of each row of VALUES; [] if parameters alone do not decide them."""
+    write, source = mutate.write, mutate.source
+    if not isinstance(source, Values) or source.table is not None:
+        return []
+    key = [mutate.scalars[write.actions[0].values[position]] for position in write.target.rows.key_positions]
+    keys = [[with_columns(part, dict(zip(source.columns, row))) for part in key] for row in source.rows[:UPSERTED_ROWS_LOCKED_MAX]]
+    if not all(is_immediate(part) and not any(map(is_volatile, part.walk())) for key in keys for part in key):
+        return []
+    return [[compile_scalar(part, {}) for part in key] for key in keys]

@@ -1,0 +1,195 @@
+"""Rows with their keys and actions, in key order, as bulk writes need them.
+
+    record batches ─▶ checked values ─▶ keys ─▶ sorted ─▶ one row for each key: `Ordered`
+
+All functions may take milliseconds for thousands of rows, so call them in a worker thread.  A function in C keeps the interpreter's lock
+until it returns, so it gets PIECE_ROWS at a time.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from functools import reduce
+from operator import ge
+from typing import NamedTuple, TypeAlias
+
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from dsdb.sql.execute.writes.sorted_runs import Runs, Span
+from dsdb.sql.resources.limits import ROW_BYTES_MAX
+from dsdb.sql.table.table_rows import TableRows, out_of_range
+from dsdb.sql.table.violations import unique_violation
+from dsdb.storage.columnar.blocks.packed_keys import PackedKeys
+from dsdb.storage.columnar.blocks.provisional import RowAction
+from dsdb.storage.encoding.row_arrow import array_to_datums
+from dsdb.storage.encoding.row_batches import checked
+from dsdb.storage.errors import ValueRangeError
+
+PIECE_ROWS = 8_192
+"""About a millisecond of work."""
+SORTED_WIDTH_MAX = 64
+"""Longest keys that are sorted as numbers."""
+
+Actions: TypeAlias = npt.NDArray[np.uint8]
+"""A `RowAction` for each row."""
+
+
+def _pieces(rows: int) -> Iterator[slice]:
+    return (slice(begin, begin + PIECE_ROWS) for begin in range(0, rows, PIECE_ROWS))
+
+
+def _array_of(keys: Sequence[bytes]) -> pa.Array:
+    return pa.concat_arrays([PackedKeys.of(keys[piece]).array for piece in _pieces(max(len(keys), 1))])
+
+
+def _list_of(keys: pa.Array) -> list[bytes]:
+    found: list[bytes] = []
+    for piece in _pieces(len(keys)):
+        found += keys[piece].to_pylist()
+    return found
+
+
+def _has_pair(compare: Callable[[bytes, bytes], bool], keys: Sequence[bytes]) -> bool:
+    """Tell whether a comparison holds between any two neighbours."""
+    return any(any(map(compare, keys[piece], keys[piece.start + 1 : piece.stop + 1])) for piece in _pieces(len(keys)))
+
+
+def _keys_of(rows: TableRows, columns: Sequence[pa.Array]) -> list[bytes]:
+    """Return the keys of complete rows, and check the sizes of the rows.  Raises NumericOutOfRangeError, ProgramLimitError."""
+    _check_sizes(rows, columns)
+    return rows.keys(columns)
+
+
+def _check_sizes(rows: TableRows, columns: Sequence[pa.Array]) -> None:
+    """Raise ProgramLimitError for a row that is too large."""
+    if sum(column.nbytes for column in columns) <= ROW_BYTES_MAX:
+        return
+    texts = [column for column in columns if pa.types.is_string(column.type) or pa.types.is_binary(column.type)]
+    lengths = [pc.fill_null(pc.binary_length(column), 0).cast(pa.int64()) for column in texts]
+    largest = pc.max(reduce(pc.add, lengths)).as_py() if lengths else 0
+    if largest > ROW_BYTES_MAX:
+        raise rows.too_large(largest)
+
+
+def values_of(rows: TableRows, whole: pa.RecordBatch) -> list[bytes]:
+    """Return the stored values of complete rows.  Raises NumericOutOfRangeError."""
+    try:
+        return rows.encode_batch(whole)
+    except ValueRangeError as error:
+        raise out_of_range(f'a value of table "{rows.table.name}"', error) from error
+
+
+def duplicate(rows: TableRows, columns: Sequence[pa.Array], at: int) -> Exception:
+    """Return the error for a row whose key exists."""
+    values = [array_to_datums(rows.layout.columns[position], columns[position].slice(at, 1))[0] for position in rows.key_positions]
+    return unique_violation(rows, values)
+
+
+class Ordered(NamedTuple):
+    """Rows in key order.  was_ordered: they arrived in it."""
+
+    keys: list[bytes]
+    columns: list[pa.Array]
+    actions: Actions
+    was_ordered: bool
+
+    def part(self, begin: int, end: int) -> "Ordered":
+        """Return some adjacent rows."""
+        return Ordered(self.keys[begin:end], [column[begin:end] for column in self.columns], self.actions[begin:end], self.was_ordered)
+
+    def take(self, places: npt.NDArray[np.int64]) -> "Ordered":
+        """Return the rows at some ascending places."""
+        keys = [self.keys[place] for place in places.tolist()]
+        return Ordered(keys, [column.take(places) for column in self.columns], self.actions[places], self.was_ordered)
+
+    def are_all(self, action: RowAction) -> bool:
+        """Tell whether all rows have an action."""
+        return bool((self.actions == action).all())
+
+    def batch(self) -> pa.RecordBatch:
+        """Return the rows without their keys."""
+        return pa.RecordBatch.from_arrays(self.columns, names=[f"c{at}" for at in range(len(self.columns))])
+
+
+def in_order(
+    rows: TableRows, gathered: list[pa.RecordBatch], actions: Sequence[RowAction] = (), *, drops_duplicates: bool = False
+) -> Ordered:
+    """Check the values of rows, and sort the rows by key.  A key that is deleted and inserted is replaced.  Raises SqlErrors.
+
+    actions: one for each batch, by default INSERT; drops_duplicates: keep one of several rows with the same key, instead of raising
+    UniqueViolationError.
+    """
+    chunks = [batch.columns for batch in gathered]
+    columns = [pa.concat_arrays(arrays) if len(arrays) > 1 else arrays[0] for arrays in map(list, zip(*chunks))]
+    try:
+        columns = [checked(column, array, at) for at, (column, array) in enumerate(zip(rows.layout.columns, columns))]
+    except ValueRangeError as error:
+        raise out_of_range(f'a value of table "{rows.table.name}"', error) from error
+    of_rows = np.repeat(np.array(actions or [RowAction.INSERT] * len(gathered), np.uint8), [batch.num_rows for batch in gathered])
+    keys: list[bytes] = []
+    for piece in _pieces(len(columns[0])):
+        keys += _keys_of(rows, [column[piece] for column in columns])
+    if not _has_pair(ge, keys):
+        return Ordered(keys, columns, of_rows, was_ordered=True)
+    return _sorted(rows, _array_of(keys), columns, of_rows, drops_duplicates=drops_duplicates)
+
+
+def _sorted(rows: TableRows, keys: pa.Array, columns: list[pa.Array], actions: Actions, *, drops_duplicates: bool) -> Ordered:
+    order = key_order(PackedKeys(keys)).to_numpy()
+    arranged = keys.take(order)
+    actions = actions[order]
+    is_first = np.concatenate([[True], pc.not_equal(arranged[1:], arranged[:-1]).to_numpy(zero_copy_only=False)])
+    if not is_first.all():
+        chosen, actions, repeated = _one_for_each_key(is_first, actions)
+        if len(repeated) and not drops_duplicates:
+            raise duplicate(rows, columns, int(order[repeated[0]]))
+        order, arranged = order[chosen], arranged.take(chosen)
+    return Ordered(_list_of(arranged), [array.take(order) for array in columns], actions, was_ordered=False)
+
+
+def _one_for_each_key(is_first: npt.NDArray[np.bool_], actions: Actions) -> tuple[npt.NDArray[np.int64], Actions, npt.NDArray[np.int64]]:
+    """Combine sorted rows.  Return the place and the action for each key, and the places of rows that write a key a second time."""
+    key_numbers, chosen = np.cumsum(is_first) - 1, np.flatnonzero(is_first)
+    is_deleted = actions == RowAction.DELETE
+    written = np.flatnonzero(~is_deleted)
+    chosen[key_numbers[written]] = written
+    combined, freed = actions[chosen], key_numbers[is_deleted]
+    combined[freed[combined[freed] == RowAction.INSERT]] = RowAction.PUT
+    return chosen, combined, written[1:][np.diff(key_numbers[written]) == 0]
+
+
+def key_order(keys: Sequence[bytes]) -> pa.Array:
+    """Return the places of keys in ascending order.  It sorts without the interpreter's lock, so the event loop goes on.
+
+    Most keys differ in a few bytes, which make one or two numbers.
+    """
+    packed = PackedKeys.of(keys)
+    if pc.max(pc.binary_length(packed.array)).as_py() > SORTED_WIDTH_MAX:
+        return pc.sort_indices(packed.array).cast(pa.int64())
+    # No key is the beginning of another one, so zeros after the shorter ones keep the order.
+    differing: list[npt.NDArray[np.uint8]] = []
+    for words in packed.words():
+        changed, by_byte = int(np.bitwise_or.reduce(words ^ words[0])), words.astype(">u8").view(np.uint8)
+        differing += [by_byte[at::8] for at, bits in enumerate(changed.to_bytes(8, "big")) if bits]
+    matrix = np.zeros((len(packed), 8 * max(1, -(-len(differing) // 8))), np.uint8)
+    for at, column in enumerate(differing):
+        matrix[:, at] = column
+    numbers = matrix.view(">u8").astype(np.uint64)
+    return pa.array(np.argsort(numbers[:, 0]) if len(differing) <= 8 else np.lexsort(numbers.T[::-1]))
+
+
+def add_run(runs: Runs, ordered: Ordered) -> None:
+    """Add a run, with the actions and the keys as its last columns."""
+    runs.add(ordered.keys, [*ordered.columns, pa.array(ordered.actions), _array_of(ordered.keys)])
+
+
+def of_span(rows: TableRows, runs: Runs, span: Span, *, drops_duplicates: bool = False) -> Ordered:
+    """Return the sorted rows of a span of runs that `add_run` has added.  Raises SqlErrors."""
+    whole = pa.concat_batches(runs.read(span))
+    # Each run adds rows next to the span.  Of a very large table, these are most rows.
+    is_inside = pc.greater_equal(whole.columns[-1], pa.scalar(span.begin, pa.large_binary()))
+    if span.end is not None:
+        is_inside = pc.and_(is_inside, pc.less(whole.columns[-1], pa.scalar(span.end, pa.large_binary())))
+    *columns, actions, keys = whole.filter(is_inside).columns
+    return _sorted(rows, keys, columns, actions.to_numpy(), drops_duplicates=drops_duplicates)

@@ -1,0 +1,177 @@
+"""Reads all rows of a write's source, and locks those of the table.
+
+    search, unrecorded ─▶ lock the rows ─┬─ the read timestamp is unchanged    record the reads
+                                         └─ the wait for locks has moved it    search again, at the new timestamp
+
+So statements that change the same rows wait for each other.  With recorded reads, a statement that has waited for a lock would find that
+the row it read has changed, and would have to start again.
+
+Invariants:
+- The returned rows were read, and recorded, at the transaction's read timestamp.
+- Locks only save retries.  A serializable transaction locks the rows of its first search, and a weaker one those of each search until it
+  has all.  Many rows are locked only after a conflict, or in a weaker transaction block.
+- Many rows stay in Arrow form, in a file if they exceed the memory limit.
+"""
+
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing, closing
+from typing import TypeAlias
+
+import pyarrow as pa
+import trio
+
+from dsdb.sql.catalog.policies import INSERT
+from dsdb.sql.errors import NumericOutOfRangeError
+from dsdb.sql.execute.connection.result import Result
+from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.execute.operators.engine import Trials, engine_result
+from dsdb.sql.execute.operators.engine_runs import gathered, row_parts, table_of
+from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.locks import unrecorded_run
+from dsdb.sql.execute.operators.next_values import with_numbers, without_numbers
+from dsdb.sql.execute.operators.run import ALL, Collected, Producer, Run
+from dsdb.sql.execute.operators.steps import Step
+from dsdb.sql.execute.writes.key_groups import KeySorter
+from dsdb.sql.plan.operators import Adaptive, EngineQuery, Locking, Mutate
+from dsdb.sql.ports.transactions import LockStrength
+from dsdb.sql.resources.memory_budget import size_of_rows
+from dsdb.sql.resources.slices import pause, slices
+from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
+from dsdb.sql.table.table_rows import Row
+from dsdb.sql.table.writer import CHECKED_KEYS_MAX
+
+FOUND_ROWS_LOCKED_MAX = 64
+"""A serializable statement that finds more rows locks none at its first attempt."""
+SEARCHES_MAX = 20
+"""Searches whose rows a weaker statement locks.  Each one after the first can meet only rows that others have changed since."""
+
+LISTED_TIMES = 50
+"""Rows of short literals take up to so many times the memory of their text."""
+
+SENT_ROWS = object()
+"""In `Run.shared`: the table that replaces the VALUES of an INSERT."""
+
+Found: TypeAlias = Sequence[Row] | pa.Table
+
+
+class SourceRows:
+    """The compiled source of a write.  changing: returns those of some rows that the write will change, if it leaves some alone."""
+
+    def __init__(self, mutate: Mutate, compile_: Compile, changing: Step | None = None) -> None:
+        self._changing = changing
+        source = without_numbers(mutate.source)
+        self._adds_numbers = source is not mutate.source
+        self._mutate = mutate
+        self._compile = compile_
+        self.columns = tuple(map(ResultColumn, mutate.source.columns, mutate.source_types))
+        self._trials = Trials(source, compile_) if isinstance(source, Adaptive) else None
+        self._in_engine = source.in_engine if isinstance(source, Adaptive) else source if isinstance(source, EngineQuery) else None
+        self._by_rows = self._trials.by_rows if self._trials else None if self._in_engine else compile_(source)
+
+    async def read(self, run: Run) -> Found:
+        """Return all rows.  Raises SqlErrors, PortError."""
+        write, locking, txn = self._mutate.write, self._mutate.locking, run.execution.txn
+        if write.is_statement and (sent := run.shared.get(SENT_ROWS)) is not None:
+            return sent
+        if locking is not Locking.BEFORE_RECORDING:
+            found = await self._search(run)
+            if locking is Locking.AFTER_EFFECTS:
+                await self._lock(found, run)
+            return found
+        for _ in range(SEARCHES_MAX if run.execution.is_weak else 1):
+            with txn.unrecorded() as reads:
+                found = await self._search(unrecorded_run(run))
+            if not await self._lock(found, run):
+                reads.keep()
+                return found
+        return await self._search(run)
+
+    async def _search(self, run: Run) -> Found:
+        if self._in_engine is None:
+            assert self._by_rows is not None, "one of the executors runs it"
+            return await (_listed(self._by_rows, run) if self._mutate.is_listed else gathered(self._by_rows, run, self.columns))
+        rows = None if self._trials is None else await self._trials.rows(run)
+        if rows is not None and not self._adds_numbers:
+            return rows
+        try:
+            execution = run.execution.with_parameters(run.values)
+            if rows is None:
+                result = await engine_result(self._in_engine, run, execution, self._compile)
+            else:
+                result = Result("", columns=self._in_engine.results, rows=rows)
+            found = await with_numbers(self._mutate.source, await table_of(result, execution), run)
+        except NumericOutOfRangeError:
+            if self._by_rows is None or self._mutate.write.command == INSERT:
+                raise
+            # A number has more digits than the engine supports.  The evaluator supports them all.
+            return await gathered(self._by_rows, run, self.columns)
+        if len(found) > FOUND_ROWS_LOCKED_MAX:
+            return found
+        return [row for batch in found.to_batches() for row in rows_of_batch(batch, self.columns)]
+
+    async def _lock(self, found: Found, run: Run) -> bool:
+        """Lock the table's rows among the found ones.  Return whether the read timestamp has moved."""
+        write, execution = self._mutate.write, run.execution
+        if not len(found) or not _is_locking(execution, len(found)):
+            return False
+        read_ts, strength = await execution.txn.read_timestamp(), execution.write_strength(deletes=write.deletes)
+        if len(found) > bulk_limits.ROWS_ONE_BY_ONE_MAX:
+            await lock_in_order(self._keys(found, run), strength, execution)
+        elif keys := [key async for part in self._keys(found, run) for key in part]:
+            await execution.lock(keys, strength=strength)
+        return await execution.txn.read_timestamp() != read_ts
+
+    async def _keys(self, found: Found, run: Run) -> AsyncGenerator[list[bytes], None]:
+        """Yield the keys of the table's rows among the found ones.  Below SERIALIZABLE, only those that the write will change."""
+        rows, changing = self._mutate.write.target.rows, self._changing if run.execution.is_weak else None
+
+        async def keys_of(part: Sequence[Row]) -> list[bytes]:
+            part = part if changing is None else await changing(part, run)
+            return [rows.key(row) for row in part if row[rows.key_positions[0]] is not None]
+
+        if not isinstance(found, pa.Table):
+            for part in slices(found, len(rows.key_positions)):
+                yield await keys_of(part)
+                await pause(part)
+        elif changing is not None:
+            async with aclosing(row_parts(found, self.columns)) as parts:
+                async for some in parts:
+                    yield await keys_of(some)
+        else:
+            for batch in found.select(rows.key_positions).to_batches(max_chunksize=CHECKED_KEYS_MAX):
+                yield rows.keys_of(batch.filter(batch.column(0).is_valid()).columns)
+                await trio.lowlevel.checkpoint()
+
+
+async def lock_in_order(parts: AsyncGenerator[list[bytes], None], strength: LockStrength, execution: Execution) -> None:
+    """Lock many keys that a statement may write.  They come in any order, and are locked in key order, like those of other statements."""
+    with closing(KeySorter(execution.services.engine.spill_directory)) as sorter:
+        async with aclosing(parts):
+            async for keys in parts:
+                await sorter.add(keys, ())
+        await execution.lock_many(sorter.keys(CHECKED_KEYS_MAX), strength)
+
+
+def _is_locking(execution: Execution, rows: int) -> bool:
+    """Tell whether a write locks its rows.  Many locks cost as much as the write, and only a weak transaction block cannot try first."""
+    if execution.is_retry or execution.is_replay or (execution.is_weak and execution.is_in_block):
+        return True
+    return rows <= (bulk_limits.ROWS_ONE_BY_ONE_MAX if execution.is_weak else FOUND_ROWS_LOCKED_MAX)
+
+
+async def _listed(produce: Producer, run: Run) -> list[Row]:
+    """Return the rows of VALUES.  Those of a text count as that text does, unless expressions make them much larger."""
+    found, allowed = Collected(ALL), LISTED_TIMES * len(run.execution.text)
+    uncounted: list[Row] = []
+
+    async def take(rows: Sequence[Row]) -> int:
+        nonlocal allowed
+        allowed -= size_of_rows(rows) if len(rows) > 1 else allowed + 1
+        if allowed < 0:
+            return await found.take(rows)
+        uncounted.extend(rows)
+        return ALL
+
+    await produce(run, take, ALL)
+    return uncounted + found.rows if uncounted else found.rows

@@ -1,0 +1,217 @@
+"""Fires the triggers of a write, or queues them for the end of its statement.
+
+    BEFORE STATEMENT ▸ for each row: BEFORE ROW or INSTEAD OF ▸ the write ▸ the statement's end: AFTER ROW for each row ▸ AFTER STATEMENT
+
+Invariants:
+- A function sees only the visible columns of a row.  The hidden ones keep the values that the write has given them.
+- The condition of an AFTER trigger is evaluated when its row is written, so only the events that will fire are queued.
+
+Not here: storing the rows between the triggers (`dsdb.sql.execute.writes.row_writes`).
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from typing import NoReturn
+
+import msgspec
+import trio
+
+from dsdb.sql.bind.scalars.evaluate import compile_scalar
+from dsdb.sql.bind.writes.triggers import BoundTrigger, BoundTriggers, call_of_trigger
+from dsdb.sql.catalog.code.triggers import AFTER, BEFORE, INSTEAD_OF, TRUNCATE
+from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
+from dsdb.sql.catalog.stored.row_types import row_type_of
+from dsdb.sql.errors.triggers import TriggerProtocolError
+from dsdb.sql.execute.calls.frame import TriggerEvent
+from dsdb.sql.execute.connection.client_inputs import NO_INPUTS, StatementInputs, inputs_of
+from dsdb.sql.execute.connection.result import Result
+from dsdb.sql.execute.connection.trigger_queue import Event, Transition
+from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.operators.engine_runs import table_of
+from dsdb.sql.execute.operators.expressions import compile_awaited, positions_of
+from dsdb.sql.execute.operators.run import begin_run
+from dsdb.sql.execute.writes.built_in_triggers import fire_built_in
+from dsdb.sql.plan.operators import Operator
+from dsdb.sql.plan.tree.scalars import is_immediate
+from dsdb.sql.resources.slices import slices
+from dsdb.sql.rows.client_tables import GivenTable
+from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.table.table_rows import Row, picker
+
+COMMANDS = (INSERT, UPDATE, DELETE, TRUNCATE)
+"""The order of the BEFORE triggers of a statement with several commands.  Its AFTER triggers fire in reverse."""
+
+StoreRows = Callable[[], Awaitable[None]]
+"""Stores the rows that a write has computed so far, so that a trigger's statements see them."""
+
+
+class Trigger:
+    """A trigger for one command, compiled.  Implements `queue.Handler`."""
+
+    def __init__(self, bound: BoundTrigger, table: "TableTriggers", columns: Sequence[str]) -> None:
+        self.constraint, self.command, self._call, condition = bound
+        self.table_id = table.table.table_id
+        self._table = table
+        self._operation = self.command.upper()
+        self.has_condition = condition is not None
+        is_awaited = condition is not None and not is_immediate(condition)
+        self._holds = None if condition is None or is_awaited else compile_scalar(condition, positions_of(columns))
+        self._awaited = compile_awaited(condition, columns, _no_query) if condition is not None and is_awaited else None
+
+    async def holds(self, old: Row | None, new: Row | None, execution: Execution) -> bool:
+        """Evaluate WHEN."""
+        both = (old or self._table.no_row) + (new or self._table.no_row)
+        if self._awaited is not None:
+            return await self._awaited(both, begin_run(execution)) is True
+        return self._holds is None or self._holds(both, execution.parameters) is True
+
+    def fire(
+        self, old: Row | None, new: Row | None, execution: Execution, store: StoreRows | None = None, inputs: StatementInputs = NO_INPUTS
+    ) -> Awaitable[Row | None]:
+        """Call the function.  Return its row, without the hidden columns.  inputs: its transition tables."""
+        table, trigger = self._table, self.constraint
+        if table.visible is not None:
+            old, new = old and table.visible(old), new and table.visible(new)
+        if self._call is None:
+            return fire_built_in(trigger, table.table, self.command, old, new, execution)
+        event = TriggerEvent(
+            name=trigger.name,
+            when=trigger.timing,
+            level="ROW" if trigger.is_row else "STATEMENT",
+            operation=self._operation,
+            table=table.table,
+            schema=table.schema,
+            arguments=trigger.arguments,
+            row_type=table.row_type,
+            old=old,
+            new=new,
+            inputs=inputs,
+            store_rows=store,
+        )
+        return execution.services.call_routine(execution, self._call, (), event)
+
+    async def handle(self, values: Row, execution: Execution) -> None:
+        """Fire it as an AFTER trigger.  values: of the old row and the new row, as far as the command has them."""
+        trigger, width = self.constraint, len(self._table.no_row)
+        old = values[:width] if trigger.is_row and self.command != INSERT else None
+        new = values[-width:] if trigger.is_row and self.command != DELETE else None
+        if trigger.is_deferrable and execution.draft is not None:
+            # The transaction may have replaced the function since the write.
+            replaced = BoundTrigger(trigger, self.command, call_of_trigger(trigger, execution.catalog), None)
+            await Trigger(replaced, self._table, ()).fire(old, new, execution)
+            return
+        names = [(name, is_new) for name, is_new in ((trigger.old_table, False), (trigger.new_table, True)) if name is not None]
+        given = [await self._table.transition_table(self.command, name, execution, is_new=is_new) for name, is_new in names]
+        await self.fire(old, new, execution, inputs=inputs_of(tuple(given), None) if given else NO_INPUTS)
+
+
+class TableTriggers:
+    """The triggers of one write to a table or view, compiled.  Each mapping has only the commands that have such triggers."""
+
+    def __init__(self, bound: BoundTriggers) -> None:
+        self.table, self.schema = table, _ = bound.table, bound.schema
+        self.row_type = row_type_of(table)
+        self.no_row: Row = (None,) * len(table.columns)
+        self._shown = [position for position, column in enumerate(table.columns) if not column.hidden]
+        self.visible = picker(self._shown) if len(self._shown) < len(table.columns) else None
+        """Returns a row without its hidden columns; None if it has none."""
+        self._generated = [position for position, column in enumerate(table.columns) if column.generated is not None]
+        triggers = [Trigger(each, self, bound.columns) for each in bound.triggers]
+        self.before_row = _by_command(triggers, INSTEAD_OF if table.is_view else BEFORE, is_row=True)
+        self.after_row = _by_command(triggers, AFTER, is_row=True)
+        self.before_statement = _by_command(triggers, BEFORE, is_row=False)
+        self._after_statement = _by_command(triggers, AFTER, is_row=False)
+        self._keeps_old = {each.command for each in triggers if each.constraint.old_table is not None}
+        self._keeps_new = {each.command for each in triggers if each.constraint.new_table is not None}
+        self.queues_rows = bool(self.after_row or self._keeps_old or self._keeps_new)
+        """Whether written rows are needed at the end of the statement."""
+        self.needs_rows = bool(self.before_row) or self.queues_rows
+        self.has_after = bool(self.after_row or self._after_statement)
+
+    async def begin(self, execution: Execution) -> None:
+        """Fire the BEFORE triggers for the statement, unless an earlier write of it has."""
+        for command, triggers in self.before_statement.items():
+            queue, change = execution.open_queue(), (self.table.table_id, command)
+            if change not in queue.begun:
+                queue.begun += (change,)
+                for trigger in triggers:
+                    if await trigger.holds(None, None, execution) and await trigger.fire(None, None, execution) is not None:
+                        raise TriggerProtocolError("BEFORE STATEMENT trigger cannot return a value")
+
+    async def before(
+        self, command: str, old: Row | None, new: Row | None, execution: Execution, store: StoreRows | None = None
+    ) -> Row | None:
+        """Fire the BEFORE or INSTEAD OF triggers for a row.  Return the row to write or delete; None to skip it."""
+        if new is not None and self._generated:
+            new = tuple([None if position in self._generated else value for position, value in enumerate(new)])
+        for trigger in self.before_row[command]:
+            if trigger.has_condition and not await trigger.holds(old, new, execution):
+                continue
+            returned = await trigger.fire(old, new, execution, store)
+            if returned is None:
+                return None
+            if new is not None:
+                new = returned if self.visible is None else self._with_hidden(returned, new)
+        return old if new is None else new
+
+    def _with_hidden(self, returned: Row, whole: Row) -> Row:
+        row = list(whole)
+        for position, value in zip(self._shown, returned):
+            row[position] = value
+        return tuple(row)
+
+    async def after(self, command: str, olds: Sequence[Row], news: Sequence[Row], execution: Execution) -> None:
+        """Queue the AFTER triggers for some written rows.  olds, news: empty if the command has none.  Raises OutOfMemoryError."""
+        queue = execution.open_queue()
+        if command in self._keeps_old:
+            self._transition(command, execution).old.take(olds)
+        if command in self._keeps_new:
+            self._transition(command, execution).new.take(news)
+        events: list[Event] = []
+        for old, new in zip(olds or [()] * len(news), news or [()] * len(olds)) if command in self.after_row else ():
+            for trigger in self.after_row[command]:
+                if not trigger.has_condition or await trigger.holds(old, new, execution):
+                    events.append((trigger, *old, *new))
+        if events:
+            queue.add(events)
+
+    async def end(self, execution: Execution) -> None:
+        """Queue the AFTER triggers for the statement."""
+        for command, triggers in reversed(self._after_statement.items()):
+            fired = [trigger for trigger in triggers if await trigger.holds(None, None, execution)]
+            execution.open_queue().add_end((self.table.table_id, command), fired)
+
+    def _transition(self, command: str, execution: Execution) -> Transition:
+        transitions, change = execution.open_queue().transitions, (self.table.table_id, command)
+        if change not in transitions:
+            transitions[change] = Transition()
+        return transitions[change]
+
+    async def transition_table(self, command: str, name: str, execution: Execution, *, is_new: bool) -> GivenTable:
+        """Return the old or new rows of a statement that has written all its rows, as a table for a trigger's statements."""
+        transition = self._transition(command, execution)
+        if is_new not in transition.tables:
+            columns = [ResultColumn(self.table.columns[at].name, self.table.columns[at].type) for at in self._shown]
+            rows = transition.new if is_new else transition.old
+            shown: list[Row] = []
+            for part in slices(rows, len(columns)):
+                shown += part if self.visible is None else map(self.visible, part)
+                await trio.lowlevel.checkpoint()
+            found = await table_of(Result("", columns=tuple(columns), rows=shown), execution)
+            transition.tables[is_new] = GivenTable(
+                number=0, name="", is_transition=True, columns=tuple([(each.name, each.type) for each in columns]), table=found
+            )
+        return msgspec.structs.replace(transition.tables[is_new], name=name)
+
+
+def compile_triggers(bound: BoundTriggers | None) -> TableTriggers | None:
+    """Compile the triggers of a write, if it has any."""
+    return None if bound is None else TableTriggers(bound)
+
+
+def _by_command(triggers: Sequence[Trigger], timing: str, *, is_row: bool) -> dict[str, list[Trigger]]:
+    chosen = [each for each in triggers if (each.constraint.timing, each.constraint.is_row) == (timing, is_row)]
+    return {command: found for command in COMMANDS if (found := [each for each in chosen if each.command == command])}
+
+
+def _no_query(operator: Operator) -> NoReturn:
+    raise AssertionError("the condition of a trigger has no sub-query")

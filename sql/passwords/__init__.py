@@ -1,0 +1,1 @@
+"""Checks passwords, and hides them in texts."""

@@ -1,0 +1,531 @@
+"""Interfaces to transactions and to queries on other nodes, as Protocols that the layers below implement.
+
+    execute ──▶ Transaction ─ get, scan, put, delete ─▶ commit            (point lookups and DML: rows by key)
+            └─▶ StageRunner ─ run(leaf stage) ─▶ Arrow record batches      (queries: many rows)
+
+Invariants:
+- Reads include the transaction's own writes.  All are at one timestamp, unless a weaker `Isolation` says otherwise.
+- Other transactions see no write before `commit`.  A large transaction stores writes earlier, by `flush`; `rollback` then removes them.
+
+A Transaction and a StageRunner raise the errors at the end of this file, SqlErrors, or Cancelled.
+
+Not here: the interfaces to the cluster itself (`cluster_ports`).
+"""
+
+import builtins
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
+from enum import IntEnum, StrEnum
+from typing import NamedTuple, Protocol, TypeAlias, TypeVar
+
+import msgspec
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+
+from dsdb.sql.ports.notifications import ChannelCommands, ListenChange, Notification
+from dsdb.sql.ports.stage_reports import NO_REPORTS, StageReport
+from dsdb.sql.ports.table_scan import ColumnCall, TableScan
+from dsdb.sql.python.vector_functions import VectorFunction
+from dsdb.storage.encoding.lookups import Lookups
+from dsdb.storage.encoding.row_codec import RowLayout
+from dsdb.storage.keys import Span
+from dsdb.storage.timestamp import Timestamp
+
+T = TypeVar("T")
+
+KeyParts: TypeAlias = AsyncGenerator[Sequence[bytes], None]
+"""Ascending keys, some thousands at a time.  The receiver closes it."""
+
+
+class SideTable(msgspec.Struct, frozen=True, array_like=True):
+    """A small table that is sent along with a stage: keys for a semi-join, or rows for a broadcast join.  data: an Arrow stream."""
+
+    name: str
+    data: bytes
+
+
+class LeafStage(msgspec.Struct, frozen=True, kw_only=True):
+    """A stage that runs on the nodes that hold the rows: a scan, and one query in the engine's dialect over it."""
+
+    scan: TableScan
+    sql: str | None = None
+    """The query, which calls the scan `input`, as in `SELECT c1, sum(c2) FROM input WHERE c3 > 5 GROUP BY 1`; None: return the rows."""
+    is_rowwise: bool = True
+    """Whether the query gives the same rows if it runs on any portions of the input, so that its result can be streamed."""
+    is_partial: bool = False
+    """Whether the reader needs the results of all portions before it goes on, as of aggregates, so that larger portions are better."""
+    ordered: bool = False
+    """Whether batches come in key order."""
+    beside: tuple[SideTable, ...] = ()
+    """Small tables that the query also reads."""
+    functions: tuple[VectorFunction, ...] = ()
+    """The functions of plpyarrow that it calls."""
+    calls: tuple[ColumnCall, ...] = ()
+
+
+class PartitionOrder(msgspec.Struct, frozen=True, array_like=True):
+    """Partitions rows by ranges of a column's values, so that the partitions are in order.
+
+    values: a sample of the column, ascending, as an Arrow stream; the bounds of the partitions are taken from it at equal distances.
+    """
+
+    values: bytes
+    descending: bool
+    nulls_first: bool
+
+
+class PartitionedLeaf(NamedTuple):
+    """A leaf stage whose rows are partitioned by a column.  name: of the leaf in the query over the partitions; schema: of its rows."""
+
+    name: str
+    stage: LeafStage
+    column: str
+    schema: pa.Schema
+    keeps_null: bool = False
+    """Whether rows are kept whose column is NULL.  An inner join needs none of them."""
+    order: PartitionOrder | None = None
+    """Partition in order, as this says; None: partition by hash."""
+
+
+class ExchangeStage(NamedTuple):
+    """Leaf stages that are repartitioned alike, and one query in the engine's dialect that runs on each partition of them.
+
+    beside: small tables that the query reads in full for each partition.  If the leaves are partitioned in order, the results come in it
+    too.
+    """
+
+    leaves: tuple[PartitionedLeaf, ...]
+    sql: str
+    beside: tuple[SideTable, ...] = ()
+
+
+class RowWait(StrEnum):
+    """How a statement treats rows that another transaction has locked."""
+
+    WAIT = "wait"
+    NOWAIT = "nowait"
+    """Raise an error."""
+    SKIP = "skip"
+    """Leave the rows out."""
+    IF_PRESENT = "if present"
+    """As NOWAIT, but the leaseholder may first wait for a while if the keys have committed rows."""
+
+
+class LockStrength(IntEnum):
+    """Strength of a row lock, as in PostgreSQL.  Two locks conflict if their values add up to UPDATE or more."""
+
+    KEY_SHARE = 0
+    """The row must not be deleted."""
+    SHARE = 1
+    """The row must not change."""
+    NO_KEY_UPDATE = 2
+    """The holder may change the row, except for its keys."""
+    UPDATE = 3
+
+
+class Isolation(StrEnum):
+    """What a commit checks.  Below SERIALIZABLE: only written keys, locked reads, and reads within `Transaction.checked`."""
+
+    SERIALIZABLE = "serializable"
+    REPEATABLE_READ = "repeatable read"
+    """Snapshot isolation: one read timestamp for the transaction."""
+    READ_COMMITTED = "read committed"
+    """One read timestamp for each statement."""
+
+
+class VersionBatch(NamedTuple):
+    """Versions of rows as columns of equal length, by key, those of a key from the newest to the oldest."""
+
+    keys: Sequence[bytes]
+    timestamps: Sequence[Timestamp]
+    values: Sequence[bytes | None]
+    """None: the row was deleted."""
+
+
+class SpanScan(NamedTuple):
+    """A read of the first rows of a span, or backwards of its last ones.  only_keys: the values may be empty."""
+
+    span: Span
+    limit: int | None
+    reverse: bool = False
+    only_keys: bool = False
+
+
+class Transaction(Protocol):
+    """The reads and writes of one transaction: a single statement, a transaction block, or a change of the catalogue."""
+
+    isolation: Isolation
+    """SERIALIZABLE, unless it is set before the first read or write.  REPEATABLE READ may become READ COMMITTED later."""
+
+    def begin_statement(self) -> None:
+        """Under READ COMMITTED, let the next read take a new timestamp.  No read may be in progress."""
+
+    def nested_statement(self) -> AbstractContextManager[None]:
+        """Under READ COMMITTED, read and write at a new timestamp, and then return to that of the statement around (rule 47)."""
+
+    def checked(self) -> AbstractContextManager[None]:
+        """Read for a constraint: the commit fails if these rows have changed.  Under SERIALIZABLE that holds for all reads anyway.
+
+        At weaker levels they are read at a fresh timestamp, which the first of them takes: so wait for locks before.
+        """
+
+    async def exist(self, keys: Sequence[bytes]) -> list[bool]:
+        """Tell which keys have rows, as a checked read.  Other transactions may update these rows, but not remove them."""
+
+    @property
+    def start_ts(self) -> Timestamp | None:
+        """Start timestamp, which orders transactions at locks, the oldest first; None before the first lock.
+
+        All attempts of a transaction share it, so that none starves.
+        """
+
+    @property
+    def read_ts(self) -> Timestamp | None:
+        """The timestamp of all reads; None if the first read will fetch a new one."""
+
+    def recent_timestamp(self) -> Timestamp | None:
+        """Return an issued timestamp that is about a second old at most, if the node knows one.  The transaction does not read at it."""
+
+    async def read_timestamp(self) -> Timestamp:
+        """Return the timestamp of all reads.  The first call fetches it from the oracle."""
+
+    async def advance(self) -> None:
+        """Under SERIALIZABLE, let later reads see all that is committed now.  Raises TransactionRetryError if a row read has changed."""
+
+    async def get(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        """Read row values by key; None for a key without a row."""
+
+    async def get_locked(
+        self,
+        keys: Sequence[bytes],
+        *,
+        wait: RowWait = RowWait.WAIT,
+        timeout_s: float | None = None,
+        strength: LockStrength = LockStrength.UPDATE,
+    ) -> list[tuple[bool, bytes | None]]:
+        """Lock rows until the transaction ends, then read them.  Return for each key whether it is locked, and the value.
+
+        The read timestamp may move forward, once it is certain that no row read before has changed.
+        Raises RowLockedError, DeadlockError; TransactionRetryError if a row that the transaction read before has changed.  Under READ
+        COMMITTED only the statement's reads count, and the error is StatementRetryError.  Under REPEATABLE READ, a row that is newer than
+        the read timestamp raises ConcurrentUpdateError, except within `checked`.  At both levels KEY_SHARE accepts updates, as in `exist`.
+        """
+
+    async def lock_many(self, parts: KeyParts, *, wait: RowWait, timeout_s: float | None, strength: LockStrength, is_checked: bool) -> None:
+        """Do as `get_locked` for any number of ascending keys, but read nothing.  Not with SKIP or KEY_SHARE.
+
+        is_checked: below SERIALIZABLE, the commit checks that the rows are unchanged.  Rows that will be written do not need that.
+        """
+
+    async def unlock(self, keys: Sequence[bytes], savepoint: int) -> None:
+        """Below SERIALIZABLE, undo what `get_locked` has done for some keys after a savepoint that is kept."""
+
+    async def wait_unlocked(self) -> None:
+        """Wait, for a moment at most, until the locks that it has given up are released.  `commit` and `rollback` do so themselves."""
+
+    def expect_lookups(self, lookups: Callable[[], Lookups | None]) -> None:
+        """Announce which keys the rows of the next read lead to, so that another node can add their rows.  The first such call counts."""
+
+    def has_created(self, key: bytes) -> bool:
+        """Tell whether it has written a row at a key that it had found absent; False if it no longer knows that."""
+
+    def has_read(self, keys: Sequence[bytes]) -> bool:
+        """Tell whether the transaction has read all these keys before, so that `get` needs no request."""
+
+    def unrecorded(self) -> AbstractContextManager["UnrecordedReads"]:
+        """Read without recording it for the commit: other transactions may change these rows without a conflict."""
+
+    async def scan(self, span: Span, *, limit: int | None = None, reverse: bool = False) -> list[tuple[bytes, bytes]]:
+        """Read keys and values of a short span, in key order, or backwards from its end."""
+
+    async def scan_many(self, scans: Sequence[SpanScan]) -> list[list[tuple[bytes, bytes]]]:
+        """Return what `scan` returns for each of several spans, which may overlap."""
+
+    def reader(self) -> AbstractContextManager["Transaction"]:
+        """Open a view whose `get`, scans and stages see the writes so far, and no later ones.  All else acts on the transaction itself.
+
+        While it is open, the writes so far must not be rolled back, and `flush` raises FeatureNotSupportedError beside older nodes.
+        """
+
+    def changes(self, span: Span, after: Timestamp, until: Timestamp, *, with_base: bool = False) -> AsyncIterator[VersionBatch]:
+        """Read the committed versions of a span with after < ts ≤ until, in pieces of some MiB.  No later commit adds any.
+
+        until: an issued timestamp.  with_base: also return the value of each changed key at `after`, as a version with this timestamp.
+        The transaction's own writes are not included, and it needs no read timestamp.  Raises InvalidParameterError if versions after
+        `after` are no longer kept; RangeUnavailableError.
+        """
+
+    def put(self, key: bytes, value: bytes) -> None:
+        """Buffer a write."""
+
+    def insert(self, key: bytes, value: bytes) -> None:
+        """Buffer a write of a new key.  The commit, or the flush, raises KeyExistsError if the key exists."""
+
+    def delete(self, key: bytes) -> None:
+        """Buffer a deletion."""
+
+    @property
+    def buffered_writes(self) -> Mapping[bytes, object]:
+        """For each key with a write that is not flushed, an object that its next write replaces."""
+
+    def defer(self, command: Notification | ListenChange) -> None:
+        """Add a command to `channel_commands`, also if the transaction reads the past.  Raises ProgramLimitError."""
+
+    @property
+    def channel_commands(self) -> ChannelCommands | None:
+        """Its LISTEN, UNLISTEN and NOTIFY; None before the first.  `commit` sends the notifications, and ignores the others."""
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the write buffer is full, so that `flush` is due.  Check it after each of many writes."""
+
+    @property
+    def has_flushed(self) -> bool:
+        """Whether writes were stored before the commit, so that an end without commit needs `rollback`."""
+
+    async def wait_for_large(self) -> None:
+        """Wait until the intents are resolved that earlier large transactions left in the spans of these writes.
+
+        `commit` waits for this too.  It can take longer than a lease, so call this before you read the lease that sets the commit's
+        deadline.
+        """
+
+    async def flush(self, timeout_s: float | None = None) -> None:
+        """Store the buffered writes as intents, which no other transaction sees before the commit.
+
+        Meanwhile, only a `reader` may read.  timeout_s: limits a wait for the locks of others.  Raises KeyExistsError, RowLockedError,
+        TransactionRetryError, RangeUnavailableError, ProgramLimitError.  The transaction must then be rolled back.
+        """
+
+    async def lock_writes(self, timeout_s: float | None = None) -> None:
+        """Lock the keys of the buffered writes.  Raises RowLockedError, DeadlockError, RangeUnavailableError."""
+
+    def block_writer(self, layout: RowLayout) -> "BlockWriter | None":
+        """Return a writer of columnar blocks for rows of a layout; None if there is none, and rows must be inserted."""
+
+    def savepoint(self, *, is_kept: bool = True) -> int:
+        """Mark the present place in the writes.
+
+        is_kept: the mark holds until `release` or a rollback to an earlier one.  Otherwise it holds until the next such mark is set.
+        """
+
+    def release(self, savepoint: int) -> None:
+        """Forget a savepoint and all later ones.  The writes stay."""
+
+    def rollback_to(self, savepoint: int) -> None:
+        """Drop the writes and savepoints after a savepoint.  Under SERIALIZABLE the reads stay recorded."""
+
+    def on_rollback(self, undo: Callable[[], None]) -> None:
+        """Call a function if the transaction rolls back to one of the savepoints so far.  Such functions are called latest first."""
+
+    def unlock_after(self, savepoint: int) -> None:
+        """Release the locks taken after a savepoint that is kept, without waiting.  Under SERIALIZABLE their reads still count."""
+
+    def describe(self) -> "TransactionState":
+        """Return the transaction's state and sizes."""
+
+    async def rollback(self) -> None:
+        """Roll back.  It is not needed if the transaction has neither flushed nor locked anything.  Never raises."""
+
+    def pass_locks(self, successor: "Transaction | None") -> bool:
+        """Let another attempt of the transaction have the locks, or release them if that cannot be.  Return whether it has any (rule 40).
+
+        This attempt can go on without them, unless it has flushed: then it is given up.
+        """
+
+    def give_up(self) -> None:
+        """Drop the writes and release the locks, without waiting.  Only `rollback` may follow.  Never raises."""
+
+    async def commit(self, *, deadline: Timestamp | None = None, may_wait: bool = True) -> Timestamp:
+        """Commit all writes atomically at one timestamp, at most `deadline`.  Without writes it does nothing.
+
+        If a write meets the lock of another transaction, the commit waits for it; without `may_wait` it raises WriteBlockedError.
+        Raises KeyExistsError, TransactionRetryError, DeadlineExceededError: nothing was written.  AmbiguousCommitError: the outcome is
+        unknown.
+        """
+
+
+class BlockWriter(Protocol):
+    """Writes many rows at once, as columnar blocks that no other transaction sees before the commit.  Not while the transaction reads."""
+
+    can_change: bool
+    """Whether `change` may be called.  Not as long as nodes of dsdb 0.1 may return."""
+
+    async def run_in_thread(self, work: Callable[[], T]) -> T:
+        """Call a function in a worker thread; at once where there are no threads, as in simulations."""
+
+    async def begin(self, first_key: bytes, last_key: bytes) -> None:
+        """Announce rows whose keys lie between two keys, before the calls of `write` or `change` for them.
+
+        Raises TransactionRetryError, RangeUnavailableError.
+        """
+
+    async def write(self, keys: Sequence[bytes], columns: Sequence[pa.Array]) -> list[tuple[int, int]]:
+        """Write rows with new, ascending keys.
+
+        Return the runs (begin, end) of rows that were not written, because other keys exist between theirs.  The caller inserts those rows
+        one by one.  Calls may run concurrently.  Raises TransactionRetryError, RangeUnavailableError, ProgramLimitError.  The transaction
+        must then be rolled back.
+        """
+
+    async def change(self, keys: Sequence[bytes], columns: Sequence[pa.Array], actions: npt.NDArray[np.uint8]) -> npt.NDArray[np.int64]:
+        """Write or delete rows with ascending keys of one index, wherever they lie.  actions: a `RowAction` for each row.
+
+        If all rows are deleted, they need no columns.  A key may come only once between two calls of `begin`.
+
+        Return the positions of the rows that were left out: their keys are locked by others, have earlier writes that the transaction
+        must keep, or exist although they are inserted.  The caller writes those one by one.  Otherwise like `write`.
+        """
+
+
+class UnrecordedReads(Protocol):
+    """Reads that were made without recording them."""
+
+    def keep(self) -> None:
+        """Record them after all.  The read timestamp must not have moved since."""
+
+
+class StageRunner(Protocol):
+    """Runs leaf stages on the nodes that hold their ranges, and gathers the results."""
+
+    def run(self, stage: LeafStage, txn: Transaction, report: StageReport | None = None) -> AsyncIterator[pa.RecordBatch]:
+        """Stream the stage's batches.  Closing the iterator early stops the stage on all nodes.
+
+        report: receives the counts of the stage's fragments.
+        """
+
+    async def exchange(
+        self,
+        stage: ExchangeStage,
+        txn: Transaction,
+        give: Callable[[pa.RecordBatch], Awaitable[None]],
+        reports: Mapping[str, StageReport] = NO_REPORTS,
+    ) -> None:
+        """Repartition the leaves over the nodes, run the query on each partition, and pass its batches to `give`.
+
+        reports: by the leaf's name, receive the counts of its fragments.  Raises PortError, ExchangeBrokenError, SqlErrors.
+        """
+
+    @property
+    def node_id(self) -> int:
+        """Id of this node."""
+
+    def machines(self) -> int:
+        """Return the number of machines that the cluster's nodes run on."""
+
+    async def has_local_replicas(self, scans: Sequence[TableScan]) -> bool:
+        """Tell whether this node has replicas of all rows of the scans, and they are not known to be too large for it."""
+
+    async def read_local(
+        self, scans: Sequence[TableScan], txn: Transaction, *, bytes_max: int, reports: Sequence[StageReport] | None = None
+    ) -> list[pa.Table] | None:
+        """Read all rows of each scan from this node's replicas, as tables of at least one column for the query engine.
+
+        A last column named `storage.columnar.selected.SELECTED` marks the rows that exist; without it, all do.
+        Return None if this node cannot read them, or they exceed `bytes_max` together.  Raises PortError.
+        """
+
+    def seen_rows(self, spans: Sequence[Span]) -> int | None:
+        """Return about how many rows an earlier stage read from exactly these spans; None if that is unknown."""
+
+    async def placement(self, spans: Sequence[Span]) -> list[tuple[int, int]]:
+        """Return (node id, number of ranges) for the nodes that would serve these spans.  EXPLAIN prints it."""
+
+
+class TransactionState(msgspec.Struct, frozen=True, kw_only=True):
+    """State of a transaction.  writes: keys that it has written; bytes: memory that these writes take."""
+
+    attempt: builtins.bytes  # since Python 3.14 a plain `bytes` would mean the field below
+    read_timestamp: Timestamp | None
+    writes: int
+    bytes: int
+    is_committing: bool
+
+
+FREE_SPACE_HINT = "Free some space on the full disks; `dsdb node ls` names their nodes. Writes then resume by themselves."
+
+
+class PortError(Exception):
+    """Base of the errors of a Transaction or StageRunner.  Unless a class says otherwise, none of the transaction's writes are visible."""
+
+
+class KeyExistsError(PortError):
+    """The key of an insert exists.  Running the attempt again gives the same error."""
+
+    def __init__(self, key: bytes) -> None:
+        super().__init__(f"key {key.hex()} exists")
+        self.key = key
+
+
+class TransactionRetryError(PortError):
+    """A row that the transaction read has changed: run the transaction again from its start.
+
+    key: of that row; ts: of the change; each if it is known.
+    """
+
+    def __init__(self, message: str, key: bytes | None = None, ts: Timestamp | None = None) -> None:
+        super().__init__(message)
+        self.key = key
+        self.ts = ts
+
+
+class StatementRetryError(TransactionRetryError):
+    """Under READ COMMITTED, a row that the statement read has changed: roll back to before the statement, and run it again.
+
+    The transaction keeps its locks.
+    """
+
+
+class ConcurrentUpdateError(TransactionRetryError):
+    """Under REPEATABLE READ, a row to be locked is newer than the transaction's read timestamp."""
+
+
+class CommitDisturbedError(TransactionRetryError):
+    """A split or a move of a lease has ended the commit, and no other transaction: run the transaction again."""
+
+
+class TransactionLateError(TransactionRetryError):
+    """Another transaction blocked this one, and could not be aborted in time.  A retry may take as long."""
+
+
+class DeadlockError(TransactionRetryError):
+    """The wait for a lock was part of a deadlock, and was ended so that the others can go on.  The transaction keeps its other locks."""
+
+
+class WriteBlockedError(TransactionRetryError):
+    """A write without a lock met the lock of another transaction.  The transaction may go on with `lock_writes`, and commit again."""
+
+    def __init__(self, key: bytes, *, is_aborted: bool = False) -> None:
+        super().__init__("another transaction has locked a row that this transaction writes", key)
+        self.is_aborted = is_aborted
+        """The attempt has ended, so the transaction goes on under a new id."""
+
+
+class RowLockedError(PortError):
+    """Another transaction has locked the row.  is_late: the statement waited for it, and its lock timeout ran out."""
+
+    def __init__(self, message: str, key: bytes, *, is_late: bool) -> None:
+        super().__init__(message)
+        self.key = key
+        self.is_late = is_late
+
+
+class DeadlineExceededError(PortError):
+    """The commit would come after the end of the catalogue's lease: renew the lease, and run the transaction again."""
+
+
+class AmbiguousCommitError(PortError):
+    """It is unknown whether the commit took effect."""
+
+
+class MultiRangeWriteError(PortError):
+    """The writes lie in several ranges, and this transaction can write to only one."""
+
+
+class RangeUnavailableError(PortError):
+    """A range did not answer in time, or has no leaseholder.  Nothing was written."""
+
+
+class ExchangeBrokenError(PortError):
+    """Not all repartitioned rows reached their nodes.  The query can be run again with another plan."""

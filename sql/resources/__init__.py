@@ -1,0 +1,1 @@
+"""Limits on the size, memory and processor time of statements."""

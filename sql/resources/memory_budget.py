@@ -1,0 +1,235 @@
+"""The memory that a node's sessions hold: a budget for the node, an account for each session, and holdings for what its statements keep.
+
+    MemoryBudget   node       `bytes_max` for all sessions together
+     Account      session    at most as much as is still free for the others: a lone session half of the budget, each of nine a tenth;
+                             less with the settings session_memory and, for what its running statement adds, statement_memory
+      Holding    statement   the rows of a spool, the tables given with a statement, a transaction's buffer, a request …
+
+A holding that cannot grow puts its rows into a file, writes them out earlier, or fails its statement with 53200.
+
+Invariants:
+- What a holding has taken returns to the budget when it is closed or garbage-collected, also if its statement fails or is cancelled.
+- Small things cost nothing: a holding takes memory in steps, from FREE_BYTES on.
+
+A session's task sets `ACCOUNT`.  All tasks and threads that it starts inherit it, so that no function has to pass it on.  A job keeps the
+account when the session has ended.
+
+Not here: the memory of the query engine, which has a limit of its own (`execute.engine`), and caches, which have fixed sizes.
+"""
+
+import sys
+import weakref
+from collections import deque
+from collections.abc import Sequence
+from contextvars import ContextVar
+from threading import Lock
+from typing import TypeVar
+
+from dsdb.sql.errors import OutOfMemoryError
+from dsdb.sql.resources.worker_thread import is_statement_heavy
+
+T = TypeVar("T")
+RowT = TypeVar("RowT", bound=tuple[object, ...])
+
+FREE_BYTES = 128 << 10
+"""A holding of up to this size costs nothing, and is not counted."""
+STEP_BYTES = 512 << 10
+"""Least growth of a larger one, if there is as much."""
+UNCOUNTED_ROWS = 100
+"""So few rows of Python values are counted only for their own size, and only if the statement has large values."""
+ROW_TIMES = 3
+"""A statement takes so many times the memory of the rows that it changes: also for the changed ones, and for those that it returns."""
+ITEM_BYTES = 100
+"""Memory of an item of an array parameter: as a Python value, as Arrow, and in the engine."""
+TOKEN_BYTES = 1_500
+"""Memory for each token of a statement: of its parsed tree, its bound tree and its plan."""
+UNCOUNTED_TOKENS = 50_000
+"""So many tokens run whatever memory the session has left."""
+SAMPLED_ROWS = 50
+"""Rows whose size is determined, of each part."""
+
+
+MORE_MEMORY = "Start the node with more --query-memory, or select fewer rows."
+"""Hint for queries that need too much."""
+
+
+class MemoryBudget:
+    """The memory of all sessions of a node."""
+
+    def __init__(self, bytes_max: int) -> None:
+        self.bytes_max = bytes_max
+        self.refused = 0
+        """Times since the start that a holding could not grow."""
+        self._lock = Lock()
+        self._taken = 0
+        # Holdings may be garbage-collected at any point, even while this thread has the lock.  So they only append here.
+        self._returned: deque[tuple[Account, int]] = deque()
+
+    @property
+    def taken_bytes(self) -> int:
+        """Bytes that are held now."""
+        self.settle()
+        return self._taken
+
+    def settle(self) -> None:
+        """Notice what was returned."""
+        with self._lock:
+            self._settle()
+
+    def take(self, account: "Account", size: int) -> bool:
+        """Take memory for an account, unless it exceeds a limit of the account, or leaves less for the others than the account then has."""
+        with self._lock:
+            self._settle()
+            if account.exceeded(size) is not None or account.taken_bytes + size > self.bytes_max - self._taken - size:
+                return False
+            self._taken += size
+            account.taken_bytes += size
+            return True
+
+    def give_back(self, account: "Account", size: int) -> None:
+        """Return memory."""
+        self._returned.append((account, size))
+
+    def _settle(self) -> None:
+        while self._returned:
+            account, size = self._returned.popleft()
+            self._taken -= size
+            account.taken_bytes -= size
+
+
+class Account:
+    """The memory of one session, or of all work that belongs to none."""
+
+    __slots__ = ("_earlier_bytes", "_session_bytes_max", "_statement_bytes_max", "budget", "taken_bytes")
+
+    def __init__(self, budget: MemoryBudget) -> None:
+        self.budget = budget
+        self.taken_bytes = 0
+        """Bytes taken, including those whose return the budget has not noticed yet."""
+        self._session_bytes_max = self._statement_bytes_max = sys.maxsize
+        # Taken before the running statement.
+        self._earlier_bytes = 0
+
+    def limit(self, session_bytes: int, statement_bytes: int) -> None:
+        """Set the limits of the session, and of what one statement adds; 0 for none."""
+        self._session_bytes_max, self._statement_bytes_max = session_bytes or sys.maxsize, statement_bytes or sys.maxsize
+
+    def begin_statement(self) -> None:
+        """Count what is taken from now on for the next statement."""
+        if self.taken_bytes:
+            self.budget.settle()
+        self._earlier_bytes = self.taken_bytes
+
+    def exceeded(self, size: int) -> str | None:
+        """Return the setting that forbids to take so much more."""
+        taken = self.taken_bytes + size
+        if taken - self._earlier_bytes > self._statement_bytes_max:
+            return "statement_memory"
+        return "session_memory" if taken > self._session_bytes_max else None
+
+
+ACCOUNT: ContextVar[Account] = ContextVar("dsdb memory", default=Account(MemoryBudget(sys.maxsize)))  # noqa: B039
+"""The account of the present task.  Without a node there is no limit."""
+
+
+class Holding:
+    """Memory that one object holds.  It belongs to the account of the task that creates it, if none is given."""
+
+    __slots__ = ("_account", "size")
+
+    def __init__(self, account: Account | None = None) -> None:
+        self._account = account or ACCOUNT.get()
+        self.size = 0
+        """Bytes taken."""
+
+    def cover(self, size: int) -> bool:
+        """Take more memory, in steps, until it is at least `size`.  Return False if there is not enough; nothing changes then."""
+        if size <= self.size or size <= FREE_BYTES:
+            return True
+        for more in (max(size - self.size, STEP_BYTES), size - self.size):
+            if self._account.budget.take(self._account, more):
+                self.size += more
+                return True
+        self._account.budget.refused += 1
+        return False
+
+    def may_cover(self, size: int) -> bool:
+        """Tell whether `cover` can succeed once other sessions have returned their memory."""
+        return self._account.exceeded(size - self.size) is None and size <= self._account.budget.bytes_max // 2
+
+    def cover_or_fail(self, size: int, what: str) -> None:
+        """Do the same as `cover`.  Raises OutOfMemoryError, as `refusal` describes it."""
+        if not self.cover(size):
+            raise self.refusal(size, what)
+
+    def refusal(self, size: int, what: str) -> OutOfMemoryError:
+        """Return the error for memory that there is not.  what: begins its message, as in "the given tables need"."""
+        needed = f"{what} {-(-size // 2**20)} MiB of memory, more than"
+        setting = self._account.exceeded(size - self.size)
+        if setting is not None:
+            return OutOfMemoryError(f"{needed} {setting} allows", hint=f"SET {setting} to a higher value, or to 0 for no limit of its own.")
+        return OutOfMemoryError(
+            f"{needed} the node has left for this session",
+            hint="Try again when fewer sessions are busy, or start the node with more --query-memory.",
+        )
+
+    def close(self) -> None:
+        """Return all memory."""
+        if self.size:
+            size, self.size = self.size, 0
+            self._account.budget.give_back(self._account, size)
+
+    __del__ = close
+
+
+def hold_items(count: int) -> Holding:
+    """Take the memory for so many items of array parameters.  Raises OutOfMemoryError."""
+    holding = Holding()
+    holding.cover_or_fail(count * ITEM_BYTES, "the arrays among the parameters need")
+    return holding
+
+
+def tied(rows: T, owner: object) -> T:
+    """Return `rows`, for instance a table, and let `owner`, which has their holding, exist as long as they do."""
+    weakref.finalize(rows, id, owner).atexit = False
+    return rows
+
+
+class HeldRows(list[RowT]):
+    """Rows of Python values that a statement gathers, with the memory for them and for what it makes of them.
+
+    what: begins the message of the error, as in `Holding.refusal`.
+    """
+
+    __slots__ = ("_holding", "_size", "_what")
+
+    def __init__(self, what: str, first: Sequence[RowT] = ()) -> None:
+        """first: at most UNCOUNTED_ROWS rows."""
+        self.extend(first)
+        self._what = what
+        self._size = 0
+        self._holding: Holding | None = None
+
+    @property
+    def counted_bytes(self) -> int:
+        """The memory that is counted for the rows."""
+        return self._size
+
+    def release(self) -> None:
+        """Stop counting the rows, because a spool is about to take them over."""
+        self._holding, self._size = None, 0
+
+    def take(self, rows: Sequence[RowT]) -> None:
+        """Add rows.  Raises OutOfMemoryError."""
+        self.extend(rows)
+        if len(self) > UNCOUNTED_ROWS or (len(self) > 1 and is_statement_heavy()):
+            self._holding = self._holding or Holding()
+            self._size += (ROW_TIMES if len(self) > UNCOUNTED_ROWS else 1) * size_of_rows(rows)
+            self._holding.cover_or_fail(self._size, self._what)
+
+
+def size_of_rows(rows: Sequence[tuple[object, ...]]) -> int:
+    """Estimate the memory of rows."""
+    sample = rows[:: len(rows) // SAMPLED_ROWS + 1]
+    size = sum([sys.getsizeof(row) + sum(map(sys.getsizeof, row)) for row in sample])
+    return size * len(rows) // max(len(sample), 1)

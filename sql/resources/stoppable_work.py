@@ -1,0 +1,99 @@
+"""Stops Python code that runs in another thread, wherever it is, so that no function needs checks of its own.
+
+    worker thread    work.run(function) ─▶ function … ─▶ WorkStopped
+    any thread       work.stop()  ───────────────────────┘   raises it there, between two instructions
+
+Invariants:
+- The exception comes only from within `run`, and never while the thread imports, finalises an object, or counts memory.
+- The function must not change what outlives it, except by single assignments.
+- A call into a compiled library ends first.  Limits on the sizes of values bound these.
+"""
+
+import ctypes
+import gc
+import sys
+import threading
+from collections.abc import Callable
+from types import FrameType
+from typing import TypeVar
+
+T = TypeVar("T")
+
+RETRY_S = 0.01
+"""Pause between two attempts to stop a thread."""
+_UNSAFE_MODULES = (
+    "importlib",
+    "_frozen_importlib",
+    "logging",
+    "threading",
+    "weakref",
+    "trio",
+    "dsdb.env",
+    "dsdb.sql.resources.memory_budget",
+)
+"""Modules whose code changes shared state in several steps."""
+_reading_frames = threading.Lock()
+
+
+class WorkStopped(BaseException):
+    """Ends the work of a cancelled statement.  It is no `Exception`, so that no function takes it for an error of its arguments."""
+
+
+class StoppableWork:
+    """One call of a function."""
+
+    __slots__ = ("_is_stopped", "_lock", "_thread")
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        """Keeps the thread within `run` while an exception is sent to it."""
+        self._thread: int | None = None
+        self._is_stopped = False
+
+    def run(self, function: Callable[[], T]) -> T:
+        """Call the function in this thread.  Raises WorkStopped."""
+        try:
+            return self._call(function)
+        finally:
+            # An exception that is on its way arrives here at the latest.
+            with self._lock:
+                pass
+
+    def _call(self, function: Callable[[], T]) -> T:
+        self._thread = threading.get_ident()
+        if self._is_stopped:
+            raise WorkStopped
+        return function()
+
+    def stop(self) -> None:
+        """Make the function end soon, or never begin.  Return at once."""
+        was_stopped, self._is_stopped = self._is_stopped, True
+        if self._thread is not None and not was_stopped:
+            threading.Thread(target=self._insist, name="dsdb-stop-work", daemon=True).start()
+
+    def _insist(self) -> None:
+        while self._interrupt():
+            threading.Event().wait(RETRY_S)
+
+    def _interrupt(self) -> bool:
+        """Raise the exception in the thread if that is safe.  Return whether the function still runs."""
+        with self._lock:
+            frame, is_safe = _innermost_frame(self._thread or 0), True
+            while frame is not None and not (frame.f_code is StoppableWork._call.__code__ and frame.f_locals.get("self") is self):
+                is_safe &= frame.f_code.co_name != "__del__" and not frame.f_globals.get("__name__", "").startswith(_UNSAFE_MODULES)
+                frame = frame.f_back
+            if frame is not None and is_safe:
+                ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self._thread or 0), ctypes.py_object(WorkStopped))
+            return frame is not None
+
+
+def _innermost_frame(thread: int) -> FrameType | None:
+    # Python 3.11 reads the frames under a lock, and can deadlock if the garbage collector runs meanwhile.
+    with _reading_frames:
+        collects = gc.isenabled()
+        gc.disable()
+        try:
+            return sys._current_frames().get(thread)
+        finally:
+            if collects:
+                gc.enable()

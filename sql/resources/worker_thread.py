@@ -1,0 +1,136 @@
+"""Runs the heavy synchronous work of statements in worker threads, so that it does not block the event loop.
+
+    mark_statement(is_heavy)  ▸  await run_in_thread_if_heavy(print, tree, parameters)  ▸  …
+
+A statement is heavy if it has many or large values, or a long text.  Its conditions then take long to print, to estimate and to evaluate.
+Light statements do the same work at once, because a thread would cost more than it saves.
+
+Invariants:
+- Work in a thread has no side effects: when its statement is cancelled, it is stopped wherever it is (`stoppable_work`).
+- Evaluating values has threads of its own, so parsing and planning never wait for it.
+"""
+
+import math
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
+from functools import partial
+from typing import Any, ParamSpec, TypeVar, cast
+
+import trio
+
+from dsdb.sql.resources.stoppable_work import StoppableWork
+
+VALUES_MAX = 256
+"""Most parameters of a light statement."""
+ITEMS_MAX = 1_000
+"""Longest array that a light statement has as a parameter."""
+BYTES_MAX = 64 << 10
+"""Largest value that a light statement has as a parameter, or reads."""
+SYNCHRONOUS_CHARS_MAX = 1_024
+"""Longer texts are parsed, planned and printed in a worker thread.  At worst a character takes some 40 µs."""
+THREADS = 2
+"""Threads of one event loop for each kind of work, not counting those whose work has turned out to be long."""
+LONG_WORK_S = 0.05
+"""Work that has run so long lets other work begin beside it."""
+THREADS_MAX = 6
+"""Threads for each kind of work.  Each one slows the event loop, with which it shares the GIL."""
+
+_LENGTHS_MAX: dict[type, int] = {str: BYTES_MAX, bytes: BYTES_MAX, tuple: ITEMS_MAX, list: ITEMS_MAX}
+_is_heavy: ContextVar[bool] = ContextVar("is_heavy", default=False)
+_is_threadless: ContextVar[bool] = ContextVar("is_threadless", default=False)
+_threads: "trio.lowlevel.RunVar[dict[str, _Threads]]" = trio.lowlevel.RunVar("threads for heavy statements")
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+def are_heavy(values: Sequence[Any]) -> bool:
+    """Tell whether a statement with these parameters is heavy."""
+    for value in values:
+        if type(value) in _LENGTHS_MAX and len(value) > _LENGTHS_MAX[type(value)]:
+            return True
+    return len(values) > VALUES_MAX
+
+
+mark_statement: Callable[[bool], object] = _is_heavy.set
+"""Sets whether the statement that the current task runs is heavy."""
+is_statement_heavy: Callable[[], bool] = _is_heavy.get
+"""Tells that."""
+
+
+def mark_if_long(text: str) -> None:
+    """Make the current task's statement heavy if its text is long, before work that grows with the text."""
+    if len(text) > SYNCHRONOUS_CHARS_MAX:
+        _is_heavy.set(True)
+
+
+async def run_in_thread_if_heavy(work: Callable[P, T], *arguments: P.args, **options: P.kwargs) -> T:
+    """Call a function: in a worker thread if the statement is heavy, else at once."""
+    if not _is_heavy.get():
+        return work(*arguments, **options)
+    return await run_in_thread(work, *arguments, **options)
+
+
+@contextmanager
+def without_threads() -> Iterator[None]:
+    """Let `run_in_thread` do its work at once, for a coroutine that trio does not drive."""
+    token = _is_threadless.set(True)
+    try:
+        yield
+    finally:
+        _is_threadless.reset(token)
+
+
+def run_in_thread(work: Callable[P, T], *arguments: P.args, **options: P.kwargs) -> Awaitable[T]:
+    """Call a function in a worker thread, for work that grows with a text or a message.  *Cancellation* stops the work."""
+    return _run("texts", partial(work, *arguments, **options))
+
+
+def evaluate_in_thread(work: Callable[P, T], *arguments: P.args, **options: P.kwargs) -> Awaitable[T]:
+    """Do the same for work on the values of rows, which may take any time."""
+    return _run("values", partial(work, *arguments, **options))
+
+
+async def _run(kind: str, function: Callable[[], T]) -> T:
+    if _is_threadless.get():
+        return function()
+    try:
+        threads = _threads.get()
+    except LookupError:
+        _threads.set(threads := {"texts": _Threads(), "values": _Threads()})
+    work, limiter = StoppableWork(), cast(trio.CapacityLimiter, threads[kind])
+    try:
+        return await trio.to_thread.run_sync(work.run, function, limiter=limiter, abandon_on_cancel=True)
+    except trio.Cancelled:
+        work.stop()
+        raise
+
+
+class _Threads:
+    """Limits the threads for one kind of work, in place of a `trio.CapacityLimiter`."""
+
+    def __init__(self) -> None:
+        self._starts: dict[object, float] = {}
+        """When each running work began, the oldest first."""
+        self._queue = trio.StrictFIFOLock()
+        self._wait = trio.CancelScope()
+        """Of the first in the queue."""
+
+    async def acquire_on_behalf_of(self, borrower: object) -> None:
+        """Wait until another thread may begin."""
+        if self._queue.locked() or len(self._starts) >= THREADS:
+            async with self._queue:
+                while (free_at := self._free_at()) > trio.current_time():
+                    with trio.CancelScope(deadline=free_at) as self._wait:
+                        await trio.sleep_forever()
+        self._starts[borrower] = trio.current_time()
+
+    def release_on_behalf_of(self, borrower: object) -> None:
+        """Note that a thread has ended its work."""
+        del self._starts[borrower]
+        self._wait.cancel()
+
+    def _free_at(self) -> float:
+        starts = list(self._starts.values())
+        return -math.inf if len(starts) < THREADS else math.inf if len(starts) >= THREADS_MAX else starts[-THREADS] + LONG_WORK_S

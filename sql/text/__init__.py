@@ -1,0 +1,1 @@
+"""Reads and writes SQL text without parsing it."""

@@ -1,0 +1,109 @@
+"""Splits a text into its literals and the rest, its fingerprint, without parsing it.
+
+    SELECT a FROM t WHERE id = 7 AND b = 'x'    ─▶    fingerprint  SELECT a FROM t WHERE id = 0 AND b = ''      literals  7, 'x'
+
+The literals are plain strings, and numbers without sign and exponent.  The place of a literal in a fingerprint is a *slot*.
+
+Invariants:
+- The scan is one regular expression, and skips what `text.scanner` skips.  It finds no literals after a dollar quote, a nested comment
+  or a quote that is not closed.
+- A slot counts only if the parser has made a node of exactly that literal (`literal_nodes`).  So a wrong scan changes no result.
+
+Not here: which literals become parameters (`dsdb.sql.bind.literal_parameters`).
+"""
+
+import re
+from functools import lru_cache
+from itertools import accumulate, chain
+from typing import NamedTuple
+
+import msgspec
+from sqlglot import exp
+
+SCANNED_CHARS_MAX = 16_384
+"""Longest text whose literals are split off."""
+LITERALS_MAX = 256
+"""The scan ends after so many literals."""
+
+_WORD = r"[\w$\x80-\U0010ffff]"
+_SKIPPED = rf"""
+    [^'"$0-9/\-]++ | "[^"]*+" | (?<=(?<!{_WORD})[eE])'(?:[^'\\]++|''|\\.)*'
+  | --[^\n\r]*+ | - | /\*(?:[^*/]++|\*(?!/)|/(?!\*))*\*/ | /(?!\*)
+  | (?<={_WORD})[0-9$] | \$(?=[0-9]) | (?<=\.)[0-9] | (?=[0-9])(?![0-9]{{1,19}}+(?:\.[0-9]{{1,18}}+)?(?!{_WORD}|\.))[0-9]
+"""
+_PIECE = re.compile(rf"((?:{_SKIPPED})*)(?:(?=('?))('[^']*+(?:''[^']*+)*'|[0-9]++(?:\.[0-9]++)?)|(.*))", re.VERBOSE | re.DOTALL)
+"""Matches the text up to a literal, a quote if that is a string, and the literal; or the rest of the text."""
+
+
+class Fingerprint(NamedTuple):
+    """A text without its literals.  pieces: the texts around them; quotes: for each a quote if it is a string, else nothing."""
+
+    pieces: tuple[str, ...]
+    quotes: tuple[str, ...]
+
+    def text(self) -> str:
+        """Return the text with `''` and `0` for its literals."""
+        return joined(self.pieces, tuple(["''" if quote else "0" for quote in self.quotes]))
+
+
+class Form:
+    """The statements of one fingerprint.
+
+    pieces: the statement's text around its literals.  first: the place of its first literal among those of the whole text.  needs: for each
+    slot, what plans have needed to know of its literal (`bind.literal_parameters`).
+    """
+
+    __slots__ = ("first", "key", "needs", "pieces")
+
+    def __init__(self, fingerprint: Fingerprint, first: int) -> None:
+        self.pieces, self.first = fingerprint.pieces, first
+        self.key = "\0".join([*fingerprint.pieces, *fingerprint.quotes])
+        """Identifies the fingerprint, and equals no statement's text."""
+        self.needs = bytes(len(fingerprint.quotes))
+
+
+class Literals(msgspec.Struct, frozen=True):
+    """The literals of a statement, as written.  source: the whole text; index: the statement's place in it."""
+
+    form: Form
+    texts: tuple[str, ...]
+    source: str
+    index: int
+
+
+@lru_cache(128)
+def scan(text: str) -> tuple[Fingerprint, tuple[str, ...]]:
+    """Return the fingerprint of a text of at most SCANNED_CHARS_MAX characters, and its literals as they are written."""
+    # Each match gives an empty text and its four groups.  What follows the last literal is one piece.
+    parts = _PIECE.split(text, LITERALS_MAX)
+    texts = tuple(filter(None, parts[3::5]))
+    end = 5 * len(texts)
+    return Fingerprint((*parts[1:end:5], "".join(filter(None, parts[end:]))), tuple(parts[2:end:5])), texts
+
+
+def joined(pieces: tuple[str, ...], texts: tuple[str, ...]) -> str:
+    """Return the text that has some literals between some pieces."""
+    return "".join(chain.from_iterable(zip(pieces, (*texts, ""))))
+
+
+def offsets_of(source: str) -> list[int]:
+    """Return the offset of each literal of a text."""
+    fingerprint, texts = scan(source)
+    return list(accumulate(map(len, chain.from_iterable(zip(fingerprint.pieces, texts)))))[::2]
+
+
+def string_value(text: str) -> str:
+    """Return the characters that a string stands for."""
+    return text[1:-1].replace("''", "'")
+
+
+def literal_nodes(tree: exp.Expr, source: str) -> list[tuple[int, exp.Literal]]:
+    """Return the nodes of a parsed statement that stand for literals of its whole text, each with the literal's place."""
+    texts = scan(source)[1]
+    places = {(start, start + len(text) - 1): at for at, (start, text) in enumerate(zip(offsets_of(source), texts))}
+    found = []
+    for node in tree.find_all(exp.Literal):
+        at = places.get((node.meta.get("start", -1), node.meta.get("end", -1)))
+        if at is not None and node.this == (string_value(texts[at]) if node.is_string else texts[at]):
+            found.append((at, node))
+    return found
