@@ -46,10 +46,7 @@ if TYPE_CHECKING:
     from dsdb.driver.aio.connection import AsyncConnection
     from dsdb.driver.connection import Connection
     from dsdb.driver.pool import Pool
-
-    # Not in __all__, so that `from dsdb import *` hides no name of an older program.
-    from dsdb.sql.types.ranges.values import Multirange as Multirange
-    from dsdb.sql.types.ranges.values import Range as Range
+    from dsdb.sql.types.ranges.values import Multirange, Range
 
 __version__ = "0.4.0"
 
@@ -111,10 +108,12 @@ __all__ = [
     "IntegrityError",
     "InterfaceError",
     "InternalError",
+    "Multirange",
     "NotSupportedError",
     "OperationalError",
     "Pool",
     "ProgrammingError",
+    "Range",
     "SerializationFailure",
     "Time",
     "TimeFromTicks",
