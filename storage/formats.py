@@ -12,7 +12,7 @@ type in a message, a log or a row.  So a new request gets a method of its own (`
     STORE_KEY  the encrypted key of a store's files                 `dsdb.storage.encryption.store_key`
     DUMP       the directory that `dsdb dump` writes             `dsdb.cli.dump`
     BACKUP     the directory that BACKUP writes                  `dsdb.backup.manifest`
-    CLUSTER    requests between nodes, and the catalogue         `dsdb.node.cluster.joining`, `dsdb.sql.catalog.catalog_format`
+    CLUSTER    requests between nodes, and the catalogue         `dsdb.node.cluster.joining`, `dsdb.sql.catalog.released.catalog_format`
     RPC        frames on a connection between nodes              `dsdb.rpc.frames`
     PROTOCOL   messages between a client and a node              `dsdb.protocol.frames`
 
@@ -31,3 +31,19 @@ BACKUP = 2
 CLUSTER = 4
 RPC = 1
 PROTOCOL = 1
+
+# The first version of CLUSTER with a feature of SQL.  Functions, operators and types declare theirs as `since`.
+FORMAT_OF_BYTE_KEYS = 3
+"""Keys of collated texts, arrays and JSONB."""
+FORMAT_OF_COLLATIONS = 3
+"""Collations in types and stored texts."""
+FORMAT_OF_DESCRIPTORS = 3
+"""Nodes read backups that have descriptors."""
+FORMAT_OF_JOB_STATEMENTS = 3
+"""Another node can run the statement of a schema change."""
+FORMAT_OF_SHAPES = 3
+"""Tables store arrays that are not flat."""
+FORMAT_OF_TYPE_IDS = 3
+"""Stored texts have the ids of types in place of their names."""
+FORMAT_OF_TYPE_OWNERS = 3
+"""CREATE TYPE stores an owner."""

@@ -37,8 +37,9 @@ from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.texts import with_new_labels
 from dsdb.sql.errors import DatatypeMismatchError, DuplicateTableError, UndefinedColumnError, UndefinedObjectError, UndefinedTableError
 from dsdb.sql.execute.connection.result import Notice
-from dsdb.sql.execute.objects.type_owners import FORMAT_OF_TYPE_OWNERS, give_types
+from dsdb.sql.execute.objects.type_owners import give_types
 from dsdb.sql.types.enum_labels import EnumLabels
+from dsdb.storage.formats import FORMAT_OF_TYPE_OWNERS
 
 _PartT = TypeVar("_PartT", bound=Part)
 _replace = msgspec.structs.replace

@@ -64,6 +64,7 @@ from dsdb.sql.ports.cluster import ImportJob
 from dsdb.sql.ports.transactions import LeafStage, PortError, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.table_rows import rows_of
+from dsdb.storage.formats import FORMAT_OF_DESCRIPTORS
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 
@@ -82,8 +83,6 @@ NOTE_S = 5.0
 """Least time between two versions of `unfinished.json`.  What was written after the last one is written again."""
 LAST_NOTE_S = 1.0
 """Time limit for noting the written files after a failure, which may be one of the object store."""
-FORMAT_OF_DESCRIPTORS = 3
-"""The cluster's version from which all nodes read backups that have descriptors."""
 _TOO_OLD = "Raise the cluster setting version_age above the time that the backup takes, and repeat it."
 
 

@@ -31,7 +31,7 @@ from dsdb.node.cluster.node_directory import Directory, NodeEntry
 from dsdb.node.damaged_store import ask_to_rejoin, open_repaired
 from dsdb.node.node_config import NodeConfig, StartError
 from dsdb.node.store_directory import ENGINE, count_processes, exchange_engine, full_disk_at_start, make_engine, open_engine
-from dsdb.sql.catalog.catalog_format import FIRST_FORMAT
+from dsdb.sql.catalog.released.catalog_format import FIRST_FORMAT
 from dsdb.storage.engine import Engine
 from dsdb.storage.engine.log_replay import replay_command
 from dsdb.storage.engine.memory import MemoryEngine

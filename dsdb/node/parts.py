@@ -80,7 +80,9 @@ from dsdb.rpc import Peers, Registry, RpcError, RpcServer
 from dsdb.rpc.server import Hello
 from dsdb.session.limits import limits_of_node
 from dsdb.session.server import SessionServer
+from dsdb.sql.bind.stored.needed_format import format_of_texts
 from dsdb.sql.catalog.leases import CatalogLeases
+from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.context.services import Services
 from dsdb.sql.execute.engine.python_pool import WorkerPool
 from dsdb.sql.execute.engine.query_engine import EngineLimits, QueryEngine
@@ -326,6 +328,7 @@ class NodeParts:
             outdated_nodes=lambda format: outdated_nodes(self.directory, self.router, format),
             learn_nodes=lambda: self.membership.learn_all_nodes(self.router),
             on_catalog=lambda catalog: self.store.cluster_format.adopt(catalog.format),
+            format_of_texts=partial(format_of_texts, lambda database: SessionState(database=database)),
         )
         self.store.folding.layouts = CatalogLayouts(self.leases, self._clock)
         self.statistics = NodeStatistics(

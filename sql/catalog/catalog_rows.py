@@ -25,7 +25,6 @@ from typing import Any
 import msgspec
 
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, Fence, IndexGarbage, TableWatch, VersionChange, schema_of
-from dsdb.sql.catalog.catalog_format import FIRST_FORMAT, check_format, needed_format
 from dsdb.sql.catalog.cluster_settings import NEW_CLUSTER_VALUES, SETTINGS_KEY
 from dsdb.sql.catalog.descriptors import (
     DEFAULT_DATABASE,
@@ -38,10 +37,11 @@ from dsdb.sql.catalog.descriptors import (
 )
 from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.kinds.stored_kinds import MEMBER_KINDS
+from dsdb.sql.catalog.released.catalog_format import FIRST_FORMAT, check_format, needed_format
+from dsdb.sql.catalog.released.nul_characters import decode_without_nul
+from dsdb.sql.catalog.released.replaced_columns import with_present_columns
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.sequence_rows import delete_mark
-from dsdb.sql.catalog.stored.nul_characters import decode_without_nul
-from dsdb.sql.catalog.stored.replaced_columns import with_present_columns
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage import formats
 from dsdb.storage.errors import CorruptionError

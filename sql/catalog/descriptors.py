@@ -148,7 +148,7 @@ class IndexDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     is_replica_identity: bool = False
     """Whether REPLICA IDENTITY USING INDEX names it."""
     has_corrected_entries: bool = False
-    """Whether it calls a function whose results were corrected, and was filled since (`stored.corrected_functions`)."""
+    """Whether it calls a function whose results were corrected, and was filled since (`released.corrected_functions`)."""
     index_comment: str | None = None
     """COMMENT ON INDEX, if it belongs to a primary key or a UNIQUE constraint."""
     other_nulls: tuple[int, ...] = ()

@@ -122,9 +122,9 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
             if new is not None and takes_name(old, new):
                 _check_free(new, catalog, self)
 
-    def write(self, txn: Transaction, catalog: Catalog) -> int:
+    def write(self, txn: Transaction, catalog: Catalog, format: int) -> int:
         """Write the changes to the transaction that has read `catalog`, after `onto` has accepted it.  Return the next version."""
-        return write_changes(txn, catalog, self.changes, dict.fromkeys(self.discarded))
+        return write_changes(txn, catalog, self.changes, dict.fromkeys(self.discarded), least_format=format)
 
 
 def empty_draft(catalog: Catalog) -> CatalogDraft:

@@ -38,10 +38,10 @@ import trio
 
 from dsdb.sql.catalog.catalog import Catalog, Changes, Fence
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.catalog_format import needed_format
 from dsdb.sql.catalog.catalog_rows import VERSION_KEY, bootstrap, load_catalog, read_version, take_id, write_changes
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft, changed_by_others
+from dsdb.sql.catalog.released.catalog_format import needed_format
 from dsdb.sql.errors import CannotConnectNowError, FeatureNotSupportedError, SerializationError, SqlError, UnknownOutcomeError
 from dsdb.sql.ports.transactions import (
     AmbiguousCommitError,
@@ -119,8 +119,10 @@ class CatalogLeases:
         outdated_nodes: Callable[[int], Awaitable[Sequence[int]]] = _no_nodes,
         learn_nodes: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
         on_catalog: Callable[[Catalog], None] = lambda _: None,
+        format_of_texts: Callable[[Catalog, Changes], int] = lambda catalog, _: catalog.format,
         duration_ms: int = LEASE_DURATION_MS,
     ) -> None:
+        self._format_of_texts = format_of_texts
         self.node_id = node_id
         self._begin = transactions
         self._fresh_timestamp = fresh_timestamp
@@ -333,7 +335,7 @@ class CatalogLeases:
             result = await edit(editor)
             if not editor.is_changed:
                 return result, None, True
-            await self._check_format(catalog, editor.changes)
+            editor.least_format = max(editor.least_format, await self._checked_format(catalog, editor.changes))
             listings = editor.missing_listings()
             next_version = write_changes(txn, catalog, listings, ()) if listings else editor.write(txn)
             await txn.commit(deadline=None if editor.before_commit is None else await editor.before_commit(txn))
@@ -343,11 +345,14 @@ class CatalogLeases:
             taken[:] = ids
         return result, next_version, not listings
 
-    async def _check_format(self, catalog: Catalog, changes: Changes) -> None:
-        """Raise FeatureNotSupportedError if changes need a format of the catalogue that some nodes do not know."""
+    async def _checked_format(self, catalog: Catalog, changes: Changes) -> int:
+        """Return the format of the catalogue after some changes.  Raises FeatureNotSupportedError if some nodes do not know it."""
         format = needed_format(changes, catalog.format)
+        if format < formats.CLUSTER:
+            format = max(format, self._format_of_texts(catalog, changes))
         if format > catalog.format:
             await self.check_versions("this change of the schema is", format, is_final=True)
+        return format
 
     async def check_versions(self, what: str, format: int = formats.CLUSTER, *, is_final: bool = False) -> None:
         """Refuse a feature while some nodes run a version that does not know it.  Raises FeatureNotSupportedError, PortError.
@@ -414,8 +419,7 @@ class CatalogLeases:
                 catalog = await load_catalog(txn, self._current)
             check(catalog)
             draft.onto(catalog)
-            await self._check_format(catalog, draft.changes)
-            version = draft.write(txn, catalog)
+            version = draft.write(txn, catalog, await self._checked_format(catalog, draft.changes))
             until = min(until, await deadline(catalog))
             is_committing = True
             await _commit_in_time(txn, until)

@@ -15,7 +15,7 @@ import re
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
 
-from dsdb.sql.catalog.code.collations import FORMAT_OF_COLLATIONS, CollationDescriptor, of_stored_name
+from dsdb.sql.catalog.code.collations import CollationDescriptor, of_stored_name
 from dsdb.sql.catalog.code.extensions import ExtensionDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
@@ -43,6 +43,7 @@ from dsdb.sql.text.names import hint_of_like, name_parts, quoted_name
 from dsdb.sql.types.collation import DEFAULT_NAME, Collation, built_in_collation, order_of
 from dsdb.sql.types.search.configurations import built_in_configuration
 from dsdb.sql.types.sql_type import DEFINITIONS, SqlType, TypeName
+from dsdb.storage.formats import FORMAT_OF_COLLATIONS
 
 PUBLIC_SCHEMA = "public"
 """The schema that every database has."""

@@ -84,6 +84,7 @@ def _define_count(name: str, *, of_nulls: bool) -> None:
         evaluate=lambda *values: sum([(value is None) is of_nulls for value in values]),
         strict=False,
         never_null=True,
+        since=3,
     )
 
 
@@ -96,7 +97,7 @@ define("nullif(any, any) -> any", engine=_engine_nullif, evaluate=_nullif, typed
 for _name, _type, _engine, _draw in (
     ("random", "float8", "random()", random.random),
     ("gen_random_uuid", "uuid", "uuid()", random_uuid),
-    ("clock_timestamp", "timestamptz", "CAST(get_current_timestamp() AS TIMESTAMPTZ)", lambda: time.time_ns() // 1000),
+    ("clock_timestamp", "timestamptz since=2", "CAST(get_current_timestamp() AS TIMESTAMPTZ)", lambda: time.time_ns() // 1000),
 ):
     define(f"{_name}() -> {_type}", engine=_engine, evaluate=recorded(_name, _draw), volatility=Volatility.VOLATILE, never_null=True)
 define("pi() -> float8", engine="pi()", evaluate=lambda: 3.141592653589793, never_null=True)

@@ -47,4 +47,4 @@ def _engine_range(arguments: Sequence[str], types: Sequence[SqlType], _: SqlType
 define("enum_range(any) -> anyarray", engine=_engine_range, evaluate=_whole_range, typed=True, strict=False, never_null=True)
 define("enum_range(any, any) -> anyarray", engine=_engine_range, evaluate=_range, typed=True, strict=False, never_null=True)
 for _name, _place in (("enum_first", 0), ("enum_last", -1)):
-    define(f"{_name}(any) -> any", engine=_engine_end(_place), evaluate=_end(_place), typed=True, strict=False)
+    define(f"{_name}(any) -> any", engine=_engine_end(_place), evaluate=_end(_place), typed=True, strict=False, since=2)

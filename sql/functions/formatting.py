@@ -135,10 +135,10 @@ def _pretty_size(size: int) -> str:
     return f"{sign * ((halves + 1) // 2)} {_UNITS[unit]}"
 
 
-define("format(text) -> text", engine=_engine_format, evaluate=_format)
-define("format(text, text...) -> text", engine=_engine_format, evaluate=_format, strict=False)
+define("format(text) -> text", engine=_engine_format, evaluate=_format, since=2)
+define("format(text, text...) -> text", engine=_engine_format, evaluate=_format, strict=False, since=2)
 define("FORMAT_ITEMS(text, text[]) -> text", engine="{udf}", evaluate=lambda text, items: _format(text, *(items or ())), strict=False)
-define("quote_ident(text) -> text", engine="{udf}", evaluate=quoted_name)
+define("quote_ident(text) -> text", engine="{udf}", evaluate=quoted_name, since=2)
 define("parse_ident(text) -> text[]", engine="{udf}", evaluate=_parsed_name)
 define("parse_ident(text, bool) -> text[]", engine="{udf}", evaluate=_parsed_name)
 define(
@@ -147,5 +147,6 @@ define(
     evaluate=lambda text: "NULL" if text is None else quote_literal(text),
     strict=False,
     never_null=True,
+    since=2,
 )
-define("pg_size_pretty(int8) -> text", engine="{udf}", evaluate=_pretty_size)
+define("pg_size_pretty(int8) -> text", engine="{udf}", evaluate=_pretty_size, since=2)

@@ -29,7 +29,9 @@ def _define_integers() -> None:
         define(f"lcm({code}, {code}) -> {code}", engine=f"CAST(lcm({{0}}, {{1}}) AS {name})", evaluate=checked_integer(code, math.lcm))
         define(f"div({code}, {code}) -> {code}", engine="({0} // {1})", evaluate=checked_integer(code, _quotient))
     for name, function in (("gcd", math.gcd), ("lcm", math.lcm)):
-        define(f"{name}(numeric, numeric) -> numeric", evaluate=partial(decimals.of_units, function), result_rule=decimals.plain_type)
+        define(
+            f"{name}(numeric, numeric) -> numeric", evaluate=partial(decimals.of_units, function), result_rule=decimals.plain_type, since=3
+        )
     define("factorial(int8) -> numeric", evaluate=_factorial, result_rule=lambda types, values: NUMERIC)
     define("bit_count(int8) -> int8", engine="{udf}", evaluate=lambda value: (value & (2**64 - 1)).bit_count())
     define(
@@ -155,9 +157,9 @@ def _define_decimals() -> None:
         ("^(numeric, numeric)", decimals.power),
     ):
         define(f"{signature} -> numeric", evaluate=function, result_rule=decimals.plain_type)
-    define("scale(numeric) -> int4", evaluate=_scale, strict=False)
-    define("min_scale(numeric) -> int4", evaluate=lambda value: None if value is None else _scale(_trimmed(value)), strict=False)
-    define("trim_scale(numeric) -> numeric", evaluate=_trimmed, result_rule=decimals.plain_type)
+    define("scale(numeric) -> int4", evaluate=_scale, strict=False, since=3)
+    define("min_scale(numeric) -> int4", evaluate=lambda value: None if value is None else _scale(_trimmed(value)), strict=False, since=3)
+    define("trim_scale(numeric) -> numeric", evaluate=_trimmed, result_rule=decimals.plain_type, since=3)
 
 
 def _scale(value: Decimal | None) -> int | None:

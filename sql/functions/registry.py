@@ -40,7 +40,7 @@ _CATEGORIES = {code: DEFINITIONS[name].entry.category for code, name in TYPE_COD
 """Postgres's categories of types."""
 _EXTENSIONS = {code: DEFINITIONS[name].extension for code, name in TYPE_CODES.items()}
 _STRINGS = "S"
-_SIGNATURE = re.compile(r"(\S+?)\((.*)\) -> (\w+(?:\[\])?)")
+_SIGNATURE = re.compile(r"(\S+?)\((.*)\) -> (\w+(?:\[\])?)(?: since=(\d+))?")
 
 
 _ANY_TYPES = frozenset({"any", "each", "anyarray", *RANGE_CODES})
@@ -115,6 +115,8 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True):
     """Computes `evaluate` for many rows at once.  It also takes a datum in place of all arrays but one."""
     plain_function: str | None = None
     """The engine's function to call if an argument or the result is a DECIMAL without precision; usually `evaluate` as a Python UDF."""
+    since: int = 1
+    """The first version of the cluster (`formats.CLUSTER`) whose nodes can bind such a call.  `define` raises it to that of its types."""
 
     @property
     def key(self) -> str:
@@ -159,13 +161,15 @@ def type_of_code(code: str) -> SqlType:
 def define(signature: str, **fields: Any) -> None:
     """Register an overload.
 
-    signature: "name(type, …) -> type".  fields: those of Overload; takes_infinity: `evaluate` knows infinite times (`infinite_times`).
+    signature: "name(type, …) -> type", which may end in " since=4".
+    fields: those of Overload; takes_infinity: `evaluate` knows infinite times (`infinite_times`).
     """
     match = _SIGNATURE.fullmatch(signature)
     assert match is not None, signature
     variadic = match[2].endswith("...")
     arguments = tuple(code.strip() for code in match[2].removesuffix("...").split(",")) if match[2].strip() else ()
     assert all(code.removesuffix("[]") in TYPE_CODES or code in _ANY_TYPES for code in (*arguments, match[3])), signature
+    fields["since"] = max(int(match[4] or fields.get("since", 1)), *map(_since, (*arguments, match[3])))
     if fields.get("evaluate") is not None and not fields.pop("takes_infinity", False):
         given = fields["evaluate"]
         knowing = partial(with_infinities, match[1], arguments, match[3])
@@ -190,6 +194,10 @@ def define(signature: str, **fields: Any) -> None:
     assert overload.key not in OVERLOADS, f"{overload.key} is defined twice"
     OVERLOADS[overload.key] = overload
     BY_NAME.setdefault(overload.name, []).append(overload)
+
+
+def _since(code: str) -> int:
+    return (TypeName.ANYRANGE if code in RANGE_CODES else TYPE_CODES.get(code.removesuffix("[]"), TypeName.UNKNOWN)).since
 
 
 def _reads_lists(overload: Overload) -> bool:

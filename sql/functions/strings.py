@@ -308,13 +308,18 @@ def _define_patterns() -> None:
     for name, engine, ignore in (("~~", "LIKE", False), ("~~*", "ILIKE", True)):
         define(f"{name}(text, text) -> bool", engine=functools.partial(_engine_like, engine), evaluate=like(ignore))
         define(f"{name}(text, text, text) -> bool", engine=f"({{0}} {engine} {{1}} ESCAPE {{2}})", evaluate=like(ignore))
-    define("~~(bytea, bytea) -> bool", engine="{udf}", evaluate=lambda *given: like(False)(*[data.decode("latin-1") for data in given]))
+    define(
+        "~~(bytea, bytea) -> bool",
+        engine="{udf}",
+        evaluate=lambda *given: like(False)(*[data.decode("latin-1") for data in given]),
+        since=3,
+    )
     # PostgreSQL prints ESCAPE with this function.
-    define("like_escape(text, text) -> text", engine="{udf}", evaluate=_like_escape)
+    define("like_escape(text, text) -> text", engine="{udf}", evaluate=_like_escape, since=3)
     define("~(text, text) -> bool", engine=_engine_matches, evaluate=matches(ignores_case=False))
     define("~*(text, text) -> bool", engine=_engine_matches_any_case, evaluate=matches(ignores_case=True))
     define("regexp_like(text, text) -> bool", engine=_engine_matches, evaluate=regexp_like)
-    define("regexp_like(text, text, text) -> bool", engine="{udf}", evaluate=regexp_like)
+    define("regexp_like(text, text, text) -> bool", engine="{udf}", evaluate=regexp_like, since=2)
     define("regexp_replace(text, text, text) -> text", engine=_engine_replace, evaluate=regexp_replace)
     define("regexp_replace(text, text, text, text) -> text", engine=_engine_replace, evaluate=regexp_replace)
 

@@ -140,24 +140,28 @@ def _define_all() -> None:
         "timezone(interval, timestamp) -> timestamptz",
         engine="{udf}",
         evaluate=lambda zone, local: check_timestamp(local - interval_offset(zone)),
+        since=2,
     )
     define(
         "timezone(interval, timestamptz) -> timestamp",
         engine="{udf}",
         evaluate=lambda zone, moment: check_timestamp(moment + interval_offset(zone)),
+        since=2,
     )
     define(
         "make_timestamptz(int4, int4, int4, int4, int4, float8, text) -> timestamptz",
         engine="{udf}",
         evaluate=lambda *parts: _zone_or_offset(parts[-1]).to_utc(make_timestamp(*parts[:-1])),
+        since=2,
     )
     define(
         "make_timestamptz(int4, int4, int4, int4, int4, float8) -> timestamptz",
         engine="{udf}",
         evaluate=make_timestamp,
+        since=2,
     )
     define("CHAR_IN_ZONE(text, timestamptz, text) -> text", engine="{udf}", evaluate=_char_in_zone)
-    define("date_trunc(text, timestamptz, text) -> timestamptz", engine="{udf}", evaluate=truncate_in)
+    define("date_trunc(text, timestamptz, text) -> timestamptz", engine="{udf}", evaluate=truncate_in, since=2)
     define("ADD_IN_ZONE(text, timestamptz, interval) -> timestamptz", engine="{udf}", evaluate=_add_in)
     define("ZONE_FIELD(text, text, timestamptz) -> int4", engine="{udf}", evaluate=_zone_field)
     define("TEXT_IN_ZONE(text, timestamptz) -> text", engine="{udf}", evaluate=text_in_zone, takes_infinity=True)

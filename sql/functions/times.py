@@ -469,7 +469,7 @@ def _define_makers() -> None:
     for code in ("date", "timestamp", "timestamptz", "interval"):
         infinity = INFINITIES.get(code)
         engine = "({0} IS NOT NULL OR NULL)" if infinity is None else "isfinite({0})"
-        define(f"isfinite({code}) -> bool", engine=engine, evaluate=partial(_is_finite, infinity), takes_infinity=True)
+        define(f"isfinite({code}) -> bool", engine=engine, evaluate=partial(_is_finite, infinity), takes_infinity=True, since=2)
     define("justify_hours(interval) -> interval", engine="{udf}", evaluate=_justify_hours)
     define("justify_days(interval) -> interval", engine="{udf}", evaluate=_justify_days)
     define("justify_interval(interval) -> interval", engine="{udf}", evaluate=_justify_interval)
@@ -490,7 +490,7 @@ def _bin(stride: Interval, moment: int, origin: int) -> int:
 
 def _define_changes() -> None:
     for code in ("timestamptz", "timestamp"):
-        define(f"date_bin(interval, {code}, {code}) -> {code}", engine="{udf}", evaluate=_bin)
+        define(f"date_bin(interval, {code}, {code}) -> {code}", engine="{udf}", evaluate=_bin, since=2)
     for code in ("time", "timestamp", "timestamptz", "interval"):
         # The cast to a type such as TIMESTAMP(3).  Users cannot call a function with a name in upper case.
         define(
@@ -501,7 +501,7 @@ def _define_changes() -> None:
     for code in ("timestamptz", "timestamp"):
         define(f"date_trunc(text, {code}) -> {code}", engine=_engine_truncate, evaluate=truncate)
         define(f"age({code}, {code}) -> interval", engine=_ENGINE_AGE, evaluate=age)
-    define("date_trunc(text, interval) -> interval", engine="{udf}", evaluate=_truncate_interval)
+    define("date_trunc(text, interval) -> interval", engine="{udf}", evaluate=_truncate_interval, since=3)
 
 
 _ENGINE_AGE = f"{FINITE_ONLY}age(CAST({{0}} AS TIMESTAMP), CAST({{1}} AS TIMESTAMP)) END)"

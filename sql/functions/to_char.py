@@ -350,4 +350,4 @@ def _engine(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType)
 
 define("to_char(timestamp, text) -> text", engine=_engine, evaluate=to_char)
 define("to_char(timestamptz, text) -> text", engine=_engine, evaluate=lambda value, pattern: to_char(value, pattern, _IN_UTC))
-define("to_char(interval, text) -> text", engine="{udf}", evaluate=_interval_to_char)
+define("to_char(interval, text) -> text", engine="{udf}", evaluate=_interval_to_char, since=2)

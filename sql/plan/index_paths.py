@@ -33,9 +33,9 @@ from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.scalars.session_formats import in_formats
 from dsdb.sql.bind.stored.reading import stored_tree
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, IndexExpression, IndexState, TableDescriptor
+from dsdb.sql.catalog.released.corrected_functions import is_outdated
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.collation_versions import has_other_version
-from dsdb.sql.catalog.stored.corrected_functions import is_outdated
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.plan.spans import KeyAccess, key_access

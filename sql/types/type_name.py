@@ -98,3 +98,12 @@ class TypeName(enum.IntEnum):
     LTREE = 80
     LQUERY = 81
     LTXTQUERY = 82
+
+    @property
+    def since(self) -> int:
+        """The first version of the cluster whose nodes have the type."""
+        return 1 + sum([self > last for last in LAST_TYPES])
+
+
+LAST_TYPES = (TypeName.UNKNOWN, TypeName.OIDVECTOR, TypeName.LTXTQUERY)
+"""The last type of each released version.  A new type takes the next number, and so belongs to the next version."""

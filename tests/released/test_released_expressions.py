@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 import dsdb
-from dsdb.sql.catalog.catalog_format import RELEASED_FORMATS
-from dsdb.sql.catalog.stored.later_names import has_later_names
+from dsdb.sql.functions import OVERLOADS
+from dsdb.storage import formats
 
 STORE = Path(__file__).parent / "expressions" / "store.tar.xz"
 
@@ -76,14 +76,41 @@ def test_expressions_that_86c58855_cannot_read_need_format_3(tmp_path: Path) -> 
         assert connection.execute("SHOW CLUSTER SETTING version").fetchall() == [("3",)]
 
 
-@pytest.mark.parametrize(
-    "text",
-    ["unaccent(s)", "to_tsvector(s)", "int4range(a, b)", "s::inet[]", "s::vector(3)", "s::time(3) with time zone", 's COLLATE "de-x-icu"'],
+VALUES = (
+    "unaccent(s)",
+    "to_tsvector(s)",
+    "int4range(a, a)",
+    "s::inet[]",
+    "s::vector(3)",
+    "s::timetz(3)",
+    's COLLATE "de-x-icu"',
+    "s <-> s",
 )
-def test_later_names_are_found(text: str) -> None:
-    assert has_later_names(text, 2, RELEASED_FORMATS[2].last_type)
-    assert not has_later_names(text, 3, RELEASED_FORMATS[3].last_type)
-    assert not has_later_names(f"s::public.inet = '{text}'", 2, RELEASED_FORMATS[2].last_type)
+LATER_DEFINITIONS = (
+    *(f"CREATE VIEW later AS SELECT ({value})::text FROM plain" for value in VALUES),
+    "CREATE INDEX ON plain (hashtext(s))",
+    "CREATE POLICY later ON plain USING (s % s)",
+    "ALTER TABLE plain ALTER a SET DEFAULT gcd(1.0, 2.0)",
+    "ALTER TABLE plain ALTER s TYPE int USING hashtext(s)",
+    "BEGIN; ALTER TABLE plain ADD CHECK (num_nulls(a) = 0); COMMIT",
+)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("text", LATER_DEFINITIONS)
+def test_later_functions_operators_and_types_raise_the_format(text: str, tmp_path: Path) -> None:
+    subprocess.run(["tar", "-xf", str(STORE), "-C", str(tmp_path)], check=True)
+    with dsdb.connect(tmp_path / "store", autocommit=True) as connection:
+        connection.execute("CREATE TABLE plain (id serial PRIMARY KEY, a int CHECK (gcd(a, 2) % 2 = 0), s text)")
+        assert connection.execute("SHOW CLUSTER SETTING version").fetchall() == [("2",)]
+        connection.execute(text)
+        assert connection.execute("SHOW CLUSTER SETTING version").fetchall() == [("3",)]
+
+
+def test_a_new_function_declares_the_version_that_is_not_released_yet() -> None:
+    # Names in capitals are the binder's own, and never stored.
+    released = [each for each in OVERLOADS.values() if each.since < formats.CLUSTER and not each.name[0].isupper()]
+    assert len(released) == 1183, f"give a new function or operator since={formats.CLUSTER}"
 
 
 def test_a_type_keeps_its_meaning_when_a_built_in_one_takes_its_name() -> None:

@@ -16,8 +16,8 @@ import trio
 
 import dsdb
 from dsdb.ranges.router import CHANGES_CALL, LaterRequest
-from dsdb.sql.catalog import catalog_format
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.released import catalog_format
 from dsdb.sql.catalog.roles import Grant, Right
 from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.types.collation import Collation
@@ -85,11 +85,11 @@ def test_older_nodes_get_no_message_of_an_unknown_type(version: Path, present: A
 
 @pytest.mark.parametrize(("format", "version"), list(enumerate(VERSIONS, start=1)), ids=RELEASES)
 def test_each_format_of_the_catalogue_has_only_what_its_release_knows(format: int, version: Path) -> None:
-    released, known = json.loads(version.read_text()), catalog_format.RELEASED_FORMATS[format]
+    released, known = json.loads(version.read_text()), catalog_format.RELEASED_FIELDS[format]
     counts = {name.split()[0]: len(struct["fields"]) for name, struct in released["structs"].items()}
     counts["Membership"] = 2  # the file has Raft's struct of this name, not that of roles
-    assert {name: counts[name] for name in known.fields} == known.fields
-    assert released["enums"]["TypeName"] == [kind.value for kind in TypeName if kind <= known.last_type]
+    assert {name: counts[name] for name in known} == known
+    assert released["enums"]["TypeName"] == [kind.value for kind in TypeName if kind.since <= format]
 
 
 def test_a_change_needs_the_oldest_format_that_has_its_fields(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -99,9 +99,9 @@ def test_a_change_needs_the_oldest_format_that_has_its_fields(monkeypatch: pytes
     plain = DatabaseDescriptor(database_id=1, name="a")
     with_grant = msgspec.structs.replace(plain, grants=(Grant(5, Right.CONNECT),))
     assert (needed(plain), needed(with_grant)) == (1, 2)
-    monkeypatch.setitem(catalog_format.RELEASED_FORMATS[2].fields, "Grant", 1)
+    monkeypatch.setitem(catalog_format.RELEASED_FIELDS[2], "Grant", 1)
     assert needed(with_grant) == 3
-    monkeypatch.setitem(catalog_format.RELEASED_FORMATS[3].fields, "Grant", 1)
+    monkeypatch.setitem(catalog_format.RELEASED_FIELDS[3], "Grant", 1)
     assert needed(with_grant) == formats.CLUSTER
 
 

@@ -7,8 +7,8 @@ import trio
 
 from dsdb.node.cluster.joining import Membership
 from dsdb.node.node_config import StartError
-from dsdb.sql.catalog.catalog_format import NewerCatalogError
 from dsdb.sql.catalog.leases import CatalogLeases
+from dsdb.sql.catalog.released.catalog_format import NewerCatalogError
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError
 

@@ -22,12 +22,13 @@ from dsdb.sql.bind.stored.reading import stored_tree
 from dsdb.sql.bind.stored.writing import Bind, resolved, stored_text
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, TableDescriptor
-from dsdb.sql.catalog.stored.texts import FORMAT_OF_TYPE_IDS, StoredText, Use, texts_of
+from dsdb.sql.catalog.stored.texts import StoredText, Use, texts_of
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidObjectDefinitionError, UndefinedParameterError
 from dsdb.sql.functions.registry import BY_NAME, OVERLOADS, Volatility
 from dsdb.sql.functions.sessions.effects import NEXT_VALUE
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.sql_type import TEXT, SqlType
+from dsdb.storage.formats import FORMAT_OF_TYPE_IDS
 
 _NOT_IMMUTABLE = {
     Use.GENERATED: "generation expression is not immutable",

@@ -27,7 +27,7 @@ from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.catalog.options.operator_classes import checked_class, key_types, method_of
 from dsdb.sql.catalog.options.storage_parameters import OF_INDEXES, with_parameters
 from dsdb.sql.catalog.options.vector_indexes import finds_nearest, holds_vectors
-from dsdb.sql.catalog.stored.corrected_functions import newly_filled
+from dsdb.sql.catalog.released.corrected_functions import newly_filled
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import (
     FeatureNotSupportedError,

@@ -28,6 +28,7 @@ from dsdb.sql.bind.scalars.coerce import (
 )
 from dsdb.sql.bind.scalars.collations import common_collation, has_collation
 from dsdb.sql.bind.scalars.session_formats import call_in_zone, is_formatted, session_zone
+from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.catalog.kinds.named_types import types_within
 from dsdb.sql.errors import AmbiguousFunctionError, DatatypeMismatchError, FeatureNotSupportedError, SqlError, UndefinedFunctionError
 from dsdb.sql.functions import BY_NAME, NOT_CONSTANT, OVERLOADS, POSTGRES_FUNCTIONS, TYPE_CODES, Overload, Volatility, choose
@@ -51,6 +52,7 @@ def choose_overload(name: str, arguments: Sequence[exp.Expr], position: int | No
         error.position = position
         raise
     if overload is not None:
+        note_since(overload.since)
         return overload
     if name in ("WITH_ITEM", "WITH_SLICE"):
         wanted = types[0] if name == "WITH_SLICE" else types[0].element

@@ -78,6 +78,8 @@ class Notes:
         """The id of the row's type in each `(row).field` of stored texts, by the text and the place among its `field_selections`."""
         self.grouped_tables: set[int] = set()
         """Ids of the tables whose columns are used ungrouped, because their primary key is grouped."""
+        self.since = 1
+        """The first version of the cluster that has all functions, operators and syntax of the tree."""
 
 
 _notes: ContextVar[Notes | None] = ContextVar("notes of the binder", default=None)
@@ -101,3 +103,9 @@ def note_type(position: int | None, type_: SqlType) -> None:
         # The fields of an INTERVAL decide what its text means.
         has_fields = type_.modifier is not None and type_.kind is Kind.INTERVAL
         notes.types.setdefault(position, set()).add(type_.base if has_fields else type_.plain)
+
+
+def note_since(version: int) -> None:
+    """Note that nodes before a version of the cluster cannot bind the tree."""
+    if (notes := _notes.get()) is not None:
+        notes.since = max(notes.since, version)

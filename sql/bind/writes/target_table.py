@@ -40,7 +40,6 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
     concerning,
 )
-from dsdb.sql.functions.arrays.subscripts import FORMAT_OF_SHAPES
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.table.index_table import is_inverted
 from dsdb.sql.table.inverted_entries import InvertedEntries
@@ -49,6 +48,7 @@ from dsdb.sql.table.table_rows import Row, TableRows, rows_of
 from dsdb.sql.table.writer import IndexEntries, RowFunction, TableWriter
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.datum import Datum
+from dsdb.storage.formats import FORMAT_OF_SHAPES
 
 SHOWN_CHARS_MAX = 64
 """Characters of each value of a failing row in errors."""

@@ -17,8 +17,6 @@ from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.types.collation import Collation
 
 COLLATION_SCHEMA = "pg_collation"
-FORMAT_OF_COLLATIONS = 3
-"""The first format of the catalogue whose types have collations."""
 
 
 class CollationDescriptor(Member, frozen=True, kw_only=True):

@@ -29,8 +29,6 @@ from dsdb.sql.catalog.policies import PolicyDescriptor
 
 TYPE_SCHEMA, LABEL_SCHEMA, ROUTINE_SCHEMA = "pg_type", "pg_enum", "pg_proc"
 """Schemas of the names that are ids.  Users cannot create schemas that begin with `pg_`."""
-FORMAT_OF_TYPE_IDS = 3
-"""The first format of the catalogue whose nodes all read the ids of types."""
 OID_END = 1 << 30
 """Oids from here on belong to array types, indexes and constraints, which have no ids of their own."""
 

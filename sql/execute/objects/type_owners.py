@@ -18,8 +18,6 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import InsufficientPrivilegeError
 from dsdb.sql.types.enum_labels import EnumLabels
 
-FORMAT_OF_TYPE_OWNERS = 3
-"""CREATE TYPE stores an owner only from this format on, so that it also works while nodes of older versions run."""
 TYPE_FIELDS = ("types", "type_owners", "type_comments", "type_grants")
 """The lists of a database's descriptor that have entries for its enums."""
 

@@ -72,14 +72,14 @@ def _define_sums() -> None:
     _aggregate("sum(float8) -> float8", "sum({d}{0}){c}", fold=folds.total)
     _aggregate("sum(interval) -> interval", _INTERVAL_SUM, fold=folds.total)
     engine = f"{_INTERVAL_AVERAGE}({', '.join(_TOTALS)}, count({{0}}){{c}})"
-    _aggregate("avg(interval) -> interval", engine, fold=folds.average)
+    _aggregate("avg(interval) -> interval since=2", engine, fold=folds.average)
     for code in ("int2", "int4", "int8", "numeric"):
         _aggregate(f"avg({code}) -> numeric", _average, result_rule=decimals.plain_type, fold=folds.average)
     for code in ("float4", "float8"):
         _aggregate(f"avg({code}) -> float8", "avg({d}{0}){c}", fold=folds.average)
     for name, choose in (("min", min), ("max", max)):
         _aggregate(f"{name}(any) -> any", _extreme(name), fold=folds.extreme(choose))
-    _aggregate("grouping(each...) -> int4", "CAST(GROUPING({all}){c} AS INTEGER)", never_null=True)
+    _aggregate("grouping(each...) -> int4 since=2", "CAST(GROUPING({all}){c} AS INTEGER)", never_null=True)
     _aggregate("any_value(any) -> any", "any_value({0}){c}", fold=folds.plain(folds.of_values(operator.itemgetter(0))))
     for name, engine, test in (("bool_and", "bool_and", all), ("every", "bool_and", all), ("bool_or", "bool_or", any)):
         _aggregate(f"{name}(bool) -> bool", f"{engine}({{0}}){{c}}", fold=folds.plain(folds.of_values(test)))
@@ -88,7 +88,7 @@ def _define_sums() -> None:
             _aggregate(f"{name}({code}) -> {code}", f"{name}({{d}}{{0}}){{c}}", fold=folds.reducing(operation))
     joined = folds.plain(folds.joined)
     _aggregate("string_agg(text, text) -> text", "string_agg({d}{0}, coalesce({1}, ''){o}){c}", fold=joined)
-    _aggregate("string_agg(bytea, bytea) -> bytea", "unhex(string_agg({d}hex({0}), coalesce(hex({1}), ''){o}){c})", fold=joined)
+    _aggregate("string_agg(bytea, bytea) -> bytea since=2", "unhex(string_agg({d}hex({0}), coalesce(hex({1}), ''){o}){c})", fold=joined)
 
 
 def _define_ordered_sets() -> None:
@@ -96,7 +96,7 @@ def _define_ordered_sets() -> None:
     for signature in (
         "percentile_cont(float8, float8) -> float8",
         "percentile_disc(float8, any) -> any",
-        "mode(any) -> any",
+        "mode(any) -> any since=2",
         "PERCENTILES_CONT(float8[], float8) -> float8[]",
         "PERCENTILES_DISC(float8[], any) -> anyarray",
     ):

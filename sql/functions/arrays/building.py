@@ -44,7 +44,7 @@ def _filled(item: Any, *shape: Array | None) -> Array:
 
 define("ARRAY(any...) -> anyarray", engine=_engine_made, evaluate=lambda *items: items, strict=False, never_null=True)
 for _more in ("", ", int4[]"):
-    define(f"array_fill(any, int4[]{_more}) -> anyarray", engine="{python}", evaluate=_filled, strict=False, never_null=True)
+    define(f"array_fill(any, int4[]{_more}) -> anyarray", engine="{python}", evaluate=_filled, strict=False, never_null=True, since=3)
 
 
 # ---- Of arrays ----------------------------------------------------------------------------------------------------------------------

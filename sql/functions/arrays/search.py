@@ -88,7 +88,7 @@ def _bucket(types: Types, _: SqlType) -> Callable[[Any, Array], int]:
     return evaluate
 
 
-define("width_bucket(any, anyarray) -> int4", engine="{python}", evaluate=_bucket, typed=True)
+define("width_bucket(any, anyarray) -> int4", engine="{python}", evaluate=_bucket, typed=True, since=3)
 
 
 def _contains(types: Types, _: SqlType) -> Callable[[Array, Array], bool]:

@@ -15,6 +15,7 @@ from dsdb.sql.functions.result_length import RESULT_ITEMS_MAX, check_items
 from dsdb.sql.types.array_format import check_shape, text_of_bounds
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.arrays import Array, ShapedArray, firsts_of, lengths_of, make_array
+from dsdb.storage.formats import FORMAT_OF_SHAPES
 
 Bounds: TypeAlias = tuple[int, int]
 """The first and the last subscript in one dimension."""
@@ -46,10 +47,6 @@ define(
     engine="(CASE WHEN len({0}) > 0 THEN '[1:' || len({0}) || ']' END)",
     evaluate=lambda array: text_of_bounds(array) or None,
 )
-
-
-FORMAT_OF_SHAPES = 3
-"""The format of the catalogue since which tables may store arrays that are not flat.  Older nodes would take a header for items."""
 
 
 def require_flat(array: object) -> bool:

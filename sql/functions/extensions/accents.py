@@ -55,5 +55,5 @@ def _by_dictionary(dictionary: str, text: str) -> str:
     return unaccent(text)
 
 
-define("unaccent(text) -> text", engine="{udf}", evaluate=unaccent)
-define("unaccent(text, text) -> text", engine="{udf}", evaluate=_by_dictionary)
+define("unaccent(text) -> text", engine="{udf}", evaluate=unaccent, since=3)
+define("unaccent(text, text) -> text", engine="{udf}", evaluate=_by_dictionary, since=3)

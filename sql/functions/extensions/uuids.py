@@ -37,10 +37,12 @@ def _of_name_by_sha1(space: bytes, name: str) -> bytes:
 
 
 for _name, _value in _CONSTANTS.items():
-    define(f"uuid_{_name}() -> uuid", engine=f"CAST('{_value}' AS UUID)", evaluate=lambda value=_value: value.bytes, never_null=True)
+    define(
+        f"uuid_{_name}() -> uuid", engine=f"CAST('{_value}' AS UUID)", evaluate=lambda value=_value: value.bytes, never_null=True, since=3
+    )
 _OF_TIME = define_volatile_udf("uuid of time", [], UUID, _of_time)
 for _name, _engine, _draw in (("v1", _OF_TIME, _of_time), ("v1mc", _OF_TIME, _of_time), ("v4", "uuid()", random_uuid)):
     _evaluate = recorded(f"uuid_generate_{_name}", _draw)
-    define(f"uuid_generate_{_name}() -> uuid", engine=_engine, evaluate=_evaluate, volatility=Volatility.VOLATILE, never_null=True)
-define("uuid_generate_v3(uuid, text) -> uuid", engine="{udf}", evaluate=_of_name_by_md5)
-define("uuid_generate_v5(uuid, text) -> uuid", engine="{udf}", evaluate=_of_name_by_sha1)
+    define(f"uuid_generate_{_name}() -> uuid", engine=_engine, evaluate=_evaluate, volatility=Volatility.VOLATILE, never_null=True, since=3)
+define("uuid_generate_v3(uuid, text) -> uuid", engine="{udf}", evaluate=_of_name_by_md5, since=3)
+define("uuid_generate_v5(uuid, text) -> uuid", engine="{udf}", evaluate=_of_name_by_sha1, since=3)

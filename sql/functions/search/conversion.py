@@ -173,7 +173,7 @@ for _name, _read in _QUERY_READERS.items():
     define_configured(_name, "text", "tsquery", lru_cache(CACHED_QUERIES_MAX)(_read))
 define_with_default("get_current_ts_config() -> regconfig", evaluate=_built_in)
 define(f"{CONFIGURATION_CALL}(text, text) -> regconfig", engine="{udf}", evaluate=_configuration)
-define("ts_lexize(text, text) -> text[]", engine="{udf}", evaluate=_lexize)
+define("ts_lexize(text, text) -> text[]", engine="{udf}", evaluate=_lexize, since=3)
 for _code in ("text", "oid"):
     define(f"TS_TOKEN_TYPE({_code}) -> text", engine="{udf}", evaluate=_packed(_type_rows))
     define(f"TS_PARSE({_code}, text) -> text", engine="{udf}", evaluate=_packed(_token_rows))

@@ -185,4 +185,6 @@ for _name in ("@@", "@@@"):
         on_columns=lambda queries, documents: _match_columns(documents, queries),
     )
 define_with_default("@@(text, tsquery) -> bool", evaluate=_text_matches)
-define_with_default("@@(text, text) -> bool", evaluate=lambda text, words, name: _text_matches(text, plainto_tsquery(name, words), name))
+define_with_default(
+    "@@(text, text) -> bool", since=3, evaluate=lambda text, words, name: _text_matches(text, plainto_tsquery(name, words), name)
+)

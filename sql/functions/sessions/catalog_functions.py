@@ -60,27 +60,27 @@ SIGNATURES = """
     OBJECT_NAMES(text, oid[]) -> text[]
     acldefault(text, oid) -> text[]
     col_description(oid, int4) -> text
-    current_query() -> text
+    current_query() -> text since=3
     current_setting(text) -> text
     current_setting(text, bool) -> text
-    currval(regclass) -> int8
-    currval(text) -> int8
+    currval(regclass) -> int8 since=1
+    currval(text) -> int8 since=1
     format_type(oid, int4) -> text
     getdatabaseencoding() -> name
     inet_client_addr() -> inet
-    inet_client_port() -> int4
+    inet_client_port() -> int4 since=3
     inet_server_addr() -> inet
-    inet_server_port() -> int4
-    lastval() -> int8
+    inet_server_port() -> int4 since=3
+    lastval() -> int8 since=1
     obj_description(oid) -> text
     obj_description(oid, text) -> text
     pg_backend_pid() -> int4
     pg_blocking_pids(int4) -> int4[]
     pg_char_to_encoding(text) -> int4
-    pg_client_encoding() -> name
-    pg_conf_load_time() -> timestamptz
-    pg_current_xact_id() -> int8
-    pg_current_xact_id_if_assigned() -> int8
+    pg_client_encoding() -> name since=3
+    pg_conf_load_time() -> timestamptz since=3
+    pg_current_xact_id() -> int8 since=3
+    pg_current_xact_id_if_assigned() -> int8 since=3
     pg_database_size(oid) -> int8
     pg_database_size(text) -> int8
     pg_encoding_to_char(int4) -> name
@@ -88,7 +88,7 @@ SIGNATURES = """
     pg_get_constraintdef(oid, bool) -> text
     pg_get_expr(text, oid) -> text
     pg_get_expr(text, oid, bool) -> text
-    pg_get_function_arg_default(oid, int4) -> text
+    pg_get_function_arg_default(oid, int4) -> text since=3
     pg_get_function_arguments(oid) -> text
     pg_get_function_identity_arguments(oid) -> text
     pg_get_function_result(oid) -> text
@@ -103,20 +103,20 @@ SIGNATURES = """
     pg_get_statisticsobjdef_columns(oid) -> text
     pg_get_triggerdef(oid) -> text
     pg_get_triggerdef(oid, bool) -> text
-    pg_trigger_depth() -> int4
+    pg_trigger_depth() -> int4 since=3
     pg_get_userbyid(oid) -> name
     pg_get_viewdef(oid) -> text
     pg_get_viewdef(oid, bool) -> text
-    pg_get_viewdef(oid, int4) -> text
+    pg_get_viewdef(oid, int4) -> text since=3
     pg_get_viewdef(text) -> text
-    pg_get_viewdef(text, bool) -> text
+    pg_get_viewdef(text, bool) -> text since=3
     pg_indexes_size(regclass) -> int8
     pg_is_in_recovery() -> bool
     pg_is_other_temp_schema(oid) -> bool
     pg_is_wal_replay_paused() -> bool
     pg_my_temp_schema() -> oid
-    pg_notification_queue_usage() -> float8
-    pg_postmaster_start_time() -> timestamptz
+    pg_notification_queue_usage() -> float8 since=3
+    pg_postmaster_start_time() -> timestamptz since=3
     pg_relation_is_publishable(regclass) -> bool
     pg_relation_size(regclass) -> int8
     pg_relation_size(regclass, text) -> int8
@@ -133,8 +133,8 @@ SIGNATURES = """
     to_regprocedure(text) -> regprocedure
     to_regrole(text) -> regrole
     to_regtype(text) -> regtype
-    txid_current() -> int8
-    txid_current_if_assigned() -> int8
+    txid_current() -> int8 since=3
+    txid_current_if_assigned() -> int8 since=3
 """
 VISIBLE = (
     *("table", "type", "function", "operator", "collation", "conversion", "opclass", "opfamily", "statistics_obj"),
@@ -164,7 +164,9 @@ def _define_all() -> None:
     for signature in _signatures():
         name = signature.partition("(")[0]
         is_strict = name != "format_type"
-        define(signature, engine="{udf}", evaluate=_function(name), strict=is_strict, volatility=Volatility.STABLE, reads_catalog=True)
+        define(
+            signature, engine="{udf}", evaluate=_function(name), strict=is_strict, volatility=Volatility.STABLE, reads_catalog=True, since=2
+        )
 
 
 _define_all()

@@ -19,19 +19,19 @@ _SIGNATURES = """
     setval(regclass, int8, bool) -> int8
     setval(text, int8) -> int8
     setval(text, int8, bool) -> int8
-    set_config(text, text, bool) -> text
+    set_config(text, text, bool) -> text since=3
     pg_sleep(float8) -> void
     pg_notify(text, text) -> void
     setseed(float8) -> void
     SEEDED_RANDOM() -> float8
-    pg_cancel_backend(int8) -> bool
-    pg_terminate_backend(int8) -> bool
+    pg_cancel_backend(int8) -> bool since=2
+    pg_terminate_backend(int8) -> bool since=2
     pg_advisory_unlock_all() -> void
-    pg_export_snapshot() -> text
+    pg_export_snapshot() -> text since=3
     pg_stat_statements_reset() -> void
 """
 _ADVISORY_LOCKS = [
-    f"{name}{shared}({keys}) -> {'bool' if 'try' in name or 'unlock' in name else 'void'}"
+    f"{name}{shared}({keys}) -> {'bool' if 'try' in name or 'unlock' in name else 'void'} since=3"
     for name in ("pg_advisory_lock", "pg_advisory_xact_lock", "pg_try_advisory_lock", "pg_try_advisory_xact_lock", "pg_advisory_unlock")
     for shared in ("", "_shared")
     for keys in ("int8", "int4, int4")

@@ -98,7 +98,7 @@ def _define_all() -> None:
         ("convert(bytea, text, text) -> bytea", lambda data, source, target: _to_encoding(_from_encoding(data, source), target)),
         ("length(bytea, text) -> int4", lambda data, encoding: len(_from_encoding(data, encoding))),
     ):
-        define(signature, engine="{udf}", evaluate=function)
+        define(signature, engine="{udf}", evaluate=function, since=3)
 
 
 _define_all()

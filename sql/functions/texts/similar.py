@@ -68,5 +68,5 @@ def _substring(text: str, pattern: str, escape: str) -> str | None:
 
 # PostgreSQL prints SIMILAR TO with this function.
 for _more in ("", ", text"):
-    define(f"similar_to_escape(text{_more}) -> text", engine="{udf}", evaluate=similar_pattern)
+    define(f"similar_to_escape(text{_more}) -> text", engine="{udf}", evaluate=similar_pattern, since=3)
 define("SUBSTRING_SIMILAR(text, text, text) -> text", engine="{udf}", evaluate=_substring)

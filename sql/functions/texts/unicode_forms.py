@@ -36,6 +36,6 @@ def _unistr(text: str) -> str:
 
 
 for _arguments in ("text", "text, text"):
-    define(f"normalize({_arguments}) -> text", engine="{udf}", evaluate=_normalize)
-    define(f"is_normalized({_arguments}) -> bool", engine="{udf}", evaluate=lambda text, *form: _normalize(text, *form) == text)
-define("unistr(text) -> text", engine="{udf}", evaluate=_unistr)
+    define(f"normalize({_arguments}) -> text", engine="{udf}", evaluate=_normalize, since=3)
+    define(f"is_normalized({_arguments}) -> bool", engine="{udf}", evaluate=lambda text, *form: _normalize(text, *form) == text, since=3)
+define("unistr(text) -> text", engine="{udf}", evaluate=_unistr, since=3)

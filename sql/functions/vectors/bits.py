@@ -21,4 +21,4 @@ def _jaccard(one: str, other: str) -> float:
 
 
 for _name, _distance in (("<~>", _hamming), ("hamming_distance", _hamming), ("<%>", _jaccard), ("jaccard_distance", _jaccard)):
-    define(f"{_name}(bit, bit) -> float8", engine="{udf}", evaluate=_distance)
+    define(f"{_name}(bit, bit) -> float8", engine="{udf}", evaluate=_distance, since=3)

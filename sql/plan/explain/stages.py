@@ -25,8 +25,8 @@ from dsdb.sql.bind.rewriting import column_names
 from dsdb.sql.bind.stored.printer import expression_text
 from dsdb.sql.bind.stored.reading import stored_tree
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.released.corrected_functions import is_outdated
 from dsdb.sql.catalog.stored.collation_versions import has_other_version
-from dsdb.sql.catalog.stored.corrected_functions import is_outdated
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.system_tables import virtual_schema
 from dsdb.sql.errors import UndefinedObjectError

@@ -38,9 +38,10 @@ from dsdb.sql.execute.schema.alter.renames import free_hidden_name
 from dsdb.sql.execute.schema.objects.triggers import drop_triggers
 from dsdb.sql.execute.schema.removal import CASCADE_HINT
 from dsdb.sql.execute.schema.table_changes.alteration import Alteration
-from dsdb.sql.functions.arrays.subscripts import FORMAT_OF_SHAPES, require_flat
+from dsdb.sql.functions.arrays.subscripts import require_flat
 from dsdb.sql.parse.tables.alter_actions import AddElement, DropColumn, SetDefault, SetNotNull
 from dsdb.storage.encoding.row_codec import encode_datum
+from dsdb.storage.formats import FORMAT_OF_SHAPES
 
 _replace = msgspec.structs.replace
 

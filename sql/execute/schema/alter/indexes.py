@@ -12,8 +12,8 @@ from dsdb.sql.bind.statements.session import find_table, names_of
 from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.released.corrected_functions import newly_filled
 from dsdb.sql.catalog.stored.collation_versions import has_other_version, other_version_error
-from dsdb.sql.catalog.stored.corrected_functions import newly_filled
 from dsdb.sql.errors import (
     DependentObjectsError,
     DuplicateObjectError,

@@ -27,7 +27,7 @@ from dsdb.sql.execute.schema.table_changes.stored_rows import positions_in, rang
 from dsdb.sql.execute.schema.table_changes.work_parts import WorkParts
 from dsdb.sql.execute.writes.ordered_rows import in_order
 from dsdb.sql.execute.writes.whole_rows import assignment
-from dsdb.sql.functions.arrays.subscripts import FORMAT_OF_SHAPES, require_flat
+from dsdb.sql.functions.arrays.subscripts import require_flat
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.resources.slices import pause
 from dsdb.sql.table.table_rows import out_of_range
@@ -36,6 +36,7 @@ from dsdb.storage.columnar.blocks.provisional import RowAction
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.errors import ValueRangeError
+from dsdb.storage.formats import FORMAT_OF_SHAPES
 from dsdb.storage.keys import Span, key_after
 
 STEP_ROWS_MAX = 4_096

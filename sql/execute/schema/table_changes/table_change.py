@@ -35,8 +35,7 @@ from dsdb.sql.execute.schema.table_changes.whole_change import statement_of
 from dsdb.sql.execute.schema.table_changes.work_parts import BlockParts
 from dsdb.sql.execute.schema.unfinished_changes import BusyTableError, deadline_of, edit_idle, wait_for_change, wait_idle
 from dsdb.sql.table.table_rows import rows_of
-
-FORMAT_OF_JOB_STATEMENTS = 3
+from dsdb.storage.formats import FORMAT_OF_JOB_STATEMENTS
 
 
 class TableChange(msgspec.Struct, frozen=True):
