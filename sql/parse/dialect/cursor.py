@@ -1,0 +1,211 @@
+"""The parser's cursor over the tokens of one statement: keywords, names by their class of keywords, lists and syntax errors."""
+
+import difflib
+from collections.abc import Callable, Container
+from typing import TypeAlias, TypeVar
+
+import sqlglot
+from sqlglot import exp
+from sqlglot.dialects.postgres import Postgres
+from sqlglot.tokenizer_core import Token, TokenType
+
+from dsdb.sql.errors import SqlSyntaxError
+from dsdb.sql.parse.dialect.tokenizer import keyword
+from dsdb.sql.passwords.hiding import without_passwords
+from dsdb.sql.text.keywords import FUNCTION_NAMES, RESERVED, TOLERATED, word_set
+
+T = TypeVar("T")
+E = TypeVar("E", bound=exp.Expr)
+TableName: TypeAlias = tuple[str, ...]
+"""The parts of a dotted name, unquoted ones in lower case: (table,), (schema, table) or (database, schema, table)."""
+
+NO_OPTIONAL_NAME = RESERVED | FUNCTION_NAMES
+"""The words that PostgreSQL does not take for a column or table.  They decide whether an optional name is there."""
+NO_NAME = NO_OPTIONAL_NAME - TOLERATED
+"""Lenient: the words that are no column or table even where the grammar demands one."""
+NO_FUNCTION = RESERVED - TOLERATED
+"""Lenient: the same for functions, types, roles and options."""
+
+_DIALECT = Postgres()
+_LOOKAHEAD_MAX = 8
+_VAR, _QUOTED = TokenType.VAR, TokenType.IDENTIFIER
+_OFTEN_MISSPELLED = word_set(
+    "SELECT DISTINCT FROM WHERE GROUP ORDER BY HAVING LIMIT OFFSET JOIN LEFT RIGHT FULL INNER OUTER CROSS USING UNION INTERSECT EXCEPT "
+    "INSERT INTO VALUES UPDATE SET DELETE RETURNING CONFLICT CREATE TABLE INDEX COLUMN PRIMARY FOREIGN UNIQUE REFERENCES CONSTRAINT "
+    "DEFAULT CHECK NULL BETWEEN LIKE EXISTS CASE WHEN THEN ELSE DESC WITH PARTITION"
+)
+_SIMILARITY_MIN = 0.75
+"""Least ratio of equal letters for a hint: FORM and FROM have it."""
+
+
+class Cursor(sqlglot.Parser):
+    """A place in the tokens of a statement.  Methods that take something raise SqlSyntaxError if it does not come next."""
+
+    def __init__(self, tokens: list[Token], sql: str) -> None:
+        super().__init__(dialect=_DIALECT)
+        self.sql = sql
+        """The text that the offsets of the tokens refer to."""
+        self.tokens = tokens
+        self.words = [*map(keyword, tokens), *[""] * _LOOKAHEAD_MAX]
+        """The `keyword` of each token, and then empty ones."""
+        self.index = 0
+        """The place of the next token."""
+
+    # ---- Keywords and signs ----
+
+    def peek(self) -> str:
+        """Return the next word in upper case, a literal or quoted name in its quotes, or "" at the end."""
+        return self.words[self.index]
+
+    def after(self, count: int) -> str:
+        """Return the word that follows the next `count` words, as `peek` does."""
+        at = self.index + count
+        return self.words[at] if at < len(self.words) else ""
+
+    def peek_value(self) -> str:
+        """Return the next token in upper case and without quotes, or "" at the end: an option's value may be a word or a string."""
+        return self.tokens[self.index].text.upper() if self.peek() else ""
+
+    def kind(self, ahead: int = 0) -> TokenType | None:
+        """Return the type of the next token, or of a later one; None at the end."""
+        at = self.index + ahead
+        return self.tokens[at].token_type if at < len(self.tokens) else None
+
+    def is_at(self, *words: str) -> bool:
+        """Tell whether these words come next."""
+        at = self.index
+        return self.words[at] == words[0] and tuple(self.words[at : at + len(words)]) == words
+
+    def take(self, *words: str) -> bool:
+        """Step over these words if they come next.  Return whether they do."""
+        if self.words[self.index] != words[0] or (len(words) > 1 and not self.is_at(*words)):
+            return False
+        self.index += len(words)
+        return True
+
+    def take_one(self, *choices: str) -> str:
+        """Step over the next word if it is one of these, and return it; otherwise return ""."""
+        word = self.words[self.index]
+        if word not in choices:
+            return ""
+        self.index += 1
+        return word
+
+    def expect(self, *words: str) -> None:
+        """Take these words."""
+        for word in words:
+            if self.words[self.index] != word:
+                raise self.error()
+            self.index += 1
+
+    def expect_one(self, *choices: str) -> str:
+        """Take one of these words, and return it."""
+        if not (word := self.take_one(*choices)):
+            raise self.error()
+        return word
+
+    def end(self) -> None:
+        """Check that no token is left."""
+        if self.index < len(self.tokens):
+            raise self.error()
+
+    # ---- Names and constants ----
+
+    def is_name(self, excluded: Container[str] = NO_OPTIONAL_NAME, ahead: int = 0) -> bool:
+        """Tell whether the next token, or a later one, is a quoted name or a word other than some keywords."""
+        kind = self.kind(ahead)
+        return kind is _QUOTED or (kind is _VAR and self.words[self.index + ahead] not in excluded)
+
+    def word(self, excluded: Container[str] = ()) -> str:
+        """Take a name other than some keywords, in lower case unless it is quoted."""
+        if not self.is_name(excluded):
+            raise self.error()
+        token = self.tokens[self.index]
+        self.index += 1
+        return token.text if token.token_type is _QUOTED else token.text.lower()
+
+    def identifier(self, excluded: Container[str] = NO_NAME) -> exp.Identifier:
+        """Take a name as a node."""
+        at = self.index
+        return self.located(exp.Identifier(this=self.word(excluded), quoted=self.tokens[at].token_type is _QUOTED), at)
+
+    def name(self, excluded: Container[str] = NO_NAME) -> TableName:
+        """Take a name of up to three parts.  Any word may follow a dot."""
+        parts = [self.word(excluded)]
+        while len(parts) < 3 and self.take("."):
+            parts.append(self.word())
+        return tuple(parts)
+
+    def table_name(self) -> exp.Table:
+        """Take a name of up to three parts as a node."""
+        parts = [self.identifier()]
+        while len(parts) < 3 and self.take("."):
+            parts.append(self.identifier(()))
+        return exp.Table(**dict(zip(("this", "db", "catalog"), reversed(parts))))
+
+    def integer(self) -> int:
+        """Take a number without sign or fraction, which may be in quotes."""
+        if not self.peek_value().isdecimal():
+            raise self.error()
+        self.index += 1
+        return int(self.tokens[self.index - 1].text)
+
+    def string(self) -> str:
+        """Take a string literal."""
+        if self.kind() is not TokenType.STRING:
+            raise self.error()
+        self.index += 1
+        return self.tokens[self.index - 1].text
+
+    # ---- Lists ----
+
+    def listed(self, item: Callable[[], T]) -> list[T]:
+        """Take one or more items with commas between them."""
+        items = [item()]
+        while self.words[self.index] == ",":
+            self.index += 1
+            items.append(item())
+        return items
+
+    def wrapped(self, item: Callable[[], T]) -> T:
+        """Take an item in parentheses."""
+        self.expect("(")
+        found = item()
+        self.expect(")")
+        return found
+
+    def wrapped_list(self, item: Callable[[], T]) -> list[T]:
+        """Take one or more items in parentheses."""
+        self.expect("(")
+        items = self.listed(item)
+        self.expect(")")
+        return items
+
+    # ---- Places and errors ----
+
+    def position(self) -> int:
+        """Return the position of the next token for an error, counted in characters from 1."""
+        if self.index < len(self.tokens):
+            return self.tokens[self.index].start + 1
+        return self.tokens[-1].end + 2 if self.tokens else 1
+
+    def text_from(self, begin: int) -> str:
+        """Return the text from the token at an index to the last one taken."""
+        return self.sql[self.tokens[begin].start : self.tokens[self.index - 1].end + 1]
+
+    def located(self, node: E, at: int) -> E:
+        """Give a new node the offsets of the token at an index."""
+        token = self.tokens[at]
+        node._meta = {"start": token.start, "end": token.end}
+        return node
+
+    def error(self, detail: str | None = None) -> SqlSyntaxError:
+        """Return the syntax error for the next token, with a hint if this one or the one before it resembles a keyword."""
+        if self.index >= len(self.tokens):
+            return SqlSyntaxError("syntax error at end of input", position=self.position())
+        message = f'syntax error at or near "{without_passwords(self.tokens[self.index].text)}"'
+        for word in (self.peek(), self.words[self.index - 1]):
+            is_unknown = word.isalpha() and word not in _OFTEN_MISSPELLED and word not in NO_OPTIONAL_NAME
+            if is_unknown and (close := difflib.get_close_matches(word, _OFTEN_MISSPELLED, 1, _SIMILARITY_MIN)):
+                return SqlSyntaxError(message, detail=detail, hint=f"did you mean {close[0]}?", position=self.position())
+        return SqlSyntaxError(message, detail=detail, position=self.position())
