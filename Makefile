@@ -7,7 +7,7 @@ STAMP := $(VENV)/.installed
 # If set, every node process would compile all of dsdb at its start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo docs test test-long lint platforms oldest model sim sim-many mutants differential scripts lives concurrent-lives regress isolation applications bench everyday crash damage chaos failover ranges nodes limits ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
+.PHONY: setup demo docs test test-long lint platforms oldest model sim sim-many mutants differential scripts lives concurrent-lives regress isolation applications bench everyday crash damage chaos failover ranges nodes limits ingest upgrade bench-tpch grammar fuzz fuzz-wire lag sqlalchemy-suite clean
 
 setup: $(STAMP)
 
@@ -200,6 +200,10 @@ concurrent-lives: $(STAMP)
 # make mutants [NAMES="tombstones low"] [TABLE=FILE]
 mutants: $(STAMP)
 	$(BIN)/python -m tests.sim.mutants $(NAMES) $(if $(TABLE),--table $(TABLE))
+
+# make grammar [MINUTES=5] [SEED=1]: changed statements, and keywords as names, beside PostgreSQL
+grammar: $(STAMP)
+	$(BIN)/python -m tests.differential.grammar --minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
 
 # make fuzz [MINUTES=5] [SEED=1]
 fuzz: $(STAMP)
