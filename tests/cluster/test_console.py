@@ -75,7 +75,7 @@ def test_the_console_shows_the_cluster_and_runs_sql(cluster: ProcessCluster, bro
         connection.execute("CREATE INDEX sales_totals ON sales (city, total)")
         for index in ("sales_city", "sales_totals"):
             connection.execute(f"ALTER INDEX {index} SPLIT AT VALUES ('A'), ('P')")
-        # The tables of other tests may be in groups too.
+        # At any moment the coordinator may add a third group, by splitting where each index begins.
         groups = "SELECT count(group_id), count(DISTINCT group_id) FROM system.ranges WHERE start_key ~ '^/table/sales/[23]/[AP]$'"
         wait_until(lambda: connection.execute(groups).fetchall() == [(4, 2)], timeout_s=30)
         assert connection.execute("SELECT table_name FROM system.ranges WHERE start_key = '/table/sales/2/A'").fetchall() == [("sales",)]
