@@ -138,10 +138,6 @@ class CatalogEditor:
         """Add a schema whose name is free."""
         self.changes["schema", schema.schema_id] = (None, schema)
 
-    def replace_schema(self, old: SchemaDescriptor, new: SchemaDescriptor) -> None:
-        """Rename a schema.  The new name is free."""
-        self.changes["schema", new.schema_id] = (old, new)
-
     def remove_schema(self, schema: SchemaDescriptor) -> None:
         """Remove a schema.  The caller removes all that is in it."""
         self.changes["schema", schema.schema_id] = (schema, None)

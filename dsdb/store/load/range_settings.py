@@ -22,8 +22,6 @@ MAX_BYTES = 64 << 20
 LOAD_REQUESTS = 1000
 """Requests per second: a fifth of what a node on one processor serves."""
 LOAD_BYTES = 16 << 20
-LOAD_REQUESTS_LEAST, LOAD_BYTES_LEAST = 10, 64 << 10
-"""Lower limits of the load settings.  Below them, nearly idle ranges would be split."""
 
 
 class RangeSettings(msgspec.Struct, frozen=True, kw_only=True):

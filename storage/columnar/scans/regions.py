@@ -78,7 +78,6 @@ class Region(NamedTuple):
         return np.argsort(np.concatenate([self.rows * 2 + 1, self.places * 2]), kind="stable")
 
 
-NO_PLACES: Places = np.zeros(0, np.int64)
 _EMPTY = slice(0, 0)
 
 
