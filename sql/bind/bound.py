@@ -1,133 +1,136 @@
-"""Bound expressions: sqlglot trees whose nodes carry their types in `meta`.
+"""Makes and reads bound scalars: sqlglot trees whose nodes have types and other facts (`dsdb.sql.bind.facts`).
 
-    node                              meta beyond `type` and `nullable`
-    Column (bare engine name)         ordinal
-    Cast(Literal) or Null             constant: True, datum     (every constant, with its exact value)
-    Parameter(n)                      parameter: n          (and literal: its slot, if it stands for a literal: `literal_parameters`)
-    Placeholder(Var)                  the parameter whose number a row of VALUES has in that column (`cells.shapes`)
-    And Or Not EQ NEQ LT LTE GT GTE Is(Null) In Between Case Cast Coalesce      (operands of one type)
-    Add, …, Anonymous(name)           call: the key of the overload in `dsdb.sql.functions`   (and routine: the call of a user's function)
-    Subquery, Exists                  (bound by `queries`)
-    Var                               engine: True          (SQL for the engine, made by the planner; else a column of `cells`)
+    node                              made by                   read by
+    Column                            column                    column_of
+    Literal, Boolean, Null            constant                  is_constant, constant_of
+    Parameter                         parameter                 parameter_of
+    Anonymous, Add, …                 call, call_by_key         call_of, overload_of, arguments_of, routine_of
+    Case                              case_of                   branches_of, else_of
+    And, Or                           balanced                  conjuncts_of
+    Not, Is, Cast, EQ, LT, …          mark, null_test           arguments_of
+    In, Coalesce                      mark                      arguments_of
+    Filter, Window                    `scalars.calls`           `call_clauses`
 
 Invariants:
 - Every scalar node of a bound tree has a type.  Only a NULL or quoted literal whose type no context has determined has UNKNOWN.
 - That type is no domain, and has no `modifier`.  A node of such a type has its `evaluated` type, and the other as `declared`.
 - A bound tree has no Paren, because `render` prints all parentheses that the engine needs.
-- `copy()` keeps meta.
 
 Not here: printing a tree for the engine (`dsdb.sql.bind.render`), evaluating it on a row (`dsdb.sql.bind.scalars.evaluate`).
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from decimal import Decimal
-from typing import Any
+from typing import Any, TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.catalog.code.routines import RoutineCall
-from dsdb.sql.python.vector_functions import VectorFunction
+from dsdb.sql.bind.facts import (
+    CALL,
+    DATUM,
+    DECLARED_TYPE,
+    DOMAIN_TEST,
+    IS_DISTINCT,
+    IS_NOT_NULL,
+    LITERAL,
+    PARAMETER,
+    ROUTINE,
+    TYPE,
+    VECTOR_FUNCTION,
+)
+from dsdb.sql.functions import OVERLOADS
+from dsdb.sql.functions.registry import Overload
+from dsdb.sql.parse.trees import at_position
 from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, UNKNOWN, SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.datum import INT64_MAX, INT64_MIN, Datum
 
-Render = Callable[[exp.Expr], str]
+Scalar: TypeAlias = exp.Expr
+"""A bound scalar."""
+Render = Callable[[Scalar], str]
 """Prints a bound scalar for the engine."""
-IS_IN_POLICY = "is in policy"
-"""Mark of a call of a user's function, which then reads the present also in a statement about the past."""
 
-
-def type_of(node: exp.Expr) -> SqlType:
-    """Return the type of a bound node."""
-    type_: SqlType = node.meta["type"]
-    return type_
+type_of = TYPE.of
+is_typed = TYPE.is_on
+"""Tells a scalar from the other nodes of a bound tree, such as the branches of a CASE."""
+has_value = DATUM.is_on
+"""Does the same as `is_constant` without pinning a literal, for a caller that gives the same result for a parameter."""
+constant_of = DATUM.of
+"""Returns the value of a constant, in its type's storage form (text for UNKNOWN)."""
+parameter_of = PARAMETER.get
+call_of = CALL.get
+is_distinct = IS_DISTINCT.is_on
+routine_of = ROUTINE.get
+vector_function_of = VECTOR_FUNCTION.get
+domain_test = DOMAIN_TEST.get
 
 
 def declared_type(node: exp.Expr) -> SqlType:
     """Return the type of a bound node, with the domain or the modifier that it is known to have."""
-    declared: SqlType | None = node.meta.get("declared")
+    declared = DECLARED_TYPE.get(node)
     return declared if declared is not None and declared.evaluated == type_of(node) else type_of(node)
 
 
 def nullable_of(node: exp.Expr) -> bool:
     """Return whether a bound node can be NULL."""
-    return bool(node.meta.get("nullable", True))
+    return not IS_NOT_NULL.is_on(node)
 
 
 def is_constant(node: exp.Expr) -> bool:
     """Return whether a bound node is a constant.  A literal that is bound as a parameter is pinned, and is one in the next pass."""
-    meta = node.meta
-    if "literal" in meta:
-        meta["literal"].pin()
-    return "constant" in meta
-
-
-def has_value(node: exp.Expr) -> bool:
-    """Do the same as `is_constant` without pinning a literal, for a caller that gives the same result for a parameter."""
-    return "constant" in node.meta
+    if (literal := LITERAL.get(node)) is not None:
+        literal.pin()
+    return has_value(node)
 
 
 def is_literal(node: exp.Expr) -> bool:
     """Return whether a node is a literal that is being bound as a parameter."""
-    return "literal" in node.meta and node.meta["literal"].is_open
+    literal = LITERAL.get(node)
+    return literal is not None and literal.is_open
 
 
-def converted(node: exp.Expr, function: Callable[[Any], Datum] | None, type_: SqlType | Callable[[Any], SqlType]) -> exp.Expr:
-    """Convert a constant that is not NULL, or a node that `is_literal`.  type_: of the result, or a function of its value."""
-    if is_literal(node):
-        made: exp.Expr = node.meta["literal"].converted(node, function, type_)
-        return made
-    value = constant_of(node) if function is None else function(constant_of(node))
-    return constant(value, type_ if isinstance(type_, SqlType) else type_(value))
+def column_of(node: exp.Expr) -> str | None:
+    """Return the engine name of a column; None for other nodes."""
+    return node.name if isinstance(node, exp.Column) else None
 
 
-def of_literals(operands: Sequence[exp.Expr], type_: SqlType, make: Callable[..., Datum]) -> exp.Expr | None:
-    """Compute a value from literals and constants, without pinning any.  Return None if there is no literal, or another operand."""
-    literals = list(filter(is_literal, operands))
-    if not literals or len(literals) + sum(map(has_value, operands)) < len(operands):
-        return None
-    made: exp.Expr = literals[0].meta["literal"].computed(operands, type_, make)
-    return made
+def overload_of(node: exp.Expr) -> Overload:
+    """Return the overload of a call."""
+    return OVERLOADS[CALL.of(node)]
 
 
-def constant_of(node: exp.Expr) -> Datum:
-    """Return the value of a constant node, in its type's storage form (text for UNKNOWN)."""
-    datum: Datum = node.meta["datum"]
-    return datum
+def arguments_of(node: exp.Expr) -> list[exp.Expr]:
+    """Return the arguments of a call or the operands of an operator, in order."""
+    return [operand for operand in (node.this, node.expression, *node.expressions) if isinstance(operand, exp.Expr)]
 
 
-def call_of(node: exp.Expr) -> str | None:
-    """Return the key of the overload that a node calls, or None if it is no call."""
-    key: str | None = node.meta.get("call") if node._meta else None
-    return key
+def branches_of(case: exp.Expr) -> list[tuple[exp.Expr, exp.Expr]]:
+    """Return the condition and the value of each WHEN of a CASE."""
+    return [(branch.this, branch.args["true"]) for branch in case.args["ifs"]]
 
 
-def routine_of(node: exp.Expr) -> RoutineCall | None:
-    """Return the user's function that a node calls, or None."""
-    found: RoutineCall | None = node._meta.get("routine") if node._meta else None
-    return found
+def else_of(case: exp.Expr) -> exp.Expr:
+    """Return the ELSE of a bound CASE, which always has one."""
+    value: exp.Expr = case.args["default"]
+    return value
 
 
-def vector_function_of(node: exp.Expr) -> VectorFunction | None:
-    """Return the function of plpyarrow that a node calls, or None."""
-    found: VectorFunction | None = node._meta.get("vector") if node._meta else None
-    return found
-
-
-class Marks(dict[str, Any]):
-    """The meta of a bound node.  Copies of the node share the values, which are immutable; sqlglot would deep-copy them."""
-
-    def __deepcopy__(self, memo: object) -> "Marks":
-        """Copy the dict, but not its values."""
-        return Marks(self)
+def results_of(case: exp.Expr) -> list[exp.Expr]:
+    """Return the value of each WHEN of a CASE, and that of ELSE."""
+    return [*[value for _, value in branches_of(case)], else_of(case)]
 
 
 def mark(node: exp.Expr, type_: SqlType, *, nullable: bool = True, **meta: Any) -> exp.Expr:
     """Set the type of a node in place.  Return the node."""
     item = type_.element or type_
     if type_.domain is not None or item.domain is not None or item.modifier is not None:
-        meta["declared"], type_ = type_, type_.evaluated
-    node._meta = Marks(node._meta or (), type=type_, nullable=nullable, **meta)
+        DECLARED_TYPE.set(node, type_)
+        type_ = type_.evaluated
+    if nullable:
+        IS_NOT_NULL.remove(node)
+    else:
+        IS_NOT_NULL.put(node)
+    TYPE.set(node, type_).meta.update(meta)
     return node
 
 
@@ -138,22 +141,31 @@ def constant(value: Datum, type_: SqlType, *, position: int | None = None) -> ex
     elif isinstance(value, bool):
         node = exp.Boolean(this=value)
     elif isinstance(value, int) and type_.is_integer:
-        node = exp.Literal.number(value)
+        node = exp.Literal(this=str(value), is_string=False)
     else:
-        node = exp.Literal.string(format_text(value, type_))
-    mark(node, type_, nullable=value is None, constant=True, datum=value)
-    if position is not None:
-        node.meta["start"] = position - 1
-    return node
+        node = exp.Literal(this=format_text(value, type_), is_string=True)
+    return at_position(DATUM.set(mark(node, type_, nullable=value is None), value), position)
 
 
-def column(engine_name: str, type_: SqlType, *, nullable: bool, ordinal: int, position: int | None = None) -> exp.Expr:
+def column(engine_name: str, type_: SqlType, *, nullable: bool, ordinal: int = 0, position: int | None = None) -> exp.Expr:
     """Make a column node, which is a bare engine name."""
-    node = exp.Column(this=exp.Identifier(this=engine_name, quoted=False))
-    mark(node, type_, nullable=nullable, ordinal=ordinal)
-    if position is not None:
-        node.meta["start"] = position - 1
-    return node
+    return at_position(mark(exp.Column(this=exp.Identifier(this=engine_name, quoted=False)), type_, nullable=nullable), position)
+
+
+def parameter(number: int, type_: SqlType, *, nullable: bool = True) -> exp.Expr:
+    """Make a parameter node."""
+    return PARAMETER.set(mark(exp.Parameter(this=exp.Literal(this=str(number), is_string=False)), type_, nullable=nullable), number)
+
+
+def case_of(branches: Iterable[tuple[exp.Expr, exp.Expr]], default: exp.Expr, type_: SqlType, *, nullable: bool = True) -> exp.Expr:
+    """Make a CASE.  branches: the condition and the value of each WHEN."""
+    case = exp.Case(ifs=[exp.If(this=condition, true=value) for condition, value in branches], default=default)
+    return mark(case, type_, nullable=nullable)
+
+
+def null_test(operand: exp.Expr) -> exp.Expr:
+    """Make IS NULL."""
+    return mark(exp.Is(this=operand, expression=exp.Null()), BOOL, nullable=False)
 
 
 def as_output(value: exp.Expr, engine_name: str) -> exp.Expr:
@@ -163,27 +175,26 @@ def as_output(value: exp.Expr, engine_name: str) -> exp.Expr:
 
 def call(node: exp.Expr, key: str, type_: SqlType, *, nullable: bool, **meta: Any) -> exp.Expr:
     """Mark a node as a call of an overload."""
-    return mark(node, type_, nullable=nullable, call=key, **meta)
+    return CALL.set(mark(node, type_, nullable=nullable, **meta), key)
+
+
+def call_by_key(key: str, arguments: Sequence[exp.Expr], type_: SqlType, *, nullable: bool) -> exp.Expr:
+    """Make a call of a known overload.  The arguments have its types already."""
+    return call(exp.Anonymous(this=key.partition("(")[0], expressions=list(arguments)), key, type_, nullable=nullable)
 
 
 def session_number() -> exp.Expr:
     """Make the last argument of functions that read the catalogue: the last of the values that follow a statement's parameters."""
-    return mark(exp.Parameter(this=exp.Literal.number(0)), BIGINT, nullable=False, parameter=0)
+    return parameter(0, BIGINT, nullable=False)
 
 
 TESTED = "tested"
 """Engine name of the value in a test of a domain.  With a number from 1 on, it names a parameter that the test's node passes in."""
 
 
-def domain_test(node: exp.Expr) -> exp.Expr | None:
-    """Return the test of a node that checks a value or its items (`scalars.domains`); None for other nodes."""
-    test: exp.Expr | None = node.meta.get("test")
-    return test
-
-
 def engine_text(text: str, type_: SqlType) -> exp.Expr:
     """Make a node from SQL that is printed for the engine unchanged."""
-    return mark(exp.Var(this=text), type_, engine=True)
+    return mark(exp.Var(this=text), type_)
 
 
 def conjuncts_of(condition: exp.Expr | None) -> list[exp.Expr]:

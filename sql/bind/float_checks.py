@@ -4,8 +4,7 @@ import math
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import Render, call_of, constant_of, is_constant, type_of
-from dsdb.sql.bind.scalars.overloads import arguments_of
+from dsdb.sql.bind.bound import Render, arguments_of, call_of, constant_of, is_constant, overload_of, type_of
 from dsdb.sql.functions import OVERLOADS
 from dsdb.storage.datum import Datum
 
@@ -44,9 +43,7 @@ def _render_unchecked(node: exp.Expr, operands: dict[str, None], render: Render)
         if not is_constant(node) or not _is_finite(constant_of(node)):
             operands[text] = None
         return text
-    key = call_of(node)
-    assert key is not None
-    overload, arguments = OVERLOADS[key], arguments_of(node)
+    overload, arguments = overload_of(node), arguments_of(node)
     assert isinstance(overload.engine, str), overload
     printed = []
     for position, argument in enumerate(arguments):

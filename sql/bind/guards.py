@@ -12,7 +12,8 @@ from collections.abc import Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import Render, constant, mark, type_of
+from dsdb.sql.bind.bound import Render, arguments_of, case_of, constant, is_typed, type_of
+from dsdb.sql.bind.call_clauses import bare_call, filter_of, sort_keys_of
 from dsdb.sql.bind.queries.row_security import is_harmless
 from dsdb.sql.bind.rewriting import is_volatile
 
@@ -28,7 +29,7 @@ def has_guard(condition: exp.Expr) -> bool:
 
 def has_guarded_query(tree: exp.Expr) -> bool:
     """Tell whether a tree has a sub-query that PostgreSQL may leave out for some rows: behind a guard, or beyond a LIMIT."""
-    if tree.find(exp.Limit) is not None and any("type" in query.meta for query in tree.find_all(exp.Subquery, exp.Exists)):
+    if tree.find(exp.Limit) is not None and any(is_typed(query) for query in tree.find_all(exp.Subquery, exp.Exists)):
         return True
     return any(query.find_ancestor(*_LAZY) is not None for query in tree.find_all(exp.Select))
 
@@ -44,7 +45,7 @@ def engine_connector(node: exp.Expr, render: Render) -> str:
 
 def engine_coalesce(node: exp.Expr, render: Render) -> str:
     """Print COALESCE.  The engine's own is lazy too, but it computes an operand for all rows if the query has it twice."""
-    operands = [node.this, *node.expressions]
+    operands = arguments_of(node)
     texts = list(map(render, operands))
     guards = _guards(operands, texts)
     rest = f"coalesce({', '.join(texts[len(guards) :])})"
@@ -59,22 +60,18 @@ def _guards(operands: Sequence[exp.Expr], texts: Sequence[str]) -> Sequence[str]
 
 
 def filtered_call(node: exp.Expr) -> exp.Expr:
-    """Return the call below a bound FILTER, with the condition around each value that is computed from a row."""
-    call: exp.Expr = node.this
-    condition = node.args["expression"].this
-    if not any(map(_is_computed, _values(call))) or any(map(_may_differ, condition.walk())):
+    """Return a bare call, with the condition of its FILTER around each value that is computed from a row."""
+    call, condition = bare_call(node), filter_of(node)
+    if condition is None or not any(map(_is_computed, _values(call))) or any(map(_may_differ, condition.walk())):
         return call
     call = call.copy()
     for value in filter(_is_computed, _values(call)):
-        branch = exp.If(this=condition.copy())
-        value.replace(mark(exp.Case(ifs=[branch], default=constant(None, type_of(value))), type_of(value)))
-        branch.set("true", value)
+        value.replace(case_of([(condition.copy(), value.copy())], constant(None, type_of(value)), type_of(value)))
     return call
 
 
 def _values(call: exp.Expr) -> list[exp.Expr]:
-    order = call.args.get("order")
-    return [*call.expressions, *[key.this for key in (order.expressions if order else ())]]
+    return [*arguments_of(call), *[key.value for key in sort_keys_of(call)]]
 
 
 def _is_computed(value: exp.Expr) -> bool:

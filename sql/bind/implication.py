@@ -69,10 +69,10 @@ def _comparisons(node: exp.Expr) -> Iterator[_Comparison]:
         yield _Comparison(node.this, exp.EQ, [constant_of(item) for item in node.expressions])
     elif isinstance(node, exp.NullSafeEQ) and is_constant(node.expression) and constant_of(node.expression) is not None:
         yield _Comparison(node.this, exp.EQ, [constant_of(node.expression)])
-    elif type(node) in _MIRRORED and is_constant(node.args["expression"]):
-        yield _Comparison(node.this, type(node), [constant_of(node.args["expression"])])
+    elif type(node) in _MIRRORED and is_constant(node.expression):
+        yield _Comparison(node.this, type(node), [constant_of(node.expression)])
     elif type(node) in _MIRRORED and is_constant(node.this):
-        yield _Comparison(node.args["expression"], _MIRRORED[type(node)], [constant_of(node.this)])
+        yield _Comparison(node.expression, _MIRRORED[type(node)], [constant_of(node.this)])
     elif isinstance(node, exp.Not) and type_of(node.this) == BOOL:
         yield _Comparison(node.this, exp.EQ, [False])
     elif type_of(node) == BOOL:

@@ -4,7 +4,7 @@
                                             slot 1: `is_constant` was asked          the key has its value, and it is bound as a constant
 
 The binder treats a constant and a parameter differently only after it has asked `is_constant`.  So that question *pins* a literal, and the
-statement is bound again.  Where the binder only converts a constant (`bound.converted`), the conversion becomes a step that each run
+statement is bound again.  Where the binder only converts a constant (`converted`), the conversion becomes a step that each run
 repeats with its own literal, before the plan begins.
 
 Invariants:
@@ -22,16 +22,16 @@ from typing import Any, TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import constant_of, datum_type, decimal_type, has_value, mark
+from dsdb.sql.bind.bound import constant, constant_of, datum_type, decimal_type, has_value, is_literal, parameter
+from dsdb.sql.bind.facts import LITERAL, PARAMETER
 from dsdb.sql.errors import SqlError
+from dsdb.sql.parse.trees import Fact
 from dsdb.sql.text.fingerprint import string_value
 from dsdb.sql.types.sql_type import NUMERIC, SqlType
 from dsdb.storage.datum import INT64_MAX, Datum
 
 KIND, DIGITS, VALUE = range(3)
 """What a plan needs to know of a literal: whether it is a string, INT, BIGINT or DECIMAL; also its number of digits or items; or all."""
-SLOT = "slot"
-"""Key in the meta of a parsed literal that may become a parameter: its `Slot`."""
 STAND_IN = 10**40
 """Numbers from here on hide the values of literals from the binder.  No type but DECIMAL holds them."""
 
@@ -100,7 +100,7 @@ class LiteralParameters:
 
 
 class Slot:
-    """One literal during a pass.  Its bound nodes have it in `meta["literal"]`."""
+    """One literal during a pass.  Its bound nodes have it as `LITERAL`."""
 
     def __init__(self, literals: LiteralParameters, index: int, parts: Sequence["Slot"] = ()) -> None:
         """parts: the literals from which this value is computed."""
@@ -111,9 +111,6 @@ class Slot:
         self.is_bound = False
         self._digit_uses = 0
         """Counts the nodes whose types have the literal's number of digits."""
-
-    def __deepcopy__(self, memo: object) -> "Slot":
-        return self  # copies of a node stand for the same literal
 
     @property
     def is_open(self) -> bool:
@@ -149,7 +146,7 @@ class Slot:
         return self._node(self._place(node), NUMERIC)
 
     def converted(self, node: exp.Expr, function: Callable[[Any], Datum] | None, type_: SqlType | Callable[[Any], SqlType]) -> exp.Expr:
-        """See `bound.converted`.  Raises UnfitLiteralError."""
+        """See `converted`.  Raises UnfitLiteralError."""
         literals, index = self._literals, self._place(node)
         if function is not None:
             index = self._step(index, function)
@@ -160,10 +157,10 @@ class Slot:
         return self._node(self._checked(index, type_), decided)
 
     def computed(self, operands: Sequence[exp.Expr], type_: SqlType, make: Callable[..., Datum]) -> exp.Expr:
-        """See `bound.of_literals`.  Raises UnfitLiteralError."""
+        """See `of_literals`.  Raises UnfitLiteralError."""
         sources = [(None, constant_of(each)) if has_value(each) else (self._place(each), None) for each in operands]
         index = self._step(None, lambda values: make(*[value if place is None else values[place] for place, value in sources]))
-        return Slot(self._literals, index, [each.meta["literal"] for each in operands if not has_value(each)])._node(index, type_)
+        return Slot(self._literals, index, [slot_of(each) for each in operands if not has_value(each)])._node(index, type_)
 
     def items_of(self, array: exp.Expr, element: SqlType) -> list[exp.Expr]:
         """Make the nodes of the items of an array.  Raises UnfitLiteralError if one is NULL."""
@@ -191,9 +188,34 @@ class Slot:
         return len(take_steps(literals.steps[-1:], literals.values)) - 1
 
     def _place(self, node: exp.Expr) -> int:
-        number: int = node.meta["parameter"]
-        return number - self._literals.count - 1
+        return PARAMETER.of(node) - self._literals.count - 1
 
     def _node(self, index: int, type_: SqlType) -> exp.Expr:
-        number = self._literals.count + index + 1
-        return mark(exp.Parameter(this=exp.Literal.number(number)), type_, nullable=False, parameter=number, literal=self)
+        return LITERAL.set(parameter(self._literals.count + index + 1, type_, nullable=False), self)
+
+
+SLOT = Fact[Slot]("slot")
+"""The slot of a parsed literal that may become a parameter."""
+
+
+def slot_of(node: exp.Expr) -> Slot:
+    """Return the slot of a bound literal."""
+    slot = LITERAL.of(node)
+    assert isinstance(slot, Slot), slot
+    return slot
+
+
+def converted(node: exp.Expr, function: Callable[[Any], Datum] | None, type_: SqlType | Callable[[Any], SqlType]) -> exp.Expr:
+    """Convert a constant that is not NULL, or a node that `is_literal`.  type_: of the result, or a function of its value."""
+    if is_literal(node):
+        return slot_of(node).converted(node, function, type_)
+    value = constant_of(node) if function is None else function(constant_of(node))
+    return constant(value, type_ if isinstance(type_, SqlType) else type_(value))
+
+
+def of_literals(operands: Sequence[exp.Expr], type_: SqlType, make: Callable[..., Datum]) -> exp.Expr | None:
+    """Compute a value from literals and constants, without pinning any.  Return None if there is no literal, or another operand."""
+    literals = list(filter(is_literal, operands))
+    if not literals or len(literals) + sum(map(has_value, operands)) < len(operands):
+        return None
+    return slot_of(literals[0]).computed(operands, type_, make)

@@ -21,27 +21,36 @@ from sqlglot.dialects.dialect import Dialect
 from dsdb.sql.bind.bound import (
     TESTED,
     Render,
+    arguments_of,
+    branches_of,
     call_of,
     constant,
     constant_of,
     decimal_type,
     domain_test,
+    else_of,
+    engine_text,
     is_constant,
-    mark,
+    is_distinct,
+    is_typed,
+    overload_of,
+    parameter_of,
+    results_of,
     type_of,
     vector_function_of,
 )
+from dsdb.sql.bind.call_clauses import FrameEnd, SortKey, WindowFrame, filter_of, frame_of, partition_of, sort_keys_of
 from dsdb.sql.bind.cells.parameter_table import engine_rows, parameter_table_of
 from dsdb.sql.bind.engine_casts import engine_cast, engine_type
+from dsdb.sql.bind.facts import IS_EXPLICIT_CAST, PARAMETER
 from dsdb.sql.bind.float_checks import engine_checked, may_overflow
 from dsdb.sql.bind.guards import engine_coalesce, engine_connector, filtered_call, has_guard
 from dsdb.sql.bind.large_values import large_values_in_text, move_to_table
 from dsdb.sql.bind.scalars.arrays import is_flat
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
-from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.bind.volatile_values import engine_with_draws, with_draws_as_columns
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.functions import OVERLOADS, FunctionKind
+from dsdb.sql.functions import FunctionKind
 from dsdb.sql.functions.aggregates.ordered_sets import ENGINE_NAMES, OrderedValues, engine_ordered_set, engine_percentiles
 from dsdb.sql.functions.arrays.building import engine_collected
 from dsdb.sql.functions.arrays.engine import engine_items, guarded_call
@@ -66,11 +75,6 @@ SUMMED_PRECISION_MAX = 26
 """Sums of values with up to so many digits fit the engine's DECIMAL."""
 
 
-def quote_text(text: str) -> str:
-    """Print a string literal."""
-    return "'" + text.replace("'", "''") + "'"
-
-
 def engine_output(column_sql: str, type_: SqlType) -> str:
     """Print an output column, cast to its type so that Arrow has it too."""
     return f"CAST({column_sql} AS {engine_type(type_)})"
@@ -81,7 +85,7 @@ def engine_sql(bound: exp.Expr) -> str:
 
     Raises: FeatureNotSupportedError.
     """
-    if "type" in bound.meta and not isinstance(bound, exp.Query):
+    if is_typed(bound) and not isinstance(bound, exp.Query):
         return engine_with_draws(bound, render) or render(bound)
     return engine_tree(bound).sql(dialect=_DUCKDB)
 
@@ -91,7 +95,7 @@ def engine_tree(tree: exp.Expr) -> exp.Expr:
 
     Raises: FeatureNotSupportedError.
     """
-    if "type" in tree.meta and not isinstance(tree, exp.Query | exp.Subquery):
+    if is_typed(tree) and not isinstance(tree, exp.Query | exp.Subquery):
         is_condition = tree.parent is None or isinstance(tree.parent, exp.Where | exp.Having | exp.Join)
         return exp.Var(this=_render_condition(tree, engine_sql) if is_condition else engine_sql(tree))
     if (table := parameter_table_of(tree)) is not None:
@@ -117,7 +121,7 @@ def engine_tree(tree: exp.Expr) -> exp.Expr:
 
 def _sort_key(node: exp.Expr, text: str) -> str:
     """Print the key by which ORDER BY, GROUP BY and DISTINCT compare a value."""
-    return engine_sort_key(text, type_of(node)) if "type" in node.meta else text
+    return engine_sort_key(text, type_of(node)) if is_typed(node) else text
 
 
 def _has_own_key(type_: SqlType) -> bool:
@@ -180,7 +184,7 @@ def _comparable_query(left: exp.Expr, query: exp.Expr, key: Callable[[str, SqlTy
 def render(node: exp.Expr) -> str:
     """Print one bound scalar."""
     if is_constant(node):
-        number = node.meta.get("parameter")
+        number = parameter_of(node)
         table_sql = None if number is None else move_to_table(number, constant_of(node), type_of(node))
         return table_sql or render_constant(constant_of(node), type_of(node))
     if call_of(node) is not None:
@@ -231,11 +235,9 @@ def _render_call(node: exp.Expr, clause: str) -> str:
         return _render_tested(node, test)
     if may_overflow(node):
         return engine_checked(node, render)
-    key = call_of(node)
-    assert key is not None
-    overload = OVERLOADS[key]
+    overload = overload_of(node)
     nodes = arguments_of(node)
-    if key in _LISTS and (listed := _render_in_array(nodes[0], nodes[1], is_negated=key.startswith("<>"))) is not None:
+    if overload.key in _LISTS and (listed := _render_in_array(nodes[0], nodes[1], is_negated=overload.name == "<>ALL")) is not None:
         return listed
     types = [type_of(argument) for argument in nodes]
     if (vector := vector_function_of(node)) is not None:
@@ -253,7 +255,7 @@ def _render_call(node: exp.Expr, clause: str) -> str:
     if overload.engine is None:
         return _render_folded(node, nodes)
     if overload.name in ("sum", "avg") and types == [NUMERIC] and (fixed := _with_fixed_scale(nodes[0])) is not None:
-        distinct = "DISTINCT " if node.meta.get("distinct") else ""
+        distinct = "DISTINCT " if is_distinct(node) else ""
         total = engine_sum(f"{distinct}{render(fixed)}", type_of(fixed), clause)
         total = engine_cast(total, sum_aggregate_type([type_of(fixed)], ()), NUMERIC)
         return total if overload.name == "sum" else engine_quotient(total, f"count({distinct}{render(fixed)}){clause}")
@@ -263,9 +265,9 @@ def _render_call(node: exp.Expr, clause: str) -> str:
     arguments = _render_arguments(nodes, engine_sql if is_set else render, is_template=isinstance(overload.engine, str))
     if overload.any_shape is not None:
         return guarded_call(overload, arguments, [at for at, each in enumerate(nodes) if not is_flat(each)], types, type_of(node))
-    if node.meta.get("distinct") and overload.name in ("array_agg", "string_agg"):
+    if is_distinct(node) and overload.name in ("array_agg", "string_agg"):
         return _render_distinct(node, arguments, clause)
-    if node.meta.get("distinct") and not types[0].has_plain_equality:
+    if is_distinct(node) and not types[0].has_plain_equality:
         if overload.name in ("sum", "avg"):
             return engine_distinct(overload.name, arguments[0], clause)
         if overload.name == "count":
@@ -278,18 +280,18 @@ def _render_call(node: exp.Expr, clause: str) -> str:
         template = template([argument.replace("{", "{{").replace("}", "}}") for argument in arguments], types, type_of(node))
     fields: dict[str, Any] = {"all": ", ".join(arguments)}
     if overload.kind is not FunctionKind.SCALAR:
-        order = node.args.get("order")
-        distinct = "DISTINCT " if node.meta.get("distinct") else ""
-        fields |= {"d": distinct, "o": "" if order is None else f" ORDER BY {_render_order(order)}", "c": clause}
+        order = sort_keys_of(node)
+        distinct = "DISTINCT " if is_distinct(node) else ""
+        fields |= {"d": distinct, "o": f" ORDER BY {_render_order(order)}" if order else "", "c": clause}
         fields["t"] = engine_type(type_of(node))
     return template.format(*arguments, **fields)
 
 
 def _render_ordered_set(node: exp.Expr, clause: str) -> str:
     """Print mode or a percentile."""
-    [item] = node.args["order"].expressions
-    value, given = render(item.this), node.expressions[0] if node.expressions else None
-    chosen = OrderedValues(value, _sort_key(item.this, value), _direction(item), type_of(item.this), clause)
+    [item] = sort_keys_of(node)
+    value, given = render(item.value), node.expressions[0] if node.expressions else None
+    chosen = OrderedValues(value, _sort_key(item.value, value), item.direction, type_of(item.value), clause)
     if given is not None and is_constant(given) and isinstance(fractions := constant_of(given), tuple | ShapedArray):
         return engine_percentiles(node.name, fractions, chosen, type_of(node))
     with large_values_in_text():
@@ -302,7 +304,7 @@ def _with_fixed_scale(node: exp.Expr) -> exp.Expr | None:
         node = node.this
     if not isinstance(node, exp.Case) or is_constant(node):
         return None
-    values = [*(branch.args["true"] for branch in node.args["ifs"]), node.args["default"]]
+    values = results_of(node)
     bare = [None if is_constant(value) and constant_of(value) is None else _uncast(_narrow_constant(value)) for value in values]
     bare = [(_with_fixed_scale(value) or value) if value is not None and type_of(value) == NUMERIC else value for value in bare]
     types = [type_of(value) for value in bare if value is not None]
@@ -313,8 +315,8 @@ def _with_fixed_scale(node: exp.Expr) -> exp.Expr | None:
         return None
     fixed = decimal_of(max(precisions), scales[0])
     *results, default = [f"CAST({'NULL' if value is None else render(value)} AS {engine_type(fixed)})" for value in bare]
-    branches = " ".join(f"WHEN {_render_condition(branch.this)} THEN {result}" for branch, result in zip(node.args["ifs"], results))
-    return mark(exp.Var(this=f"(CASE {branches} ELSE {default} END)"), fixed)
+    branches = " ".join(f"WHEN {_render_condition(when)} THEN {result}" for (when, _), result in zip(branches_of(node), results))
+    return engine_text(f"(CASE {branches} ELSE {default} END)", fixed)
 
 
 def _render_arguments(nodes: Sequence[exp.Expr], print_: Render, *, is_template: bool) -> list[str]:
@@ -329,8 +331,8 @@ def _render_arguments(nodes: Sequence[exp.Expr], print_: Render, *, is_template:
 
 def _render_distinct(node: exp.Expr, arguments: Sequence[str], clause: str) -> str:
     """Print array_agg or string_agg with DISTINCT.  PostgreSQL sorts the values to find the distinct ones, also without ORDER BY."""
-    value, type_, order = arguments[0], type_of(node.expressions[0]), node.args.get("order")
-    direction = _direction(order.expressions[0] if order else exp.Ordered())
+    value, type_, order = arguments[0], type_of(node.expressions[0]), sort_keys_of(node)
+    direction = (order[0] if order else SortKey(node)).direction
     if (key := engine_sort_key(value, type_)) == value:
         items = "list_sort(list(DISTINCT {}){}, '{}', '{}')".format(value, clause, *direction.split(" ", 1))
     else:
@@ -344,9 +346,7 @@ def _render_distinct(node: exp.Expr, arguments: Sequence[str], clause: str) -> s
 
 
 def _render_folded(node: exp.Expr, arguments: Sequence[exp.Expr]) -> str:
-    key = call_of(node)
-    assert key is not None
-    overload = OVERLOADS[key]
+    overload = overload_of(node)
     if overload.evaluate is None or not all(is_constant(argument) for argument in arguments):
         raise FeatureNotSupportedError(f"{overload.name} is only supported with constant arguments in this query")
     values = [constant_of(argument) for argument in arguments]
@@ -358,8 +358,8 @@ def _render_folded(node: exp.Expr, arguments: Sequence[exp.Expr]) -> str:
     return render_constant(function(*values), type_of(node))
 
 
-def _render_order(order: exp.Expr) -> str:
-    return ", ".join([f"{_sort_key(item.this, render(item.this))} {_direction(item)}" for item in order.expressions])
+def _render_order(order: Sequence[SortKey]) -> str:
+    return ", ".join([f"{_sort_key(key.value, render(key.value))} {key.direction}" for key in order])
 
 
 def _direction(item: exp.Expr) -> str:
@@ -372,39 +372,34 @@ def _render_filter(node: exp.Expr) -> str:
 
 
 def _filter_clause(node: exp.Expr) -> str:
-    condition = node.args["expression"].this
+    condition = filter_of(node)
+    if condition is None:
+        return ""
     # The engine computes a FILTER as a value, so all operands of its AND and OR.
     return f" FILTER (WHERE {f'CASE WHEN {_render_condition(condition)} THEN TRUE END' if has_guard(condition) else render(condition)})"
 
 
 def _render_window(node: exp.Expr) -> str:
-    call, clause = node.this, ""
-    if isinstance(call, exp.Filter):
-        clause, call = _filter_clause(call), filtered_call(call)
-    parts = []
-    if node.args.get("partition_by"):
-        parts.append("PARTITION BY " + ", ".join(_sort_key(item, render(item)) for item in node.args["partition_by"]))
-    spec = node.args.get("spec")
-    order = node.args.get("order")
-    if order is not None:
-        order, spec = _with_wide_range(order, spec)
-        parts.append("ORDER BY " + _render_order(order))
-    if spec is not None:
-        parts.append(_render_frame(spec))
-    return _render_call(call, f"{clause} OVER ({' '.join(parts)})")
+    partition, (order, frame) = partition_of(node), _with_wide_range(sort_keys_of(node), frame_of(node))
+    parts = ["PARTITION BY " + ", ".join([_sort_key(item, render(item)) for item in partition])] if partition else []
+    if order:
+        parts.append(f"ORDER BY {_render_order(order)}")
+    if frame is not None:
+        parts.append(f"{frame.unit} BETWEEN {_render_frame_end(frame.start)} AND {_render_frame_end(frame.end)}")
+        parts += [f"EXCLUDE {frame.excluded}"] if frame.excluded else []
+    return _render_call(filtered_call(node), f"{_filter_clause(node)} OVER ({' '.join(parts)})")
 
 
 _RANGE_SCALE = 12
 """Digits after the point with which RANGE compares DECIMALs without precision."""
 
 
-def _with_wide_range(order: exp.Expr, spec: exp.Expr | None) -> tuple[exp.Expr, exp.Expr | None]:
+def _with_wide_range(order: list[SortKey], frame: WindowFrame | None) -> tuple[list[SortKey], WindowFrame | None]:
     """Return a window's ORDER BY and frame.  The key and the offsets of RANGE get one type, in which their sum is exact."""
-    sides = [] if spec is None else [side for side in ("start", "end") if isinstance(spec.args.get(side), exp.Expr)]
-    if spec is None or spec.args["kind"] != "RANGE" or not sides:
-        return order, spec
-    order, spec = order.copy(), spec.copy()
-    nodes = [order.expressions[0].this, *(spec.args[side] for side in sides)]
+    offsets = [] if frame is None else [end.offset for end in (frame.start, frame.end) if end.offset is not None]
+    if frame is None or frame.unit != "RANGE" or not offsets:
+        return order, frame
+    nodes = [order[0].value, *offsets]
     key = type_of(nodes[0])
     if key.is_float:
         wide = DOUBLE
@@ -413,30 +408,23 @@ def _with_wide_range(order: exp.Expr, spec: exp.Expr | None) -> tuple[exp.Expr, 
     elif key.name is TypeName.TIME:
         wide = INTERVAL  # a time would wrap around at midnight
     else:
-        return order, spec
-    for node in nodes:
-        node.replace(mark(exp.Var(this=engine_cast(render(node), type_of(node), wide)), wide))
-    return order, spec
+        return order, frame
+
+    def widened(node: exp.Expr) -> exp.Expr:
+        return engine_text(engine_cast(render(node), type_of(node), wide), wide)
+
+    start, end = (FrameEnd(each.side, each.offset and widened(each.offset)) for each in (frame.start, frame.end))
+    return [order[0]._replace(value=widened(order[0].value))], frame._replace(start=start, end=end)
 
 
-def _render_frame(spec: exp.Expr) -> str:
-    def side(name: str) -> str:
-        value = spec.args.get(name)
-        bound = render(value) if isinstance(value, exp.Expr) else str(value or "CURRENT ROW")
-        return f"{bound} {spec.args.get(f'{name}_side') or ''}".strip()
-
-    end = f"{side('end')}" if spec.args.get("end") else "CURRENT ROW"
-    exclude = spec.args.get("exclude")
-    tail = f" EXCLUDE {exclude.name if isinstance(exclude, exp.Expr) else exclude}" if exclude else ""
-    return f"{spec.args['kind']} BETWEEN {side('start')} AND {end}{tail}"
-
-
-def _render_column(node: exp.Expr) -> str:
-    return exp.to_identifier(node.name, quoted=False).sql(dialect=_DUCKDB)
+def _render_frame_end(end: FrameEnd) -> str:
+    if end.offset is not None:
+        return f"{render(end.offset)} {end.side}"
+    return f"UNBOUNDED {end.side}" if end.is_unbounded else end.side
 
 
 def _render_parameter(node: exp.Expr) -> str:
-    return f"CAST(${node.meta['parameter']} AS {engine_type(type_of(node))})"
+    return f"CAST(${PARAMETER.of(node)} AS {engine_type(type_of(node))})"
 
 
 def _render_comparison(symbol: str) -> Callable[[exp.Expr], str]:
@@ -490,10 +478,10 @@ def _render_in_array(operand: exp.Expr, array: exp.Expr, *, is_negated: bool) ->
         given = given.this
     if not is_constant(given) or not type_of(given).is_array or (items := constant_of(given)) is None:
         return None
-    number = given.meta.get("parameter")
+    number = parameter_of(given)
     if number is None or move_to_table(number, items, type_of(given)) is None:
         return _render_in_items(operand, items, is_negated=is_negated) if given is array else None
-    value, item = _comparable(operand, mark(exp.Var(this="v"), type_of(array).element or type_of(operand)))
+    value, item = _comparable(operand, engine_text("v", type_of(array).element or type_of(operand)))
     return f"({value} {'NOT IN' if is_negated else 'IN'} (SELECT {item} FROM (SELECT unnest({_render_items(array)}) AS v)))"
 
 
@@ -506,17 +494,17 @@ def _render_in_items(operand: exp.Expr, items: Any, *, is_negated: bool) -> str:
 
 
 def _render_case(node: exp.Expr) -> str:
-    branches = " ".join(f"WHEN {_render_condition(branch.this)} THEN {render(branch.args['true'])}" for branch in node.args["ifs"])
-    return f"(CASE {branches} ELSE {render(node.args['default'])} END)"
+    branches = " ".join(f"WHEN {_render_condition(when)} THEN {render(value)}" for when, value in branches_of(node))
+    return f"(CASE {branches} ELSE {render(else_of(node))} END)"
 
 
 def _render_cast(node: exp.Expr) -> str:
-    explicit = bool(node.meta.get("explicit"))
+    explicit = IS_EXPLICIT_CAST.is_on(node)
     return engine_cast(render(node.this), type_of(node.this), type_of(node), explicit=explicit, is_flat=is_flat(node.this))
 
 
 _RENDERERS: dict[type[exp.Expr], Callable[[exp.Expr], str]] = {
-    exp.Column: _render_column,
+    exp.Column: lambda node: node.name,
     exp.Parameter: _render_parameter,
     exp.And: lambda node: engine_connector(node, render),
     exp.Or: lambda node: engine_connector(node, render),

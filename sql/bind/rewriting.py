@@ -9,7 +9,8 @@ from typing import Any
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, has_value, mark, type_of, vector_function_of
+from dsdb.sql.bind.bound import call_of, has_value, mark, parameter_of, type_of, vector_function_of
+from dsdb.sql.bind.facts import ORIGIN
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.registry import Volatility
 from dsdb.sql.types.sql_type import INTERVAL, SqlType
@@ -17,8 +18,6 @@ from dsdb.storage.datum import Datum
 
 STATEMENT_PARAMETERS = "parameters of the statement"
 """Key in the meta of VALUES after `substitute_parameters`: all their values, for a long one (`dsdb.sql.bind.cells`)."""
-ORIGIN = "origin"
-"""Mark of a volatile call or planned sub-query: a value that its copies share."""
 
 
 def rewritten(node: exp.Expr, replace: Callable[[exp.Expr], exp.Expr | None]) -> exp.Expr:
@@ -53,7 +52,7 @@ def substitute_parameters(tree: exp.Expr, parameters: Sequence[Datum]) -> exp.Ex
     copied = tree.copy()
     # Change the nodes in place, because replacing a node takes time proportional to its siblings.
     for node in copied.walk():
-        number = node.meta.get("parameter") if node._meta else None
+        number = parameter_of(node)
         if number is not None:
             value = parameters[number - 1]
             mark(node, type_of(node), nullable=value is None, constant=True, datum=value)
@@ -93,7 +92,7 @@ def is_awaited(node: exp.Expr) -> bool:
 
 def written_at(call: exp.Expr) -> object:
     """Return a value that the copies of a volatile call share.  `CASE f() WHEN …` has one for each branch, but calls f() once."""
-    return call.meta[ORIGIN]
+    return ORIGIN.of(call)
 
 
 def reads_session(node: exp.Expr) -> bool:

@@ -12,7 +12,7 @@ aggregates and in sort keys (`plan.engine_rewrites.draws`).
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import Render, call_of, column, has_value, mark, type_of
+from dsdb.sql.bind.bound import Render, call_of, column, engine_text, has_value, is_typed, type_of
 from dsdb.sql.bind.large_values import large_values_in_text
 from dsdb.sql.bind.rewriting import is_draw, is_volatile, rewritten, written_at
 from dsdb.sql.functions import OVERLOADS, FunctionKind
@@ -52,11 +52,11 @@ def engine_with_draws(node: exp.Expr, render: Render) -> str | None:
     fields: dict[object, tuple[str, str]] = {}
 
     def replace(part: exp.Expr) -> exp.Expr | None:
-        if "type" not in part.meta or has_value(part) or not _is_passed(part):
+        if not is_typed(part) or has_value(part) or not _is_passed(part):
             return None
         text = render(part)
         name, _ = fields.setdefault((origin_of(part), text), (f"v{len(fields)}", text))
-        return mark(exp.Var(this=f"drawn.{name}"), type_of(part))
+        return engine_text(f"drawn.{name}", type_of(part))
 
     body = rewritten(node, replace)
     with large_values_in_text():

@@ -20,10 +20,9 @@ from typing import TypeVar, cast
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, column, mark, type_of
+from dsdb.sql.bind.bound import arguments_of, call_of, column, mark, type_of
 from dsdb.sql.bind.rewriting import column_names
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
-from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import OVERLOADS, TYPE_CODES, Overload
 from dsdb.sql.plan.estimate import StatisticsOf, estimate_leaf

@@ -17,11 +17,10 @@ from typing import NamedTuple, TypeAlias
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, type_of
+from dsdb.sql.bind.bound import arguments_of, call_of, type_of
 from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.rewriting import is_volatile
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
-from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.functions import OVERLOADS

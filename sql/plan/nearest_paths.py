@@ -12,11 +12,10 @@ from collections.abc import Callable, Collection, Sequence
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, type_of
+from dsdb.sql.bind.bound import arguments_of, call_of, type_of
 from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.rewriting import column_names, is_volatile
-from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.catalog.descriptors import IndexDescriptor
 from dsdb.sql.catalog.options.operator_classes import key_types
 from dsdb.sql.catalog.options.vector_indexes import finds_nearest, holds_vectors, metric_of

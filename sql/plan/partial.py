@@ -33,14 +33,14 @@ from collections.abc import Iterator, Mapping, Sequence
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, column, engine_text, mark, type_of
+from dsdb.sql.bind.bound import arguments_of, call_of, column, engine_text, mark, type_of
 from dsdb.sql.bind.engine_casts import engine_type
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.render import render
 from dsdb.sql.bind.rewriting import is_volatile
 from dsdb.sql.bind.scalars.calls import contains_aggregate, is_aggregate, is_windowed
 from dsdb.sql.bind.scalars.coerce import coerce
-from dsdb.sql.bind.scalars.overloads import arguments_of, make_call
+from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.functions import OVERLOADS, decimals
 from dsdb.sql.functions.aggregates.statistics import SPREADS, engine_exact_spread
 from dsdb.sql.functions.sort_keys import engine_extreme

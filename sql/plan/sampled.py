@@ -12,9 +12,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, constant_of, is_constant, type_of
+from dsdb.sql.bind.bound import arguments_of, call_of, constant_of, is_constant, type_of
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
-from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
 from dsdb.sql.types.sql_type import NUMERIC, SqlType, TypeName

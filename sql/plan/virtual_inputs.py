@@ -16,10 +16,9 @@ import msgspec
 import pyarrow as pa
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, type_of
+from dsdb.sql.bind.bound import arguments_of, call_of, type_of
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
-from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.plan.join_keys import KeyEdge
 from dsdb.sql.types.sql_type import SqlType, TypeName

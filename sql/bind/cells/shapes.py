@@ -25,7 +25,7 @@ from typing import Any, NamedTuple
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import Marks, constant, constant_of, decimal_type, declared_type, has_value, mark, nullable_of, type_of
+from dsdb.sql.bind.bound import constant, constant_of, decimal_type, declared_type, has_value, mark, nullable_of, type_of
 from dsdb.sql.bind.cells.parameter_table import PARAMETER_TABLE, ParameterTable
 from dsdb.sql.bind.literal_parameters import DIGITS, KIND, SLOT, STAND_IN, VALUE, LiteralParameters, Step, UnfitLiteralError, take_steps
 from dsdb.sql.bind.queries.state import QueryState
@@ -34,6 +34,7 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import parse_general
 from dsdb.sql.parse.queries.values_cells import ValuesCells
 from dsdb.sql.parse.text_limits import check_token_count
+from dsdb.sql.parse.trees import Marks
 from dsdb.sql.text.fingerprint import joined
 from dsdb.sql.text.scanner import unquoted
 from dsdb.sql.types.sql_type import BOOL, INT, SqlType
@@ -333,7 +334,7 @@ def _with_slots(cells: _Cells, varying: Sequence[int], firsts: Sequence[Any], li
         # The parser has passed the literal on unread if its token is just the stand-in, without a prefix.
         start = literal.meta.get("start", -1) - len(_OPENING) + literal.is_string
         if literal.this in slots and start >= 0 and text.startswith(literal.this, start):
-            literal.meta[SLOT] = slots[literal.this]
+            SLOT.set(literal, slots[literal.this])
     return node
 
 

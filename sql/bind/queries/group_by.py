@@ -16,9 +16,9 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, column, constant, constant_of, has_value, is_constant, is_literal, mark, nullable_of, type_of
+from dsdb.sql.bind.facts import IS_DIRECT
 from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate
 from dsdb.sql.bind.queries.scope import BaseSource, QueryScope
-from dsdb.sql.bind.rewrites.hypothetical_rows import DIRECT
 from dsdb.sql.bind.rewriting import rewritten
 from dsdb.sql.bind.scalars.operators import compare
 from dsdb.sql.bind.scalars.overloads import make_call
@@ -182,7 +182,7 @@ class Grouper:
         """
 
         def name_of(node: exp.Expr) -> str | None:
-            key = self._grouping.key_of(node) if node._meta and DIRECT in node.meta else None
+            key = self._grouping.key_of(node) if IS_DIRECT.is_on(node) else None
             return None if key is None else key.column.name
 
         def without(missing: Sequence[str]) -> exp.Expr:

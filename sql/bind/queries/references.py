@@ -2,11 +2,9 @@
 
 from sqlglot import exp
 
+from dsdb.sql.bind.facts import REFERENCE
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS
-
-REFERENCE = "reference"
-"""Mark of a table in a stored query: its `ViewReference`."""
 
 
 def named_tables(tree: exp.Expr) -> list[exp.Table]:
@@ -17,4 +15,4 @@ def named_tables(tree: exp.Expr) -> list[exp.Table]:
 
 def reference_of(node: exp.Expr) -> ViewReference | None:
     """Return the reference of a table in a stored query; None for a table in a statement."""
-    return node._meta.get(REFERENCE) if node._meta else None
+    return REFERENCE.get(node)

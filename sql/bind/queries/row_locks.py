@@ -13,7 +13,7 @@ from collections.abc import Iterator, Set
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import Marks, as_output, column, conjunction, type_of
+from dsdb.sql.bind.bound import as_output, column, conjunction, type_of
 from dsdb.sql.bind.queries.scope import BaseSource, QueryScope, Relation
 from dsdb.sql.bind.queries.state import QueryState
 from dsdb.sql.bind.rewriting import from_items, own_nodes
@@ -24,6 +24,7 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.errors import FeatureNotSupportedError, UndefinedTableError, WrongObjectTypeError
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import Marks
 from dsdb.sql.ports.transactions import LockStrength, RowWait
 from dsdb.sql.table.table_rows import rows_of
 

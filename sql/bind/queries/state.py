@@ -13,7 +13,8 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import IS_IN_POLICY, as_output, conjunction, constant, mark, routine_of, type_of
+from dsdb.sql.bind.bound import as_output, conjunction, constant, mark, routine_of, type_of
+from dsdb.sql.bind.facts import IS_IN_POLICY
 from dsdb.sql.bind.queries.computed_values import with_computed_values
 from dsdb.sql.bind.queries.outer_aggregates import move_outer_aggregates
 from dsdb.sql.bind.queries.references import reference_of
@@ -226,7 +227,7 @@ class QueryState:
         bound = conjunction([self.condition(tree, scope, Clause.POLICY) for tree in trees])
         for part in filter(None, [bound, *(self.computed or ())[known:]]) if self.context.called else ():
             for call in filter(routine_of, part.walk()):
-                call.meta[IS_IN_POLICY] = True
+                IS_IN_POLICY.put(call)
         self.policy_tables.pop()
         self.row_access = outside
         return bound

@@ -6,6 +6,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, constant, routine_of
+from dsdb.sql.bind.facts import IS_CHECKED
 from dsdb.sql.bind.queries.barriers import lift_policy_queries
 from dsdb.sql.bind.queries.expansion import calls_of
 from dsdb.sql.bind.queries.output_names import result_column
@@ -15,7 +16,6 @@ from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery
 from dsdb.sql.bind.queries.state import Environment, QueryState, UserName
 from dsdb.sql.bind.rewriting import column_names, with_clauses
 from dsdb.sql.bind.scalars.binder import BindContext
-from dsdb.sql.bind.scalars.domains import IS_CHECKED
 from dsdb.sql.bind.scalars.variables import KEEPS_OIDS
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.catalog.dependencies import record_columns
@@ -145,7 +145,7 @@ def _effects(state: QueryState, bound: BoundQuery) -> Effects:
         calls_with_effect=any(call.has_effect and call.volatility is Volatility.VOLATILE for call in calls),
         routines=tuple(filter(None, map(routine_of, nodes))),
         has_routines=bool(state.context.called),
-        has_domains=any(node._meta and IS_CHECKED in node._meta for node in nodes),
+        has_domains=any(IS_CHECKED.is_on(node) for node in nodes),
     )
 
 

@@ -11,13 +11,25 @@ from collections.abc import Sequence
 
 from sqlglot import exp
 
+from dsdb.sql.bind.facts import IS_DIRECT
+from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.errors import UndefinedFunctionError
 from dsdb.sql.parse.missing_syntax import IS_BUILT_IN
 from dsdb.sql.parse.parser import parse_type, position_of
 
 _NAMES = frozenset({"rank", "dense_rank", "percent_rank", "cume_dist"})
-DIRECT = "DIRECT_ARGUMENT"
-"""Name of the call around a value of the further row, and mark of its bound nodes.  They belong to the group, not to its rows."""
+
+
+class DirectArgument(exp.Expression, exp.Func):
+    """A parsed value of the further row."""
+
+
+@rule(DirectArgument)
+def _bind_direct(node: exp.Expr, binder: Binder) -> exp.Expr:
+    bound = binder.bind(node.this)
+    for part in bound.walk():
+        IS_DIRECT.put(part)
+    return bound
 
 
 def is_hypothetical(node: exp.Expr) -> bool:
@@ -36,7 +48,7 @@ def as_counts(node: exp.Expr, condition: exp.Expr | None) -> exp.Expr:
         made, where = _call("count", counted or exp.Star()), [*conditions, *([] if condition is None else [condition])]
         return exp.Filter(this=made, expression=exp.Where(this=exp.and_(*where))) if where else made
 
-    before = _sorts_before(order, [_call(DIRECT, value) for value in values], if_equal=name == "cume_dist")
+    before = _sorts_before(order, [DirectArgument(this=value.copy()) for value in values], if_equal=name == "cume_dist")
     rows = exp.Distinct(expressions=[_call("row", *[item.this for item in order])]) if name == "dense_rank" else None
     # The values also stand outside of the aggregate, so that they must be the same for the whole group.
     zero = exp.Mul(this=_call("num_nulls", *values), expression=exp.Literal.number(0))

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, column, constant, mark, type_of
+from dsdb.sql.bind.bound import as_output, case_of, column, constant, type_of
 from dsdb.sql.bind.queries.recursion import references
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.state import Clause, QueryState
@@ -102,4 +102,4 @@ def _cycle_mark(state: QueryState, clause: exp.Expr, row: exp.Expr, path: exp.Ex
     (to, default), type_ = unify(constants, "CYCLE")
     if path is None:
         return refuse_equality(default)
-    return mark(exp.Case(ifs=[exp.If(this=make_call("=ANY", [row, path.copy()], None), true=to)], default=default), type_)
+    return case_of([(make_call("=ANY", [row, path.copy()], None), to)], default, type_)

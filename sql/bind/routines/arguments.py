@@ -3,18 +3,16 @@
 make_interval(days => 2)   ─▶   make_interval(0, 0, 0, 2, 0, 0, 0)       for built-in functions, which take arguments by position only
 """
 
-from typing import NamedTuple
+from typing import ClassVar, NamedTuple
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import Marks
 from dsdb.sql.bind.routines.built_in_names import ARGUMENT_NAMES
 from dsdb.sql.bind.scalars.binder import Binder, rule
-from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
+from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.functions import BY_NAME
 from dsdb.sql.parse.parser import parse_expression, position_of
-
-_BOUND = "bound"
+from dsdb.sql.parse.trees import without_positions
 
 
 class WrittenCall(NamedTuple):
@@ -83,28 +81,29 @@ def by_position(call: WrittenCall) -> list[exp.Expr] | None:
         if name in named:
             arguments.append(named.pop(name))
         elif default is not None and (named or (function in BY_NAME and not any(each.takes(len(arguments)) for each in BY_NAME[function]))):
-            arguments.append(_without_positions(parse_expression(default)))
+            arguments.append(without_positions(parse_expression(default)))
         else:
             break
     return None if named else arguments
 
 
-def _without_positions(tree: exp.Expr) -> exp.Expr:
-    for node in tree.walk():
-        node._meta = None
-    return tree
+class AlreadyBound(exp.Expression, exp.Func):
+    """A leaf of a parsed tree that stands for a bound value.  It holds the value in a tuple, which hides it from walks."""
+
+    arg_types: ClassVar = {}
+
+    @property
+    def value(self) -> exp.Expr:
+        """The bound value."""
+        value: exp.Expr = self.this[0]
+        return value
 
 
 def standing_for(bound: exp.Expr) -> exp.Expr:
     """Return a parsed node that is bound as a copy of a bound one."""
-    node = exp.Placeholder()
-    node._meta = Marks({_BOUND: bound})
-    return node
+    return AlreadyBound(this=(bound,))
 
 
-@rule(exp.Placeholder)
-def _bind_placeholder(node: exp.Expr, _: Binder) -> exp.Expr:
-    if _BOUND not in node.meta:
-        raise FeatureNotSupportedError(f"the expression {node.sql(dialect='postgres')} is not supported", position=position_of(node))
-    bound: exp.Expr = node.meta[_BOUND].copy()
-    return bound
+@rule(AlreadyBound)
+def _bind_again(node: AlreadyBound, _: Binder) -> exp.Expr:
+    return node.value.copy()

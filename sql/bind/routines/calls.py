@@ -13,6 +13,7 @@ from typing import NamedTuple
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call, declared_type, type_of
+from dsdb.sql.bind.facts import ORIGIN, ROUTINE
 from dsdb.sql.bind.routines.arguments import WrittenCall, by_position, call_in, dotted_name, standing_for, written_call
 from dsdb.sql.bind.routines.built_in_names import ARGUMENT_NAMES
 from dsdb.sql.bind.routines.polymorphism import choice_for, is_polymorphic, item_type
@@ -40,6 +41,7 @@ from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.sessions.routines import routine_key
 from dsdb.sql.parse.missing_syntax import IS_BUILT_IN
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import START, at_position
 from dsdb.sql.types.sql_type import RECORD, TRIGGER, UNKNOWN, SqlType, array_of
 
 _IN_ANY_SCHEMA = frozenset({*EXTENSION_OF_FUNCTION, "gen_random_uuid", "_pg_expandarray"})
@@ -59,16 +61,6 @@ def resolve_call(node: exp.Expr, binder: Binder, *, is_procedure: bool = False) 
     resolved = _resolve(written, routines_for(written.node, binder.context), binder, has_built_in=False, is_procedure=is_procedure)
     assert isinstance(resolved, Resolved), "no built-in function was among the candidates"
     return resolved
-
-
-def written_outputs(node: exp.Expr, procedure: RoutineDescriptor) -> list[exp.Expr | None]:
-    """Return the parsed argument that the call of a procedure has for each output; None where it has none."""
-    written = written_call(call_in(node) or node)
-    by_place, by_name = (
-        dict(enumerate(written.arguments[: written.unnamed])),
-        dict(zip(written.names, written.arguments[written.unnamed :])),
-    )
-    return [by_place.get(at, by_name.get(each.name)) for at, each in enumerate(procedure.arguments) if each.is_output]
 
 
 def routines_for(node: exp.Expr, context: BindContext) -> Sequence[RoutineDescriptor]:
@@ -160,7 +152,7 @@ def _note_call(written: WrittenCall, routine: RoutineDescriptor, context: BindCo
     if routine.result == TRIGGER:
         raise FeatureNotSupportedError("trigger functions can only be called as triggers")
     if notes is not None and written.position is not None:
-        if "start" not in written.node.meta:
+        if not START.is_on(written.node):
             hint = f"Write {routine.name}(...)."
             raise FeatureNotSupportedError("a stored definition cannot call a function as if it were a column", hint=hint)
         notes.routines[written.position] = routine
@@ -216,7 +208,6 @@ def call_node(resolved: Resolved, position: int | None, *, is_set: bool = False)
     routine = resolved.call.routine
     # The id makes calls of different routines unequal, and keeps their names apart from those of built-in functions.
     node = exp.Anonymous(this=f"{routine.name}#{routine.routine_id}", expressions=resolved.arguments)
-    call(node, routine_key(routine.volatility, is_set=is_set), resolved.call.result, nullable=True, routine=resolved.call, origin=object())
-    if position is not None:
-        node.meta["start"] = position - 1
-    return node
+    call(node, routine_key(routine.volatility, is_set=is_set), resolved.call.result, nullable=True)
+    ROUTINE.set(node, resolved.call)
+    return at_position(ORIGIN.set(node, object()), position)

@@ -5,15 +5,14 @@ Such a function is inlined, or else *computed*: its body runs at once, without a
 Not here: how it runs (`dsdb.sql.execute.statements.nested.computed`).
 """
 
-from collections.abc import Callable, Iterator, Sequence
-from typing import Any, TypeAlias
+from collections.abc import Callable, Iterator
 
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import Marks, routine_of
+from dsdb.sql.bind.bound import routine_of
+from dsdb.sql.bind.facts import COMPUTE, IS_FIXED, Compute
 from dsdb.sql.bind.routines.arguments import dotted_name
-from dsdb.sql.bind.scalars.evaluate import COMPUTE
 from dsdb.sql.bind.statements.session import Session, names_of
 from dsdb.sql.bind.stored.routine_names import routine_id_of
 from dsdb.sql.catalog.catalog import Catalog
@@ -27,12 +26,8 @@ from dsdb.sql.parse.parser import parse_general
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.parse.plpgsql.statements import parse_program
 
-IS_FIXED = "is fixed"
-"""Mark of a bound call: `BindContext.is_fixed`."""
 BODY_CHARS_MAX = 20_000
 
-Compute: TypeAlias = Callable[[Sequence[Any], Sequence[Any]], Any]
-"""(arguments, parameters of the statement) → result."""
 COMPUTERS: list[Callable[[RoutineCall, Catalog, Session | None], Compute]] = []
 """The one that the executor registers.  It gets no session for a call whose result is stored."""
 
@@ -56,10 +51,10 @@ def with_computed_calls(bound: exp.Expr, catalog: Catalog, session: Session) -> 
     for node in root.walk():
         if (called := routine_of(node)) is None:
             continue
-        is_fixed = bool(node.meta.get(IS_FIXED))
+        is_fixed = IS_FIXED.is_on(node)
         catalog = whole_database(catalog, called.routine.database_id)
         _Check(catalog, None if is_fixed else names_of(catalog, session)).routine(called.routine)
-        node._meta = Marks(node.meta, **{COMPUTE: COMPUTERS[0](called, catalog, None if is_fixed else session)})
+        COMPUTE.set(node, COMPUTERS[0](called, catalog, None if is_fixed else session))
     found: exp.Expr = root.this.pop()
     return found
 

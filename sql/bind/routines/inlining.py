@@ -16,18 +16,17 @@ from functools import lru_cache
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import Marks, balanced, call_of, constant, mark, nullable_of, type_of
+from dsdb.sql.bind.bound import balanced, call_of, case_of, constant, null_test, nullable_of, type_of
+from dsdb.sql.bind.facts import CALL, IS_FIXED, VARIABLE, VECTOR_FUNCTION
 from dsdb.sql.bind.rewriting import is_effect, is_volatile
 from dsdb.sql.bind.routines.arguments import standing_for
 from dsdb.sql.bind.routines.bodies import input_named, is_star_of_input, result_form
 from dsdb.sql.bind.routines.calls import Resolved, call_node
-from dsdb.sql.bind.routines.computed_calls import IS_FIXED
 from dsdb.sql.bind.scalars.binder import BindContext, Binder, ScopeColumn
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown
 from dsdb.sql.bind.scalars.overloads import is_null_with
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.session_formats import in_formats
-from dsdb.sql.bind.scalars.variables import VARIABLE
 from dsdb.sql.bind.stored.reading import body_statements, with_present_types
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.references import ViewReference
@@ -40,9 +39,10 @@ from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.python.sources import vector_function
 from dsdb.sql.functions.sessions.routines import VECTOR_KEY
+from dsdb.sql.parse.trees import without_positions
 from dsdb.sql.parse.writes.parts import writes_in
 from dsdb.sql.python.vector_functions import VECTOR_LANGUAGE
-from dsdb.sql.types.sql_type import BOOL, TEXT, VOID, SqlType
+from dsdb.sql.types.sql_type import TEXT, VOID, SqlType
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
 
 DEPTH_MAX = 8
@@ -86,9 +86,10 @@ def bind_routine_call(resolved: Resolved, binder: Binder, position: int | None) 
                 _check_owner_may_call(routine, binder.context.called[known:], binder.context)
                 return value
     node = call_node(resolved, position, is_set=routine.returns_set)
-    node.meta[IS_FIXED] = binder.context.is_fixed
+    if binder.context.is_fixed:
+        IS_FIXED.put(node)
     if routine.language == VECTOR_LANGUAGE and _varies_by_row(resolved.arguments, binder):
-        node.meta.update(call=VECTOR_KEY, vector=vector_function(resolved.call))
+        VECTOR_FUNCTION.set(CALL.set(node, VECTOR_KEY), vector_function(resolved.call))
     return node
 
 
@@ -126,10 +127,7 @@ def _only_query(body: str, references: tuple[ViewReference, ...] | None) -> exp.
     tree = statements[0].tree if len(statements) == 1 and statements[0].as_of is None else None
     if not isinstance(tree, exp.Query | exp.Values) or writes_in(tree) or tree.find(exp.Lock):
         return None
-    for node in tree.walk():
-        if node._meta:
-            node._meta.pop("start", None)  # it is a position in another text
-    return tree
+    return without_positions(tree)
 
 
 @contextmanager
@@ -166,7 +164,7 @@ def with_arguments(body: exp.Expr, resolved: Resolved) -> tuple[exp.Expr, list[i
             uses[found.place] += 1
             node.replace(exp.Dot(this=exp.Paren(this=standing_for(value)), expression=exp.Star()))
         else:
-            node._meta = Marks(node._meta or (), **{VARIABLE: (value, "use_column")})
+            VARIABLE.set(node, (value, "use_column"))
     return root.this.pop(), uses
 
 
@@ -205,8 +203,8 @@ def _bound_expression(body: exp.Expr, resolved: Resolved, binder: Binder) -> exp
         return value
     if not all(_may_copy(each, count + 1) for each, count in tested):
         return None
-    is_null = balanced(exp.Or, [mark(exp.Is(this=each.copy(), expression=exp.Null()), BOOL, nullable=False) for each, _ in tested])
-    return mark(exp.Case(ifs=[exp.If(this=is_null, true=constant(None, type_of(value)))], default=value), type_of(value))
+    is_null = balanced(exp.Or, [null_test(each.copy()) for each, _ in tested])
+    return case_of([(is_null, constant(None, type_of(value)))], value, type_of(value))
 
 
 def _count_volatile(values: Sequence[exp.Expr]) -> int:

@@ -8,13 +8,13 @@ from collections.abc import Callable, Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, constant, constant_of, is_constant, is_literal, mark, of_literals, type_of
-from dsdb.sql.bind.literal_parameters import Slot
+from dsdb.sql.bind.bound import arguments_of, call_of, constant, constant_of, is_constant, is_literal, mark, overload_of, type_of
+from dsdb.sql.bind.facts import IS_EMPTY_ARRAY
+from dsdb.sql.bind.literal_parameters import of_literals, slot_of
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, without_fixed_length
-from dsdb.sql.bind.scalars.overloads import arguments_of, make_call
+from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError, WrongObjectTypeError
-from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.array_format import check_dimensions
@@ -31,7 +31,7 @@ def _bind_array(node: exp.Expr, binder: Binder) -> exp.Expr:
         return _array_of_query(as_query(node.expressions[0]), binder)
     items = [binder.bind(item) for item in node.expressions]
     if not items:
-        return mark(exp.Array(), array_of(TEXT), nullable=False, constant=True, datum=(), is_empty=True)
+        return IS_EMPTY_ARRAY.put(constant((), array_of(TEXT)))
     return array_of_items(items, position, lambda item: item)
 
 
@@ -47,7 +47,7 @@ def array_of_items(items: list[exp.Expr], position: int | None, convert: Callabl
     if len(known) > 1:
         raise DatatypeMismatchError(f"ARRAY types {' and '.join(map(str, known.values()))} cannot be matched", position=position)
     made = make_call("ARRAY_OF_ARRAYS" if True in known else "ARRAY", items, position)
-    make = OVERLOADS[made.meta["call"]].evaluate
+    make = overload_of(made).evaluate
     assert make is not None, made
     if (computed := of_literals(made.expressions, type_of(made), make)) is not None:
         return computed
@@ -128,12 +128,11 @@ def items_of(array: exp.Expr) -> list[exp.Expr] | None:
     """Return the items of a bound array that is written out; None for others."""
     element = type_of(array).element
     if is_literal(array) and element is not None:
-        slot: Slot = array.meta["literal"]
-        return slot.items_of(array, element)
+        return slot_of(array).items_of(array, element)
     if is_constant(array):
         values = constant_of(array)
         return None if values is None or element is None else [constant(item, element) for item in values]  # type: ignore[union-attr]
-    return arguments_of(array) if array.meta.get("call") == "ARRAY(any...)" else None
+    return arguments_of(array) if call_of(array) == "ARRAY(any...)" else None
 
 
 def is_flat(node: exp.Expr) -> bool:

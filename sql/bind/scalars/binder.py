@@ -7,13 +7,14 @@ Not here: the rules (`leaves`, `operators`, `special_syntax`, `calls`).
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Protocol, TypeAlias
+from typing import Any, Protocol, TypeAlias
 
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import mark
-from dsdb.sql.bind.scalars.coerce import ParameterTypes, coerce, coerce_condition
+from dsdb.sql.bind.bound import parameter
+from dsdb.sql.bind.facts import TYPE
+from dsdb.sql.bind.scalars.coerce import PARAMETER_TYPES, ParameterTypes, coerce, coerce_condition
 from dsdb.sql.bind.stored.notes import sighting_of
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.rights import Access
@@ -159,7 +160,7 @@ class Binder:
             refuse_unread(node)
         bound = rule(node, self)
         if (sighting := sighting_of(node)) is not None:
-            sighting.type = bound.meta.get("type", sighting.type)
+            sighting.type = TYPE.get(bound) or sighting.type
             sighting.engine_name = bound.name if isinstance(bound, exp.Column) else ""
         return bound
 
@@ -185,8 +186,7 @@ class Binder:
 
 def parameter_node(number: int, type_: SqlType, parameters: ParameterTypes) -> exp.Expr:
     """Make a parameter node."""
-    node = exp.Parameter(this=exp.Literal.number(number))
-    return mark(node, type_, parameter=number, parameters=parameters)
+    return PARAMETER_TYPES.set(parameter(number, type_), parameters)
 
 
 _READ_ALWAYS = frozenset({"this", "expression", "expressions"})
@@ -229,7 +229,8 @@ def refuse_unread(node: exp.Expr) -> None:
             raise FeatureNotSupportedError(f"{words} is not supported in {_sql_excerpt(node)}", position=position_of(node))
 
 
-Rule: TypeAlias = Callable[[exp.Expr, Binder], exp.Expr]
+Rule: TypeAlias = Callable[[Any, Binder], exp.Expr]
+"""Takes a node of one of its classes."""
 _RULES: dict[type[exp.Expr], Rule] = {}
 
 

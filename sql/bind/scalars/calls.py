@@ -1,7 +1,6 @@
 """Rules that bind calls: functions, aggregates with DISTINCT, ORDER BY and FILTER, and window functions.
 
-A bound aggregate or window function is an `exp.Anonymous`.  `meta["distinct"]` stands for DISTINCT, and its arg "order" is the ORDER BY
-inside the call.  FILTER and OVER remain nodes around the call, and have its type.
+FILTER and OVER remain nodes around the call, and have its type (`dsdb.sql.bind.call_clauses`).
 """
 
 from collections.abc import Callable
@@ -9,9 +8,11 @@ from contextlib import nullcontext
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, constant, constant_of, declared_type, is_constant, mark, nullable_of, type_of
+from dsdb.sql.bind.bound import call_of, case_of, constant, constant_of, declared_type, is_constant, mark, nullable_of, type_of
+from dsdb.sql.bind.call_clauses import bare_call, sort_keys_of
+from dsdb.sql.bind.facts import IS_DISTINCT
 from dsdb.sql.bind.rewrites.hstore_calls import constructed_hstore, populated_row
-from dsdb.sql.bind.rewrites.hypothetical_rows import DIRECT, as_counts, is_hypothetical
+from dsdb.sql.bind.rewrites.hypothetical_rows import as_counts, is_hypothetical
 from dsdb.sql.bind.routines.arguments import dotted_name
 from dsdb.sql.bind.routines.calls import Resolved, resolve_function
 from dsdb.sql.bind.routines.configured_calls import CONFIGURED_CALLS
@@ -84,7 +85,6 @@ _SETTINGS = {
     "current_user": "current_user",
     "version": "version",
 }
-"""Window functions that are also aggregates in Postgres."""
 _CLOCKS = {"current_timestamp": TIMESTAMPTZ, "localtimestamp": TIMESTAMP, "localtime": TIME, "current_time": TIMETZ}
 
 
@@ -158,13 +158,6 @@ def _bind_coalesce(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) ->
     return mark(bound, type_, nullable=all(nullable_of(value) for value in values))
 
 
-def _bind_direct(_: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
-    bound = binder.bind(arguments[0])
-    for part in bound.walk():
-        part.meta[DIRECT] = True
-    return bound
-
-
 def _bind_now(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
     if arguments:
         raise SqlSyntaxError(f"{node.this}() takes no argument", position=position_of(node))
@@ -216,9 +209,7 @@ def _bind_typeof(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> e
     if not declared_type(value).has_domain:
         return found
     name = constant(str(declared_type(value)), TEXT)
-    return mark(
-        exp.Case(ifs=[exp.If(this=make_call("starts_with", [found, constant("", TEXT)], None), true=name)], default=name.copy()), TEXT
-    )
+    return case_of([(make_call("starts_with", [found, constant("", TEXT)], None), name)], name.copy(), TEXT)
 
 
 def _bind_date_part(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
@@ -242,8 +233,7 @@ def shown(value: exp.Expr) -> exp.Expr:
     """Convert a bound node to the text that clients are shown: t or f for a BOOL, and a CHAR with its blanks."""
     value = with_blanks(value)
     if not is_unknown(value) and type_of(value) == BOOL:
-        letters = [exp.If(this=value, true=constant("t", TEXT)), exp.If(this=negated(value.copy()), true=constant("f", TEXT))]
-        value = mark(exp.Case(ifs=letters, default=constant(None, TEXT)), TEXT)
+        value = case_of([(value, constant("t", TEXT)), (negated(value.copy()), constant("f", TEXT))], constant(None, TEXT), TEXT)
     return coerce(without_longer_cast(value), TEXT, CastContext.ASSIGNMENT)
 
 
@@ -255,7 +245,6 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
     "pg_typeof": _bind_typeof,
     "date_part": _bind_date_part,
     "row": lambda node, arguments, binder: binder.bind(exp.Tuple(expressions=arguments)),
-    DIRECT: _bind_direct,
     "WITH_FIELD": bind_with_field,
     "current_schemas": _bind_current_schemas,
     **dict.fromkeys(_NOW, _bind_now),
@@ -342,13 +331,12 @@ def _distinct(call: exp.Expr, is_windowed: bool, position: int | None) -> exp.Ex
     if is_windowed:
         raise FeatureNotSupportedError("DISTINCT is not implemented for window functions", position=position)
     arguments = [without_relabelling(argument) for argument in call.expressions]
-    order = call.args.get("order")
-    if order is not None and any(without_relabelling(item.this) not in arguments for item in order.expressions):
+    if any(without_relabelling(key.value) not in arguments for key in sort_keys_of(call)):
         message = "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list"
         raise InvalidColumnReferenceError(message, position=position)
     for argument in arguments:
         refuse_equality(argument)
-    call.meta["distinct"] = True
+    IS_DISTINCT.put(call)
     return call
 
 
@@ -406,11 +394,11 @@ def _bind_window(node: exp.Expr, binder: Binder) -> exp.Expr:
     inner_context = context.within("a window definition", allow_aggregates=context.allow_aggregates)
     inner = Binder(binder.scope, inner_context)
     call = binder.bind(node.this)
-    core = call.this if isinstance(call, exp.Filter) else call
+    core = bare_call(call)
     key = call_of(core)
     if key is None or OVERLOADS[key].kind in (FunctionKind.SCALAR, FunctionKind.SET):
         raise WrongObjectTypeError("OVER specified, but the function is neither a window function nor an aggregate", position=position)
-    if core.args.get("order") is not None:
+    if sort_keys_of(core):
         raise FeatureNotSupportedError("aggregate ORDER BY is not implemented for window functions", position=position)
     bound = exp.Window(this=call, partition_by=[inner.bind(item) for item in node.args.get("partition_by") or ()])
     order = node.args.get("order")

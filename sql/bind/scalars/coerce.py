@@ -15,10 +15,9 @@ from functools import partial
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import (
-    call,
+    call_by_key,
     constant,
     constant_of,
-    converted,
     datum_type,
     decimal_type,
     declared_type,
@@ -30,7 +29,8 @@ from dsdb.sql.bind.bound import (
     session_number,
     type_of,
 )
-from dsdb.sql.bind.literal_parameters import UnfitLiteralError
+from dsdb.sql.bind.facts import BY_CLOCK, IS_EMPTY_ARRAY, IS_EXPLICIT_CAST, OF_ROUTINE, PARAMETER, TAKES_ZONE
+from dsdb.sql.bind.literal_parameters import UnfitLiteralError, converted
 from dsdb.sql.bind.scalars.collations import common_collation, has_collation, is_explicit
 from dsdb.sql.bind.scalars.domains import checked
 from dsdb.sql.bind.scalars.row_conversions import common_row_type, has_json, with_open_fields
@@ -42,17 +42,13 @@ from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
 from dsdb.sql.functions.decimals import decimal_of, precision_and_scale
 from dsdb.sql.functions.registry import TYPE_CODES
 from dsdb.sql.functions.rows.casts import cannot_cast_row
+from dsdb.sql.parse.trees import Fact, own_position
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.collation import Collation, merged, order_of
 from dsdb.sql.types.sql_type import BIT, BOOL, CLOCK_TYPES, INT, NUMERIC, RECORD, TEXT, UNKNOWN, VARBIT, SqlType, TypeName, array_of, row_of
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 from dsdb.sql.types.text_format import parse_text, text_reader
 from dsdb.sql.types.time_fields import clock_word
-
-TAKES_ZONE = "takes the time zone"
-"""Mark of a literal of a stored text, which is read in the default formats.  True if it takes the session's time zone nevertheless."""
-OF_ROUTINE = "is of a routine"
-"""Mark of a parameter that stands for a variable, and not for a client's value."""
 
 
 class ParameterTypes:
@@ -73,8 +69,9 @@ class ParameterTypes:
         """Return the types of parameters 1 to `count`."""
         return tuple(self.get(number) for number in range(1, count + 1))
 
-    def __deepcopy__(self, memo: object) -> "ParameterTypes":
-        return self  # copies of a parameter node share the statement's types
+
+PARAMETER_TYPES = Fact[ParameterTypes]("parameter types")
+"""The types of the statement's parameters, at each parameter of the client."""
 
 
 def is_unknown(node: exp.Expr) -> bool:
@@ -84,7 +81,7 @@ def is_unknown(node: exp.Expr) -> bool:
 
 def is_text_list(node: exp.Expr) -> bool:
     """Return whether a node is ARRAY[] or a client's list of texts, which converts to arrays of all types, as a text does to all types."""
-    return ("parameters" in node.meta or "is_empty" in node.meta) and type_of(node) == array_of(TEXT)
+    return (PARAMETER_TYPES.is_on(node) or IS_EMPTY_ARRAY.is_on(node)) and type_of(node) == array_of(TEXT)
 
 
 def is_text_parameter(node: exp.Expr) -> bool:
@@ -92,7 +89,7 @@ def is_text_parameter(node: exp.Expr) -> bool:
 
     Released versions lacked these types, so programs keep such values in columns of text.
     """
-    return "parameter" in node.meta and OF_ROUTINE not in node.meta and type_of(node).definition.entry.category in "IR"
+    return PARAMETER.is_on(node) and not OF_ROUTINE.is_on(node) and type_of(node).definition.entry.category in "IR"
 
 
 def adapted_parameters(operands: Sequence[exp.Expr]) -> list[exp.Expr]:
@@ -107,7 +104,7 @@ def adapted_parameters(operands: Sequence[exp.Expr]) -> list[exp.Expr]:
     def stands_for_target(type_: SqlType) -> bool:
         return (type_.element or TEXT).is_numeric if vector_type(target) else type_.name is TypeName.JSONB
 
-    are_adapted = ["parameters" in node.meta and stands_for_target(type_of(node)) for node in operands]
+    are_adapted = [PARAMETER_TYPES.is_on(node) and stands_for_target(type_of(node)) for node in operands]
     return [coerce(node, target, CastContext.ASSIGNMENT) if is_adapted else node for node, is_adapted in zip(operands, are_adapted)]
 
 
@@ -165,11 +162,11 @@ def _coerce(node: exp.Expr, target: SqlType, context: CastContext) -> exp.Expr:
     if source == target:
         return node
     if source.name is TypeName.UNKNOWN:
-        note_type(_position(node), target)
+        note_type(own_position(node), target)
         return _determine_type(node, target)
     if target.is_text and context is not CastContext.EXPLICIT and is_text_parameter(node):
         if source.definition.has_longer_cast:
-            node = call(exp.Anonymous(this="AS_SHOWN", expressions=[node]), "AS_SHOWN(inet)", TEXT, nullable=True)
+            node = call_by_key("AS_SHOWN(inet)", [node], TEXT, nullable=True)
         return _cast_in_formats(node, target, False)
     if target == NUMERIC and (source.name is TypeName.DECIMAL or source.is_integer):
         return _as_decimal(node, source)
@@ -179,8 +176,7 @@ def _coerce(node: exp.Expr, target: SqlType, context: CastContext) -> exp.Expr:
         return mark(node, target, nullable=nullable_of(node)) if has_value(node) or is_literal(node) else node
     needed = cast_context(source, target) if target.element is None or not is_text_list(node) else CastContext.IMPLICIT
     if needed is None or needed > context:
-        position = node.meta.get("start")
-        place = None if position is None else position + 1
+        place = own_position(node)
         if context is CastContext.EXPLICIT:
             raise CannotCoerceError(f"cannot cast type {source} to {target}", position=place)
         raise DatatypeMismatchError(
@@ -233,8 +229,7 @@ def _cast_in_formats(node: exp.Expr, target: SqlType, explicit: bool) -> exp.Exp
         node = node if source == plain else _cast_in_formats(node, plain, explicit)
         if is_literal(node) or is_constant(node):
             return _cast(node, target, explicit)
-        fitting = exp.Anonymous(this="FITTED", expressions=[node, constant(modifier, INT)])
-        return call(fitting, "FITTED(each,int4)", target, nullable=nullable_of(node))
+        return call_by_key("FITTED(each,int4)", [node, constant(modifier, INT)], target, nullable=nullable_of(node))
     if target.has_second_digits and source.name is not target.name:
         node = cast(node, SqlType(target.name), explicit=explicit)
     return cast_in_formats(node, target, lambda inner, type_: _cast(inner, type_, explicit)) or _cast(node, target, explicit)
@@ -265,10 +260,9 @@ def _cast(node: exp.Expr, target: SqlType, explicit: bool) -> exp.Expr:
     if target.has_second_digits:
         code = next(code for code, name in TYPE_CODES.items() if name is target.name)
         arguments = [node, constant(target.scale, INT)]
-        rounding = exp.Anonymous(this="ROUND_SECONDS", expressions=arguments)
-        return call(rounding, f"ROUND_SECONDS({code},int4)", target, nullable=nullable_of(node))
-    cast_node = exp.Cast(this=node, to=exp.DataType(this=exp.DataType.Type.UNKNOWN))
-    return mark(cast_node, target, nullable=nullable_of(node), explicit=explicit)
+        return call_by_key(f"ROUND_SECONDS({code},int4)", arguments, target, nullable=nullable_of(node))
+    made = mark(exp.Cast(this=node, to=exp.DataType(this=exp.DataType.Type.UNKNOWN)), target, nullable=nullable_of(node))
+    return IS_EXPLICIT_CAST.put(made) if explicit else made
 
 
 def refuse_order(node: exp.Expr) -> exp.Expr:
@@ -277,14 +271,18 @@ def refuse_order(node: exp.Expr) -> exp.Expr:
     Raises: UndefinedFunctionError for JSON, also in a row.
     """
     if has_json(type_ := type_of(node)):
-        raise UndefinedFunctionError(f"could not identify an ordering operator for type {type_}", hint=_JSON_HINT, position=_position(node))
+        raise UndefinedFunctionError(
+            f"could not identify an ordering operator for type {type_}", hint=_JSON_HINT, position=own_position(node)
+        )
     return node
 
 
 def refuse_equality(node: exp.Expr) -> exp.Expr:
     """Return a node whose values are grouped or made distinct.  Raises UndefinedFunctionError for JSON."""
     if has_json(type_ := type_of(node)):
-        raise UndefinedFunctionError(f"could not identify an equality operator for type {type_}", hint=_JSON_HINT, position=_position(node))
+        raise UndefinedFunctionError(
+            f"could not identify an equality operator for type {type_}", hint=_JSON_HINT, position=own_position(node)
+        )
     return node
 
 
@@ -297,9 +295,9 @@ def with_blanks(node: exp.Expr) -> exp.Expr:
     if type_.name is not TypeName.CHAR:
         return node
     text = TEXT.with_collation(type_.collation)
-    if (isinstance(node, exp.Column) and not type_.has_spellings) or (is_constant(node) and "parameter" not in node.meta):
+    if (isinstance(node, exp.Column) and not type_.has_spellings) or (is_constant(node) and not PARAMETER.is_on(node)):
         return mark(node.copy(), text, nullable=nullable_of(node))
-    return call(exp.Anonymous(this="WITH_BLANKS", expressions=[node]), "WITH_BLANKS(bpchar)", text, nullable=nullable_of(node))
+    return call_by_key("WITH_BLANKS(bpchar)", [node], text, nullable=nullable_of(node))
 
 
 _RELABELLED = (TypeName.TEXT, TypeName.VARCHAR, TypeName.NAME, TypeName.INTERNAL_CHAR)
@@ -344,8 +342,8 @@ def _object_name(node: exp.Expr) -> exp.Expr:
     type_ = type_of(node)
     arguments = [constant(str(type_.element or type_), TEXT), node, session_number()]
     if type_.element is not None:
-        return call(exp.Anonymous(this="OBJECT_NAMES", expressions=arguments), "OBJECT_NAMES(text,oid[])", type_.shown, nullable=True)
-    return call(exp.Anonymous(this="OBJECT_NAME", expressions=arguments), "OBJECT_NAME(text,oid)", TEXT, nullable=True)
+        return call_by_key("OBJECT_NAMES(text,oid[])", arguments, type_.shown, nullable=True)
+    return call_by_key("OBJECT_NAME(text,oid)", arguments, TEXT, nullable=True)
 
 
 def _object_id(node: exp.Expr, target: SqlType) -> exp.Expr:
@@ -355,8 +353,8 @@ def _object_id(node: exp.Expr, target: SqlType) -> exp.Expr:
         return constant(None if name is None else parse_text(name, target), target)
     arguments = [constant(str(target.element or target), TEXT), node, session_number()]
     if target.element is not None:
-        return call(exp.Anonymous(this="OBJECT_IDS", expressions=arguments), "OBJECT_IDS(text,text[])", target, nullable=True)
-    return call(exp.Anonymous(this="OBJECT_ID", expressions=arguments), "OBJECT_ID(text,text)", target, nullable=True)
+        return call_by_key("OBJECT_IDS(text,text[])", arguments, target, nullable=True)
+    return call_by_key("OBJECT_ID(text,text)", arguments, target, nullable=True)
 
 
 def _determine_type(node: exp.Expr, target: SqlType) -> exp.Expr:
@@ -365,14 +363,14 @@ def _determine_type(node: exp.Expr, target: SqlType) -> exp.Expr:
     if is_literal(node):
         node = converted(node, _without_clock, UNKNOWN) if target.name in _BY_CLOCK else node
         return converted(node, text_parser(target), datum_type if target == NUMERIC else target)
-    if "parameter" in node.meta:
+    if PARAMETER.is_on(node):
         # A parameter has no length or precision, even if its column has one.  The cast to the column's type adds it.
         plain = _without_length(target) if target.element is None else array_of(_without_length(target.element))
-        node.meta["parameters"].decide(node.meta["parameter"], plain)
+        PARAMETER_TYPES.of(node).decide(PARAMETER.of(node), plain)
         mark(node, plain)
         return coerce(node, target, CastContext.ASSIGNMENT)
-    if "by_clock" in node.meta and target.name in _BY_CLOCK:
-        return coerce(node.meta["by_clock"](target.plain), target, CastContext.ASSIGNMENT)
+    if BY_CLOCK.is_on(node) and target.name in _BY_CLOCK:
+        return coerce(BY_CLOCK.of(node)(target.plain), target, CastContext.ASSIGNMENT)
     if is_constant(node):
         value = constant_of(node)
         if value is None:
@@ -383,13 +381,13 @@ def _determine_type(node: exp.Expr, target: SqlType) -> exp.Expr:
         except SqlError as error:
             raise _with_position(error, node) from None
         decided = datum_type(datum) if target == NUMERIC else target
-        return constant(datum, decided, position=_position(node))
+        return constant(datum, decided, position=own_position(node))
     mark(node, target, nullable=nullable_of(node))
     return node
 
 
 def _formats_of(literal: exp.Expr) -> Formats:
-    takes_zone = literal.meta.get(TAKES_ZONE)
+    takes_zone = TAKES_ZONE.get(literal)
     return present_formats() if takes_zone is None else Formats(present_formats().zone_name) if takes_zone else DEFAULT_FORMATS
 
 
@@ -416,14 +414,9 @@ def _as_decimal(node: exp.Expr, source: SqlType) -> exp.Expr:
     return cast(node, decimal_of(*precision_and_scale(source)), explicit=False)
 
 
-def _position(node: exp.Expr) -> int | None:
-    start = node.meta.get("start")
-    return None if start is None else int(start) + 1
-
-
 def _with_position(error: SqlError, node: exp.Expr) -> SqlError:
     if error.position is None:
-        error.position = _position(node)
+        error.position = own_position(node)
     return error
 
 
@@ -563,4 +556,4 @@ def coerce_condition(node: exp.Expr, clause: str) -> exp.Expr:
     """
     if is_unknown(node) or type_of(node) == BOOL:
         return coerce(node, BOOL)
-    raise DatatypeMismatchError(f"argument of {clause} must be type boolean, not type {type_of(node)}", position=_position(node))
+    raise DatatypeMismatchError(f"argument of {clause} must be type boolean, not type {type_of(node)}", position=own_position(node))

@@ -13,13 +13,11 @@ from collections.abc import Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import type_of
+from dsdb.sql.bind.bound import is_typed, type_of
+from dsdb.sql.bind.facts import IS_COLLATED
 from dsdb.sql.errors import SqlError
 from dsdb.sql.types.collation import DEFAULT_NAME, INDETERMINATE, Collation, merged
 from dsdb.sql.types.sql_type import SqlType
-
-EXPLICIT = "is collated"
-"""Mark of the result of COLLATE."""
 
 
 class CollationMismatchError(SqlError):
@@ -53,6 +51,6 @@ def is_explicit(node: exp.Expr) -> bool:
     """Tell whether a clause COLLATE decides the collation of a bound node."""
 
     def ends_search(part: exp.Expr) -> bool:
-        return isinstance(part, exp.Query | exp.Order) or ("type" in part.meta and not type_of(part).is_collatable)
+        return isinstance(part, exp.Query | exp.Order) or (is_typed(part) and not type_of(part).is_collatable)
 
-    return any(EXPLICIT in part.meta for part in node.walk(prune=ends_search))
+    return any(IS_COLLATED.is_on(part) for part in node.walk(prune=ends_search))

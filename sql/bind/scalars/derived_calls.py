@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import constant, mark, type_of
+from dsdb.sql.bind.bound import case_of, constant, mark, type_of
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, with_blanks
 from dsdb.sql.bind.scalars.overloads import make_call
@@ -61,7 +61,7 @@ def _bind_column_size(node: exp.Expr, arguments: list[exp.Expr], binder: Binder)
     header = constant(_HEADER_BYTES, INT)
     if is_stored:
         is_short = mark(exp.LTE(this=size.copy(), expression=constant(_SHORT_BYTES_MAX, INT)), BOOL)
-        header = mark(exp.Case(ifs=[exp.If(this=is_short, true=constant(1, INT))], default=header), INT)
+        header = case_of([(is_short, constant(1, INT))], header, INT)
     return make_call("+", [size, header], None)
 
 
@@ -79,7 +79,7 @@ def _bind_collation_for(node: exp.Expr, arguments: list[exp.Expr], binder: Binde
     # The argument stays, because an aggregate in it changes the number of rows.
     is_computed = make_call("starts_with", [make_call("pg_typeof", [collated(bound[0], None)], None), constant("", TEXT)], None)
     name = constant(".".join(map(quoted_name, parts)), TEXT)
-    return mark(exp.Case(ifs=[exp.If(this=is_computed, true=name)], default=name.copy()), TEXT)
+    return case_of([(is_computed, name)], name.copy(), TEXT)
 
 
 def _bind_quoting(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:

@@ -2,7 +2,7 @@
 
     x::positive     ─▶    DOMAIN_VALUE(x)    with the test    DOMAIN_RULE(tested > 0, …) AND …
 
-The test is in the node's meta, where planners do not see it, so `x` is computed once.  Only a test that must be awaited, because it calls
+The test is a fact of the node, where planners do not see it, so `x` is computed once.  Only a test that must be awaited, because it calls
 a routine, is written into the tree, with a copy of `x` for each use of the value.
 
 Invariants:
@@ -19,7 +19,20 @@ from typing import Protocol
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import TESTED, call, call_of, column, conjunction, constant, mark, nullable_of, type_of
+from dsdb.sql.bind.bound import (
+    TESTED,
+    call_by_key,
+    call_of,
+    case_of,
+    column,
+    conjunction,
+    constant,
+    mark,
+    null_test,
+    nullable_of,
+    type_of,
+)
+from dsdb.sql.bind.facts import DOMAIN_TEST, IS_CHECKED
 from dsdb.sql.bind.rewriting import is_volatile
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.catalog.catalog import Catalog
@@ -31,9 +44,6 @@ from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.domains.checks import RULE, TESTED_ITEMS, TESTED_VALUE
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType
-
-IS_CHECKED = "is checked"
-"""Mark of a conversion to a domain.  Its plan depends on the catalogue, even if the domain has no constraint yet."""
 
 
 class DomainBinder(Protocol):
@@ -68,15 +78,13 @@ def checked(node: exp.Expr, type_: SqlType) -> exp.Expr:
     binder = _binder.get()
     test = None if binder is None else bind_test(type_, binder, is_for_engine=True)
     if test is None:
-        return mark(node, type_, nullable=nullable_of(node), **{IS_CHECKED: True})
+        return IS_CHECKED.put(mark(node, type_, nullable=nullable_of(node)))
     if not _is_awaited(test):
-        tested = _with_test(TESTED_VALUE, node, test, type_)
-        tested.meta[IS_CHECKED] = True
-        return tested
+        return IS_CHECKED.put(_with_test(TESTED_VALUE, node, test, type_))
     if any(map(is_volatile, node.walk())):
         message = f"a volatile expression cannot be converted to {type_}, whose constraint calls a function of a user"
         raise FeatureNotSupportedError(message, hint="Compute it in a sub-query in FROM, or in a variable.")
-    return mark(exp.Case(ifs=[exp.If(this=with_value(test, node), true=node)], default=constant(None, type_)), type_)
+    return case_of([(with_value(test, node), node)], constant(None, type_), type_)
 
 
 def bind_test(type_: SqlType, binder: DomainBinder, *, is_for_engine: bool = False) -> exp.Expr | None:
@@ -98,7 +106,7 @@ def bind_test(type_: SqlType, binder: DomainBinder, *, is_for_engine: bool = Fal
     of_fields = conjunction([with_value(test, field_of(value.copy(), at)) for at, test in tests if test is not None])
     if of_fields is None:
         return None
-    return mark(exp.Case(ifs=[exp.If(this=_is_null(value), true=constant(True, BOOL))], default=of_fields), BOOL, nullable=False)
+    return case_of([(null_test(value.copy()), constant(True, BOOL))], of_fields, BOOL, nullable=False)
 
 
 def with_value(test: exp.Expr, value: exp.Expr) -> exp.Expr:
@@ -121,12 +129,12 @@ def _rules(type_: SqlType, value: exp.Expr, binder: DomainBinder, is_for_engine:
     def rule(holds: exp.Expr, constraint: str, message: str) -> exp.Expr:
         texts = (PUBLIC_SCHEMA if schema is None else schema.name, domains[0].name, constraint, message)
         arguments = [holds, *[constant(text, TEXT) for text in texts]]
-        return call(exp.Anonymous(this="DOMAIN_RULE", expressions=arguments), RULE, BOOL, nullable=False)
+        return call_by_key(RULE, arguments, BOOL, nullable=False)
 
     if domains[-1].base.has_domain and (of_parts := bind_test(domains[-1].base, binder, is_for_engine=is_for_engine)) is not None:
         yield of_parts
     if any(domain.is_required for domain in domains):
-        yield rule(mark(exp.Not(this=_is_null(value)), BOOL, nullable=False), "", f"domain {name} does not allow null values")
+        yield rule(mark(exp.Not(this=null_test(value.copy())), BOOL, nullable=False), "", f"domain {name} does not allow null values")
     for domain in reversed(domains):
         for check in domain.checks:
             holds = _bound_check(domain, check.expression, binder)
@@ -144,10 +152,6 @@ def _bound_check(domain: DomainDescriptor, text: str, binder: DomainBinder) -> e
         _checking.reset(token)
 
 
-def _is_null(value: exp.Expr) -> exp.Expr:
-    return mark(exp.Is(this=value.copy(), expression=exp.Null()), BOOL, nullable=False)
-
-
 def _is_awaited(test: exp.Expr) -> bool:
     return any((key := call_of(node)) is not None and OVERLOADS[key].has_effect for node in test.walk())
 
@@ -158,5 +162,5 @@ def _with_test(key: str, node: exp.Expr, test: exp.Expr, type_: SqlType) -> exp.
     for parameter in list(test.find_all(exp.Parameter)):
         arguments.append(parameter.copy())
         parameter.replace(column(f"{TESTED}{len(arguments) - 2}", type_of(parameter), nullable=True, ordinal=0))
-    made = exp.Anonymous(this=key.partition("(")[0], expressions=arguments)
-    return call(made, key, type_ if key == TESTED_VALUE else BOOL, nullable=key == TESTED_VALUE and nullable_of(node), test=test)
+    made = call_by_key(key, arguments, type_ if key == TESTED_VALUE else BOOL, nullable=key == TESTED_VALUE and nullable_of(node))
+    return DOMAIN_TEST.set(made, test)

@@ -16,18 +16,28 @@ from typing import Any
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import TESTED, call_of, constant_of, domain_test, has_value, type_of
+from dsdb.sql.bind.bound import (
+    TESTED,
+    arguments_of,
+    branches_of,
+    call_of,
+    constant_of,
+    domain_test,
+    else_of,
+    has_value,
+    overload_of,
+    results_of,
+    type_of,
+)
+from dsdb.sql.bind.facts import COMPUTE, IS_EXPLICIT_CAST, PARAMETER
 from dsdb.sql.bind.rewriting import is_volatile
 from dsdb.sql.bind.scalars.inlining import Evaluator, column, constant, parameter, row_maker, strict_one, strict_two
-from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.bind.volatile_values import with_draws_as_columns
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.functions.casts import cast_function, comparison_key
 from dsdb.sql.functions.domains.checks import TESTED_ITEMS
 from dsdb.storage.datum import Datum
 
-COMPUTE = "compute"
-"""Key in the meta of a call of a user's function that need not be awaited: a function of its arguments and the statement's parameters."""
 LOOKED_UP_BRANCHES_MIN = 8
 """A CASE with fewer branches tests one after another."""
 
@@ -62,7 +72,7 @@ def is_evaluable(bound: exp.Expr) -> bool:
         key = call_of(node)
         if (
             key is not None
-            and COMPUTE not in node.meta
+            and not COMPUTE.is_on(node)
             and (OVERLOADS[key].kind is not FunctionKind.SCALAR or OVERLOADS[key].evaluate is None)
         ):
             return False
@@ -83,16 +93,14 @@ def _compile(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
 
 
 def _compile_call(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
-    key = call_of(node)
-    assert key is not None
     if (test := domain_test(node)) is not None:
         return _compile_tested(node, test, columns)
-    overload = OVERLOADS[key]
+    overload = overload_of(node)
     arguments = arguments_of(node)
-    if (compute := node.meta.get(COMPUTE)) is not None:
+    if (compute := COMPUTE.get(node)) is not None:
         given = row_maker([_compile(argument, columns) for argument in arguments])
         return lambda row, parameters: compute(given(row, parameters), parameters)
-    assert overload.evaluate is not None, key
+    assert overload.evaluate is not None, overload.key
     function: Callable[..., Any] = overload.evaluate
     if overload.typed:
         function = function([type_of(argument) for argument in arguments], type_of(node))
@@ -171,13 +179,13 @@ def _pair_key(left: exp.Expr, right: exp.Expr) -> Callable[[Any], Any] | None:
 
 
 def _compile_comparison(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
-    left, right = node.this, node.args["expression"]
+    left, right = arguments_of(node)
     key = _pair_key(left, right)
     return strict_two(_OPERATORS[type(node)], _keyed(left, columns, key), _keyed(right, columns, key))
 
 
 def _compile_null_safe(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
-    left, right = node.this, node.args["expression"]
+    left, right = arguments_of(node)
     key = _pair_key(left, right)
     one, other = _keyed(left, columns, key), _keyed(right, columns, key)
     equal = isinstance(node, exp.NullSafeEQ)
@@ -243,9 +251,9 @@ def _compile_in(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
 
 def compile_branch_number(case: exp.Expr, columns: Mapping[str, int]) -> Evaluator | None:
     """Compile the lookup of the branch that a CASE takes, or of their number for ELSE, if it compares one column with many values."""
-    if len(case.args["ifs"]) < LOOKED_UP_BRANCHES_MIN or not compares_one_column(case):
+    conditions = [condition for condition, _ in branches_of(case)]
+    if len(conditions) < LOOKED_UP_BRANCHES_MIN or not compares_one_column(case):
         return None
-    conditions = [branch.this for branch in case.args["ifs"]]
     first = conditions[0]
     key = _pair_key(first.this, first.expression)
     operand, items = _keyed(first.this, columns, key), [_keyed(each.expression, columns, key) for each in conditions]
@@ -266,7 +274,8 @@ def compile_branch_number(case: exp.Expr, columns: Mapping[str, int]) -> Evaluat
 
 def compares_one_column(case: exp.Expr) -> bool:
     """Return whether all conditions of a CASE test one column for equality with a constant or a parameter."""
-    return all(_compares_alike(branch.this, case.args["ifs"][0].this) for branch in case.args["ifs"])
+    branches = branches_of(case)
+    return all(_compares_alike(condition, branches[0][0]) for condition, _ in branches)
 
 
 def _compares_alike(condition: exp.Expr, first: exp.Expr) -> bool:
@@ -283,10 +292,10 @@ def _compares_alike(condition: exp.Expr, first: exp.Expr) -> bool:
 
 def _compile_case(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
     if (number_of := compile_branch_number(node, columns)) is not None:
-        values = [_compile(value, columns) for value in (*(branch.args["true"] for branch in node.args["ifs"]), node.args["default"])]
+        values = [_compile(value, columns) for value in results_of(node)]
         return lambda row, parameters: values[number_of(row, parameters)](row, parameters)
-    branches = [(_compile(branch.this, columns), _compile(branch.args["true"], columns)) for branch in node.args["ifs"]]
-    default = _compile(node.args["default"], columns)
+    branches = [(_compile(when, columns), _compile(value, columns)) for when, value in branches_of(node)]
+    default = _compile(else_of(node), columns)
 
     def evaluate(row: Sequence[Any], parameters: Sequence[Any]) -> Any:
         for condition, value in branches:
@@ -298,7 +307,7 @@ def _compile_case(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
 
 
 def _compile_coalesce(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
-    operands = [_compile(operand, columns) for operand in [node.this, *node.expressions]]
+    operands = [_compile(operand, columns) for operand in arguments_of(node)]
 
     def evaluate(row: Sequence[Any], parameters: Sequence[Any]) -> Any:
         for operand in operands:
@@ -312,7 +321,7 @@ def _compile_coalesce(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
 
 def _compile_cast(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
     operand = _compile(node.this, columns)
-    function = cast_function(type_of(node.this), type_of(node), explicit=bool(node.meta.get("explicit")))
+    function = cast_function(type_of(node.this), type_of(node), explicit=IS_EXPLICIT_CAST.is_on(node))
     return operand if function is None else strict_one(function, operand)
 
 
@@ -323,7 +332,7 @@ def _compile_chosen_parameter(node: exp.Expr, columns: Mapping[str, int]) -> Eva
 
 _COMPILERS: dict[type[exp.Expr], Callable[[exp.Expr, Mapping[str, int]], Evaluator]] = {
     exp.Column: lambda node, columns: column(columns[node.name]),
-    exp.Parameter: lambda node, _: parameter(node.meta["parameter"] - 1),
+    exp.Parameter: lambda node, _: parameter(PARAMETER.of(node) - 1),
     exp.Var: lambda node, columns: column(columns[node.name]),
     exp.Placeholder: _compile_chosen_parameter,
     exp.And: _compile_connector,

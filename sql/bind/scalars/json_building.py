@@ -15,7 +15,7 @@ from typing import Any
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import constant, constant_of, is_constant, mark, type_of
+from dsdb.sql.bind.bound import case_of, constant, constant_of, is_constant, mark, type_of
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, refuse_equality, with_blanks
 from dsdb.sql.bind.scalars.overloads import make_call, without_longer_cast
@@ -57,7 +57,7 @@ def _piece_of_rows(value: exp.Expr) -> exp.Expr:
     if fields is not None and items is not None:
         return _row(list(zip(fields.names, map(_piece, items))))
     if (joined := joined_row(value)) is not None:
-        return mark(exp.Case(ifs=[exp.If(this=joined[1], true=constant(None, TEXT))], default=_piece(joined[0])), TEXT)
+        return case_of([(joined[1], constant(None, TEXT))], _piece(joined[0]), TEXT)
     return formatted_call("ROW_JSON", value, TEXT)
 
 

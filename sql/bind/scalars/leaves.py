@@ -7,13 +7,14 @@ from functools import partial
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import column, constant, decimal_type, integer_type
-from dsdb.sql.bind.literal_parameters import SLOT, Slot
+from dsdb.sql.bind.facts import BY_CLOCK, PARAMETER, TAKES_ZONE, VARIABLE
+from dsdb.sql.bind.literal_parameters import SLOT
 from dsdb.sql.bind.scalars.binder import Binder, parameter_node, rule
-from dsdb.sql.bind.scalars.coerce import TAKES_ZONE, cast
+from dsdb.sql.bind.scalars.coerce import cast
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.records import call_on_row, whole_row
 from dsdb.sql.bind.scalars.session_formats import in_iso_style
-from dsdb.sql.bind.scalars.variables import VARIABLE, bind_variable
+from dsdb.sql.bind.scalars.variables import bind_variable
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     UndefinedColumnError,
@@ -30,7 +31,7 @@ from dsdb.sql.types.time_fields import CLOCK_WORDS, clock_word
 @rule(exp.Column)
 def _bind_column(node: exp.Expr, binder: Binder) -> exp.Expr:
     assert isinstance(node, exp.Column)
-    if node._meta and VARIABLE in node._meta and (variable := bind_variable(node, binder)) is not None:
+    if VARIABLE.is_on(node) and (variable := bind_variable(node, binder)) is not None:
         return variable
     parts = tuple(part.name for part in node.parts)
     position = position_of(node)
@@ -61,17 +62,16 @@ def _other_than_column(node: exp.Column, parts: tuple[str, ...], binder: Binder)
 @rule(exp.Literal)
 def _bind_literal(node: exp.Expr, binder: Binder) -> exp.Expr:
     assert isinstance(node, exp.Literal)
-    if SLOT in node.meta:
-        slot: Slot = node.meta[SLOT]
+    if (slot := SLOT.get(node)) is not None:
         return slot.bind()
     text: str = node.this
     position = position_of(node)
     if node.is_string:
         bound = constant(text, UNKNOWN, position=position)
-        if node._meta and TAKES_ZONE in node._meta:
-            bound.meta[TAKES_ZONE] = node.meta[TAKES_ZONE]
+        if TAKES_ZONE.is_on(node):
+            TAKES_ZONE.set(bound, TAKES_ZONE.of(node))
         if (word := clock_word(text)) is not None:
-            bound.meta["by_clock"] = partial(_clock_value, word, binder)
+            BY_CLOCK.set(bound, partial(_clock_value, word, binder))
         return bound
     if text.isascii() and text.isdigit():
         value = int(text)
@@ -109,7 +109,7 @@ def _bind_null(_: exp.Expr, __: Binder) -> exp.Expr:
 
 @rule(exp.Parameter)
 def _bind_parameter(node: exp.Expr, binder: Binder) -> exp.Expr:
-    if "parameter" in node.meta:
+    if PARAMETER.is_on(node):
         return node  # a value of a policy's sub-query
     number = int(node.this.this)
     context = binder.context

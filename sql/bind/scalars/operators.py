@@ -16,15 +16,16 @@ from dsdb.sql.bind.bound import (
     conjunction,
     constant,
     constant_of,
-    converted,
     integer_type,
     is_constant,
     is_literal,
     mark,
+    null_test,
     nullable_of,
     type_of,
 )
-from dsdb.sql.bind.literal_parameters import SLOT
+from dsdb.sql.bind.facts import PARAMETER
+from dsdb.sql.bind.literal_parameters import SLOT, converted
 from dsdb.sql.bind.rewrites.quantified_operators import bind_quantified
 from dsdb.sql.bind.scalars.arrays import as_array, as_query, items_of
 from dsdb.sql.bind.scalars.binder import Binder, rule
@@ -222,9 +223,9 @@ def _compare_char(left: exp.Expr, right: exp.Expr) -> tuple[exp.Expr, exp.Expr]:
     """Convert a CHAR and another string for comparison.  The CHAR loses its trailing blanks, a TEXT keeps them."""
     one, other = type_of(left), type_of(right)
     if one.name is other.name:
-        if one.length is not None and (is_constant(right) or "parameter" in right.meta):
+        if one.length is not None and (is_constant(right) or PARAMETER.is_on(right)):
             return left, _pad_to_length(right, one)
-        if other.length is not None and (is_constant(left) or "parameter" in left.meta):
+        if other.length is not None and (is_constant(left) or PARAMETER.is_on(left)):
             return _pad_to_length(left, other), right
         return coerce(left, one.plain), coerce(right, one.plain)
     if TypeName.VARCHAR in (one.name, other.name):
@@ -371,14 +372,14 @@ def _bind_is(node: exp.Expr, binder: Binder) -> exp.Expr:
         result = compare(exp.NullSafeEQ, operand, constant(bool(what.this), BOOL))
     elif isinstance(what, exp.Column | exp.Var) and what.name.lower() == "unknown":
         operand = binder.bind_condition(node.this, "IS UNKNOWN")
-        result = mark(exp.Is(this=operand, expression=exp.Null()), BOOL, nullable=False)
+        result = null_test(operand)
     else:
         raise FeatureNotSupportedError(f"IS {what.sql(dialect='postgres')} is not supported", position=position_of(node))
     return negated(result) if node.args.get("negate") else result
 
 
 def _is_null(operand: exp.Expr) -> exp.Expr:
-    return mark(exp.Is(this=coerce(operand, TEXT) if is_unknown(operand) else operand, expression=exp.Null()), BOOL, nullable=False)
+    return null_test(coerce(operand, TEXT) if is_unknown(operand) else operand)
 
 
 @rule(exp.In)
@@ -492,7 +493,7 @@ _PREFIX: dict[type[exp.Expr], str] = {exp.Neg: "neg", exp.BitwiseNot: "~", exp.S
 @rule(*_PREFIX)
 def _bind_prefix(node: exp.Expr, binder: Binder) -> exp.Expr:
     if isinstance(node, exp.Neg) and isinstance(node.this, exp.Literal) and not node.this.is_string:
-        if SLOT in node.this.meta:
+        if SLOT.is_on(node.this):
             number = binder.bind(node.this)
             return converted(number, _negative, integer_type if type_of(number).is_integer else type_of(number))
         # -9223372036854775808 is a BIGINT, but 9223372036854775808 is not.

@@ -10,8 +10,21 @@ from typing import Any
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call, call_of, constant, constant_of, is_constant, nullable_of, of_literals, session_number, type_of
-from dsdb.sql.bind.rewriting import ORIGIN
+from dsdb.sql.bind.bound import (
+    arguments_of,
+    call,
+    call_by_key,
+    call_of,
+    constant,
+    constant_of,
+    is_constant,
+    nullable_of,
+    overload_of,
+    session_number,
+    type_of,
+)
+from dsdb.sql.bind.facts import ORIGIN
+from dsdb.sql.bind.literal_parameters import of_literals
 from dsdb.sql.bind.scalars.coerce import (
     adapted_parameters,
     coerce,
@@ -36,6 +49,7 @@ from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.ranges.signatures import RANGE_CODES, family_of_call, type_in_family
 from dsdb.sql.functions.registry import type_of_code
 from dsdb.sql.functions.texts.letter_cases import IN_LOCALE
+from dsdb.sql.parse.trees import at_position
 from dsdb.sql.types.collation import INDETERMINATE, Collation, order_of, sort_key_of
 from dsdb.sql.types.sql_type import NUMERIC, TEXT, UNKNOWN, SqlType, TypeName, array_of
 
@@ -206,10 +220,8 @@ def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None, *,
     nullable = not overload.never_null and may_be_null
     result = call(node, overload.key, result_type(overload, fitted, common).with_collation(collation), nullable=nullable)
     if overload.has_effect or overload.volatility is Volatility.VOLATILE:
-        result.meta[ORIGIN] = object()
-    if position is not None:
-        result.meta["start"] = position - 1
-    return result
+        ORIGIN.set(result, object())
+    return at_position(result, position)
 
 
 def fold_time(node: exp.Expr) -> exp.Expr:
@@ -217,7 +229,7 @@ def fold_time(node: exp.Expr) -> exp.Expr:
     arguments = arguments_of(node)
     if type_of(node).name not in (TypeName.DATE, TypeName.TIMESTAMP) or any(map(nullable_of, arguments)):
         return node
-    evaluate = OVERLOADS[node.meta["call"]].evaluate
+    evaluate = overload_of(node).evaluate
     assert evaluate is not None, node
     if (computed := of_literals(arguments, type_of(node), evaluate)) is not None or not all(map(is_constant, arguments)):
         return computed or node
@@ -262,15 +274,7 @@ def canonical_value(node: exp.Expr) -> exp.Expr | None:
         return None
     if not (type_.element or type_).is_row:
         return make_call("CANONICAL", [node], None)
-    return call(exp.Anonymous(this="ROW_CANONICAL", expressions=[node]), "ROW_CANONICAL(each)", type_, nullable=nullable_of(node))
-
-
-def arguments_of(node: exp.Expr) -> list[exp.Expr]:
-    """Return the arguments of a call node or the operands of an operator node, in order."""
-    if isinstance(node, exp.Anonymous):
-        return list(node.expressions)
-    operands = [node.this, node.args.get("expression")]
-    return [operand for operand in operands if isinstance(operand, exp.Expr)]
+    return call_by_key("ROW_CANONICAL(each)", [node], type_, nullable=nullable_of(node))
 
 
 def is_null_with(node: exp.Expr, is_subject: Callable[[exp.Expr], bool]) -> bool:

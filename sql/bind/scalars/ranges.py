@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call, constant, nullable_of, type_of
+from dsdb.sql.bind.bound import call_by_key, constant, nullable_of, type_of
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.overloads import make_call
@@ -35,7 +35,7 @@ def constructed(target: SqlType, arguments: Sequence[exp.Expr]) -> exp.Expr | No
         raise FeatureNotSupportedError(f"{target}(...) is not supported in a view, an index, a constraint or a default", hint=hint)
     given = list(map(coerce, arguments, wanted))
     if not target.definition.is_multirange:
-        return call(exp.Anonymous(this="RANGE_OF", expressions=given), "RANGE_OF(each,each,text)", target, nullable=False)
+        return call_by_key("RANGE_OF(each,each,text)", given, target, nullable=False)
     if len(given) < 2:
         return make_call("multirange", given, None) if given else constant("{}", target)
     return multirange_of(array_of_items(given, None, lambda item: item), target)
@@ -44,7 +44,7 @@ def constructed(target: SqlType, arguments: Sequence[exp.Expr]) -> exp.Expr | No
 def multirange_of(ranges: exp.Expr, target: SqlType) -> exp.Expr:
     """Make the union of a bound array of ranges."""
     given = coerce(ranges, array_of(family_of(target).single))
-    return call(exp.Anonymous(this="MULTIRANGE_OF", expressions=[given]), "MULTIRANGE_OF(each)", target, nullable=nullable_of(given))
+    return call_by_key("MULTIRANGE_OF(each)", [given], target, nullable=nullable_of(given))
 
 
 def as_array_of_ranges(node: exp.Expr) -> exp.Expr:
@@ -52,4 +52,4 @@ def as_array_of_ranges(node: exp.Expr) -> exp.Expr:
     if not type_of(node).definition.is_multirange:
         return node
     result = array_of(family_of(type_of(node)).single)
-    return call(exp.Anonymous(this="RANGES_OF", expressions=[node]), "RANGES_OF(each)", result, nullable=nullable_of(node))
+    return call_by_key("RANGES_OF(each)", [node], result, nullable=nullable_of(node))

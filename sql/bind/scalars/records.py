@@ -8,12 +8,13 @@ from contextlib import suppress
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call, column, conjunction, constant, mark, type_of
+from dsdb.sql.bind.bound import call_by_key, column, conjunction, constant, null_test, type_of
+from dsdb.sql.bind.facts import FIELD_PLACE, SELECTION
 from dsdb.sql.bind.routines.arguments import call_in
 from dsdb.sql.bind.scalars.binder import Binder, ScopeColumn, rule
 from dsdb.sql.bind.scalars.coerce import as_shown, coerce_exactly
 from dsdb.sql.bind.scalars.row_values import field_of, make_row, null_unless_joined
-from dsdb.sql.bind.stored.notes import SELECTION, current_notes
+from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.errors import (
     AmbiguousColumnError,
     DatatypeMismatchError,
@@ -23,7 +24,8 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.types.sql_type import BOOL, INT, SqlType, array_of, row_of
+from dsdb.sql.parse.trees import own_position
+from dsdb.sql.types.sql_type import INT, SqlType, array_of, row_of
 
 
 @rule(exp.Tuple)
@@ -44,16 +46,12 @@ def without_stars(nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr], exp.Expr
         if type_.fields is None:
             problem = "record type has not been registered" if type_.is_row else f"type {type_} is not composite"
             raise WrongObjectTypeError(problem, position=position_of(node))
-        if not is_of_table and (notes := current_notes()) is not None and (position := node.meta.get("start")) is not None:
-            notes.fields[position + 1] = type_.fields.names
+        if not is_of_table and (notes := current_notes()) is not None and (position := own_position(node)) is not None:
+            notes.fields[position] = type_.fields.names
         for place, name in enumerate(type_.fields.names):
             found.append(exp.Dot(this=exp.Paren(this=row.unnest().copy()), expression=exp.to_identifier(name, quoted=True)))
-            found[-1].meta[_PLACE] = place
+            FIELD_PLACE.set(found[-1], place)
     return found
-
-
-_PLACE = "place of the field"
-"""Mark of a field that `*` stands for, because another one may have the same name."""
 
 
 def whole_row(parts: tuple[str, ...], binder: Binder, position: int | None) -> exp.Expr | None:
@@ -69,7 +67,7 @@ def whole_row(parts: tuple[str, ...], binder: Binder, position: int | None) -> e
 
     items = [as_shown(bound(each)) for each in found.columns]
     row = make_row(items, found.type or row_of(found.names, map(type_of, items)))
-    is_absent = conjunction([mark(exp.Is(this=bound(each), expression=exp.Null()), BOOL, nullable=False) for each in found.presence])
+    is_absent = conjunction([null_test(bound(each)) for each in found.presence])
     return row if is_absent is None else null_unless_joined(row, is_absent)
 
 
@@ -80,16 +78,16 @@ def _bind_dot(node: exp.Expr, binder: Binder) -> exp.Expr:
         return binder.bind(named)
     if isinstance(schema, exp.Identifier) or isinstance(named, exp.Func):
         raise FeatureNotSupportedError(f"{node.sql(dialect='postgres')} is not supported", position=position_of(node))
-    if _PLACE not in node.meta and (own := _column_of_table(node, binder)) is not None:
+    if not FIELD_PLACE.is_on(node) and (own := _column_of_table(node, binder)) is not None:
         return own
     row = binder.bind(schema)
     if isinstance(named, exp.Star) and type_of(row).is_row:
         return row
-    place = node.meta.get(_PLACE)
+    place = FIELD_PLACE.get(node)
     place = place_of_field(type_of(row), named.name, position_of(node)) if place is None else place
     if place is not None:
-        if SELECTION in node.meta and (notes := current_notes()) is not None:
-            notes.selections[node.meta[SELECTION]] = type_of(row).row_type_id
+        if SELECTION.is_on(node) and (notes := current_notes()) is not None:
+            notes.selections[SELECTION.of(node)] = type_of(row).row_type_id
         return field_of(row, place)
     called = call_on_row(named.name, schema, binder)
     if called is None:
@@ -108,7 +106,7 @@ def _column_of_table(node: exp.Expr, binder: Binder) -> exp.Expr | None:
     if binder.scope.row_of((row.name,)) is None:
         return None
     with suppress(UndefinedColumnError):
-        found = binder.scope.resolve((row.name, node.name), node.meta["start"] + 1 if "start" in node.meta else position)
+        found = binder.scope.resolve((row.name, node.name), own_position(node) or position)
         return column(found.engine_name, found.type, nullable=found.nullable, ordinal=found.ordinal, position=position)
     return None
 
@@ -151,5 +149,6 @@ def bind_with_field(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -
     except DatatypeMismatchError:
         message = f'subfield "{arguments[-1].name}" is of type {type_.general_name} but expression is of type {type_of(value).general_name}'
         raise DatatypeMismatchError(message, hint="You will need to rewrite or cast the expression.", position=position_of(node)) from None
-    made = exp.Anonymous(this="ROW_WITH_FIELD", expressions=[row, constant(tuple(places), array_of(INT)), value])
-    return call(made, "ROW_WITH_FIELD(each,int4[],each)", type_of(row), nullable=False)
+    return call_by_key(
+        "ROW_WITH_FIELD(each,int4[],each)", [row, constant(tuple(places), array_of(INT)), value], type_of(row), nullable=False
+    )

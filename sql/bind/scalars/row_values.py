@@ -13,21 +13,19 @@ from collections.abc import Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call, call_of, constant, constant_of, has_value, mark, type_of
+from dsdb.sql.bind.bound import branches_of, call_by_key, call_of, case_of, constant, constant_of, else_of, has_value, type_of
+from dsdb.sql.bind.facts import HAS_FREE_ITEMS, IS_JOINED_ROW
 from dsdb.sql.types.sql_type import BOOL, INT, TEXT, SqlType, row_of
 
 _ROW = "ROW(each...)"
 
 
-def make_row(items: Sequence[exp.Expr], type_: SqlType | None = None, *, has_free_items: bool = False) -> exp.Expr:
-    """Make a row of bound items.  type_: its fields have the items' types; without it they are named f1, f2, ….
-
-    has_free_items: each item can stand for itself without the others, as the columns of a set-returning function can.
-    """
+def make_row(items: Sequence[exp.Expr], type_: SqlType | None = None) -> exp.Expr:
+    """Make a row of bound items.  type_: its fields have the items' types; without it they are named f1, f2, …."""
     if type_ is None:
         types = [TEXT if type_of(item).is_unknown else type_of(item) for item in items]
         type_ = row_of([f"f{number}" for number in range(1, len(items) + 1)], types)
-    return call(exp.Anonymous(this="ROW", expressions=list(items)), _ROW, type_, nullable=False, has_free_items=has_free_items)
+    return call_by_key(_ROW, items, type_, nullable=False)
 
 
 def items_of_row(node: exp.Expr) -> list[exp.Expr] | None:
@@ -37,13 +35,12 @@ def items_of_row(node: exp.Expr) -> list[exp.Expr] | None:
 
 def null_unless_joined(row: exp.Expr, is_absent: exp.Expr) -> exp.Expr:
     """Make the row of a table that an outer join may not find.  It is NULL then, and not a row of NULLs."""
-    case = exp.Case(ifs=[exp.If(this=is_absent, true=constant(None, type_of(row)))], default=row)
-    return mark(case, type_of(row), is_joined_row=True)
+    return IS_JOINED_ROW.put(case_of([(is_absent, constant(None, type_of(row)))], row, type_of(row)))
 
 
 def joined_row(node: exp.Expr) -> tuple[exp.Expr, exp.Expr] | None:
     """Return the arguments of `null_unless_joined` for one of its nodes; None for other nodes."""
-    return (node.args["default"], node.args["ifs"][0].this) if "is_joined_row" in node.meta else None
+    return (else_of(node), branches_of(node)[0][0]) if IS_JOINED_ROW.is_on(node) else None
 
 
 def field_of(row: exp.Expr, place: int) -> exp.Expr:
@@ -55,10 +52,9 @@ def field_of(row: exp.Expr, place: int) -> exp.Expr:
         value = constant_of(row)
         return constant(value[place] if isinstance(value, tuple) else None, type_)
     items = items_of_row(row if (joined := joined_row(row)) is None else joined[0])
-    if items is not None and type_of(items[place]) == type_ and (row.meta.get("has_free_items") or all(map(_can_be_left_out, items))):
+    if items is not None and type_of(items[place]) == type_ and (HAS_FREE_ITEMS.is_on(row) or all(map(_can_be_left_out, items))):
         return items[place]
-    node = exp.Anonymous(this="ROW_FIELD", expressions=[row, constant(place, INT)])
-    return call(node, "ROW_FIELD(each,int4)", type_, nullable=True)
+    return call_by_key("ROW_FIELD(each,int4)", [row, constant(place, INT)], type_, nullable=True)
 
 
 def _can_be_left_out(item: exp.Expr) -> bool:
@@ -68,5 +64,4 @@ def _can_be_left_out(item: exp.Expr) -> bool:
 
 def row_is_null(row: exp.Expr, *, is_negated: bool) -> exp.Expr:
     """Make IS NULL or IS NOT NULL of a bound row, which test all its fields."""
-    node = exp.Anonymous(this="ROW_IS_NULL", expressions=[row, constant(is_negated, BOOL)])
-    return call(node, "ROW_IS_NULL(each,bool)", BOOL, nullable=False)
+    return call_by_key("ROW_IS_NULL(each,bool)", [row, constant(is_negated, BOOL)], BOOL, nullable=False)

@@ -22,7 +22,7 @@ from typing import Any
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call, constant, constant_of, is_constant, nullable_of, type_of
+from dsdb.sql.bind.bound import call, call_by_key, constant, constant_of, is_constant, nullable_of, type_of
 from dsdb.sql.functions.casts import cast_context, cast_function, chained
 from dsdb.sql.functions.rows.casts import row_cast
 from dsdb.sql.functions.rows.general import define_of_rows
@@ -77,7 +77,7 @@ def to_local(node: exp.Expr, zone: TimeZone) -> exp.Expr:
         value = constant_of(node)
         return constant(zone.to_local(value) if isinstance(value, int) else None, TIMESTAMP)
     key, arguments = "timezone(text,timestamptz)", [_name(zone), node]
-    return call(exp.Anonymous(this="timezone", expressions=arguments), key, TIMESTAMP, nullable=nullable_of(node))
+    return call_by_key(key, arguments, TIMESTAMP, nullable=nullable_of(node))
 
 
 def to_moment(node: exp.Expr, zone: TimeZone) -> exp.Expr:
@@ -86,7 +86,7 @@ def to_moment(node: exp.Expr, zone: TimeZone) -> exp.Expr:
         value = constant_of(node)
         return constant(zone.to_utc(value) if isinstance(value, int) else None, TIMESTAMPTZ)
     key, arguments = "timezone(text,timestamp)", [_name(zone), node]
-    return call(exp.Anonymous(this="timezone", expressions=arguments), key, TIMESTAMPTZ, nullable=nullable_of(node))
+    return call_by_key(key, arguments, TIMESTAMPTZ, nullable=nullable_of(node))
 
 
 def text_parser(type_: SqlType) -> Callable[[str], Datum]:

@@ -13,7 +13,8 @@ from typing import TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call, constant, constant_of, is_constant, mark, type_of
+from dsdb.sql.bind.bound import call, case_of, constant, constant_of, is_constant, mark, type_of
+from dsdb.sql.bind.facts import HAS_FREE_ITEMS
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import cast, coerce, coerce_condition, coerce_exactly, is_unknown
 from dsdb.sql.bind.scalars.json_records import RECORD_SET_FUNCTIONS, populated
@@ -109,7 +110,7 @@ def bind_set_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder)
         return values[0]
     if name == UNNEST and len(arguments) > 1:
         raise _no_such_function(name, list(map(binder.bind, arguments)), position, "It takes several arrays only in FROM.")
-    return make_row(values, row_of([field for field, _ in columns], map(type_of, values)), has_free_items=True)
+    return HAS_FREE_ITEMS.put(make_row(values, row_of([field for field, _ in columns], map(type_of, values))))
 
 
 def _is_coalesce(node: exp.Expr | None) -> bool:
@@ -236,8 +237,8 @@ def _subscripts(name: str, arguments: list[exp.Expr], position: int | None) -> C
     is_reversed = coerce_condition(arguments[2], name)
 
     def either(forwards: exp.Expr, backwards: exp.Expr) -> exp.Expr:
-        branches = [exp.If(this=is_reversed.copy(), true=backwards.copy()), exp.If(this=negated(is_reversed.copy()), true=forwards.copy())]
-        return mark(exp.Case(ifs=branches, default=constant(None, INT)), INT)
+        branches = [(is_reversed.copy(), backwards.copy()), (negated(is_reversed.copy()), forwards.copy())]
+        return case_of(branches, constant(None, INT), INT)
 
     return [("", _integers([either(first, last), either(last, first), either(constant(1, INT), constant(-1, INT))], INT))]
 

@@ -2,12 +2,12 @@
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import constant, constant_of, is_constant, is_literal, mark, nullable_of, type_of
+from dsdb.sql.bind.bound import case_of, constant, constant_of, is_constant, is_literal, nullable_of, type_of
+from dsdb.sql.bind.facts import IS_COLLATED, PARAMETER
 from dsdb.sql.bind.routines.configured_calls import refuse_own_configuration
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, to_domain, unify
-from dsdb.sql.bind.scalars.collations import EXPLICIT
 from dsdb.sql.bind.scalars.operators import compare
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.session_formats import zone_field
@@ -57,9 +57,7 @@ def _bind_case(node: exp.Expr, binder: Binder) -> exp.Expr:
     values = [binder.bind(branch.args["true"]) for branch in node.args["ifs"]]
     values.append(constant(None, UNKNOWN) if default is None else binder.bind(default))
     values, type_ = unify(values, "CASE")
-    branches = [exp.If(this=condition, true=value) for condition, value in zip(conditions, values)]
-    case = exp.Case(ifs=branches, default=values[-1])
-    return mark(case, type_, nullable=any(nullable_of(value) for value in values))
+    return case_of(zip(conditions, values), values[-1], type_, nullable=any(map(nullable_of, values)))
 
 
 @rule(exp.Cast)
@@ -92,7 +90,7 @@ def cast_to(operand: exp.Expr, target: SqlType) -> exp.Expr:
     if target.base != target:
         return to_domain(operand, target, cast_to)
     source = type_of(operand)
-    if is_unknown(operand) and "parameter" in operand.meta and not is_literal(operand):
+    if is_unknown(operand) and PARAMETER.is_on(operand) and not is_literal(operand):
         return coerce(operand, target, CastContext.EXPLICIT)
     is_string = is_unknown(operand) and (is_literal(operand) or (is_constant(operand) and constant_of(operand) is not None))
     if is_string and target.is_text:
@@ -243,7 +241,7 @@ def _bind_collate(node: exp.Expr, binder: Binder) -> exp.Expr:
     if is_unknown(operand) and _is_beside_other_type(node, binder):
         return operand
     result = collated(coerce(operand, TEXT) if is_unknown(operand) else operand, collation)
-    result.meta[EXPLICIT] = True
+    IS_COLLATED.put(result)
     return result
 
 

@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from sqlglot import exp
 from sqlglot.dialects.postgres import Postgres
 
+from dsdb.sql.bind.facts import KNOWN_TYPE
 from dsdb.sql.catalog.kinds.named_types import named_type
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlError, SqlSyntaxError, UndefinedObjectError
 from dsdb.sql.parse.parser import parse_type, position_of
@@ -48,7 +49,7 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
     Raises: FeatureNotSupportedError (for types that only Postgres has), UndefinedObjectError, InvalidParameterError (for a bad length).
     """
     assert isinstance(node, exp.DataType), node
-    known: SqlType | None = node.meta.get(_KNOWN_TYPE)
+    known = KNOWN_TYPE.get(node)
     if known is not None:
         return known
     position = position_of(node)
@@ -141,16 +142,13 @@ def type_node(type_: SqlType) -> exp.DataType:
     if named is None:
         return exp.DataType.build("varbit" if type_.is_bits else str(type_), dialect="postgres", udt=True)
     node = _quoted(named.name)
-    node.meta[_KNOWN_TYPE] = type_  # whatever the search_path is
+    KNOWN_TYPE.set(node, type_)  # whatever the search_path is
     return node
 
 
 def is_resolved(node: exp.DataType) -> bool:
     """Tell whether `type_node` made a node for a user's type.  Its name may stand for another type in the search_path."""
-    return _KNOWN_TYPE in node.meta
-
-
-_KNOWN_TYPE = "sql_type"
+    return KNOWN_TYPE.is_on(node)
 
 
 def _shown(node: exp.Expr) -> str:

@@ -5,13 +5,14 @@ Invariants:
 """
 
 from collections.abc import Callable
-from typing import TypeAlias
+from typing import ClassVar, TypeAlias
 
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.facts import OF_ROUTINE, VARIABLE
 from dsdb.sql.bind.scalars.binder import Binder, parameter_node, rule
-from dsdb.sql.bind.scalars.coerce import OF_ROUTINE, coerce
+from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.special_syntax import cast_to
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.errors import AmbiguousColumnError, DatatypeMismatchError, UndefinedColumnError, UndefinedParameterError, UndefinedTableError
@@ -20,17 +21,11 @@ from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStat
 from dsdb.sql.parse.session.procedure_calls import CallStatement
 from dsdb.sql.types.sql_type import TEXT, SqlType
 
-VARIABLE = "variable"
-"""Key in the `meta` of a name that may be a variable: the number of its parameter or a bound value, and the rule for conflicts."""
 KEEPS_OIDS = "keeps_oids"
 """Key in the `meta` of a query whose rows no client gets.  Its columns of regclass and the like keep their types."""
 
 _Name: TypeAlias = tuple[str, ...]
 _replace = msgspec.structs.replace
-
-
-_Assigned = exp.CastToStrType
-"""A node that no text in PostgreSQL's dialect has.  It converts a value to the type in its `meta`, as an assignment of PL/pgSQL does."""
 
 
 def mark_variables(
@@ -64,7 +59,7 @@ def mark_variables(
 
 def _mark(node: exp.Column, number: int, conflict: str) -> None:
     if not isinstance(node.this, exp.Star):
-        node.meta[VARIABLE] = (number, conflict)
+        VARIABLE.set(node, (number, conflict))
         return
     query = node.find_ancestor(exp.Select, exp.Update, exp.Delete)
     if query is None or all(each.alias_or_name != node.table for each in query.find_all(exp.Table, exp.Subquery)):
@@ -80,7 +75,7 @@ def keeping_oids(statement: ParsedStatement) -> ParsedStatement:
 
 def bind_variable(node: exp.Column, binder: Binder) -> exp.Expr | None:
     """Bind a name that is marked as a variable; None if it means a column.  Raises AmbiguousColumnError."""
-    number, conflict = node.meta[VARIABLE]
+    number, conflict = VARIABLE.of(node)
     parts = tuple([part.name for part in node.parts])
     if conflict != "use_variable":
         try:
@@ -97,23 +92,33 @@ def bind_variable(node: exp.Column, binder: Binder) -> exp.Expr | None:
             notes.variables.add(position_of(node))
         return number.copy()
     bound = parameter_node(number, binder.context.parameters.get(number), binder.context.parameters)
-    bound.meta[OF_ROUTINE] = True
+    OF_ROUTINE.put(bound)
     return bound
+
+
+class Assigned(exp.Expression):
+    """A parsed value that is converted to a type, as by an assignment of PL/pgSQL."""
+
+    arg_types: ClassVar = {"this": True, "expression": True}
+
+    @property
+    def target(self) -> SqlType:
+        """The type."""
+        target: SqlType = self.expression
+        return target
 
 
 def assignment_query(target: SqlType) -> exp.Select:
     """Return a query that converts its parameter to a type."""
-    node = _Assigned(this=exp.Parameter(this=exp.Literal.number(1)))
-    node.meta["target"] = target
-    query = exp.Select(expressions=[node])
+    query = exp.Select(expressions=[Assigned(this=exp.Parameter(this=exp.Literal.number(1)), expression=target)])
     query.meta[KEEPS_OIDS] = True
     return query
 
 
-@rule(_Assigned)
-def _bind_assigned(node: exp.Expr, binder: Binder) -> exp.Expr:
-    value, target = binder.bind(node.this), node.meta["target"]
-    value.meta[OF_ROUTINE] = True
+@rule(Assigned)
+def _bind_assigned(node: Assigned, binder: Binder) -> exp.Expr:
+    value, target = binder.bind(node.this), node.target
+    OF_ROUTINE.put(value)
     try:
         return coerce(value, target, CastContext.ASSIGNMENT)
     except DatatypeMismatchError:

@@ -11,9 +11,9 @@ import math
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import constant_of, is_constant, type_of
+from dsdb.sql.bind.facts import VARIABLE
 from dsdb.sql.bind.scalars.binder import Binder, refuse_unread
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
-from dsdb.sql.bind.scalars.variables import VARIABLE
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidColumnReferenceError, NullNotAllowedError, SqlSyntaxError, WindowingError
 from dsdb.sql.functions.aggregates.window_errors import FrameOffsetError
 from dsdb.sql.functions.casts import CastContext, cast_context
@@ -44,7 +44,7 @@ def bind_frame(spec: exp.Expr, order: exp.Expr | None, binder: Binder) -> exp.Ex
         value = spec.args.get(side)
         if isinstance(value, exp.Expr):
             nodes = value.walk(prune=lambda node: isinstance(node, exp.Query))
-            if any(isinstance(node, exp.Column) and VARIABLE not in node.meta for node in nodes):
+            if any(isinstance(node, exp.Column) and not VARIABLE.is_on(node) for node in nodes):
                 raise InvalidColumnReferenceError(f"argument of {kind} must not contain variables", position=position_of(value))
             offset = binder.bind(value)
             value = _checked(_range_offset(offset, order) if kind == "RANGE" else coerce(offset, BIGINT, CastContext.ASSIGNMENT), side)

@@ -106,7 +106,7 @@ def _bind_once(statement: ParsedStatement, needs: bytes, parameters: LiteralPara
     tree, first = statement.tree.copy(), literals.form.first
     nodes = [(at - first, node) for at, node in literal_nodes(tree, literals.source) if needs[at - first] != VALUE]
     for index, node in nodes:
-        node.meta[SLOT] = parameters.slots[index]
+        SLOT.set(node, parameters.slots[index])
         if hides_values:
             node.set("this", str(STAND_IN + index))
     with closing(parameters):

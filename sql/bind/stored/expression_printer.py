@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 from sqlglot import exp
 
+from dsdb.sql.bind.facts import IS_DOMAIN_VALUE, IS_JSON_PATH, OF_EXTENSION, QUALIFIERS
 from dsdb.sql.bind.scalars.type_names import type_from
 from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.errors import SqlError
@@ -116,16 +117,6 @@ _KEYWORD_VALUES = frozenset({"user", "current_role", "default"})
 """Keywords that the parser takes for columns."""
 
 
-IS_JSON_PATH = "is_json_path"
-"""Key in the `meta` of a type TEXT that PostgreSQL would call jsonpath."""
-QUALIFIERS = "qualifiers"
-"""Key in the `meta` of an extension's type or operator: the schema to print before it, if any."""
-OF_EXTENSION = "of_extension"
-"""Key in the `meta` of an operator or a call: the extension that has it for the types of its operands."""
-IS_DOMAIN_VALUE = "is the value of a domain"
-"""Mark of a column that is printed as VALUE."""
-
-
 def is_keyword_value(node: exp.Expr) -> bool:
     """Tell whether a column node is a keyword, such as USER."""
     return isinstance(node, exp.Column) and len(node.parts) == 1 and node.name in _KEYWORD_VALUES and not node.this.args.get("quoted")
@@ -143,7 +134,7 @@ def symbol_of(node: exp.Expr) -> str:
 
 def _with_schema(symbol: str, node: exp.Expr) -> str:
     """Return the symbol of an operator, with the schema of its extension if it needs that.  Keywords cannot have one."""
-    qualifiers = () if symbol[0].isalpha() else node.meta.get(QUALIFIERS)
+    qualifiers = () if symbol[0].isalpha() else QUALIFIERS.get(node)
     return f"OPERATOR({'.'.join([*map(quoted_name, qualifiers), symbol])})" if qualifiers else symbol
 
 
@@ -185,13 +176,13 @@ class ExpressionPrinter:
 
     def type_name(self, node: exp.Expr) -> str:
         """Print a type: one of PostgreSQL by its standard name, any other as the tree names it."""
-        if IS_JSON_PATH in node.meta:
+        if IS_JSON_PATH.is_on(node):
             return "jsonpath"
         if node.this is exp.DType.ARRAY:
             return self.type_name(node.expressions[0]).removesuffix("[]") + "[]"
         try:
             if not id_of_type(found := type_from(node)):
-                return ".".join([*map(quoted_name, node.meta.get(QUALIFIERS, ())), str(found)])
+                return ".".join([*map(quoted_name, (QUALIFIERS.get(node) or ())), str(found)])
         except SqlError:
             if not isinstance(node.args.get("kind"), exp.Expr):
                 raise
@@ -209,7 +200,7 @@ class ExpressionPrinter:
 
     def _operation(self, node: exp.Expr) -> Printed | None:
         kind = type(node)
-        if (kind in _ARITHMETIC or kind in _CHAINED) and node.meta.get(QUALIFIERS):
+        if (kind in _ARITHMETIC or kind in _CHAINED) and QUALIFIERS.get(node):
             return self._infix(node.this, _with_schema(symbol_of(node), node), node.expression)
         if kind in _ARITHMETIC:
             symbol, level = _ARITHMETIC[kind]
@@ -262,7 +253,7 @@ class ExpressionPrinter:
                 inner = without_parentheses(node.this)
                 negative = None if inner.args.get("negate") else self._condition(inner, is_negated=True)
                 return negative or Printed(f"NOT {self.operand(inner, Level.OPERATOR)}", Level.NOT)
-            case exp.RegexpLike() | exp.RegexpILike() if is_negated and node.meta.get(OF_EXTENSION) != "ltree":  # it has no `!~`
+            case exp.RegexpLike() | exp.RegexpILike() if is_negated and OF_EXTENSION.get(node) != "ltree":  # it has no `!~`
                 return self._infix(node.this, _with_schema(f"!{_COMPARISONS[type(node)]}", node), node.expression)
             case exp.Is() if not (is_negated and isinstance(node.expression, exp.Null)):
                 # NOT (row IS NULL) differs from row IS NOT NULL.
@@ -322,7 +313,7 @@ class ExpressionPrinter:
             return Printed(_WORDS[type(node)])
         match node:
             case exp.Column():
-                is_word = is_keyword_value(node) or node.meta.get(IS_DOMAIN_VALUE)
+                is_word = is_keyword_value(node) or IS_DOMAIN_VALUE.get(node)
                 return Printed(node.name.upper() if is_word else ".".join(map(self.name, node.parts)))
             case exp.Literal() if not node.is_string:
                 return Printed(node.name)

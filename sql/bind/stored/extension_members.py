@@ -23,8 +23,9 @@ from functools import reduce
 
 from sqlglot import exp
 
+from dsdb.sql.bind.facts import OF_EXTENSION
 from dsdb.sql.bind.scalars.type_names import type_node
-from dsdb.sql.bind.stored.expression_printer import OF_EXTENSION, are_typed_alike, symbol_of, without_parentheses
+from dsdb.sql.bind.stored.expression_printer import are_typed_alike, symbol_of, without_parentheses
 from dsdb.sql.bind.stored.notes import SIGHTING, Sighting, UsingPair, sighting_of
 from dsdb.sql.bind.stored.operand_types import column_types, is_query, quantified, type_seen
 from dsdb.sql.catalog.code.extensions import CITEXT_FUNCTIONS
@@ -45,9 +46,9 @@ def mark_extension_members(root: exp.Expr) -> None:
     """Give each operator and call of a watched tree the extension that has it for the types of its operands."""
     for node in root.walk():
         if isinstance(node, exp.Anonymous):
-            node.meta[OF_EXTENSION] = _extension_of_call(node)
+            OF_EXTENSION.set(node, _extension_of_call(node))
         elif isinstance(node, (exp.In, exp.Between, *_PATTERNS)) or symbol_of(node):
-            node.meta[OF_EXTENSION] = _extension_of_operator(node, tuple(map(type_seen, node.iter_expressions())))
+            OF_EXTENSION.set(node, _extension_of_operator(node, tuple(map(type_seen, node.iter_expressions()))))
 
 
 def _extension_of_call(call: exp.Anonymous) -> str | None:
@@ -96,12 +97,13 @@ def write_out_operators(root: exp.Expr, names: Names) -> None:
 
     def needs_schema(tree: exp.Expr) -> bool:
         nodes = tree.walk(prune=lambda node: sighting_of(node) is not None)
-        return any(names.extension_qualifiers(node.meta.get(OF_EXTENSION)) for node in nodes if sighting_of(node) is None)
+        return any(names.extension_qualifiers(OF_EXTENSION.get(node)) for node in nodes if sighting_of(node) is None)
 
     used = {type_seen(node).definition.extension for node in root.walk()}
     for node in reversed(list(root.dfs())) if any(map(names.extension_qualifiers, used)) else ():
         if (written := _written_out(node)) is not None and needs_schema(written):
-            written.meta[SIGHTING] = sighting_of(node)
+            if (sighting := sighting_of(node)) is not None:
+                SIGHTING.set(written, sighting)
             node.replace(written)
     _put_join_conditions(root, needs_schema)
 
@@ -161,7 +163,7 @@ def _compared(kind: type[exp.Expr], left: exp.Expr, right: exp.Expr) -> exp.Expr
         return _compared_with_rows(kind, left, right, query)
     *before, last = _pairs(left, right)
     node = kind(this=last[0].copy(), expression=_copy_as(last[1], type_seen(last[0])))
-    node.meta[OF_EXTENSION] = _extension_of_operator(node, tuple(map(type_seen, last)))
+    OF_EXTENSION.set(node, _extension_of_operator(node, tuple(map(type_seen, last))))
     if kind not in _ORDERS:
         return _joined(exp.And if kind is exp.EQ else exp.Or, [*(_compared(kind, *pair) for pair in before), node])
     for pair in reversed(before):
@@ -254,7 +256,7 @@ def _merged_value(pair: UsingPair, pairs: dict[str, UsingPair]) -> exp.Expr:
 
 
 def _typed(node: exp.Expr, type_: SqlType) -> exp.Expr:
-    node.meta[SIGHTING] = Sighting(type_)
+    SIGHTING.set(node, Sighting(type_))
     return node
 
 

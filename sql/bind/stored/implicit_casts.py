@@ -9,13 +9,12 @@ Invariants:
 
 from sqlglot import exp
 
+from dsdb.sql.bind.facts import TAKES_JSON_PATH
 from dsdb.sql.bind.scalars.type_names import type_node
 from dsdb.sql.bind.stored.operand_types import is_query, quantified, type_seen
 from dsdb.sql.functions import BY_NAME
 from dsdb.sql.types.sql_type import DOUBLE, NUMERIC, TEXT, UNKNOWN, SqlType, TypeName, array_of
 
-TAKES_JSON_PATH = "takes_json_path"
-"""Key in the `meta` of the operator `@@`: whether it is that of JSON."""
 _OF_NUMBERS = (exp.EQ, exp.NEQ, exp.LT, exp.LTE, exp.GT, exp.GTE, exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Mod, exp.Between, exp.In)
 _OF_TEXTS = (*_OF_NUMBERS, exp.NullSafeEQ, exp.NullSafeNEQ, exp.DPipe, exp.Like, exp.ILike, exp.RegexpLike, exp.RegexpILike)
 _VARCHAR = SqlType(TypeName.VARCHAR)
@@ -27,7 +26,7 @@ def put_implicit_casts(tree: exp.Expr) -> None:
         if isinstance(node, exp.Operator) and node.args["operator"] == "@@":
             # Else it is full-text search.
             left, right = type_seen(node.this), type_seen(node.expression)
-            node.meta[TAKES_JSON_PATH] = left.is_json or (left == UNKNOWN and right.is_text)
+            TAKES_JSON_PATH.set(node, left.is_json or (left == UNKNOWN and right.is_text))
         elif not isinstance(node, _OF_TEXTS) and not _takes_text(node):
             continue
         operands = list(node.iter_expressions())

@@ -8,16 +8,10 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import NamedTuple
 
-from sqlglot import exp
-
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.parse.trees import Fact
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Kind
-
-SELECTION = "selection"
-"""Mark of `(row).field` in a stored text: its key in `Notes.selections`."""
-SIGHTING = "sighting"
-"""Key in the `meta` of a node that is watched (`operand_types`): its `Sighting`."""
 
 
 class JoinedColumn(NamedTuple):
@@ -47,13 +41,10 @@ class Sighting:
         self.using: Sequence[UsingPair] = ()
         """The columns of a join."""
 
-    def __deepcopy__(self, memo: object) -> "Sighting":
-        return self
 
-
-def sighting_of(node: exp.Expr) -> Sighting | None:
-    """Return the sighting of a node; None if nobody watches it."""
-    return node._meta.get(SIGHTING) if node._meta else None
+SIGHTING = Fact[Sighting]("sighting")
+"""The sighting of a node that is watched (`operand_types`)."""
+sighting_of = SIGHTING.get
 
 
 class Notes:

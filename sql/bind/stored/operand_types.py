@@ -20,7 +20,7 @@ from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 def watch(tree: exp.Expr, bind: Callable[[exp.Expr], object], parameters: Sequence[SqlType] = ()) -> None:
     """Find the types of a tree's nodes.  bind: binds a copy in its context; parameters: the types of `$1` and its like."""
     for node in tree.walk():
-        node.meta[SIGHTING] = Sighting(parameters[int(node.name) - 1].evaluated if isinstance(node, exp.Parameter) else UNKNOWN)
+        SIGHTING.set(node, Sighting(parameters[int(node.name) - 1].evaluated if isinstance(node, exp.Parameter) else UNKNOWN))
     # With notes, the binder leaves calls as they are, and plans no locks.
     with noting(), suppress(SqlError):
         bind(tree.copy())

@@ -10,11 +10,9 @@ from functools import lru_cache
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import Marks
-from dsdb.sql.bind.queries.references import REFERENCE, named_tables
-from dsdb.sql.bind.scalars.coerce import TAKES_ZONE
+from dsdb.sql.bind.facts import HAS_IDS, REFERENCE, REFERENCE_PLACE, SELECTION, TAKES_ZONE
+from dsdb.sql.bind.queries.references import named_tables
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
-from dsdb.sql.bind.stored.notes import SELECTION
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types, used_types
 from dsdb.sql.bind.stored.printer import parse_query
 from dsdb.sql.bind.stored.routine_names import mark_stored_calls
@@ -26,12 +24,8 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.texts import StoredText, Use, ids_in
 from dsdb.sql.parse.parser import ParsedStatement, parse_expression, parse_general
 from dsdb.sql.parse.stored_escapes import with_stored_escapes
+from dsdb.sql.parse.trees import START
 from dsdb.sql.types.enum_labels import EnumLabels
-
-_HAS_IDS = "has ids"
-"""Mark of a statement of a standard body."""
-_PLACE = "place"
-"""Mark of a table in a parsed text: the place of its reference."""
 
 
 def stored_tree(
@@ -47,8 +41,8 @@ def marked_tree(text: str, use: Use, references: Sequence[ViewReference]) -> exp
     """Return the tree of a stored text, in which the tables have their references.  Its types are not resolved."""
     tree = _parsed(text, use).copy()
     for node in tree.find_all(exp.Table) if references else ():
-        if node._meta and _PLACE in node._meta:
-            node._meta = Marks({REFERENCE: references[node._meta[_PLACE]]})
+        if REFERENCE_PLACE.is_on(node):
+            REFERENCE.set(node, references[REFERENCE_PLACE.of(node)])
     return tree
 
 
@@ -68,15 +62,15 @@ def body_statements(body: str, references: Sequence[ViewReference] | None) -> li
     _mark_selections(body, trees)
     for tree in trees:
         for node in named_tables(tree):
-            node._meta = Marks({REFERENCE: next(left)})
+            REFERENCE.set(node, next(left))
         mark_stored_calls(tree)
-        tree.meta[_HAS_IDS] = True
+        HAS_IDS.put(tree)
     return statements
 
 
 def with_present_types(tree: exp.Expr, names: Names | None) -> exp.Expr:
     """Return a statement of a standard body with types in the place of their ids; any other tree as it is."""
-    if not tree._meta or _HAS_IDS not in tree._meta:
+    if not HAS_IDS.is_on(tree):
         return tree
     tree = tree.copy()
     resolve_types(tree, stored_types(None, names))
@@ -126,7 +120,7 @@ def field_selections(trees: Sequence[exp.Expr]) -> list[exp.Dot]:
 
 def _mark_selections(text: str, trees: Sequence[exp.Expr]) -> None:
     for number, node in enumerate(field_selections(trees)):
-        node.meta[SELECTION] = (text, number)
+        SELECTION.set(node, (text, number))
 
 
 def uses_type(stored: StoredText, table: TableDescriptor, labels: EnumLabels, names: Names) -> bool:
@@ -144,11 +138,10 @@ def _parsed(text: str, use: Use) -> exp.Expr:
     _mark_selections(text, [tree])
     mark_stored_calls(tree)
     for node in tree.walk():
-        if node._meta:
-            node._meta.pop("start", None)
+        START.remove(node)
         if node.is_string:
             # Released versions stored literals as they were written, and read the times of these clauses in UTC.
-            node.meta[TAKES_ZONE] = use not in (Use.CHECK, Use.POLICY)
+            TAKES_ZONE.set(node, use not in (Use.CHECK, Use.POLICY))
     for place, node in enumerate(tables):
-        node.meta[_PLACE] = place
+        REFERENCE_PLACE.set(node, place)
     return tree

@@ -8,8 +8,8 @@ A call without an id is one of a built-in function, whichever functions users cr
 
 from sqlglot import exp
 
+from dsdb.sql.bind.facts import OF_EXTENSION
 from dsdb.sql.bind.routines.arguments import dotted_name
-from dsdb.sql.bind.stored.expression_printer import OF_EXTENSION
 from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
@@ -40,7 +40,7 @@ def put_routine_names(root: exp.Expr, names: Names) -> None:
         number = routine_id_of(call)
         routine = None if number is None else names.catalog.routine_by_id(number)
         if routine is None:
-            if number is None and (extension := EXTENSION_OF_FUNCTION.get(call.name) or call.meta.get(OF_EXTENSION)):
+            if number is None and (extension := EXTENSION_OF_FUNCTION.get(call.name) or OF_EXTENSION.get(call)):
                 _qualify(call, *names.extension_qualifiers(extension))
             continue
         schema = names.catalog.schema_by_id(routine.schema_id) if routine.schema_id else None

@@ -19,6 +19,7 @@ from sqlglot import ErrorLevel, exp
 
 from dsdb.sql.bind.definitions.queries import bind_alone, row_scope
 from dsdb.sql.bind.definitions.standard_bodies import bind_body_statement
+from dsdb.sql.bind.facts import IS_DOMAIN_VALUE, IS_JSON_PATH, OF_EXTENSION, QUALIFIERS, TAKES_JSON_PATH
 from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.queries.scope import QueryScope
@@ -26,9 +27,9 @@ from dsdb.sql.bind.routines.arguments import call_in
 from dsdb.sql.bind.scalars.binder import Scope
 from dsdb.sql.bind.statements.binder import StatementBinder, value_scope
 from dsdb.sql.bind.statements.session import Session
-from dsdb.sql.bind.stored.expression_printer import IS_DOMAIN_VALUE, IS_JSON_PATH, OF_EXTENSION, QUALIFIERS, Level, Style, symbol_of
+from dsdb.sql.bind.stored.expression_printer import Level, Style, symbol_of
 from dsdb.sql.bind.stored.extension_members import mark_extension_members, write_out_operators
-from dsdb.sql.bind.stored.implicit_casts import TAKES_JSON_PATH, put_implicit_casts
+from dsdb.sql.bind.stored.implicit_casts import put_implicit_casts
 from dsdb.sql.bind.stored.object_names import (
     put_collation_names,
     put_constant_names,
@@ -111,7 +112,7 @@ class Display(NamedTuple):
         """Show the default or a constraint of a domain over a type."""
         tree = self._named(stored_tree(text, Use.DEFAULT, None, self.names), _in_scope(value_scope(base)))
         for column in tree.find_all(exp.Column):
-            column.meta[IS_DOMAIN_VALUE] = column.name == VALUE
+            IS_DOMAIN_VALUE.set(column, column.name == VALUE)
         return expression_text(tree, self.style, level)
 
     def default(self, column: ColumnDescriptor, table: TableDescriptor) -> str | None:
@@ -236,14 +237,14 @@ def _in_row_of(table: TableDescriptor) -> _Bind:
 
 def _qualify_extensions(tree: exp.Expr, names: Names) -> None:
     """Give the types and operators of extensions their schemas, where PostgreSQL needs them."""
-    for node in [node for node in tree.walk() if node._meta and OF_EXTENSION in node.meta]:
-        node.meta[QUALIFIERS] = names.extension_qualifiers(node.meta[OF_EXTENSION])
+    for node in [node for node in tree.walk() if OF_EXTENSION.is_on(node)]:
+        QUALIFIERS.set(node, names.extension_qualifiers(OF_EXTENSION.of(node)))
     for node in tree.find_all(exp.DataType, exp.Operator, exp.BitwiseNot):
         if not isinstance(node, exp.DataType):
-            extension = node.meta.get(OF_EXTENSION) or EXTENSION_OF_OPERATOR.get(symbol_of(node))
-            node.meta[QUALIFIERS] = names.extension_qualifiers(extension)
+            extension = OF_EXTENSION.get(node) or EXTENSION_OF_OPERATOR.get(symbol_of(node))
+            QUALIFIERS.set(node, names.extension_qualifiers(extension))
         elif (type_ := type_of_name(node)) is not None:
-            node.meta[QUALIFIERS] = names.extension_qualifiers(type_.definition.extension)
+            QUALIFIERS.set(node, names.extension_qualifiers(type_.definition.extension))
     for cast in [cast for cast in tree.find_all(exp.Cast) if cast.this.is_string]:
         _qualify_constant(cast, names)
 
@@ -264,13 +265,13 @@ def _qualify_constant(cast: exp.Cast, names: Names) -> None:
 def _cast_json_paths(tree: exp.Expr) -> None:
     """Give the paths of JSON functions and operators PostgreSQL's type.  In dsdb they are texts, which PostgreSQL would refuse."""
     paths = [node.expression for node in tree.find_all(exp.JSONBPathExists)]
-    paths += [node.expression for node in tree.find_all(exp.Operator) if node.meta.get(TAKES_JSON_PATH)]
+    paths += [node.expression for node in tree.find_all(exp.Operator) if TAKES_JSON_PATH.get(node)]
     paths += [path for node in tree.find_all(exp.Anonymous) if node.name.startswith("jsonb_path_") for path in node.expressions[1:2]]
     for path in paths:
         if not isinstance(path, exp.Kwarg):
             is_text = isinstance(path, exp.Cast) and type_of_name(path.to) == TEXT
             cast = path if is_text else path.replace(exp.Cast(this=path.copy(), to=exp.DataType.build("text")))
-            cast.args["to"].meta[IS_JSON_PATH] = True
+            IS_JSON_PATH.put(cast.args["to"])
 
 
 def _with_argument_names(tree: exp.Expr, routine: RoutineDescriptor) -> exp.Expr:

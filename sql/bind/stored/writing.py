@@ -38,6 +38,7 @@ from dsdb.sql.catalog.stored.texts import OID_END
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.parse.parser import parse_type
+from dsdb.sql.parse.trees import START, without_positions
 from dsdb.sql.text.names import name_parts, quoted_name
 from dsdb.sql.types.search.configurations import REGCONFIG
 from dsdb.sql.types.sql_type import BOOL, INT, OBJECT_NAMES, SqlType, TypeName
@@ -70,7 +71,7 @@ def resolved(
     root = exp.Paren(this=tree.copy())
     nodes = list(root.dfs())
     for number, node in enumerate(nodes):
-        node.meta["start"] = number
+        START.set(node, number)
     try:
         with noting() as notes:
             tables = bind(root.this.copy()) or {}
@@ -103,8 +104,7 @@ def resolved(
             node.set("db", identifier(names.schema_of(tables[position].table)))
     resolve_types(root, names.type)
     put_collation_ids(root, names)
-    for node in root.walk():
-        node.meta.pop("start", None)
+    without_positions(root)
     found: exp.Expr = root.this.pop()
     return found
 

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 from sqlglot import exp
 
+from dsdb.sql.bind.facts import REFERENCE
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.stored.writing import identifier
 from dsdb.sql.catalog.search_path import Names
@@ -33,7 +34,7 @@ def put_written_names(tree: exp.Expr, names: Names) -> None:
             node.set("alias", node.args.get("alias") or exp.TableAlias(this=node.this.copy()))
             node.set("this", identifier(table.name))
         node.set("db", None if names.relation((table.name,)) == table else identifier(names.schema_of(table)))
-        node._meta = None
+        REFERENCE.remove(node)
 
 
 def _column_names(write: exp.Expr, alias: str) -> Iterator[exp.Identifier]:

@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import Marks, as_output, constant
+from dsdb.sql.bind.bound import as_output, constant
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.select import bind_outputs
 from dsdb.sql.bind.queries.state import Clause, QueryState, refuse_clauses
@@ -28,6 +28,7 @@ from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.domain_defaults import with_domain_defaults
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import InsufficientPrivilegeError, SqlError
+from dsdb.sql.parse.trees import Marks
 
 _NO_COLUMNS = QueryScope((), ())
 

@@ -4,11 +4,11 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import column, conjuncts_of
+from dsdb.sql.bind.facts import IS_COLLATED
 from dsdb.sql.bind.implication import follows
 from dsdb.sql.bind.queries.scope import QueryScope, Relation
 from dsdb.sql.bind.queries.state import Clause, Environment, refuse_clauses
 from dsdb.sql.bind.rewriting import column_names, with_columns
-from dsdb.sql.bind.scalars.collations import EXPLICIT
 from dsdb.sql.bind.scalars.session_formats import in_formats
 from dsdb.sql.bind.writes.actions import WriteBinder
 from dsdb.sql.bind.writes.bound_write import Conflict
@@ -104,7 +104,7 @@ def _matches(write: WriteBinder, entries: IndexEntries, wanted: set[int | exp.Ex
 
     def uncollated(key: int | exp.Expr) -> int | exp.Expr:
         """Return a key without its clause COLLATE, which ON CONFLICT need not repeat."""
-        if isinstance(key, int) or not isinstance(key, exp.Cast) or EXPLICIT not in key.meta or key in wanted:
+        if isinstance(key, int) or not isinstance(key, exp.Cast) or not IS_COLLATED.is_on(key) or key in wanted:
             return key
         return ids[key.this.name] if isinstance(key.this, exp.Column) else key.this
 

@@ -8,11 +8,11 @@ Not here: the keys of a cursor's rows (`dsdb.sql.execute.plans.locked_rows`).
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call, column, constant, mark
+from dsdb.sql.bind.facts import VARIABLE
 from dsdb.sql.bind.queries.computed_values import computed_parameter
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.state import Clause
 from dsdb.sql.bind.scalars.coerce import coerce
-from dsdb.sql.bind.scalars.variables import VARIABLE
 from dsdb.sql.bind.writes.actions import WriteBinder
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.casts import CastContext
@@ -34,7 +34,7 @@ def current_row_conditions(write: WriteBinder, cursor: exp.Column) -> list[exp.E
     state, table, source = write.state, write.table, write.relation.source
     if table.is_view or state.is_definition or state.computed is None:
         raise FeatureNotSupportedError(f"WHERE CURRENT OF is not supported {'on a view' if table.is_view else 'in a stored body'}")
-    name = state.scalar(cursor, QueryScope((), ()), Clause.WHERE) if VARIABLE in cursor.meta else constant(cursor.name, TEXT)
+    name = state.scalar(cursor, QueryScope((), ()), Clause.WHERE) if VARIABLE.is_on(cursor) else constant(cursor.name, TEXT)
     arguments = [coerce(name, TEXT, CastContext.ASSIGNMENT), constant(table.table_id, BIGINT), constant(table.name, TEXT)]
     conditions: list[exp.Expr] = []
     for place, part in enumerate([source.columns[position] for position in rows_of(table).key_positions]):

@@ -12,9 +12,20 @@ from typing import Any, TypeAlias, assert_never, cast
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import IS_IN_POLICY, call_of, column, routine_of, type_of, vector_function_of
+from dsdb.sql.bind.bound import (
+    arguments_of,
+    branches_of,
+    column,
+    else_of,
+    overload_of,
+    results_of,
+    routine_of,
+    type_of,
+    vector_function_of,
+)
+from dsdb.sql.bind.facts import IS_IN_POLICY, ORIGIN
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.rewriting import ORIGIN, is_effect, rewritten, written_at
+from dsdb.sql.bind.rewriting import is_effect, rewritten, written_at
 from dsdb.sql.bind.scalars.evaluate import compile_branch_number, compile_scalar, is_evaluable
 from dsdb.sql.bind.statements.binder import Compiled
 from dsdb.sql.bind.volatile_values import with_draws_as_columns
@@ -23,7 +34,6 @@ from dsdb.sql.execute.operators.batching import call_in_step
 from dsdb.sql.execute.operators.effects import effect_of
 from dsdb.sql.execute.operators.long_values import evaluate_long, long_values_test, note_long_values
 from dsdb.sql.execute.operators.run import ALL, Producer, Run, collect
-from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.arrays.building import accumulated
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.plan.operators import Operator, Subplan, SubplanKind, subplan_of, subplans_in
@@ -66,7 +76,7 @@ def compile_awaited(node: exp.Expr, columns: Sequence[str], compile_: Compile) -
     rest, draws = with_draws_as_columns(node)
     if draws:
         return _after(rest, columns, {name: compile_awaited(draw, columns, compile_) for name, draw in draws.items()}, compile_)
-    origins = [each.meta[ORIGIN] for each in node.find_all(exp.Anonymous) if ORIGIN in each.meta]
+    origins = [ORIGIN.of(each) for each in node.find_all(exp.Anonymous) if ORIGIN.is_on(each)]
     if _RESULTS not in columns and len(set(origins)) < len(origins):
         with_results = compile_awaited(node, (*columns, _RESULTS), compile_)
         return lambda row, run: with_results((*row, cast(Any, {})), run)
@@ -75,20 +85,20 @@ def compile_awaited(node: exp.Expr, columns: Sequence[str], compile_: Compile) -
         return compile_awaited(operand, columns, compile_)
 
     if (subplan := subplan_of(node)) is not None:
-        return _subplan(subplan, list(map(part, node.expressions)), positions_of(columns), compile_, node.meta.get(ORIGIN))
+        return _subplan(subplan, list(map(part, arguments_of(node))), positions_of(columns), compile_, ORIGIN.get(node))
     if (vector := vector_function_of(node)) is not None:
-        return _vector_call(vector, list(map(part, node.expressions)))
+        return _vector_call(vector, list(map(part, arguments_of(node))))
     if is_effect(node):
-        return _call(node, list(map(part, node.expressions)), positions_of(columns).get(_RESULTS))
+        return _call(node, list(map(part, arguments_of(node))), positions_of(columns).get(_RESULTS))
     if isinstance(node, exp.And | exp.Or):
         return _connector(list(map(part, node.flatten())), decisive=isinstance(node, exp.Or))
     if isinstance(node, exp.Case) and (number_of := compile_branch_number(node, positions_of(columns))) is not None:
-        values = list(map(part, [*(branch.args["true"] for branch in node.args["ifs"]), node.args["default"]]))
+        values = list(map(part, results_of(node)))
         return lambda row, run: values[number_of(row, run.values)](row, run)
     if isinstance(node, exp.Case):
-        return _case([(part(branch.this), part(branch.args["true"])) for branch in node.args["ifs"]], part(node.args["default"]))
+        return _case([(part(when), part(value)) for when, value in branches_of(node)], part(else_of(node)))
     if isinstance(node, exp.Coalesce):
-        return _coalesce(list(map(part, [node.this, *node.expressions])))
+        return _coalesce(list(map(part, arguments_of(node))))
     return _after_operands(node, columns, compile_)
 
 
@@ -130,7 +140,7 @@ def _after_operands(node: exp.Expr, columns: Sequence[str], compile_: Compile) -
 
 
 def _call(node: exp.Expr, operands: Sequence[Awaited], results_at: int | None) -> Awaited:
-    overload, origin = OVERLOADS[call_of(node) or ""], written_at(node)
+    overload, origin = overload_of(node), written_at(node)
     routine = routine_of(node)
     effect = effect_of(overload.name) if routine is None else None
 
@@ -159,7 +169,7 @@ async def await_routine(call: exp.Expr, arguments: Sequence[Any], run: Run) -> A
     """Call a user's function."""
     if run.meter.spend(ROUTINE_COST):
         await run.pause()
-    execution = run.present() if IS_IN_POLICY in call.meta and run.execution.session.reads_past else run.execution
+    execution = run.present() if IS_IN_POLICY.is_on(call) and run.execution.session.reads_past else run.execution
     return await execution.services.call_routine(execution, routine_of(call), arguments)
 
 

@@ -3,14 +3,13 @@
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypeAlias
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import call_of, type_of
+from dsdb.sql.bind.bound import Scalar, arguments_of, call_of, overload_of, type_of
+from dsdb.sql.bind.call_clauses import SortKey, bare_call, filter_of, sort_keys, sort_keys_of
+from dsdb.sql.bind.facts import IS_DISTINCT, OUTER_COLUMN
 from dsdb.sql.bind.queries.group_by import GROUPING
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, collect, give
 from dsdb.sql.execute.operators.steps import SeenRows, Step, equality_key, filtering, projecting
-from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.plan.operators import Aggregate, Sort
 from dsdb.sql.resources.memory_budget import HeldRows
@@ -24,9 +23,9 @@ OfGroup: TypeAlias = Callable[[Sequence[Row], Run], Awaitable[Any]]
 """Returns the value of an aggregate for the rows of a group."""
 
 
-def sorter(order: Sequence[exp.Expr]) -> Callable[[Sequence[Row]], list[int]]:
+def sorter(order: Sequence[SortKey]) -> Callable[[Sequence[Row]], list[int]]:
     """Return a function from the values of an ORDER BY for some rows to the numbers of these rows in that order.  Ties keep theirs."""
-    elements = [(comparison_key(type_of(each.this)), bool(each.args.get("desc")), bool(each.args.get("nulls_first"))) for each in order]
+    elements = [(comparison_key(type_of(each.value)), each.is_descending, each.nulls_first) for each in order]
 
     def numbers_of(rows: Sequence[Row]) -> list[int]:
         numbers = list(range(len(rows)))
@@ -59,8 +58,9 @@ async def with_keys(source: Producer, keys: Step, run: Run) -> tuple[list[Row], 
 
 def compile_sort(sort: Sort, compile_: Compile) -> Producer:
     """Compile a sort."""
-    source, numbers_of = compile_(sort.source), sorter(sort.order)
-    keys = projecting([element.this for element in sort.order], sort.source.columns, compile_)
+    order = sort_keys(sort.order)
+    source, numbers_of = compile_(sort.source), sorter(order)
+    keys = projecting([element.value for element in order], sort.source.columns, compile_)
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
         rows, values = await with_keys(source, keys, run)
@@ -77,7 +77,7 @@ def compile_aggregate(aggregate: Aggregate, compile_: Compile) -> Producer:
     names = aggregate.columns[: len(aggregate.keys)]
     folds = {id(node): compile_call(node, columns, compile_) for node in aggregate.aggregates if call_of(node) != GROUPING}
 
-    def call_for(node: exp.Expr, keyed: frozenset[str]) -> OfGroup:
+    def call_for(node: Scalar, keyed: frozenset[str]) -> OfGroup:
         return folds.get(id(node)) or _compile_grouping(node, keyed)
 
     sets = [([name in keyed for name in names], [call_for(node, keyed) for node in aggregate.aggregates]) for keyed in aggregate.sets]
@@ -99,9 +99,9 @@ def compile_aggregate(aggregate: Aggregate, compile_: Compile) -> Producer:
     return produce
 
 
-def _compile_grouping(node: exp.Expr, keyed: frozenset[str]) -> OfGroup:
+def _compile_grouping(node: Scalar, keyed: frozenset[str]) -> OfGroup:
     """Compile GROUPING for one grouping set: it has a bit for each argument that is not among the keys."""
-    bits = sum([(_key_name(key) not in keyed) << place for place, key in enumerate(reversed(node.expressions))])
+    bits = sum([(_key_name(key) not in keyed) << place for place, key in enumerate(reversed(arguments_of(node)))])
 
     async def evaluate(rows: Sequence[Row], run: Run) -> int:
         return bits
@@ -109,39 +109,38 @@ def _compile_grouping(node: exp.Expr, keyed: frozenset[str]) -> OfGroup:
     return evaluate
 
 
-def _key_name(key: exp.Expr) -> str:
+def _key_name(key: Scalar) -> str:
     """Return the column of a planned key, which is a parameter if an outer query has it."""
-    return str(key.meta.get("column") or key.name)
+    return OUTER_COLUMN.get(key) or key.name
 
 
-def compile_call(node: exp.Expr, columns: Sequence[str], compile_: Compile) -> OfGroup:
+def compile_call(node: Scalar, columns: Sequence[str], compile_: Compile) -> OfGroup:
     """Compile a planned aggregate, with its FILTER, ORDER BY and DISTINCT, to a function of a group's rows."""
-    call = node.this if isinstance(node, exp.Filter) else node
-    passing = filtering([node.expression.this], columns, compile_) if isinstance(node, exp.Filter) else None
-    operands: list[exp.Expr] = list(call.expressions)
-    order: list[exp.Expr] = list(call.args["order"].expressions) if call.args.get("order") else []
-    overload, is_distinct = OVERLOADS[call_of(call) or ""], bool(call.meta.get("distinct"))
+    call, condition = bare_call(node), filter_of(node)
+    passing = None if condition is None else filtering([condition], columns, compile_)
+    operands, order = arguments_of(call), sort_keys_of(call)
+    overload, is_distinct = overload_of(call), IS_DISTINCT.is_on(call)
     if len(operands) < len(overload.arguments):
-        operands.append(order[0].this)  # WITHIN GROUP gives the last argument
+        operands.append(order[0].value)  # WITHIN GROUP gives the last argument
     if is_distinct and not order:
-        order = [exp.Ordered(this=operand.copy()) for operand in operands]  # PostgreSQL sorts to find the distinct values
+        order = list(map(SortKey, operands))  # PostgreSQL sorts to find the distinct values
     assert overload.fold is not None, "as planned"
     types = list(map(type_of, operands))
     fold, key_of, numbers_of = overload.fold(types, type_of(call)), equality_key(types), sorter(order)
-    arguments, keys = projecting(operands, columns, compile_), projecting([element.this for element in order], columns, compile_)
+    arguments, keys = projecting(operands, columns, compile_), projecting([element.value for element in order], columns, compile_)
     # DISTINCT sorts by the arguments, which must not be evaluated again if they are volatile.
-    places = [operands.index(element.this) for element in order if is_distinct and element.this in operands]
+    places = [operands.index(element.value) for element in order if is_distinct and element.value in operands]
     keys_of = picker(places) if places and len(places) == len(order) else None
 
-    def result(values: Sequence[Row], sort_keys: Sequence[Row]) -> Any:
+    def result(values: Sequence[Row], key_rows: Sequence[Row]) -> Any:
         if order:
-            values = [values[number] for number in numbers_of(sort_keys)]
+            values = [values[number] for number in numbers_of(key_rows)]
         return fold(SeenRows().new(values, list(map(key_of, values))) if is_distinct else values)
 
     async def evaluate(rows: Sequence[Row], run: Run) -> Any:
         rows = rows if passing is None else await passing(rows, run)
         values = await arguments(rows, run)
-        sort_keys = list(map(keys_of, values)) if keys_of else await keys(rows, run) if order else ()
-        return await evaluate_in_thread(result, values, sort_keys) if len(rows) > ROWS_AT_ONCE_MAX else result(values, sort_keys)
+        key_rows = list(map(keys_of, values)) if keys_of else await keys(rows, run) if order else ()
+        return await evaluate_in_thread(result, values, key_rows) if len(rows) > ROWS_AT_ONCE_MAX else result(values, key_rows)
 
     return evaluate

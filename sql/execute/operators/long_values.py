@@ -8,9 +8,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import closing
 from typing import Any, TypeAlias
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import call_of, constant_of, has_value, type_of
+from dsdb.sql.bind.bound import Scalar, arguments_of, call_of, column_of, constant_of, has_value, parameter_of, type_of
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.python_udfs import UDF_CALLS
@@ -34,7 +32,7 @@ LongValuesTest: TypeAlias = Callable[[Sequence[Row], Sequence[Datum]], bool]
 """Tells whether some scalars may take long for a batch of rows, with the values of the parameters."""
 
 
-def long_values_test(scalars: Sequence[exp.Expr], positions: Mapping[str, int]) -> LongValuesTest | None:
+def long_values_test(scalars: Sequence[Scalar], positions: Mapping[str, int]) -> LongValuesTest | None:
     """Compile the test for some scalars; None if they only call functions that are quick at any length."""
     calls = [(node, OVERLOADS[key]) for scalar in scalars for node in scalar.walk() if (key := call_of(node)) and not has_value(node)]
     # The engine lacks the functions that are written in Python, and calls them too.
@@ -45,8 +43,8 @@ def long_values_test(scalars: Sequence[exp.Expr], positions: Mapping[str, int]) 
     constants = _size([constant_of(part) for part in parts if has_value(part)])
     if constants > BYTES_MAX or may_lengthen(scalars):
         return lambda rows, values: True
-    columns = sorted({positions[part.name] for part in parts if isinstance(part, exp.Column) and part.name in positions})
-    parameters = sorted({part.meta["parameter"] - 1 for part in parts if isinstance(part, exp.Parameter)})
+    columns = sorted({positions[name] for part in parts if (name := column_of(part)) is not None and name in positions})
+    parameters = sorted({number - 1 for number in map(parameter_of, parts) if number is not None})
 
     def is_long(rows: Sequence[Row], values: Sequence[Datum]) -> bool:
         fixed = constants + _size([values[at] for at in parameters])
@@ -55,17 +53,17 @@ def long_values_test(scalars: Sequence[exp.Expr], positions: Mapping[str, int]) 
     return is_long
 
 
-def may_lengthen(scalars: Sequence[exp.Expr]) -> bool:
+def may_lengthen(scalars: Sequence[Scalar]) -> bool:
     """Tell whether some scalars may make long values of short ones."""
     nodes = [node for scalar in scalars for node in scalar.walk()]
     return any(_lengthens(node) for node in nodes if (key := call_of(node)) and OVERLOADS[key].name in LENGTHENING)
 
 
-def _lengthens(call: exp.Expr) -> bool:
+def _lengthens(call: Scalar) -> bool:
     """Tell whether a call may make a long value of short ones.  One whose numbers are small constants does not."""
-    numbers = [each for each in call.expressions if type_of(each).is_numeric or type_of(each).is_array]
+    numbers = [each for each in arguments_of(call) if type_of(each).is_numeric or type_of(each).is_array]
     if call.name == "format":
-        return not has_value(call.expressions[0]) or "*" in str(constant_of(call.expressions[0]))
+        return not has_value(arguments_of(call)[0]) or "*" in str(constant_of(arguments_of(call)[0]))
     return not all(has_value(each) and isinstance(number := constant_of(each), int) and number <= _SMALL_NUMBER_MAX for each in numbers)
 
 

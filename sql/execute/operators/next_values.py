@@ -4,8 +4,8 @@ from collections.abc import Awaitable, Sequence
 from typing import Any
 
 import pyarrow as pa
-from sqlglot import exp
 
+from dsdb.sql.bind.bound import column_of
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.execute.catalog_views.pg_catalog.sequence_functions import next_values
 from dsdb.sql.execute.operators.expressions import Compile
@@ -35,7 +35,7 @@ def compile_next_values(numbered: NextValues, compile_: Compile) -> Producer:
 
 def without_numbers(plan: Operator) -> Operator:
     """Return the engine's query below a plan that only adds values of sequences to its rows; any other plan as it is."""
-    if isinstance(plan, Project) and isinstance(plan.source, NextValues) and all(isinstance(value, exp.Column) for value in plan.values):
+    if isinstance(plan, Project) and isinstance(plan.source, NextValues) and all(map(column_of, plan.values)):
         return plan.source.source if isinstance(plan.source.source, Adaptive | EngineQuery) else plan
     return plan
 

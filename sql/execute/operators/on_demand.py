@@ -16,8 +16,8 @@ from typing import Any
 
 import msgspec
 import pyarrow as pa
-from sqlglot import exp
 
+from dsdb.sql.bind.bound import Scalar
 from dsdb.sql.bind.rewriting import is_effect, is_volatile
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.errors import ObjectNotInStateError
@@ -51,7 +51,7 @@ def cut_plan(root: Operator, compile_: Compile) -> "CutPlan | None":
     return CutPlan(upper[::-1], below, root if isinstance(root, Snapshot) else None, compile_)
 
 
-def _scalars(operator: _Upper) -> Sequence[exp.Expr]:
+def _scalars(operator: _Upper) -> Sequence[Scalar]:
     return operator.values if isinstance(operator, Project) else operator.conditions if isinstance(operator, Filter) else ()
 
 
@@ -59,7 +59,7 @@ def _has_effects(operator: _Upper) -> bool:
     return isinstance(operator, NextValues) or has_effects(_scalars(operator))
 
 
-def _reads_tables(scalars: Sequence[exp.Expr]) -> bool:
+def _reads_tables(scalars: Sequence[Scalar]) -> bool:
     """Tell whether some scalars have sub-queries or users' stable functions, which must read at the query's snapshot."""
     return any(subplans_in(node) or any(is_effect(part) and not is_volatile(part) for part in node.walk()) for node in scalars)
 

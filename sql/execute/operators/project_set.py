@@ -9,13 +9,10 @@ import itertools
 from collections.abc import Awaitable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import call_of, routine_of
+from dsdb.sql.bind.bound import Scalar, arguments_of, overload_of, parameter_of, routine_of
 from dsdb.sql.execute.operators.expressions import Compile, await_routine, has_effects
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
 from dsdb.sql.execute.operators.steps import projecting
-from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.sets import ORDINALITY
 from dsdb.sql.plan.operators import ProjectSet
 from dsdb.sql.resources.worker_thread import BYTES_MAX, evaluate_in_thread
@@ -33,14 +30,14 @@ def compile_project_set(project: ProjectSet, compile_: Compile) -> Producer:
 
 class _CompiledProjectSet:
     def __init__(self, project: ProjectSet, compile_: Compile) -> None:
-        arguments = [argument for call in project.calls for argument in call.expressions]
+        arguments = [argument for call in project.calls for argument in arguments_of(call)]
         self._source, self._arguments = compile_(project.source), projecting(arguments, project.source.columns, compile_)
         self._is_lazy = has_effects(project.calls)
-        self._parameters = [node.meta["parameter"] - 1 for argument in arguments for node in argument.find_all(exp.Parameter)]
-        ends = list(itertools.accumulate([len(call.expressions) for call in project.calls]))
+        self._parameters = [number - 1 for argument in arguments for number in map(parameter_of, argument.walk()) if number is not None]
+        ends = list(itertools.accumulate([len(arguments_of(call)) for call in project.calls]))
         self._places = list(map(slice, [0, *ends], ends))
         """For each call, the place of its arguments among those of all."""
-        self._functions = [OVERLOADS[call_of(call) or ""].elements for call in project.calls]
+        self._functions = [overload_of(call).elements for call in project.calls]
         self._routines = [(at, call) for at, call in enumerate(project.calls) if routine_of(call) is not None]
         self._number_at = next((at for at, call in enumerate(project.calls) if call.name == ORDINALITY), None)
         self._unmatched: list[Row] = [(None,) * len(project.calls)] if project.is_outer else []
@@ -87,7 +84,7 @@ async def _listed(rows: Iterator[Row], is_long: bool) -> list[Row]:
     return await evaluate_in_thread(lambda: list(rows)) if is_long else list(rows)
 
 
-async def _rows(call: exp.Expr, arguments: Row, run: Run) -> Sequence[Any]:
+async def _rows(call: Scalar, arguments: Row, run: Run) -> Sequence[Any]:
     found, called = await await_routine(call, arguments, run), routine_of(call)
     return (found or ()) if called is not None and called.routine.returns_set else (found,)
 

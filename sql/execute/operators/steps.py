@@ -8,9 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any, TypeAlias
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import call_of, routine_of, type_of, vector_function_of
+from dsdb.sql.bind.bound import Scalar, call_of, column_of, routine_of, type_of, vector_function_of
 from dsdb.sql.bind.scalars.evaluate import compile_row, compile_scalar
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
 from dsdb.sql.execute.operators.batching import CALLS_MAX, RUNS_MAX, for_each
@@ -48,7 +46,7 @@ def _immediate(work: Work, long_work: Work, is_long: LongValuesTest | None) -> S
     return step
 
 
-def _for_rows(evaluate: Awaited, scalars: Sequence[exp.Expr]) -> Callable[[Sequence[Row], Run], Awaitable[list[Any]]]:
+def _for_rows(evaluate: Awaited, scalars: Sequence[Scalar]) -> Callable[[Sequence[Row], Run], Awaitable[list[Any]]]:
     """Return a function that evaluates scalars for each row of a batch, with shared requests of sub-queries and functions."""
     subplans = [subplan for node in scalars for subplan in subplans_in(node)]
     width = CALLS_MAX if any(vector_function_of(part) for node in scalars for part in node.walk()) else 1
@@ -65,7 +63,7 @@ def _for_rows(evaluate: Awaited, scalars: Sequence[exp.Expr]) -> Callable[[Seque
     return values
 
 
-def filtering(conditions: Sequence[exp.Expr], columns: Sequence[str], compile_: Compile) -> Step:
+def filtering(conditions: Sequence[Scalar], columns: Sequence[str], compile_: Compile) -> Step:
     """Compile the step that keeps the rows which satisfy planned conditions."""
     tests = [compile_scalar(condition, positions_of(columns)) for condition in conditions if is_immediate(condition)]
     awaited = [condition for condition in conditions if not is_immediate(condition)]
@@ -87,10 +85,10 @@ def filtering(conditions: Sequence[exp.Expr], columns: Sequence[str], compile_: 
     return step if later else first
 
 
-def projecting(scalars: Sequence[exp.Expr], columns: Sequence[str], compile_: Compile) -> Step:
+def projecting(scalars: Sequence[Scalar], columns: Sequence[str], compile_: Compile) -> Step:
     """Compile the step that turns each row into the values of planned scalars."""
     positions = positions_of(columns)
-    if all(isinstance(node, exp.Column) for node in scalars):
+    if all(map(column_of, scalars)):
         pick = picker([positions[node.name] for node in scalars])
 
         async def picked(rows: Sequence[Row], run: Run) -> Sequence[Row]:
@@ -187,7 +185,7 @@ def compile_filter(filter_: Filter, compile_: Compile) -> Producer:
 def compile_project(project: Project, compile_: Compile) -> Producer:
     """Compile a projection.  One that changes no row costs nothing."""
     source, columns, values = compile_(project.source), project.source.columns, project.values
-    kept = [node.name if isinstance(node, exp.Column) else None for node in values]
+    kept = list(map(column_of, values))
     if not project.keeps_source and tuple(kept) == columns:
         return source
     if not project.keeps_source and None not in kept:
@@ -219,7 +217,7 @@ def compile_distinct(distinct: Distinct, compile_: Compile) -> Producer:
     return produce
 
 
-def compile_counts(limit: exp.Expr | None, offset: exp.Expr | None, compile_: Compile) -> Callable[[Run], Awaitable[tuple[int, int]]]:
+def compile_counts(limit: Scalar | None, offset: Scalar | None, compile_: Compile) -> Callable[[Run], Awaitable[tuple[int, int]]]:
     """Compile LIMIT and OFFSET.  The function raises InvalidLimitError, InvalidOffsetError."""
     limit_of, offset_of = (None if node is None else compile_awaited(node, (), compile_) for node in (limit, offset))
 

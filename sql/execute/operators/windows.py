@@ -11,15 +11,13 @@ from collections.abc import Awaitable, Callable, Sequence
 from itertools import groupby
 from typing import Any, NamedTuple, TypeAlias
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import call_of, type_of
+from dsdb.sql.bind.bound import Scalar, arguments_of, overload_of, type_of
+from dsdb.sql.bind.call_clauses import FrameEnd, SortKey, WindowFrame, bare_call, filter_of, frame_of, sort_keys
 from dsdb.sql.errors import NullNotAllowedError
 from dsdb.sql.execute.operators.expressions import Compile, compile_awaited
 from dsdb.sql.execute.operators.groups import ROWS_AT_ONCE_MAX, sorter, with_keys
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
 from dsdb.sql.execute.operators.steps import equality_key, projecting
-from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.aggregates.window_errors import FrameOffsetError, NthValueError, NtileError
 from dsdb.sql.functions.registry import Fold
 from dsdb.sql.plan.operators import Window
@@ -28,7 +26,6 @@ from dsdb.sql.table.table_rows import Row
 
 FOLDED_ROWS = 8
 """Folding so many rows has a cost of 1."""
-_DEFAULT_FRAME = exp.WindowSpec(kind="RANGE", start="UNBOUNDED", start_side="PRECEDING")
 
 Frame: TypeAlias = tuple[range, ...]
 """The places of a frame's rows in their partition.  EXCLUDE cuts it into several parts."""
@@ -45,9 +42,9 @@ class Partition(NamedTuple):
 def compile_window(window: Window, compile_: Compile) -> Producer:
     """Compile the calls over one PARTITION BY and ORDER BY.  The rows leave in that order."""
     source, columns, width = compile_(window.source), window.source.columns, len(window.partition)
-    order = [*(exp.Ordered(this=key.copy()) for key in window.partition), *window.order]
-    keys, numbers_of = projecting([element.this for element in order], columns, compile_), sorter(order)
-    partition_of, peers_of = equality_key(list(map(type_of, window.partition))), equality_key([type_of(each.this) for each in order])
+    order = [*map(SortKey, window.partition), *sort_keys(window.order)]
+    keys, numbers_of = projecting([element.value for element in order], columns, compile_), sorter(order)
+    partition_of, peers_of = equality_key(list(map(type_of, window.partition))), equality_key([type_of(each.value) for each in order])
     calls = [_compile_call(node, columns, compile_) for node in window.calls]
 
     def partitions(rows: Sequence[Row], values: Sequence[Row]) -> list[Partition]:
@@ -71,13 +68,13 @@ def compile_window(window: Window, compile_: Compile) -> Producer:
     return produce
 
 
-def _compile_call(node: exp.Expr, columns: Sequence[str], compile_: Compile) -> Callable[[Partition, Run], Awaitable[list[Any]]]:
+def _compile_call(node: Scalar, columns: Sequence[str], compile_: Compile) -> Callable[[Partition, Run], Awaitable[list[Any]]]:
     """Compile a call with OVER to a function that gives its value for each row of a partition."""
-    call = node.this.this if isinstance(node.this, exp.Filter) else node.this
-    overload, frames_of = OVERLOADS[call_of(call) or ""], _compile_frames(node.args.get("spec") or _DEFAULT_FRAME, compile_)
-    fold = None if overload.fold is None else overload.fold(list(map(type_of, call.expressions)), type_of(call))
-    arguments = projecting(call.expressions, columns, compile_)
-    condition = projecting([node.this.expression.this], columns, compile_) if call is not node.this else None
+    call, kept = bare_call(node), filter_of(node)
+    overload, frames_of = overload_of(call), _compile_frames(frame_of(node) or WindowFrame(), compile_)
+    fold = None if overload.fold is None else overload.fold(list(map(type_of, arguments_of(call))), type_of(call))
+    arguments = projecting(arguments_of(call), columns, compile_)
+    condition = None if kept is None else projecting([kept], columns, compile_)
 
     async def evaluate(part: Partition, run: Run) -> list[Any]:
         if run.meter.spend(1 + len(part.rows) // 4):
@@ -97,28 +94,26 @@ def _compile_call(node: exp.Expr, columns: Sequence[str], compile_: Compile) -> 
     return evaluate
 
 
-def _compile_frames(spec: exp.Expr, compile_: Compile) -> Callable[[Partition, Run], Awaitable[list[Frame]]]:
+def _compile_frames(clause: WindowFrame, compile_: Compile) -> Callable[[Partition, Run], Awaitable[list[Frame]]]:
     """Compile a frame clause to a function that gives the frame of each row."""
-    start_of, end_of = _compile_offset(spec, "start", compile_), _compile_offset(spec, "end", compile_)
-    exclude = spec.text("exclude").upper()
+    start_of, end_of = _compile_offset(clause.start, "start", compile_), _compile_offset(clause.end, "end", compile_)
 
     async def frames(part: Partition, run: Run) -> list[Frame]:
         start, end, size = await start_of(run), await end_of(run), len(part.rows)
-        units, edges = (range(size), range(size + 1)) if spec.args["kind"] == "ROWS" else (part.groups, part.edges)
+        units, edges = (range(size), range(size + 1)) if clause.unit == "ROWS" else (part.groups, part.edges)
         last = len(edges) - 1
         whole = [range(edges[min(max(unit + start, 0), last)], edges[min(max(unit + end + 1, 0), last)]) for unit in units]
-        if exclude in ("", "NO OTHERS"):
+        if clause.excluded in ("", "NO OTHERS"):
             return [(frame,) for frame in whole]
-        return [_without(frame, at, part, exclude) for at, frame in enumerate(whole)]
+        return [_without(frame, at, part, clause.excluded) for at, frame in enumerate(whole)]
 
     return frames
 
 
-def _compile_offset(spec: exp.Expr, side: str, compile_: Compile) -> Callable[[Run], Awaitable[int]]:
+def _compile_offset(end: FrameEnd, side: str, compile_: Compile) -> Callable[[Run], Awaitable[int]]:
     """Compile the distance from a row to one end of its frame.  The function raises NullNotAllowedError, FrameOffsetError."""
-    bound, sign = spec.args.get(side), -1 if spec.text(f"{side}_side").upper() == "PRECEDING" else 1
-    given = compile_awaited(bound, (), compile_) if isinstance(bound, exp.Expr) else None
-    fixed = ALL if given is None and str(bound).upper() == "UNBOUNDED" else 0
+    given = None if end.offset is None else compile_awaited(end.offset, (), compile_)
+    sign, fixed = -1 if end.side == "PRECEDING" else 1, ALL if end.is_unbounded else 0
 
     async def offset(run: Run) -> int:
         count: int | None = fixed if given is None else await given((), run)

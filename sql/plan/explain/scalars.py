@@ -8,9 +8,8 @@ from typing import TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, constant_of, is_constant, routine_of, type_of
+from dsdb.sql.bind.bound import arguments_of, call_of, constant_of, is_constant, routine_of, type_of
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
-from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.bind.stored.expression_printer import ExpressionPrinter, Level, Printed, Style
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.plan.operators import Subplan, SubplanKind, subplan_of, subplans_in

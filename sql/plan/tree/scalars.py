@@ -8,7 +8,8 @@ from collections.abc import Collection, Sequence
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, column, is_constant, mark, type_of
-from dsdb.sql.bind.rewriting import ORIGIN, is_awaited, is_effect, rewritten, written_at
+from dsdb.sql.bind.facts import ORIGIN
+from dsdb.sql.bind.rewriting import is_awaited, is_effect, rewritten, written_at
 from dsdb.sql.bind.scalars.evaluate import is_fixed
 from dsdb.sql.bind.volatile_values import origin_of
 from dsdb.sql.functions import OVERLOADS, FunctionKind
@@ -70,7 +71,7 @@ def _of_subquery(node: exp.Expr, columns: Collection[str], scope: Scope) -> exp.
     operands = [] if comparison is None else [plan_scalar(node.this, columns, scope).copy()]
     planned = mark(exp.Anonymous(this="SubPlan", expressions=operands), type_of(node), subplan=subplan)
     if (origin := origin_of(query)) is not None:
-        planned.meta[ORIGIN] = origin
+        ORIGIN.set(planned, origin)
     return planned
 
 

@@ -12,8 +12,8 @@ from collections.abc import AsyncGenerator, Coroutine, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import Any, NamedTuple, cast
 
+from dsdb.sql.bind.facts import Compute
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.routines.computed_calls import Compute
 from dsdb.sql.bind.routines.nested import NestedStatement
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.bind.statements.binder import Compiled, StatementBinder
