@@ -6,6 +6,7 @@ __main__ ─▶ run ─▶ sides/*                   start the servers, load the
              └──▶ results ▸ report ▸ table        medians, ratios, and the table in docs/benchmarks.md
 
 tpch, lineitem, planning, mixed, heavy       analytical queries, scans, planning; effects on other statements
+first_runs                                   statements that no cache knows, beside another commit
 ingest, folding, backups                     bulk load; folding into columnar blocks; backup and restore
 disk                                         how soon the disk of dropped and deleted rows is free
 large_table                                  one table of 50,000,000 rows, from its load to DROP
