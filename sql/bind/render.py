@@ -46,6 +46,7 @@ from dsdb.sql.bind.facts import IS_EXPLICIT_CAST, PARAMETER
 from dsdb.sql.bind.float_checks import engine_checked, may_overflow
 from dsdb.sql.bind.guards import engine_coalesce, engine_connector, filtered_call, has_guard
 from dsdb.sql.bind.large_values import large_values_in_text, move_to_table
+from dsdb.sql.bind.rewriting import with_columns
 from dsdb.sql.bind.scalars.arrays import is_flat
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
 from dsdb.sql.bind.volatile_values import engine_with_draws, with_draws_as_columns
@@ -219,7 +220,7 @@ def _render_tested(node: exp.Expr, test: exp.Expr) -> str:
     """Print the check of a domain's value, or of an array's items."""
     value, _, *passed = node.expressions
     named = {f"{TESTED}{number}": each for number, each in enumerate(passed, start=1)}
-    holds = render(test.transform(lambda part: named[part.name].copy() if isinstance(part, exp.Column) and part.name in named else part))
+    holds = render(with_columns(test, named))
     if call_of(node) == TESTED_ITEMS:
         return f"coalesce(list_bool_and(list_transform({_render_items(value)}, lambda {TESTED}: {holds})), TRUE)"
     return f"list_transform([{render(value)}], lambda {TESTED}: CASE WHEN {holds} THEN {TESTED} END)[1]"
@@ -349,13 +350,7 @@ def _render_folded(node: exp.Expr, arguments: Sequence[exp.Expr]) -> str:
     overload = overload_of(node)
     if overload.evaluate is None or not all(is_constant(argument) for argument in arguments):
         raise FeatureNotSupportedError(f"{overload.name} is only supported with constant arguments in this query")
-    values = [constant_of(argument) for argument in arguments]
-    if overload.strict and None in values:
-        return render_constant(None, type_of(node))
-    function: Callable[..., Any] = overload.evaluate
-    if overload.typed:
-        function = function([type_of(argument) for argument in arguments], type_of(node))
-    return render_constant(function(*values), type_of(node))
+    return render_constant(compile_scalar(node, {})((), ()), type_of(node))
 
 
 def _render_order(order: Sequence[SortKey]) -> str:

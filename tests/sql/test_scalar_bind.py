@@ -58,7 +58,7 @@ class Columns:
 
 def bind(text: str, parameters: ParameterTypes | None = None, **fields: Any) -> Any:
     (statement,) = parse_statements(f"SELECT {text}")
-    context = BindContext(parameters=parameters, parameter_count=statement.parameters, **fields)
+    context = BindContext(parameters=parameters or ParameterTypes(), parameter_count=statement.parameters, **fields)
     tree: Any = statement.tree
     return bind_scalar(tree.expressions[0], Columns(), context)
 

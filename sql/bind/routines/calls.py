@@ -14,8 +14,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import call, declared_type, type_of
 from dsdb.sql.bind.facts import ORIGIN, ROUTINE
-from dsdb.sql.bind.routines.arguments import WrittenCall, by_position, call_in, dotted_name, standing_for, written_call
-from dsdb.sql.bind.routines.built_in_names import ARGUMENT_NAMES
+from dsdb.sql.bind.routines.arguments import ARGUMENT_NAMES, WrittenCall, by_position, call_in, dotted_name, standing_for, written_call
 from dsdb.sql.bind.routines.polymorphism import choice_for, is_polymorphic, item_type
 from dsdb.sql.bind.routines.resolution import Candidate, call_text, choose_candidate, no_such_routine, parameters
 from dsdb.sql.bind.scalars.arrays import array_of_items

@@ -6,6 +6,7 @@ Invariants:
 Not here: the rules (`leaves`, `operators`, `special_syntax`, `calls`).
 """
 
+import copy
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Protocol, TypeAlias
 
@@ -69,7 +70,7 @@ class Scope(Protocol):
 SubqueryBinder: TypeAlias = Callable[[exp.Expr, Scope], exp.Expr]
 
 
-class BindContext:
+class BindContext(msgspec.Struct, kw_only=True, eq=False):
     """The context of an expression: its clause, the statement's parameters and the session's settings.
 
     parameters: types that the client declared or that binding determined.  parameter_count: number of the client's parameters.
@@ -81,66 +82,34 @@ class BindContext:
     names: finds users' functions.
     """
 
-    def __init__(
-        self,
-        *,
-        parameters: ParameterTypes | None = None,
-        parameter_count: int = 0,
-        clause: str = "this clause",
-        allow_aggregates: bool = False,
-        allow_windows: bool = False,
-        bind_subquery: SubqueryBinder | None = None,
-        settings: Callable[[], Mapping[str, str | None]] = dict,
-        given: GivenTables = NO_TABLES,
-        search_path: Sequence[str] = ("public",),
-        has_schema: Callable[[str], bool] = lambda name: True,
-        find_type: Callable[[Sequence[str]], SqlType | None] = lambda parts: None,
-        access: Access | None = None,
-        is_seeded: bool = False,
-        names: Names | None = None,
-    ) -> None:
-        self.parameters = parameters or ParameterTypes()
-        self.parameter_count = parameter_count
-        self.clause = clause
-        self.allow_aggregates = allow_aggregates
-        self.allow_windows = allow_windows
-        self.bind_subquery = bind_subquery
-        self.settings = settings
-        self.given = given
-        self.search_path = search_path
-        self.has_schema = has_schema
-        self.find_type = find_type
-        self.access = access
-        self.is_seeded = is_seeded
-        self.names = names
-        self.is_trial = False
-        """Whether the statement is only checked, as a part of a new routine's body.  Its indexes may be created later."""
-        self.called: list[RoutineDescriptor] = []
-        """The users' functions that the statement calls, also inlined ones.  All its contexts share the list."""
-        self.is_fixed = False
-        """Whether the values are stored in an index or a generated column, so that no session's search path may decide them."""
+    parameters: ParameterTypes = msgspec.field(default_factory=ParameterTypes)
+    parameter_count: int = 0
+    clause: str = "this clause"
+    allow_aggregates: bool = False
+    allow_windows: bool = False
+    bind_subquery: SubqueryBinder | None = None
+    settings: Callable[[], Mapping[str, str | None]] = dict
+    given: GivenTables = NO_TABLES
+    search_path: Sequence[str] = ("public",)
+    has_schema: Callable[[str], bool] = lambda name: True
+    find_type: Callable[[Sequence[str]], SqlType | None] = lambda parts: None
+    access: Access | None = None
+    is_seeded: bool = False
+    names: Names | None = None
+    is_trial: bool = False
+    """Whether the statement is only checked, as a part of a new routine's body.  Its indexes may be created later."""
+    called: list[RoutineDescriptor] = []
+    """The users' functions that the statement calls, also inlined ones.  All its contexts share the list."""
+    is_fixed: bool = False
+    """Whether the values are stored in an index or a generated column, so that no session's search path may decide them."""
 
     def within(
         self, clause: str, *, allow_aggregates: bool = False, allow_windows: bool = False, bind_subquery: SubqueryBinder | None = None
     ) -> "BindContext":
         """Return the context of another clause of the same statement, with the same parameters."""
-        context = BindContext(
-            parameters=self.parameters,
-            parameter_count=self.parameter_count,
-            clause=clause,
-            allow_aggregates=allow_aggregates,
-            allow_windows=allow_windows,
-            bind_subquery=bind_subquery or self.bind_subquery,
-            settings=self.settings,
-            given=self.given,
-            search_path=self.search_path,
-            has_schema=self.has_schema,
-            find_type=self.find_type,
-            access=self.access,
-            is_seeded=self.is_seeded,
-            names=self.names,
-        )
-        context.called, context.is_fixed, context.is_trial = self.called, self.is_fixed, self.is_trial
+        context = copy.copy(self)
+        context.clause, context.allow_aggregates, context.allow_windows = clause, allow_aggregates, allow_windows
+        context.bind_subquery = bind_subquery or self.bind_subquery
         return context
 
 

@@ -33,8 +33,7 @@ from dsdb.sql.bind.facts import BY_CLOCK, IS_EMPTY_ARRAY, IS_EXPLICIT_CAST, OF_R
 from dsdb.sql.bind.literal_parameters import UnfitLiteralError, converted
 from dsdb.sql.bind.scalars.collations import common_collation, has_collation, is_explicit
 from dsdb.sql.bind.scalars.domains import checked
-from dsdb.sql.bind.scalars.row_conversions import common_row_type, has_json, with_open_fields
-from dsdb.sql.bind.scalars.row_values import items_of_row, make_row
+from dsdb.sql.bind.scalars.row_values import common_row_type, has_json, items_of_row, make_row, with_open_fields
 from dsdb.sql.bind.scalars.session_formats import cast_in_formats, present_formats, text_parser
 from dsdb.sql.bind.stored.notes import note_type
 from dsdb.sql.errors import CannotCoerceError, DatatypeMismatchError, SqlError, UndefinedFunctionError

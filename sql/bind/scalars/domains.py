@@ -22,7 +22,6 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import (
     TESTED,
     call_by_key,
-    call_of,
     case_of,
     column,
     conjunction,
@@ -33,14 +32,13 @@ from dsdb.sql.bind.bound import (
     type_of,
 )
 from dsdb.sql.bind.facts import DOMAIN_TEST, IS_CHECKED
-from dsdb.sql.bind.rewriting import is_volatile
+from dsdb.sql.bind.rewriting import is_effect, is_volatile
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.domain_defaults import domains_of
 from dsdb.sql.errors import FeatureNotSupportedError, StatementTooComplexError
-from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.domains.checks import RULE, TESTED_ITEMS, TESTED_VALUE
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType
@@ -153,7 +151,7 @@ def _bound_check(domain: DomainDescriptor, text: str, binder: DomainBinder) -> e
 
 
 def _is_awaited(test: exp.Expr) -> bool:
-    return any((key := call_of(node)) is not None and OVERLOADS[key].has_effect for node in test.walk())
+    return any(map(is_effect, test.walk()))
 
 
 def _with_test(key: str, node: exp.Expr, test: exp.Expr, type_: SqlType) -> exp.Expr:

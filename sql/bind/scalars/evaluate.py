@@ -174,19 +174,20 @@ def _keyed(node: exp.Expr, columns: Mapping[str, int], key: Callable[[Any], Any]
     return evaluate if key is None else strict_one(key, evaluate)
 
 
-def _pair_key(left: exp.Expr, right: exp.Expr) -> Callable[[Any], Any] | None:
+def pair_key(left: exp.Expr, right: exp.Expr) -> Callable[[Any], Any] | None:
+    """Return the key by which two operands are compared; None if their values compare as they are."""
     return comparison_key(type_of(left)) or comparison_key(type_of(right))
 
 
 def _compile_comparison(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
     left, right = arguments_of(node)
-    key = _pair_key(left, right)
+    key = pair_key(left, right)
     return strict_two(_OPERATORS[type(node)], _keyed(left, columns, key), _keyed(right, columns, key))
 
 
 def _compile_null_safe(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
     left, right = arguments_of(node)
-    key = _pair_key(left, right)
+    key = pair_key(left, right)
     one, other = _keyed(left, columns, key), _keyed(right, columns, key)
     equal = isinstance(node, exp.NullSafeEQ)
 
@@ -255,7 +256,7 @@ def compile_branch_number(case: exp.Expr, columns: Mapping[str, int]) -> Evaluat
     if len(conditions) < LOOKED_UP_BRANCHES_MIN or not compares_one_column(case):
         return None
     first = conditions[0]
-    key = _pair_key(first.this, first.expression)
+    key = pair_key(first.this, first.expression)
     operand, items = _keyed(first.this, columns, key), [_keyed(each.expression, columns, key) for each in conditions]
     is_constant = all(has_value(each.expression) for each in conditions)
     found: tuple[Sequence[Any] | None, Mapping[Any, int]] = (None, {})
@@ -283,7 +284,7 @@ def _compares_alike(condition: exp.Expr, first: exp.Expr) -> bool:
     if not isinstance(condition, exp.EQ) or not (has_value(condition.expression) or isinstance(condition.expression, exp.Parameter)):
         return False
     one, other = condition.this, first.this
-    if _pair_key(one, condition.expression) is not _pair_key(other, first.expression):
+    if pair_key(one, condition.expression) is not pair_key(other, first.expression):
         return False
     while isinstance(one, exp.Cast) and isinstance(other, exp.Cast) and type_of(one) == type_of(other):
         one, other = one.this, other.this

@@ -8,7 +8,7 @@ from dsdb.sql.bind.rewrites.quantified_operators import bind_quantified
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.operators import compare, row_of
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.bind.scalars.row_conversions import check_comparable
+from dsdb.sql.bind.scalars.row_values import check_comparable
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.operators.names import IMAGE_OPERATORS, OPERATOR_NODES, UNINDEXED_OPERATORS
 from dsdb.sql.parse.parser import position_of

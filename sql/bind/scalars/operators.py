@@ -46,8 +46,7 @@ from dsdb.sql.bind.scalars.coerce import (
 from dsdb.sql.bind.scalars.collations import common_collation, has_collation
 from dsdb.sql.bind.scalars.overloads import fold_time, make_call
 from dsdb.sql.bind.scalars.records import without_stars
-from dsdb.sql.bind.scalars.row_conversions import check_comparable
-from dsdb.sql.bind.scalars.row_values import row_is_null
+from dsdb.sql.bind.scalars.row_values import check_comparable, row_is_null
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     FeatureNotSupportedError,

@@ -22,7 +22,7 @@ from typing import Any
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call, call_by_key, constant, constant_of, is_constant, nullable_of, type_of
+from dsdb.sql.bind.bound import call_by_key, constant, constant_of, is_constant, nullable_of, type_of
 from dsdb.sql.functions.casts import cast_context, cast_function, chained
 from dsdb.sql.functions.rows.casts import row_cast
 from dsdb.sql.functions.rows.general import define_of_rows
@@ -76,8 +76,7 @@ def to_local(node: exp.Expr, zone: TimeZone) -> exp.Expr:
     if is_constant(node):
         value = constant_of(node)
         return constant(zone.to_local(value) if isinstance(value, int) else None, TIMESTAMP)
-    key, arguments = "timezone(text,timestamptz)", [_name(zone), node]
-    return call_by_key(key, arguments, TIMESTAMP, nullable=nullable_of(node))
+    return call_by_key("timezone(text,timestamptz)", [_name(zone), node], TIMESTAMP, nullable=nullable_of(node))
 
 
 def to_moment(node: exp.Expr, zone: TimeZone) -> exp.Expr:
@@ -85,8 +84,7 @@ def to_moment(node: exp.Expr, zone: TimeZone) -> exp.Expr:
     if is_constant(node):
         value = constant_of(node)
         return constant(zone.to_utc(value) if isinstance(value, int) else None, TIMESTAMPTZ)
-    key, arguments = "timezone(text,timestamp)", [_name(zone), node]
-    return call_by_key(key, arguments, TIMESTAMPTZ, nullable=nullable_of(node))
+    return call_by_key("timezone(text,timestamp)", [_name(zone), node], TIMESTAMPTZ, nullable=nullable_of(node))
 
 
 def text_parser(type_: SqlType) -> Callable[[str], Datum]:
@@ -143,7 +141,7 @@ def cast_in_formats(node: exp.Expr, target: SqlType, cast: Callable[[exp.Expr, S
 def formatted_call(name: str, node: exp.Expr, result: SqlType) -> exp.Expr:
     """Make a call of a function of `define_formatted`."""
     arguments = [node, constant("|".join(_formats.get()), TEXT)]
-    return call(exp.Anonymous(this=name, expressions=arguments), f"{name}(each,text)", result, nullable=nullable_of(node))
+    return call_by_key(f"{name}(each,text)", arguments, result, nullable=nullable_of(node))
 
 
 def define_formatted(name: str, make: Callable[[SqlType, SqlType], Callable[[Any], Any]]) -> None:
@@ -223,7 +221,7 @@ def _cast_in_zone(node: exp.Expr, target: SqlType, zone: TimeZone, cast: Callabl
     codes = _codes(before, after)
     name = f"ITEMS_IN_ZONE_AS_{codes[1].upper()}" if before.is_array else _SCALAR_CASTS.get(codes, "timezone")
     key = f"{name}(text,{codes[0]}{'[]' if before.is_array else ''})"
-    return cast(call(exp.Anonymous(this=name, expressions=[_name(zone), node]), key, after, nullable=nullable_of(node)), target)
+    return cast(call_by_key(key, [_name(zone), node], after, nullable=nullable_of(node)), target)
 
 
 MakeCall = Callable[[str, Sequence[exp.Expr]], exp.Expr]

@@ -48,9 +48,7 @@ def marked_tree(text: str, use: Use, references: Sequence[ViewReference]) -> exp
 
 def default_tree(text: str, names: Names) -> exp.Expr:
     """Return the tree of the default of a routine's argument."""
-    tree = marked_tree(text, Use.DEFAULT, ())
-    resolve_types(tree, stored_types(None, names))
-    return tree
+    return stored_tree(text, Use.DEFAULT, None, names)
 
 
 def body_statements(body: str, references: Sequence[ViewReference] | None) -> list[ParsedStatement]:

@@ -34,15 +34,13 @@ from dsdb.sql.bind.stored.object_names import (
     put_collation_names,
     put_constant_names,
     put_type_names,
-    resolve_types,
-    stored_types,
     type_of_name,
 )
 from dsdb.sql.bind.stored.operand_types import watch
 from dsdb.sql.bind.stored.printer import expression_text, query_text
 from dsdb.sql.bind.stored.reading import (
     body_statements,
-    marked_tree,
+    default_tree,
     own_columns,
     policy_condition,
     stored_tree,
@@ -104,9 +102,7 @@ class Display(NamedTuple):
 
     def free_expression(self, text: str) -> str:
         """Show an expression that belongs to no table, such as the default of an argument."""
-        tree = marked_tree(text, Use.DEFAULT, ())
-        resolve_types(tree, stored_types(None, self.names))
-        return expression_text(self._named(tree, _in_scope(QueryScope((), ()))), self.style)
+        return expression_text(self._named(default_tree(text, self.names), _in_scope(QueryScope((), ()))), self.style)
 
     def of_domain(self, text: str, base: SqlType, level: Level = Level.OR) -> str:
         """Show the default or a constraint of a domain over a type."""

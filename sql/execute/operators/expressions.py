@@ -26,7 +26,7 @@ from dsdb.sql.bind.bound import (
 from dsdb.sql.bind.facts import IS_IN_POLICY, ORIGIN
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.rewriting import is_effect, rewritten, written_at
-from dsdb.sql.bind.scalars.evaluate import compile_branch_number, compile_scalar, is_evaluable
+from dsdb.sql.bind.scalars.evaluate import compile_branch_number, compile_scalar, is_evaluable, pair_key
 from dsdb.sql.bind.statements.binder import Compiled
 from dsdb.sql.bind.volatile_values import with_draws_as_columns
 from dsdb.sql.errors import CardinalityViolationError
@@ -35,7 +35,6 @@ from dsdb.sql.execute.operators.effects import effect_of
 from dsdb.sql.execute.operators.long_values import evaluate_long, long_values_test, note_long_values
 from dsdb.sql.execute.operators.run import ALL, Producer, Run, collect
 from dsdb.sql.functions.arrays.building import accumulated
-from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.plan.operators import Operator, Subplan, SubplanKind, subplan_of, subplans_in
 from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate
 from dsdb.sql.python.vector_functions import VectorFunction
@@ -264,7 +263,7 @@ def _only_value(rows: Sequence[Row]) -> Any:
 def _quantified(comparison: exp.Expr, *, decisive: bool) -> Callable[[Sequence[Row]], Callable[[Any], bool | None]]:
     """Compile ANY, which one true comparison decides, or ALL, which a false one decides."""
     compare = compile_scalar(comparison, {"left": 0, "right": 1})
-    key = comparison_key(type_of(comparison.this)) or comparison_key(type_of(comparison.expression)) or (lambda value: value)
+    key = pair_key(*arguments_of(comparison)) or (lambda value: value)
     is_hashed = isinstance(comparison, exp.EQ if decisive else exp.NEQ)
 
     def bind_test(rows: Sequence[Row]) -> Callable[[Any], bool | None]:
