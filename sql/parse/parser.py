@@ -90,7 +90,7 @@ from dsdb.sql.parse.tables.key_order import take_key_order
 from dsdb.sql.parse.tables.lock_statement import LockStatement, parse_lock
 from dsdb.sql.parse.tables.storage_clauses import StorageClauses
 from dsdb.sql.parse.temporary_words import as_create_table, mark_temporary, take_temporary
-from dsdb.sql.parse.text_limits import check_text, check_tokens
+from dsdb.sql.parse.text_limits import check_depth, check_text
 from dsdb.sql.parse.token_fixes import fix_literals, rewrite_typed_literals
 from dsdb.sql.parse.transaction_statements import (
     TRANSACTION_VERBS,
@@ -290,7 +290,7 @@ def parse_type(name: str) -> exp.DataType:
 def parse_general(sql: str) -> list[ParsedStatement]:
     """Do the same as `parse_statements`, but parse the rows of long VALUES too."""
     tokens = fix_literals(tokenize_statements(sql), sql)
-    check_tokens(tokens)
+    check_depth(tokens, [keyword(token).split(" ")[-1] for token in tokens])
     return [msgspec.structs.replace(_parse_tokens(own, sql), start=own[0].start, tokens=len(own)) for own in split_statements(tokens)]
 
 

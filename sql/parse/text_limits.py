@@ -10,82 +10,25 @@ Invariants:
 Not here: the values of most limits (`dsdb.sql.resources.limits`), and limits on the rows and bytes of results (`execute`).
 """
 
-import re
 from collections.abc import Sequence
 
 from sqlglot.tokenizer_core import Token, TokenType
 
-from dsdb.sql.errors import CharacterError, NumericOutOfRangeError, ProgramLimitError, StatementTooComplexError
+from dsdb.sql.errors import CharacterError, ProgramLimitError, StatementTooComplexError
 from dsdb.sql.resources.limits import CHAIN_MAX, CONNECTOR_MAX, NESTING_MAX, SET_OPERATION_MAX, TEXT_BYTES_MAX, TOKENS_MAX
 from dsdb.sql.resources.memory_budget import TOKEN_BYTES, UNCOUNTED_TOKENS, Holding
+from dsdb.sql.text.keywords import word_set
 
 NUMBER_CHARS_MAX = 1_000
 """Longest number, in characters.  NUMERIC holds no more digits, and Python takes minutes to convert millions of them."""
 EXPONENT_MAX = 1_000
 """Largest exponent of a number, positive or negative, for the same reason."""
 
-_EXPONENT = re.compile(r"[eE]([+-]?\d+)$")
-_OPENERS = frozenset({TokenType.L_PAREN, TokenType.L_BRACKET, TokenType.CASE, TokenType.L_BRACE})
-_CLOSERS = frozenset({TokenType.R_PAREN, TokenType.R_BRACKET, TokenType.END, TokenType.R_BRACE})
-_CONNECTORS = frozenset({TokenType.AND, TokenType.OR})
-_SET_OPERATIONS = frozenset({TokenType.UNION, TokenType.INTERSECT, TokenType.EXCEPT})
-_CLAUSES = frozenset(
-    {
-        TokenType.COMMA,
-        TokenType.SELECT,
-        TokenType.FROM,
-        TokenType.WHERE,
-        TokenType.GROUP_BY,
-        TokenType.HAVING,
-        TokenType.ORDER_BY,
-        TokenType.LIMIT,
-        TokenType.OFFSET,
-        TokenType.WHEN,
-        TokenType.THEN,
-        TokenType.ELSE,
-        TokenType.AND,
-        TokenType.OR,
-    }
-)
-_OPERATORS = frozenset(
-    {
-        TokenType.PLUS,
-        TokenType.DASH,
-        TokenType.STAR,
-        TokenType.SLASH,
-        TokenType.MOD,
-        TokenType.CARET,
-        TokenType.DPIPE,
-        TokenType.NOT,
-        TokenType.TILDE,
-        TokenType.DCOLON,
-        TokenType.DOT,
-        TokenType.EQ,
-        TokenType.NEQ,
-        TokenType.LT,
-        TokenType.LTE,
-        TokenType.GT,
-        TokenType.GTE,
-        TokenType.AMP,
-        TokenType.PIPE,
-        TokenType.HASH,
-        TokenType.IS,
-        TokenType.LIKE,
-        TokenType.ILIKE,
-        TokenType.ARROW,
-        TokenType.DARROW,
-        TokenType.COLLATE,
-        TokenType.AT_GT,
-        TokenType.PARAMETER,
-        TokenType.ISNULL,
-        TokenType.NOTNULL,
-        TokenType.IN,
-        TokenType.BETWEEN,
-        TokenType.RLIKE,
-        TokenType.IRLIKE,
-        TokenType.LT_AT,
-    }
-)
+_OPENERS, _CLOSERS = word_set("( [ { CASE"), word_set(") ] } END")
+_CONNECTORS = word_set("AND OR")
+_SET_OPERATIONS = word_set("UNION INTERSECT EXCEPT")
+_CLAUSES = word_set(", SELECT FROM WHERE BY HAVING LIMIT OFFSET WHEN THEN ELSE AND OR")
+_OPERATORS = word_set(":: . NOT IS LIKE ILIKE COLLATE ISNULL NOTNULL IN BETWEEN")
 
 
 def check_text(sql: str) -> None:
@@ -112,52 +55,42 @@ def check_token_count(count: int) -> None:
         holding.close()
 
 
-def check_tokens(tokens: Sequence[Token]) -> None:
-    """Check that the tree of a token list will not be too deep to walk.
+def check_depth(tokens: Sequence[Token], words: Sequence[str]) -> None:
+    """Check that the tree of a token list will not be too deep to walk.  words: the keyword of each token.
 
-    Raises: NumericOutOfRangeError, StatementTooComplexError (with the position of the first token over the limit).
+    Raises: StatementTooComplexError (with the position of the first token over the limit).
     """
+    if len(tokens) <= NESTING_MAX:
+        return
     # One frame per open parenthesis: [operators in the current item, ANDs and ORs in the current condition, set operations in the frame].
     frames: list[list[int]] = [[0, 0, 0]]
     path_weight = 0
-    for token in tokens:
-        kind = token.token_type
+    for token, word in zip(tokens, words):
         frame = frames[-1]
-        if kind in _OPENERS:
+        if word in _OPENERS:
             frames.append([0, 0, 0])
             if len(frames) > NESTING_MAX + 1:
                 raise _too_complex(f"nested deeper than {NESTING_MAX} levels", token)
-        elif kind in _CLOSERS:
+        elif word in _CLOSERS:
             if len(frames) > 1:
                 path_weight -= frames.pop()[0]
-        elif kind is TokenType.SEMICOLON:
+        elif word == ";":
             frames, path_weight = [[0, 0, 0]], 0
-        elif kind in _OPERATORS:
+        elif word in _OPERATORS or token.token_type is TokenType.OPERATOR:
             frame[0] += 1
             path_weight += 1
             if path_weight > CHAIN_MAX:
                 raise _too_complex(f"an expression of more than {CHAIN_MAX} operators", token)
-        elif kind in _CLAUSES:
+        elif word in _CLAUSES:
             path_weight -= frame[0]
             frame[0] = 0
-            frame[1] = frame[1] + 1 if kind in _CONNECTORS else 0
+            frame[1] = frame[1] + 1 if word in _CONNECTORS else 0
             if frame[1] > CONNECTOR_MAX:
                 raise _too_complex(f"more than {CONNECTOR_MAX} conditions joined by AND and OR", token)
-        elif kind is TokenType.NUMBER:
-            _check_number(token)
-        elif kind in _SET_OPERATIONS:
+        elif word in _SET_OPERATIONS:
             frame[2] += 1
             if frame[2] > SET_OPERATION_MAX:
                 raise _too_complex(f"more than {SET_OPERATION_MAX} set operations", token)
-
-
-def _check_number(token: Token) -> None:
-    text = token.text
-    if len(text) <= NUMBER_CHARS_MAX:
-        exponent = _EXPONENT.search(text)
-        if exponent is None or abs(int(exponent[1])) <= EXPONENT_MAX:
-            return
-    raise NumericOutOfRangeError("value overflows numeric format", position=token.start + 1)
 
 
 def _too_complex(what: str, token: Token) -> StatementTooComplexError:

@@ -90,6 +90,12 @@ def at_position(node: Node, position: int | None) -> Node:
     return node if position is None else START.set(node, position - 1)
 
 
+def at_offsets(node: Node, start: int, end: int) -> Node:
+    """Give a new node the offsets of the first and the last character of its token, and return the node."""
+    node._meta = Marks(start=start, end=end)
+    return node
+
+
 def without_positions(tree: Node) -> Node:
     """Remove the positions from a tree that is used in another text than its own.  Return the tree."""
     for node in walk(tree):

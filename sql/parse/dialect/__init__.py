@@ -2,7 +2,10 @@
 
     text ─▶ `tokenizer` ─▶ tokens ─▶ `grammar.Parser` ─▶ a tree of sqlglot's nodes and of those in `nodes`
 
-The parser is a stack of classes, each of which adds productions: cursor ▸ types ▸ calls ▸ expressions ▸ queries ▸ grammar (writes).
+The parser is a stack of classes, each of which adds productions:
+
+    cursor ▸ types ▸ calls ▸ operands ▸ expressions ▸ sources ▸ queries ▸ grammar (writes)
+
 A production starts at the cursor, stops at the first token that is not its own, and returns a finished tree.
 
 Invariants:

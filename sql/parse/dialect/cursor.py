@@ -1,7 +1,7 @@
 """The parser's cursor over the tokens of one statement: keywords, names by their class of keywords, lists and syntax errors."""
 
 import difflib
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Sequence
 from typing import TypeAlias, TypeVar
 
 import sqlglot
@@ -10,7 +10,10 @@ from sqlglot.dialects.postgres import Postgres
 from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import SqlSyntaxError
+from dsdb.sql.parse.dialect.nodes import collation_node
 from dsdb.sql.parse.dialect.tokenizer import keyword
+from dsdb.sql.parse.text_limits import check_depth
+from dsdb.sql.parse.trees import at_offsets
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.text.keywords import FUNCTION_NAMES, RESERVED, TOLERATED, word_set
 
@@ -29,6 +32,7 @@ NO_FUNCTION = RESERVED - TOLERATED
 _DIALECT = Postgres()
 _LOOKAHEAD_MAX = 8
 _VAR, _QUOTED = TokenType.VAR, TokenType.IDENTIFIER
+_AFTER_LIST = word_set(") ] FROM WHERE HAVING UNION INTERSECT EXCEPT FETCH FOR ON RETURNING")
 _OFTEN_MISSPELLED = word_set(
     "SELECT DISTINCT FROM WHERE GROUP ORDER BY HAVING LIMIT OFFSET JOIN LEFT RIGHT FULL INNER OUTER CROSS USING UNION INTERSECT EXCEPT "
     "INSERT INTO VALUES UPDATE SET DELETE RETURNING CONFLICT CREATE TABLE INDEX COLUMN PRIMARY FOREIGN UNIQUE REFERENCES CONSTRAINT "
@@ -41,7 +45,7 @@ _SIMILARITY_MIN = 0.75
 class Cursor(sqlglot.Parser):
     """A place in the tokens of a statement.  Methods that take something raise SqlSyntaxError if it does not come next."""
 
-    def __init__(self, tokens: list[Token], sql: str) -> None:
+    def __init__(self, tokens: list[Token], sql: str, *, is_stored: bool = False) -> None:
         super().__init__(dialect=_DIALECT)
         self.sql = sql
         """The text that the offsets of the tokens refer to."""
@@ -50,6 +54,10 @@ class Cursor(sqlglot.Parser):
         """The `keyword` of each token, and then empty ones."""
         self.index = 0
         """The place of the next token."""
+        self.is_stored = is_stored
+        """Read the text as released versions did, which stored some definitions as they were written: with a comma too many, without a
+        keyword, or with clauses out of order."""
+        check_depth(tokens, self.words)
 
     # ---- Keywords and signs ----
 
@@ -98,6 +106,11 @@ class Cursor(sqlglot.Parser):
                 raise self.error()
             self.index += 1
 
+    def expect_unless_stored(self, word: str) -> None:
+        """Take a word that released versions did not insist on."""
+        if not self.take(word) and not self.is_stored:
+            raise self.error()
+
     def expect_one(self, *choices: str) -> str:
         """Take one of these words, and return it."""
         if not (word := self.take_one(*choices)):
@@ -143,6 +156,19 @@ class Cursor(sqlglot.Parser):
             parts.append(self.identifier(()))
         return exp.Table(**dict(zip(("this", "db", "catalog"), reversed(parts))))
 
+    def collation_name(self) -> exp.Identifier:
+        """Take the name after COLLATE."""
+        at = self.index
+        return self.located(collation_node(self.name()), at)
+
+    @staticmethod
+    def dotted(parts: Sequence[exp.Expr]) -> exp.Expr:
+        """Join one or more nodes with dots."""
+        node = parts[0]
+        for part in parts[1:]:
+            node = exp.Dot(this=node, expression=part)
+        return node
+
     def integer(self) -> int:
         """Take a number without sign or fraction, which may be in quotes."""
         if not self.peek_value().isdecimal():
@@ -164,8 +190,17 @@ class Cursor(sqlglot.Parser):
         items = [item()]
         while self.words[self.index] == ",":
             self.index += 1
+            if self.is_stored and self.is_after_stored_list():
+                break
             items.append(item())
         return items
+
+    def is_after_stored_list(self) -> bool:
+        """Tell whether a list in a stored text has ended although a comma came last."""
+        word = self.peek()
+        return self.is_stored and (
+            not word or word in _AFTER_LIST or self.after(1) == "BY" or (word in ("LIMIT", "OFFSET") and self.after(1).isdigit())
+        )
 
     def wrapped(self, item: Callable[[], T]) -> T:
         """Take an item in parentheses."""
@@ -196,8 +231,7 @@ class Cursor(sqlglot.Parser):
     def located(self, node: E, at: int) -> E:
         """Give a new node the offsets of the token at an index."""
         token = self.tokens[at]
-        node._meta = {"start": token.start, "end": token.end}
-        return node
+        return at_offsets(node, token.start, token.end)
 
     def error(self, detail: str | None = None) -> SqlSyntaxError:
         """Return the syntax error for the next token, with a hint if this one or the one before it resembles a keyword."""

@@ -1,0 +1,73 @@
+"""The nodes of parse trees that sqlglot lacks, and the tables of operators.
+
+An infix operator is an `exp.Operator` with its symbol, unless `INFIX_NODES` has a class for it, by which the planner recognizes it.
+"""
+
+from collections.abc import Sequence
+from typing import ClassVar
+
+from sqlglot import exp
+
+INFIX_NODES: dict[str, type[exp.Expr]] = {
+    "OR": exp.Or, "AND": exp.And,
+    "=": exp.EQ, "<>": exp.NEQ, "<": exp.LT, "<=": exp.LTE, ">": exp.GT, ">=": exp.GTE,
+    "+": exp.Add, "-": exp.Sub, "*": exp.Mul, "/": exp.Div, "%": exp.Mod, "^": exp.Pow,
+    "&": exp.BitwiseAnd, "|": exp.BitwiseOr, "#": exp.BitwiseXor, "<<": exp.BitwiseLeftShift, ">>": exp.BitwiseRightShift,
+    "||": exp.DPipe, "^@": exp.StartsWith, "~": exp.RegexpLike, "~*": exp.RegexpILike, "~~": exp.Like, "~~*": exp.ILike,
+}  # fmt: skip
+PREFIX_NODES: dict[str, type[exp.Expr]] = {"-": exp.Neg, "~": exp.BitwiseNot, "|/": exp.Sqrt, "||/": exp.Cbrt}
+
+DEPTH, BREADTH, CYCLE = "DEPTH", "BREADTH", "CYCLE"
+"""The kinds of `exp.RecursiveWithSearch`."""
+_SEPARATOR = "\0"
+"""Joins the parts of a collation's name.  No name contains it."""
+
+
+class PrefixOperator(exp.Unary):
+    """A prefix operator that `PREFIX_NODES` lacks, such as `@`."""
+
+    arg_types: ClassVar = {"this": True, "operator": True}
+
+
+class QualifiedOperator(exp.Paren):
+    """An operation whose operator is written OPERATOR(schema.symbol).  The binder checks the schema, and otherwise sees parentheses."""
+
+    arg_types: ClassVar = {"this": True, "schema": True}
+
+
+class CatalogCall(exp.Anonymous):
+    """A call of a function in pg_catalog, which no user's function may match."""
+
+
+class CurrentOf(exp.Expression):
+    """The condition CURRENT OF.  this: the cursor, as a column, because a variable may have its name."""
+
+
+class OverridingInsert(exp.Insert):
+    """An INSERT with OVERRIDING SYSTEM VALUE."""
+
+
+class AliasedJoin(exp.Join):
+    """JOIN … USING (columns) AS alias."""
+
+    arg_types: ClassVar = {**exp.Join.arg_types, "alias": True}
+
+
+class SearchedCTE(exp.CTE):
+    """A query of WITH RECURSIVE with SEARCH, CYCLE or both, each an `exp.RecursiveWithSearch`."""
+
+    arg_types: ClassVar = {**exp.CTE.arg_types, "search": False, "cycle": False}
+
+
+# Messages and comparisons of trees go by the key, in which these nodes do not differ from their bases.
+CatalogCall.key, OverridingInsert.key = exp.Anonymous.key, exp.Insert.key
+
+
+def collation_node(parts: Sequence[str]) -> exp.Identifier:
+    """Make the node for the dotted name that follows COLLATE."""
+    return exp.Identifier(this=_SEPARATOR.join(parts), quoted=True)
+
+
+def collation_parts(name: exp.Expr) -> tuple[str, ...]:
+    """Return the dotted name that follows COLLATE in a tree."""
+    return tuple(name.name.split(_SEPARATOR))

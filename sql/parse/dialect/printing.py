@@ -1,0 +1,35 @@
+"""Prints parse trees in sqlglot's spelling, for messages.  Stored texts come from `dsdb.sql.bind.stored.printer`."""
+
+from typing import ClassVar
+
+from sqlglot import ErrorLevel, exp
+from sqlglot.generators.postgres import PostgresGenerator
+
+from dsdb.sql.parse.dialect.nodes import (
+    AliasedJoin,
+    CatalogCall,
+    CurrentOf,
+    OverridingInsert,
+    PrefixOperator,
+    QualifiedOperator,
+    SearchedCTE,
+)
+
+
+class _Generator(PostgresGenerator):
+    TRANSFORMS: ClassVar = {
+        **PostgresGenerator.TRANSFORMS,
+        exp.Operator: lambda self, node: f"{self.sql(node, 'this')} {node.args['operator']} {self.sql(node, 'expression')}",
+        PrefixOperator: lambda self, node: f"{node.args['operator']} {self.sql(node, 'this')}",
+        CurrentOf: lambda self, node: f"CURRENT OF {self.sql(node, 'this')}",
+        QualifiedOperator: PostgresGenerator.paren_sql,
+        CatalogCall: PostgresGenerator.anonymous_sql,
+        OverridingInsert: PostgresGenerator.insert_sql,
+        AliasedJoin: PostgresGenerator.join_sql,
+        SearchedCTE: PostgresGenerator.cte_sql,
+    }
+
+
+def sql_of(node: exp.Expr) -> str:
+    """Print a parsed node.  The text may lack clauses, or need more parentheses."""
+    return _Generator(dialect="postgres", unsupported_level=ErrorLevel.IGNORE).generate(node)
