@@ -118,3 +118,5 @@ IS_JSON_PATH = Flag("is json path")
 """PostgreSQL would call this type TEXT jsonpath."""
 IS_DOMAIN_VALUE = Fact[bool]("is domain value")
 """Whether a column is printed as VALUE."""
+IS_BUILT_IN = Flag("is built in")
+"""On a parsed call that was stored or that the binder has made: no user's function may match it."""

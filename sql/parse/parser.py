@@ -15,7 +15,6 @@ Invariants:
 Not here: which clauses are supported (the binders reject the others).
 """
 
-import re
 from typing import TypeAlias
 
 import msgspec
@@ -30,6 +29,8 @@ from dsdb.sql.parse.analyze_statement import AnalyzeStatement, parse_analyze, pa
 from dsdb.sql.parse.cluster_statements import ClusterStatement, parse_cluster
 from dsdb.sql.parse.constraint_words import SetConstraints, without_default_words
 from dsdb.sql.parse.copy_statement import CopyStatement, parse_copy
+from dsdb.sql.parse.dialect import tokenizer
+from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.feed_statements import FeedStatement, parse_feed
 from dsdb.sql.parse.missing_syntax import (
     FOREIGN_TYPES,
@@ -102,7 +103,7 @@ from dsdb.sql.parse.transfer.backup_statements import BACKUP_VERBS, BackupComman
 from dsdb.sql.parse.transfer.import_statement import ImportStatement, parse_import
 from dsdb.sql.parse.transfer.schedule_statements import SCHEDULE_VERBS, ScheduleStatement, parse_schedule
 from dsdb.sql.parse.view_statements import ViewStatement, parse_view
-from dsdb.sql.parse.word_reader import DESCENDING, NAME_MARK, TableName, Words, keyword, syntax_error, word_set
+from dsdb.sql.parse.word_reader import DESCENDING, NAME_MARK, TYPE_MARK, TableName, Words, keyword, syntax_error, word_set
 from dsdb.sql.parse.writes.forms import take_overriding, with_merge_forms
 from dsdb.sql.parse.writes.part_targets import parse_with_parts
 from dsdb.sql.parse.writes.parts import IS_OVERRIDING
@@ -262,7 +263,7 @@ def parse_statements(sql: str) -> list[ParsedStatement]:
 def parse_stored(sql: str) -> ParsedStatement:
     """Parse the stored text of a statement, such as the query of a view.  Raises as `parse_statements` does."""
     check_text(sql)
-    return parse_general(with_stored_escapes(sql))[0]
+    return parse_general(with_stored_escapes(sql), is_stored=True)[0]
 
 
 def parse_expression(sql: str) -> exp.Expr:
@@ -278,25 +279,36 @@ def parse_expression(sql: str) -> exp.Expr:
 
 def parse_type(name: str) -> exp.DataType:
     """Parse the name of a type, such as `decimal(10, 2)`.  Raises SqlSyntaxError."""
-    start, quote, rest = name.rpartition('"')
-    name = start + quote + re.sub(r"(?i)(?:\bARRAY ?)?\[ ?\d+ ?\]", "[]", rest)  # the sizes of an array mean nothing
-    # sqlglot reserves the word `trigger`.
-    cast = parse_expression('CAST(NULL AS "trigger")' if name.lower() == "trigger" else f"CAST(NULL AS {name})")
-    if not isinstance(cast, exp.Cast) or not isinstance(cast.to, exp.DataType):
-        raise SqlSyntaxError(f'"{name}" is not the name of a type')
-    return cast.to
+    parser = Parser(tokenizer.tokenize(name), name)
+    found = parser.type_name()
+    parser.end()
+    return found
 
 
-def parse_general(sql: str) -> list[ParsedStatement]:
+def parse_general(sql: str, *, is_stored: bool = False) -> list[ParsedStatement]:
     """Do the same as `parse_statements`, but parse the rows of long VALUES too."""
+    groups = list(tokenizer.split_statements(tokenizer.tokenize(sql)))
+    if all(keyword(own[0]) in _ROW_VERBS for own in groups):
+        return [_parse_rows(own, sql, is_stored=is_stored) for own in groups]
     tokens = fix_literals(tokenize_statements(sql), sql)
     check_depth(tokens, [keyword(token).split(" ")[-1] for token in tokens])
     return [msgspec.structs.replace(_parse_tokens(own, sql), start=own[0].start, tokens=len(own)) for own in split_statements(tokens)]
 
 
+def _parse_rows(tokens: list[Token], sql: str, *, is_stored: bool = False) -> ParsedStatement:
+    parser = Parser(tokens, sql, is_stored=is_stored)
+    tree = as_create_table(parser.row_statement())
+    parser.end()
+    return ParsedStatement(
+        text=parser.text_from(0), tree=tree, parameters=parser.parameters, as_of=parser.as_of, start=tokens[0].start, tokens=len(tokens)
+    )
+
+
 def _parse_tokens(tokens: list[Token], sql: str) -> ParsedStatement:
     text = sql[tokens[0].start : tokens[-1].end + 1]
     verb = keyword(tokens[0])
+    if verb in _ROW_VERBS and text.upper().startswith(verb):
+        return _parse_rows(tokenizer.tokenize(" " * tokens[0].start + text), sql)
     if verb == "EXECUTE":
         tokens, parameters = _number_parameters(tokens)
         execute = parse_execute(Words(tokens), lambda rest: _parse_tree(rest, sql))
@@ -462,7 +474,7 @@ def _fold(tree: exp.Expr) -> None:
         elif isinstance(node, exp.Cast) and isinstance(node.this, exp.Null) and node.to.this is exp.DType.UNKNOWN:
             node.replace(node.this)  # as PostgreSQL prints a NULL that has got no type
         elif isinstance(node, exp.Identifier):
-            name = node.this.removeprefix(NAME_MARK)
+            name = node.this.removeprefix(NAME_MARK).removeprefix(TYPE_MARK)
             node.set("this", name if node.args.get("quoted") else name.lower())
         elif isinstance(node, exp.Var):
             node.set("this", node.name.removeprefix(NAME_MARK))
@@ -470,6 +482,8 @@ def _fold(tree: exp.Expr) -> None:
             node.set("offset", 1)
         elif isinstance(node, exp.Filter):
             put_schema_before_call(node)
+        elif isinstance(node, exp.Anonymous) and node.name.lower() == "all":
+            node.replace(exp.All(this=exp.Paren(this=node.expressions[0])))
         elif isinstance(node, exp.Anonymous):
             is_quoted = isinstance(node.this, exp.Identifier)
             name = node.name.removeprefix(NAME_MARK)

@@ -162,7 +162,7 @@ def test_explain_contains_its_statement() -> None:
     ("sql", "error", "position"),
     [
         ("SELEC 1", SqlSyntaxError, 1),
-        ("SELECT 1 FROM t WHERE * 2", SqlSyntaxError, 25),
+        ("SELECT 1 FROM t WHERE * 2", SqlSyntaxError, 23),
         ("SELECT 'abc", SqlSyntaxError, 8),
         ("SELECT 1; SELECT (1", SqlSyntaxError, 20),
         ("SHOW COLUMNS t", SqlSyntaxError, 14),

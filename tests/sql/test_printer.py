@@ -116,7 +116,7 @@ def test_queries_keep_their_tree(text: str) -> None:
 
 def test_a_clause_that_the_printer_would_lose_is_refused() -> None:
     with pytest.raises(FeatureNotSupportedError, match="not supported in a stored definition"):
-        exact_text(parse_query("SELECT 1 FROM t WHERE a IN (SELECT b FROM u QUALIFY b > 0)"), is_query=True)
+        exact_text(parse_query("SELECT 1 FROM t WHERE a IN (SELECT b FROM u TABLESAMPLE SYSTEM (1) REPEATABLE (2))"), is_query=True)
 
 
 def test_long_chains_stay_within_the_limits_of_the_parser() -> None:

@@ -69,7 +69,7 @@ def bind_stored_body(routine: RoutineDescriptor, binder: StatementBinder) -> Non
 
 def with_changed_body(routine: RoutineDescriptor, change: Callable[[list[exp.Expr]], object]) -> RoutineDescriptor:
     """Return a routine after a function has changed the parsed statements of its stored body, but not their tables."""
-    trees = [each.tree for each in parse_general(with_stored_escapes(routine.body)) if isinstance(each.tree, exp.Expr)]
+    trees = [each.tree for each in parse_general(with_stored_escapes(routine.body), is_stored=True) if isinstance(each.tree, exp.Expr)]
     change(trees)
     return msgspec.structs.replace(routine, body=";\n".join([exact_text(tree, is_query=True) for tree in trees]))
 

@@ -6,7 +6,6 @@ from sqlglot.dialects.postgres import Postgres
 from dsdb.sql.bind.bound import call_of, type_of
 from dsdb.sql.bind.scalars.type_names import type_from
 from dsdb.sql.functions import OVERLOADS
-from dsdb.sql.parse.word_reader import TYPE_MARK
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import COMPUTED_NUMERIC, DEFINITIONS, NUMERIC, TypeName
 
@@ -63,7 +62,7 @@ def _array_name(node: exp.Expr) -> str | None:
     known = inner.this is not exp.DType.USERDEFINED and inner.this is not exp.DType.ARRAY
     if known:
         return _CAST_NAMES.get(type_from(inner).name)
-    return _array_name(inner) or inner.sql(dialect="postgres").lower().removeprefix(TYPE_MARK)
+    return _array_name(inner) or inner.sql(dialect="postgres").lower()
 
 
 def _name(node: exp.Expr, type_name: TypeName | None) -> str | None:

@@ -11,10 +11,9 @@ from collections.abc import Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.facts import IS_DIRECT
+from dsdb.sql.bind.facts import IS_BUILT_IN, IS_DIRECT
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.errors import UndefinedFunctionError
-from dsdb.sql.parse.missing_syntax import IS_BUILT_IN
 from dsdb.sql.parse.parser import parse_type, position_of
 
 _NAMES = frozenset({"rank", "dense_rank", "percent_rank", "cume_dist"})
@@ -70,7 +69,7 @@ def _sorts_before(order: Sequence[exp.Expr], values: Sequence[exp.Expr], *, if_e
 
 def _call(name: str, *arguments: exp.Expr) -> exp.Expr:
     call = exp.Anonymous(this=name, expressions=[argument.copy() for argument in arguments])
-    call.meta[IS_BUILT_IN] = True
+    IS_BUILT_IN.put(call)
     return call
 
 

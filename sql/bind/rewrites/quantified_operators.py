@@ -18,11 +18,9 @@ from dsdb.sql.types.sql_type import BOOL, TEXT, UNKNOWN, array_of
 def bind_quantified(symbol: str, node: exp.Expr, binder: Binder) -> exp.Expr | None:
     """Bind a parsed operator whose right side is ANY or ALL; None for another one.  Raises SqlErrors."""
     right, position = node.args["expression"], position_of(node)
-    # sqlglot reads ALL before a parenthesis with a cast or a literal as a function.
-    is_call = isinstance(right, exp.Anonymous) and right.this == "all" and len(right.expressions) == 1
-    if not is_call and not isinstance(right, exp.Any | exp.All):
+    if not isinstance(right, exp.Any | exp.All):
         return None
-    inner = right.expressions[0] if is_call else right.this
+    inner = right.this
     if isinstance(inner.unnest(), exp.Query):
         raise FeatureNotSupportedError(f"{symbol} ANY and ALL only take an array", hint="Write ARRAY(SELECT ...).", position=position)
     value, array = binder.bind(node.this), binder.bind(inner)

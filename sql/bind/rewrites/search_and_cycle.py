@@ -20,8 +20,8 @@ from dsdb.sql.bind.scalars.coerce import refuse_equality, unify
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.row_values import field_of, make_row
 from dsdb.sql.errors import DuplicateColumnError, FeatureNotSupportedError, SqlSyntaxError
+from dsdb.sql.parse.dialect.nodes import BREADTH, CYCLE
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.queries.recursion_clauses import BREADTH, CYCLE
 from dsdb.sql.types.sql_type import BIGINT, row_of
 
 

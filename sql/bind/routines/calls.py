@@ -13,7 +13,7 @@ from typing import NamedTuple
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call, declared_type, type_of
-from dsdb.sql.bind.facts import ORIGIN, ROUTINE
+from dsdb.sql.bind.facts import IS_BUILT_IN, ORIGIN, ROUTINE
 from dsdb.sql.bind.routines.arguments import ARGUMENT_NAMES, WrittenCall, by_position, call_in, dotted_name, standing_for, written_call
 from dsdb.sql.bind.routines.polymorphism import choice_for, is_polymorphic, item_type
 from dsdb.sql.bind.routines.resolution import Candidate, call_text, choose_candidate, no_such_routine, parameters
@@ -38,7 +38,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.sessions.routines import routine_key
-from dsdb.sql.parse.missing_syntax import IS_BUILT_IN
+from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import START, at_position
 from dsdb.sql.types.sql_type import RECORD, TRIGGER, UNKNOWN, SqlType, array_of
@@ -80,7 +80,7 @@ def routines_for(node: exp.Expr, context: BindContext) -> Sequence[RoutineDescri
 
 def _is_marked(node: exp.Expr) -> bool:
     """Tell whether a call has the schema pg_catalog, or stands in a stored text."""
-    return bool(node._meta) and IS_BUILT_IN in node.meta
+    return isinstance(node, CatalogCall) or IS_BUILT_IN.is_on(node)
 
 
 def may_return_set(node: exp.Expr, context: BindContext) -> bool:

@@ -21,6 +21,8 @@ from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.parse.dialect.nodes import PrefixOperator, QualifiedOperator
+from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.rows.client_tables import NO_TABLES, GivenTables
 from dsdb.sql.types.sql_type import BIGINT, TIMESTAMPTZ, SqlType
@@ -179,6 +181,8 @@ _READ: dict[type[exp.Expr], frozenset[str]] = {
         exp.Literal: "is_string",
         exp.Ordered: "desc nulls_first",
         exp.Operator: "operator",
+        PrefixOperator: "operator",
+        QualifiedOperator: "schema",
         exp.Overlay: "from_ for_",
         exp.StrPosition: "substr",
         exp.Substring: "start length",
@@ -216,5 +220,5 @@ def rule(*classes: type[exp.Expr]) -> Callable[[Rule], Rule]:
 
 
 def _sql_excerpt(node: exp.Expr) -> str:
-    text = node.sql(dialect="postgres")
+    text = sql_of(node)
     return text if len(text) <= 80 else text[:77] + "..."

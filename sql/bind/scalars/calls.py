@@ -59,6 +59,7 @@ from dsdb.sql.functions.aggregates.general import OF_ARRAYS, ORDERED_SETS
 from dsdb.sql.functions.aggregates.statistics import SPREADS, is_exact_spread
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.functions.time_zones import ZONE_FIELDS
+from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.builtin.times import SECOND_DIGITS_MAX
 from dsdb.sql.types.builtin.timetz import TIMETZ
@@ -115,7 +116,7 @@ def is_windowed(node: exp.Expr) -> bool:
     return isinstance(node.parent, exp.Window) and node.arg_key == "this"
 
 
-@rule(exp.Anonymous)
+@rule(exp.Anonymous, CatalogCall)
 def _bind_call(node: exp.Expr, binder: Binder) -> exp.Expr:
     name, position = node.name, position_of(node)
     if len(parts := dotted_name(node)) == 2 and (named := binder.context.find_type(parts)) is not None and named.ranges is not None:

@@ -58,7 +58,6 @@ from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.extensions.citext import IGNORING_CASE
 from dsdb.sql.functions.texts.similar import similar_pattern
-from dsdb.sql.parse.operators.precedence import PREFIX_SYMBOL
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import BOOL, DATE, DOUBLE, INT, REAL, TEXT, VARBIT, SqlType, TypeName, array_of
@@ -250,9 +249,6 @@ def _bind_comparison(node: exp.Expr, binder: Binder) -> exp.Expr:
     left, right = node.this, node.args["expression"]
     if isinstance(right, exp.Any | exp.All):
         return _bind_quantified(node, binder)
-    if isinstance(right, exp.Anonymous) and right.this == "all":
-        # sqlglot reads ALL before a parenthesis with a cast or a literal as a function.
-        return _bind_quantified(type(node)(this=left, expression=exp.All(this=right.expressions[0])), binder)
     if row_of(left) is not None and row_of(right) is not None:
         return _bind_row_comparison(node, binder)
     return compare(type(node), binder.bind(left), binder.bind(right), position_of(node))
@@ -506,9 +502,7 @@ def _bind_prefix(node: exp.Expr, binder: Binder) -> exp.Expr:
             return converted(operand, _negative, type_of(operand))
     if isinstance(node, exp.Sqrt | exp.Cbrt):
         operand = coerce(operand, DOUBLE)  # there is no |/ of a DECIMAL
-    name = node.meta.get(PREFIX_SYMBOL, _PREFIX[type(node)])
-    if name == "!!" and type_of(operand) == BOOL:
-        return operand  # as in MySQL
+    name = _PREFIX[type(node)]
     return make_call(name, [operand], position_of(node), node=type(node)() if name in ("neg", "~") else None)
 
 

@@ -109,14 +109,6 @@ def cast_to(operand: exp.Expr, target: SqlType) -> exp.Expr:
     return coerce(operand, target, CastContext.EXPLICIT)
 
 
-@rule(exp.Interval)
-def _bind_interval(node: exp.Expr, _: Binder) -> exp.Expr:
-    # The parser has made casts of the quoted literals.  This is a number of seconds, or an error.
-    if not isinstance(node.this, exp.Literal):
-        raise FeatureNotSupportedError("INTERVAL takes a quoted literal", position=position_of(node))
-    return constant(parse_text(node.this.name, INTERVAL), INTERVAL, position=position_of(node))
-
-
 @rule(exp.Extract)
 def _bind_extract(node: exp.Expr, binder: Binder) -> exp.Expr:
     field, source, position = node.this.name.lower(), binder.bind(node.args["expression"]), position_of(node)

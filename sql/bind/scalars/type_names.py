@@ -9,7 +9,6 @@ from dsdb.sql.bind.facts import KNOWN_TYPE
 from dsdb.sql.catalog.kinds.named_types import named_type
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlError, SqlSyntaxError, UndefinedObjectError
 from dsdb.sql.parse.parser import parse_type, position_of
-from dsdb.sql.parse.word_reader import TYPE_MARK
 from dsdb.sql.types.sql_type import (
     DEFINITIONS,
     DOUBLE,
@@ -75,7 +74,7 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
         return SqlType(TypeName.CHAR)  # only CHAR without a length is CHAR(1)
     if kind in _KEYWORDS:
         return _with_arguments(_BY_CODE[_KEYWORDS[kind]], arguments, position)
-    name = _shown(node).lower().removeprefix(TYPE_MARK)
+    name = _shown(node).lower()
     if isinstance(qualified, exp.Expr) and (found := find_type([part.name for part in qualified.find_all(exp.Identifier)])) is not None:
         if arguments and (found.row_type_id or found.domain is not None):
             raise SqlSyntaxError(f'type modifier is not allowed for type "{found}"', position=position)

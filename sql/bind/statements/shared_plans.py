@@ -24,7 +24,6 @@ from dsdb.sql.bind.statements.text_cache import exact
 from dsdb.sql.catalog.dependencies import RecordingCatalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import SqlError, StatementTooComplexError
-from dsdb.sql.parse.operators.names import OPERATOR_NODES
 from dsdb.sql.parse.parser import ParsedStatement, parse_expression, parse_general
 from dsdb.sql.text.fingerprint import Literals, literal_nodes
 from dsdb.storage.datum import Datum
@@ -146,7 +145,7 @@ def _indexed(nodes: list[tuple[int, exp.Literal]], tables: Iterable[TableDescrip
 
 def _is_test(node: exp.Expr) -> bool:
     """Tell whether a parsed node is a comparison, or an operator that an inverted index serves."""
-    name = node.args["operator"] if isinstance(node, exp.Operator) else OPERATOR_NODES.get(type(node))
+    name = node.args["operator"] if isinstance(node, exp.Operator) else None
     return isinstance(node, exp.Predicate) or name in ("@>", "<@", "&&", "?", "?|", "?&", "@@", "<%", "%>", "<<%", "%>>")
 
 

@@ -20,9 +20,9 @@ from dsdb.sql.bind.facts import IS_DOMAIN_VALUE, IS_JSON_PATH, OF_EXTENSION, QUA
 from dsdb.sql.bind.scalars.type_names import type_from
 from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.errors import SqlError
+from dsdb.sql.parse.dialect.nodes import PrefixOperator
+from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.objects.collation_statements import collation_parts
-from dsdb.sql.parse.operators.names import OPERATOR_NODES
-from dsdb.sql.parse.operators.precedence import PREFIX_SYMBOL
 from dsdb.sql.text.names import quoted_name, quoted_text
 
 
@@ -81,8 +81,8 @@ _CHAINED: dict[type[exp.Expr], str] = {
     exp.BitwiseXor: "#",
     exp.BitwiseLeftShift: "<<",
     exp.BitwiseRightShift: ">>",
-    **OPERATOR_NODES,
 }
+_CHAINED_SYMBOLS = {*_CHAINED.values(), "->", "->>", "#>", "#>>", "@>", "<@", "&&", "?|", "?&", "#-", "@?"}
 _ARITHMETIC: dict[type[exp.Expr], tuple[str, Level]] = {
     exp.Add: ("+", Level.SUM),
     exp.Sub: ("-", Level.SUM),
@@ -126,10 +126,10 @@ def symbol_of(node: exp.Expr) -> str:
     """Return the symbol of a parsed operator other than LIKE; an empty text for other nodes."""
     kind = type(node)
     if kind in _PREFIXES:
-        return str(node.meta.get(PREFIX_SYMBOL, _PREFIXES[kind]))
+        return _PREFIXES[kind]
     if kind in _ARITHMETIC:
         return _ARITHMETIC[kind][0]
-    return str(node.args["operator"]) if kind is exp.Operator else _CHAINED.get(kind) or _COMPARISONS.get(kind, "")
+    return str(node.args["operator"]) if kind in (exp.Operator, PrefixOperator) else _CHAINED.get(kind) or _COMPARISONS.get(kind, "")
 
 
 def _with_schema(symbol: str, node: exp.Expr) -> str:
@@ -199,20 +199,20 @@ class ExpressionPrinter:
     # ---- Operators ----
 
     def _operation(self, node: exp.Expr) -> Printed | None:
-        kind = type(node)
-        if (kind in _ARITHMETIC or kind in _CHAINED) and QUALIFIERS.get(node):
+        kind, symbol = type(node), symbol_of(node)
+        if kind in _PREFIXES or kind is PrefixOperator:
+            return self._prefix(node)
+        if (kind in _ARITHMETIC or symbol in _CHAINED_SYMBOLS) and QUALIFIERS.get(node):
             return self._infix(node.this, _with_schema(symbol_of(node), node), node.expression)
         if kind in _ARITHMETIC:
             symbol, level = _ARITHMETIC[kind]
             return Printed(f"{self.operand(node.this, level)} {symbol} {self.operand(node.expression, Level(level + 1))}", level)
-        if kind in _CHAINED:
-            is_chain = type(without_parentheses(node.this)) is kind
+        if symbol in _CHAINED_SYMBOLS:
+            is_chain = symbol_of(without_parentheses(node.this)) == symbol
             left = self.operand(node.this, Level.OPERATOR if is_chain else Level.CAST)
-            return Printed(f"{left} {_CHAINED[kind]} {self.operand(node.expression)}", Level.OPERATOR)
+            return Printed(f"{left} {symbol} {self.operand(node.expression)}", Level.OPERATOR)
         if kind in _COMPARISONS:
             return self._infix(node.this, _with_schema(_COMPARISONS[kind], node), node.expression)
-        if kind in _PREFIXES:
-            return self._prefix(node)
         match node:
             case exp.Operator():
                 return self._infix(node.this, _with_schema(str(node.args["operator"]), node), node.expression)
@@ -253,6 +253,8 @@ class ExpressionPrinter:
                 inner = without_parentheses(node.this)
                 negative = None if inner.args.get("negate") else self._condition(inner, is_negated=True)
                 return negative or Printed(f"NOT {self.operand(inner, Level.OPERATOR)}", Level.NOT)
+            case exp.RegexpLike() | exp.RegexpILike() if isinstance(node.expression, exp.Any | exp.All):
+                return None  # `!~` would negate each match, not the whole
             case exp.RegexpLike() | exp.RegexpILike() if is_negated and OF_EXTENSION.get(node) != "ltree":  # it has no `!~`
                 return self._infix(node.this, _with_schema(f"!{_COMPARISONS[type(node)]}", node), node.expression)
             case exp.Is() if not (is_negated and isinstance(node.expression, exp.Null)):
@@ -354,10 +356,6 @@ class ExpressionPrinter:
 
     def _call(self, node: exp.Anonymous) -> str:
         name = node.name
-        if name in ("all", "some"):
-            # sqlglot reads these as calls before an array or VALUES.
-            is_query = isinstance(node.expressions[0], exp.Values)
-            return f"{name.upper()} ({self.query(node.expressions[0]) if is_query else self.listed(node.expressions)})"
         return f"{name.upper() if name in _KEYWORD_CALLS else quoted_name(name)}({self.listed(node.expressions)})"
 
     def _special(self, node: exp.Expr) -> str:
@@ -395,9 +393,8 @@ class ExpressionPrinter:
                 return f"POSITION({self.operand(args['substr'], Level.ATOM)} IN {self.operand(node.this, Level.ATOM)})"
             case exp.Overlay():
                 return f"OVERLAY({self._parts(_=node.this, PLACING=node.expression, FROM=args['from_'], FOR=args.get('for_'))})"
-            case exp.Explode() | exp.Unnest() | exp.Date() | exp.Timestamp():
-                name = "unnest" if isinstance(node, exp.Explode) else node.key
-                return f"{name}({self.listed(filter(None, [node.this, *node.expressions]))})"
+            case exp.Explode():
+                return f"unnest({self.listed([node.this, *node.expressions])})"
         return self._aggregation(node)
 
     def _parts(self, **parts: exp.Expr | None) -> str:
@@ -429,7 +426,7 @@ class ExpressionPrinter:
             case exp.Rollup() | exp.Cube() | exp.GroupingSets():
                 return f"{'GROUPING SETS' if isinstance(node, exp.GroupingSets) else node.key.upper()} ({self.listed(node.expressions)})"
         # Syntax without a rule here.  `printer.exact_text` refuses it unless the parser reads it back.
-        return node.sql(dialect="postgres")
+        return sql_of(node)
 
     def window(self, node: exp.Expr) -> str:
         """Print the definition of a window, with its parentheses."""

@@ -187,7 +187,7 @@ def _compared_with_rows(kind: type[exp.Expr], row: exp.Expr, right: exp.Expr, qu
     outcomes = exp.Subquery(this=exp.Select(expressions=[outcome], from_=exp.From(this=rows)))
     if quantified(right) is None:
         return outcomes
-    is_all = isinstance(right, exp.All) or right.name == "all"
+    is_all = isinstance(right, exp.All)
     return exp.EQ(this=exp.true(), expression=exp.All(this=outcomes) if is_all else exp.Any(this=outcomes))
 
 

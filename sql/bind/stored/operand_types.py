@@ -43,9 +43,7 @@ def is_query(node: exp.Expr) -> bool:
 
 def quantified(node: exp.Expr) -> exp.Expr | None:
     """Return the array or query of ANY, SOME or ALL; None for other nodes."""
-    if isinstance(node, exp.Any | exp.All):
-        return without_parentheses(node.this)
-    return without_parentheses(node.expressions[0]) if isinstance(node, exp.Anonymous) and node.name in ("all", "some") else None
+    return without_parentheses(node.this) if isinstance(node, exp.Any | exp.All) else None
 
 
 def column_types(query: exp.Expr) -> list[SqlType]:

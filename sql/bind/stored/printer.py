@@ -15,9 +15,9 @@ from sqlglot import exp
 
 from dsdb.sql.bind.stored.expression_printer import ExpressionPrinter, Level, Style, without_parentheses
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
+from dsdb.sql.parse.dialect.nodes import CYCLE, OverridingInsert
 from dsdb.sql.parse.parser import parse_expression, parse_stored
-from dsdb.sql.parse.queries.recursion_clauses import CYCLE
-from dsdb.sql.parse.writes.parts import IS_OVERRIDING, target_of
+from dsdb.sql.parse.writes.parts import target_of
 
 _QUANTIFIERS = {None: "", True: "ALL ", False: "DISTINCT "}
 """The word after GROUP BY, by sqlglot's value for it."""
@@ -205,7 +205,7 @@ class _Printer(ExpressionPrinter):
     def _columns(self, insert: exp.Expr) -> str:
         listed = insert.this.expressions if isinstance(insert.this, exp.Schema | exp.Tuple) else []
         names = ", ".join([self.name(each) if isinstance(each, exp.Identifier) else self.text(each) for each in listed])
-        return (names and f" ({names})") + " OVERRIDING SYSTEM VALUE" * bool(insert.meta.get(IS_OVERRIDING))
+        return (names and f" ({names})") + " OVERRIDING SYSTEM VALUE" * isinstance(insert, OverridingInsert)
 
     def _set(self, node: exp.Expr) -> str:
         return "SET " + ", ".join([f"{self.text(each.this)} = {self.operand(each.expression)}" for each in node.expressions])
@@ -249,7 +249,7 @@ class _Printer(ExpressionPrinter):
             if on is not None:
                 text += f" ON ({self.text(on)})" if self.style is Style.POSTGRES else f" ON {self.text(on)}"
             if using:
-                text += f" USING ({', '.join(map(self.name, using))})"
+                text += f" USING ({', '.join(map(self.name, using))})" + (f" AS {self._alias(join.args['alias'])}" if join.alias else "")
             text = f"({text})" if self.style is Style.POSTGRES else text
         return before + text
 
@@ -259,14 +259,11 @@ class _Printer(ExpressionPrinter):
             alone = node.copy()
             alone.set("joins", None)
             return self._joined(alone, node.args["joins"])
-        text, alias, numbers = self._source(node), node.args.get("alias"), node.args.get("offset")
-        if node.args.get("ordinality") or (isinstance(node, exp.Unnest) and numbers):
+        text, alias = self._source(node), node.args.get("alias")
+        if node.args.get("ordinality"):
             text += " WITH ORDINALITY"
         if alias is not None:
-            # The parser takes the last name of an alias of unnest() for that of the row numbers.
-            numbers = node.this.args.get("offset") if isinstance(node, exp.Lateral) else numbers
-            more = [numbers] if isinstance(numbers, exp.Identifier) else []
-            text += f"{' AS ' if self.style is Style.PLAIN or is_written or not alias.name else ' '}{self._alias(alias, more)}"
+            text += f"{' AS ' if self.style is Style.PLAIN or is_written or not alias.name else ' '}{self._alias(alias)}"
         if (sample := node.args.get("sample")) is not None:
             text += f" TABLESAMPLE {sample.args['method'].name.lower()} ({self.text(sample.args['percent'])})"
         return text
@@ -290,10 +287,10 @@ class _Printer(ExpressionPrinter):
                 return f"({self.query(node)})"
         return self.text(node)
 
-    def _alias(self, node: exp.Expr, more: list[exp.Identifier] | None = None) -> str:
+    def _alias(self, node: exp.Expr) -> str:
         columns = [
             f"{self.name(each.this)} {self.type_name(each.args['kind'])}" if isinstance(each, exp.ColumnDef) else self.name(each)
-            for each in (*(node.args.get("columns") or ()), *(more or ()))
+            for each in node.args.get("columns") or ()
         ]
         return (self.name(node.this) if node.name else "") + (f"({', '.join(columns)})" if columns else "")
 

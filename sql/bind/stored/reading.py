@@ -55,7 +55,7 @@ def body_statements(body: str, references: Sequence[ViewReference] | None) -> li
     """Parse the body of a routine in SQL.  references: of a standard body, whose trees then need `with_present_types`; else None."""
     if references is None:
         return parse_general(body)
-    statements, left = parse_general(with_stored_escapes(body)), iter(references)
+    statements, left = parse_general(with_stored_escapes(body), is_stored=True), iter(references)
     trees = [statement.tree for statement in statements if isinstance(statement.tree, exp.Expr)]
     _mark_selections(body, trees)
     for tree in trees:

@@ -8,13 +8,12 @@ A call without an id is one of a built-in function, whichever functions users cr
 
 from sqlglot import exp
 
-from dsdb.sql.bind.facts import OF_EXTENSION
+from dsdb.sql.bind.facts import IS_BUILT_IN, OF_EXTENSION
 from dsdb.sql.bind.routines.arguments import dotted_name
 from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.texts import ROUTINE_SCHEMA
-from dsdb.sql.parse.missing_syntax import IS_BUILT_IN
 
 
 def routine_id_of(call: exp.Expr) -> int | None:
@@ -26,7 +25,7 @@ def routine_id_of(call: exp.Expr) -> int | None:
 def mark_stored_calls(tree: exp.Expr) -> None:
     """Keep the calls of a stored tree from the search path."""
     for call in tree.find_all(exp.Anonymous):
-        call.meta[IS_BUILT_IN] = True
+        IS_BUILT_IN.put(call)
 
 
 def put_routine_id(call: exp.Expr, routine: RoutineDescriptor) -> None:

@@ -15,7 +15,7 @@ import re
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from sqlglot import ErrorLevel, exp
+from sqlglot import exp
 
 from dsdb.sql.bind.definitions.queries import bind_alone, row_scope
 from dsdb.sql.bind.definitions.standard_bodies import bind_body_statement
@@ -65,6 +65,8 @@ from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.time_zones import moment_in_zone, text_in_zone
+from dsdb.sql.parse.dialect.nodes import PrefixOperator
+from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.writes.parts import WRITES
 from dsdb.sql.text.names import quoted_name, quoted_text
@@ -135,7 +137,7 @@ class Display(NamedTuple):
             if cast.this.is_string and is_implied and not cast.to.find(exp.DataTypeParam):
                 cast.replace(cast.this)
         exact = expression_text(root.this)
-        text: str = root.this.sql(dialect="postgres", unsupported_level=ErrorLevel.IGNORE)
+        text = sql_of(root.this)
         with contextlib.suppress(SqlError):
             # sqlglot's generator changes the meaning of some trees.
             if expression_text(parse_expression(text)) == exact:
@@ -235,7 +237,7 @@ def _qualify_extensions(tree: exp.Expr, names: Names) -> None:
     """Give the types and operators of extensions their schemas, where PostgreSQL needs them."""
     for node in [node for node in tree.walk() if OF_EXTENSION.is_on(node)]:
         QUALIFIERS.set(node, names.extension_qualifiers(OF_EXTENSION.of(node)))
-    for node in tree.find_all(exp.DataType, exp.Operator, exp.BitwiseNot):
+    for node in tree.find_all(exp.DataType, exp.Operator, PrefixOperator):
         if not isinstance(node, exp.DataType):
             extension = OF_EXTENSION.get(node) or EXTENSION_OF_OPERATOR.get(symbol_of(node))
             QUALIFIERS.set(node, names.extension_qualifiers(extension))
@@ -260,7 +262,7 @@ def _qualify_constant(cast: exp.Cast, names: Names) -> None:
 
 def _cast_json_paths(tree: exp.Expr) -> None:
     """Give the paths of JSON functions and operators PostgreSQL's type.  In dsdb they are texts, which PostgreSQL would refuse."""
-    paths = [node.expression for node in tree.find_all(exp.JSONBPathExists)]
+    paths = [node.expression for node in tree.find_all(exp.Operator) if symbol_of(node) == "@?"]
     paths += [node.expression for node in tree.find_all(exp.Operator) if TAKES_JSON_PATH.get(node)]
     paths += [path for node in tree.find_all(exp.Anonymous) if node.name.startswith("jsonb_path_") for path in node.expressions[1:2]]
     for path in paths:

@@ -17,16 +17,14 @@ from dsdb.sql.bind.writes.actions import WriteBinder
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.sessions.effects import CURSOR_KEY
-from dsdb.sql.parse.token_fixes import CURRENT_OF
+from dsdb.sql.parse.dialect.nodes import CurrentOf
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import BIGINT, BOOL, TEXT
 
 
 def named_cursor(where: exp.Expr | None) -> exp.Column | None:
     """Return the name in a parsed WHERE CURRENT OF; None for any other clause."""
-    node = None if where is None else where.this
-    is_call = isinstance(node, exp.Anonymous) and node.name == CURRENT_OF and len(node.expressions) == 1
-    return node.expressions[0] if node is not None and is_call and isinstance(node.expressions[0], exp.Column) else None
+    return where.this.find(exp.Column) if where is not None and isinstance(where.this, CurrentOf) else None
 
 
 def current_row_conditions(write: WriteBinder, cursor: exp.Column) -> list[exp.Expr]:

@@ -32,9 +32,9 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import SqlSyntaxError
+from dsdb.sql.parse.dialect.nodes import OverridingInsert
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.queries.values_cells import CELLS, ValuesCells
-from dsdb.sql.parse.writes.parts import IS_OVERRIDING
 from dsdb.sql.types.sql_type import TEXT
 
 
@@ -128,7 +128,9 @@ class ColumnList:
     def given(self, position: int) -> ColumnDescriptor:
         """Return a column that gets another value than DEFAULT.  Raises GeneratedAlwaysError."""
         found = self.write.table.columns[position]
-        if found.generated is not None or (found.identity is not None and found.identity.always and not self._node.meta.get(IS_OVERRIDING)):
+        if found.generated is not None or (
+            found.identity is not None and found.identity.always and not isinstance(self._node, OverridingInsert)
+        ):
             raise generated_always(found, "insert a non-DEFAULT value into")
         return found
 

@@ -31,6 +31,7 @@ NO_FUNCTION = RESERVED - TOLERATED
 
 _DIALECT = Postgres()
 _LOOKAHEAD_MAX = 8
+_SHOWN_CHARS_MAX = 200
 _VAR, _QUOTED = TokenType.VAR, TokenType.IDENTIFIER
 _AFTER_LIST = word_set(") ] FROM WHERE HAVING UNION INTERSECT EXCEPT FETCH FOR ON RETURNING")
 _OFTEN_MISSPELLED = word_set(
@@ -237,7 +238,8 @@ class Cursor(sqlglot.Parser):
         """Return the syntax error for the next token, with a hint if this one or the one before it resembles a keyword."""
         if self.index >= len(self.tokens):
             return SqlSyntaxError("syntax error at end of input", position=self.position())
-        message = f'syntax error at or near "{without_passwords(self.tokens[self.index].text)}"'
+        text, quote = without_passwords(self.tokens[self.index].text)[:_SHOWN_CHARS_MAX], "'" * (self.kind() is TokenType.STRING)
+        message = f'syntax error at or near "{quote}{text}{quote}"'
         for word in (self.peek(), self.words[self.index - 1]):
             is_unknown = word.isalpha() and word not in _OFTEN_MISSPELLED and word not in NO_OPTIONAL_NAME
             if is_unknown and (close := difflib.get_close_matches(word, _OFTEN_MISSPELLED, 1, _SIMILARITY_MIN)):

@@ -3,6 +3,7 @@
 from sqlglot import exp
 from sqlglot.tokenizer_core import TokenType
 
+from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.dialect.cursor import NO_NAME
 from dsdb.sql.parse.dialect.nodes import BREADTH, CYCLE, DEPTH, SearchedCTE
 from dsdb.sql.parse.dialect.sources import AS_OF, BEGINS_JOIN, SourceGrammar
@@ -52,6 +53,8 @@ class QueryGrammar(SourceGrammar):
             for name in _ENDINGS:
                 node.set(name, last.args.pop(name, None))
         self._take_endings(node)
+        if node is not last and node.args.get("locks"):
+            raise FeatureNotSupportedError("FOR UPDATE is not allowed with UNION/INTERSECT/EXCEPT")
         return node
 
     def _simple_query(self) -> exp.Expr:

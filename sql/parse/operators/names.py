@@ -12,7 +12,6 @@ Invariants:
 - The tree has a JSONBExtract or JSONBExtractScalar only for the operators `#>` and `#>>`.
 """
 
-from collections.abc import Callable
 from itertools import pairwise
 
 from sqlglot import exp
@@ -140,8 +139,7 @@ def join_operators(tree: exp.Expr) -> exp.Expr:
     for node in list(tree.find_all(exp.JSONBExtractScalar)):
         pair, right = node.this, node.args["expression"]
         name = pair.args["expression"].name
-        build: Callable[..., exp.Expr] | None = _NODES.get(name)
-        made = exp.Operator(this=pair.this, operator=name, expression=right) if build is None else build(this=pair.this, expression=right)
+        made = exp.Operator(this=pair.this, operator=name, expression=right)
         if node is tree:
             tree = made
         else:

@@ -16,6 +16,7 @@ from collections.abc import Iterator, Sequence
 from sqlglot import exp
 from sqlglot.tokenizer_core import Token, TokenType
 
+from dsdb.sql.parse.dialect.nodes import PrefixOperator
 from dsdb.sql.parse.operators.names import OPERATOR_NODES
 from dsdb.sql.parse.word_reader import keyword
 
@@ -86,8 +87,7 @@ def _restore_prefix(node: exp.Expr) -> None:
         operand = operand.this
     for symbol, kinds in _PREFIX_TOKENS.items():
         if tuple(roots) == kinds:
-            node.set("this", operand)
-            node.meta[PREFIX_SYMBOL] = symbol
+            node.replace(PrefixOperator(this=operand, operator=symbol))
 
 
 def _root(node: exp.Expr) -> exp.Expr:

@@ -136,7 +136,7 @@ MERGE INTO t USING s ON t.id = s.id WHEN NOT MATCHED THEN INSERT VALUES (t.id);
 
 MERGE INTO t USING s ON t.id = s.id WHEN NOT MATCHED THEN DELETE;
 ---
-42601 syntax error in a WHEN clause of MERGE
+42601 syntax error at or near "DELETE"
 
 MERGE INTO t USING s ON t.id = s.id WHEN MATCHED AND sum(s.n) > 0 THEN DELETE;
 ---
