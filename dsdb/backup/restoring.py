@@ -61,7 +61,7 @@ from dsdb.sql.execute.schema.table_changes.index_correction import correct_index
 from dsdb.sql.execute.schema.table_changes.index_fill import load_index
 from dsdb.sql.execute.schema.table_changes.work_parts import BlockParts, OnlineParts
 from dsdb.sql.execute.sequences.counting import counting_of
-from dsdb.sql.execute.writes.ingest import open_ingest
+from dsdb.sql.execute.writes.bulk_changes import open_changes
 from dsdb.sql.parse.transfer.backup_statements import RestoreStatement
 from dsdb.sql.ports.cluster import ImportJob
 from dsdb.sql.table.writer import TableWriter
@@ -326,15 +326,14 @@ class _Load:
         self._source = self._source or RowSource(self._rows, self._old, table)
         batches: Iterator[pa.RecordBatch] = self._source.batches(files)
         binder = StatementBinder(execution.catalog, execution.session, (), 0)
-        async with open_ingest(TableWriter(table, []) if self.defers_indexes else index_writer(table, binder), execution) as ingest:
+        async with open_changes(TableWriter(table, []) if self.defers_indexes else index_writer(table, binder), execution) as changes:
             while (batch := await in_thread(next, batches, None)) is not None:
-                await ingest.write(batch)
+                await changes.write(None, batch)
                 self._job.note(batch.num_rows)
                 if self._row_id_at is not None:
                     self._row_id_max = max(self._row_id_max, pc.max(batch.column(self._row_id_at)).as_py() or 0)
-            count = await ingest.finish()
-        self._count += count
-        execution.note_changed(table, count)
+        self._count += changes.count
+        execution.note_changed(table, changes.count)
         identity = None if self._row_id_at is None else table.columns[self._row_id_at].identity
         if identity is not None and self._row_id_max and (sequence := execution.catalog.sequence_by_id(identity.sequence_id)):
             await execution.set_sequence(sequence, self._row_id_max, is_called=True)
@@ -377,12 +376,9 @@ class _Load:
 
 
 def index_writer(table: TableDescriptor, binder: StatementBinder) -> TableWriter:
-    """Return a writer of a table's rows and index entries, which looks at no foreign key and no deferrable key.  Raises SqlErrors."""
+    """Return a writer of a table's rows and index entries.  Raises SqlErrors."""
     target = Target(table, binder.database.name)
-    indexes = [bind_index(index, target, binder) for index in table.indexes]
-    for index in indexes:
-        index.is_deferrable = False
-    return TableWriter(table, indexes)
+    return TableWriter(table, [bind_index(index, target, binder) for index in table.indexes])
 
 
 def unfinished_warning(chain: Chain) -> list[Notice]:

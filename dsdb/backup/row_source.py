@@ -25,7 +25,7 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.named_types import types_within, with_each_type
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import DataCorruptedError
-from dsdb.sql.execute.writes.whole_rows import ColumnConverter
+from dsdb.sql.execute.writes.column_casts import ColumnConverter
 from dsdb.sql.rows.arrow_input import columns_of, convert_batch
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.rows.row_structs import as_texts

@@ -39,11 +39,16 @@ class WorkPacer(Protocol):
         """Return the pace for work that holds no row locks between its steps."""
 
 
+def slice_rows(width: int) -> int:
+    """Return how many rows of `width` values a slice has."""
+    return max(1, min(SLICE_ROWS_MAX, SLICE_VALUES // max(width, 1)))
+
+
 def slices(rows: RowsT, width: int) -> Iterable[RowsT]:
     """Cut rows of `width` values into consecutive slices."""
     if len(rows) <= 1:
         return (rows,)
-    size = max(1, min(SLICE_ROWS_MAX, SLICE_VALUES // max(width, 1)))
+    size = slice_rows(width)
     if len(rows) <= size:
         return (rows,)
     return (rows[begin : begin + size] for begin in range(0, len(rows), size))  # type: ignore[misc]  # a slice has the type of its whole

@@ -48,7 +48,7 @@ class StagedImport(msgspec.Struct, frozen=True, array_like=True):
     is_done: bool = False
     size_bytes: int = 0
     is_unchecked: bool = False
-    """Whether staged rows lack their generated values and checks, which must follow the table's triggers."""
+    """Whether staged rows lack their generated values and checks, which must follow the table's triggers.  Older nodes read it."""
 
     @property
     def key(self) -> bytes:

@@ -240,6 +240,7 @@ class TableReferences:
             for key in child.foreign_keys
             if key.parent_id == table.table_id and child.can_enforce(key)
         ]
+        self.has_children = bool(self._children) or self._has_unknown_children
 
     def within(self, index: IndexDescriptor) -> list[Reference]:
         """Return the table's foreign keys that hold after every statement, and whose columns are all in the key of an index."""

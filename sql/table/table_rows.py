@@ -301,8 +301,3 @@ def rows_of(table: TableDescriptor) -> TableRows:
 def primary_key(table: TableDescriptor, values: Sequence[Datum]) -> bytes:
     """Return the key for the values of the key's columns, in key order."""
     return rows_of(table).key_of(values)
-
-
-def row_value(table: TableDescriptor, row: Sequence[Datum]) -> bytes:
-    """Return the stored value of a row."""
-    return rows_of(table).value(row)

@@ -11,20 +11,19 @@ Invariants:
 - After every commit, each index that is at least WRITE_ONLY has exactly the entries of each row that was written since it became so, and
   none for a deleted row or an old value.
 - Two rows of one call with the same unique key raise 23505.
-- It notes each key that a foreign key adds or misses, and each new value of a deferrable index, in the statement's `changed_keys`, for
-  the checks at its end.
 
-Not here: NOT NULL, CHECK and the check of foreign keys (`dsdb.sql.execute.writes`), and writes of Arrow columns (`bulk_changes` there).
+Not here: the other steps of a write (`dsdb.sql.execute.writes`), and writes of Arrow columns (`bulk_changes` there).
 """
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Sequence
-from typing import NamedTuple, Protocol, TypeAlias
+from typing import Protocol, TypeAlias
 
 import pyarrow as pa
+import trio
 
 from dsdb.sql.catalog.descriptors import IndexDescriptor, IndexState, TableDescriptor
 from dsdb.sql.ports.transactions import LockStrength, Transaction
-from dsdb.sql.resources.slices import pause, slices
+from dsdb.sql.resources.slices import pause, slice_rows, slices
 from dsdb.sql.table.column_changes import datum_rows
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.references import ChangedKeys, TableReferences
@@ -70,11 +69,8 @@ class WritingStatement(Protocol):
         """Store the buffered writes as intents."""
 
 
-class _Entry(NamedTuple):
-    """A key of a unique index that a statement adds, and the index's row there."""
-
-    rows: TableRows
-    row: Row
+_Entry: TypeAlias = tuple[TableRows, Row]
+"""A unique index to which a statement adds a key, and its row there."""
 
 
 class IndexEntries:
@@ -211,12 +207,13 @@ class TableWriter:
         self.secondary = tuple(secondary)
         self._kept = (self.primary, *[index for index in self.secondary if index.is_kept])
         """The indexes that get entries for new rows."""
+        self._unique = [index for index in self._kept if index.is_unique]
         self.references = references
         self._references_in = {index: () if references is None else references.within(index.index) for index in self._kept}
         """The foreign keys that are a part of each index's key."""
         self._has_row_id = any(column.hidden and column.identity is not None for column in self.rows.key_columns())
-        self.deferrable = tuple([index for index in self.secondary if index.is_deferrable])
         self._width = len(table.columns) * (1 + len(self.secondary)) + sum(index.extra_width for index in self.secondary)
+        self._slice_rows = slice_rows(self._width)
         unique = [index for index in self.secondary if index.index.unique]
         self._moves_always = any(index.reads(()) for index in unique)
         """Whether any change of a row may change a unique key."""
@@ -226,7 +223,7 @@ class TableWriter:
         """Positions of the columns whose values any index stores."""
         self._is_public = all(index.index.state is IndexState.PUBLIC for index in self.secondary)
         """Whether all rows have their entries."""
-        self._hides_values = any(index.is_unique and index.rows.hides_values for index in self._kept)
+        self._hides_values = any(index.rows.hides_values for index in self._unique)
         """Whether new unique keys are read first, because a commit that finds a duplicate knows only its key."""
 
     # ---- Insert ----
@@ -245,37 +242,26 @@ class TableWriter:
         reads_first: read the keys as in a block, so that a concurrent insert of one is a conflict, and no duplicate.  known: indexes that
         the statement has read already, without finding the keys.
         """
-        if self.references is not None:
-            self.references.note_inserted(rows, statement.changed_keys)
-        if self.deferrable:
-            await self.note_deferrable(rows, statement)
         txn = statement.txn
         reads_first = reads_first or statement.is_in_block or self._hides_values
         unread = await self._check_absent(rows, statement, seen, known) if reads_first else ()
         encode_key, encode_value = self.rows.key, self.rows.value
         secondary = self._kept[1:]
-        for part in slices(rows, self._width):
-            for row in part:
-                key = encode_key(row)
-                if reads_first:
-                    (txn.insert if key in unread else txn.put)(key, encode_value(row))
-                elif key in seen:
-                    raise _duplicate(self.rows, row)
-                else:
-                    seen.add(key)
-                    txn.insert(key, encode_value(row))
-                for index in secondary:
-                    _insert_entries(index, row, txn, None if reads_first else seen, unread)
-                if txn.is_full:
-                    await statement.flush()
-            await pause(part)
-
-    async def note_deferrable(self, rows: Sequence[Row], statement: WritingStatement, indexes: Sequence[IndexEntries] = ()) -> None:
-        """Note the values of new rows for the checks of some deferrable indexes, by default of all."""
-        for index in indexes or self.deferrable:
-            for part in slices(rows, self._width):
-                statement.changed_keys.note_unique(index.rows, index.spans_of_equals(part))
-                await pause(part)
+        for number, row in enumerate(rows):
+            if number and not number % self._slice_rows:
+                await trio.lowlevel.checkpoint()
+            key = encode_key(row)
+            if reads_first:
+                (txn.insert if key in unread else txn.put)(key, encode_value(row))
+            elif key in seen:
+                raise _duplicate(self.rows, row)
+            else:
+                seen.add(key)
+                txn.insert(key, encode_value(row))
+            for index in secondary:
+                _insert_entries(index, row, txn, None if reads_first else seen, unread)
+            if txn.is_full:
+                await statement.flush()
 
     async def _check_absent(
         self, rows: Sequence[Row], statement: WritingStatement, seen: set[bytes], known: Collection[IndexEntries]
@@ -285,17 +271,17 @@ class TableWriter:
         Return the keys that need no read.
         """
         added: dict[bytes, _Entry] = {}
-        new, txn = set[bytes](), statement.txn
-        indexes = [index for index in self._kept if index.is_unique and index not in known]
-        for part in slices(rows, self._width):
-            for row in part:
-                for index in indexes:
-                    entry = index.row(row)
-                    if entry is not None and index.rows.is_checked(entry):
-                        key = _add(added, index, entry, seen)
-                        if key not in txn.buffered_writes and self._is_new(index, row, txn):
-                            new.add(key)
-            await pause(part)
+        new, txn = set(), statement.txn
+        indexes = [index for index in self._unique if index not in known] if known else self._unique
+        for number, row in enumerate(rows):
+            if number and not number % self._slice_rows:
+                await trio.lowlevel.checkpoint()
+            for index in indexes:
+                entry = index.row(row)
+                if entry is not None and index.rows.is_checked(entry):
+                    key = _add(added, index, entry, seen)
+                    if key not in txn.buffered_writes and self._is_new(index, row, txn):
+                        new.add(key)
         if len(new) < len(added):
             await _check_free({key: entry for key, entry in added.items() if key not in new} if new else added, statement)
         seen.update(added)
@@ -318,8 +304,6 @@ class TableWriter:
 
     async def update(self, changes: Sequence[tuple[Row, Row]], positions: Collection[int], statement: WritingStatement) -> None:
         """Replace rows, each given as (old, new).  positions: of the columns that may differ.  Raises UniqueViolationError."""
-        if self.references is not None:
-            self.references.note_updated(changes, statement.changed_keys)
         txn = statement.txn
         moving: Sequence[IndexEntries] = ()
         moves_keys = self.moves_keys(positions)
@@ -328,12 +312,12 @@ class TableWriter:
                 # ORMs assign all columns, mostly their old values.  Then fewer indexes are written, and no unique key is checked.
                 positions = [at for at in positions if at in self._indexed_positions and not _are_kept(changes, at)]
             moving, moves_keys = self._indexes_of(positions), self.moves_keys(positions)
-            if self.deferrable and (checked := [index for index in moving if index.is_deferrable]):
-                await self.note_deferrable([new for _, new in changes], statement, checked)
         if not moves_keys:
             for part in slices(changes, self._width):
                 for old, new in part:
-                    self._update_one(old, new, moving, txn)
+                    txn.put(self.rows.key(old), self.rows.value(new))
+                    for index in moving:
+                        index.replace(old, new, txn)
                     if txn.is_full:
                         await statement.flush()
                 await pause(part)
@@ -343,12 +327,6 @@ class TableWriter:
     def _indexes_of(self, positions: Collection[int]) -> list[IndexEntries]:
         """Return the secondary indexes whose entries can change with the columns at some positions."""
         return [index for index in self.secondary if index.reads(positions)]
-
-    def _update_one(self, old: Row, new: Row, indexes: Sequence[IndexEntries], txn: Transaction) -> None:
-        """Replace a row whose unique keys stay, and its entries in some indexes.  Foreign keys are not checked."""
-        txn.put(self.rows.key(old), self.rows.value(new))
-        for index in indexes:
-            index.replace(old, new, txn)
 
     async def _update_keys(self, changes: Sequence[tuple[Row, Row]], indexes: Sequence[IndexEntries], statement: WritingStatement) -> None:
         """Update rows whose unique keys may change: check all new keys against the rows that remain, remove old keys, then add new ones."""
@@ -388,7 +366,7 @@ class TableWriter:
 
         changes: (old, new), with None for a deleted row, which is locked so already.
         """
-        indexes, keys = [index for index in self._kept if index.is_unique], list[bytes]()
+        indexes, keys = self._unique, list[bytes]()
         for part in slices(changes, self._width):
             for old, new in part:
                 lost = _unique_keys(old, indexes[1:]) if new is None else _unique_keys(old, indexes) - _unique_keys(new, indexes)
@@ -402,8 +380,6 @@ class TableWriter:
 
     async def delete(self, rows: Sequence[Row], statement: WritingStatement) -> None:
         """Delete rows."""
-        if self.references is not None:
-            self.references.note_deleted(rows, statement.changed_keys)
         if self.secondary and statement.is_weak:
             await self._lock_removed([(row, None) for row in rows], statement)
         txn = statement.txn
@@ -455,7 +431,7 @@ def _add(added: dict[bytes, _Entry], index: IndexEntries, entry: Row, seen: Coll
     key = index.rows.key(entry)
     if key in added or key in seen:
         raise _duplicate(index.rows, entry)
-    added[key] = _Entry(index.rows, entry)
+    added[key] = index.rows, entry
     return key
 
 

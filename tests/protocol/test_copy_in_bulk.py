@@ -19,8 +19,8 @@ from dsdb.sql.bind.scalars.session_formats import in_formats
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.writes import whole_rows
-from dsdb.sql.execute.writes.whole_rows import ColumnConverter
+from dsdb.sql.execute.writes import column_casts
+from dsdb.sql.execute.writes.column_casts import ColumnConverter
 from dsdb.sql.parse.copy_command import CopyFormat, parse_format
 from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
 from dsdb.sql.types.sql_type import NUMERIC, UNKNOWN, SqlType, TypeName
@@ -100,7 +100,7 @@ def some_values(type_: SqlType, chance: random.Random, count: int) -> list[Datum
 @pytest.mark.parametrize("seed", SEEDS)
 def test_columns_of_texts_are_parsed_as_single_texts_are(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     def converted(type_: SqlType, texts: list[str | None], zone: str, least: int) -> list[Datum]:
-        monkeypatch.setattr(whole_rows, "BULK_TEXTS_MIN", least)
+        monkeypatch.setattr(column_casts, "BULK_TEXTS_MIN", least)
         with in_formats(Formats(zone)):
             converter = ColumnConverter(UNKNOWN, ColumnDescriptor(column_id=1, name="c", type=type_), is_exact=True)
         array = converter.convert(pa.array(["", *texts], pa.string()).slice(1), 1)

@@ -29,7 +29,7 @@ from dsdb.sql.plan.strategy import choose_strategy
 from dsdb.sql.ports.table_scan import TableScan
 from dsdb.sql.ports.transactions import ExchangeStage, LeafStage
 from dsdb.sql.rows.result_columns import rows_of_batch
-from dsdb.sql.table.table_rows import Row, primary_key, row_value
+from dsdb.sql.table.table_rows import Row, primary_key, rows_of
 from dsdb.sql.types.sql_type import (
     BIGINT,
     BOOL,
@@ -262,7 +262,7 @@ class SelectSession:
             for line in ROWS[found.name]:
                 row = [None if text == "NULL" else parse_text(text, column.type) for text, column in zip(line.split("|"), found.columns)]
                 key = [row[part.column_id - 1] for part in found.primary.columns]
-                txn.insert(primary_key(found, key), row_value(found, row))
+                txn.insert(primary_key(found, key), rows_of(found).value(row))
         await txn.commit()
         return self
 

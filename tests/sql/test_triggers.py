@@ -7,7 +7,7 @@ import pytest
 
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.execute.writes import mutate
+from dsdb.sql.execute.writes.bulk_changes import TableChanges
 from dsdb.sql.table import references
 from tests.seeds import seeds
 from tests.sql.test_constraints_model import check_indexes
@@ -41,14 +41,14 @@ def test_a_transaction_that_wrote_before_a_trigger_came_does_not_commit_without_
 @pytest.mark.parametrize("change", ["CREATE TRIGGER g AFTER INSERT ON u EXECUTE FUNCTION note()", "CREATE INDEX ON u (n)"])
 def test_a_bulk_insert_that_has_released_the_catalogue_does_not_miss_a_change(change: str, monkeypatch: pytest.MonkeyPatch) -> None:
     async def test(one: Client, two: Client) -> None:
-        changes, write_many = [change], mutate.write_many
+        changes, write = [change], TableChanges.write
 
-        async def change_and_write(*arguments: Any) -> int:
+        async def change_and_write(*arguments: Any) -> None:
             while changes:
                 await two.run(changes.pop())
-            return await write_many(*arguments)
+            await write(*arguments)
 
-        monkeypatch.setattr(mutate, "write_many", change_and_write)
+        monkeypatch.setattr(TableChanges, "write", change_and_write)
         monkeypatch.setattr(bulk_limits, "ROWS_ONE_BY_ONE_MAX", 10)
         await one.run(f"{LOG} SET executor = engine; INSERT INTO u SELECT g, g FROM generate_series(1, 100) g")
         assert not changes

@@ -4,7 +4,7 @@ Invariants:
 - Stored expressions are bound with the statement, so an invalid one fails before any row is written.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
@@ -21,7 +21,7 @@ from dsdb.sql.bind.writes.bound_write import Action, Check, Numbered, Write
 from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target, bind_writer, check_default
 from dsdb.sql.bind.writes.triggers import bind_triggers
 from dsdb.sql.bind.writes.written_relation import WrittenRelation
-from dsdb.sql.catalog.descriptors import ColumnDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import INSERT, SELECT, UPDATE
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import schema_name
@@ -37,6 +37,11 @@ class ViewCheckError(SqlError):
     """A new row does not satisfy the condition of a view WITH CHECK OPTION."""
 
     sqlstate = "44000"
+
+
+def policy_violation(table: TableDescriptor) -> Callable[[], SqlError]:
+    """Return the function that makes the error for a new row which the policies refuse."""
+    return partial(InsufficientPrivilegeError, f'new row violates row-level security policy for table "{table.name}"')
 
 
 class WriteBinder:
@@ -119,12 +124,11 @@ class WriteBinder:
     def checked(self, action: Action, *, is_read: bool) -> Action:
         """Add the checks of an action's new rows.  is_read: the statement reads the table, so the user must be able to see them."""
         policies = self.relation.policies((action.command, SELECT) if is_read else (action.command,), of_new_rows=True)
-        refusal = partial(InsufficientPrivilegeError, f'new row violates row-level security policy for table "{self.table.name}"')
         of_views = [
             Check(self.add(condition), partial(ViewCheckError, f'new row violates check option for view "{view.name}"'))
             for view, condition in self.relation.checked_views()
         ]
-        of_policies = [Check(self.add(policy), refusal) for policy in policies]
+        of_policies = [Check(self.add(policy), policy_violation(self.table)) for policy in policies]
         return msgspec.structs.replace(action, new_checks=tuple(of_policies), view_checks=tuple(of_views))
 
     def guarded(self, action: Action, commands: Sequence[str], row: str) -> Action:

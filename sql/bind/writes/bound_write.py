@@ -24,7 +24,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.rewriting import from_items, is_effect
-from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target
+from dsdb.sql.bind.writes.target_table import RowRules, Target
 from dsdb.sql.bind.writes.triggers import BoundTriggers
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import DELETE
@@ -99,10 +99,6 @@ class Write(msgspec.Struct, frozen=True, kw_only=True):
     may_repeat_rows: bool = False
     """Whether a join may give a row of the table several times."""
     conflict: Conflict | None = None
-    given: tuple[int, ...] = ()
-    """Of INSERT: the position in the table for each column of the source."""
-    bulk_binder: TableBinder | None = None
-    """Of an INSERT of a query that has no step but those of `WholeRows`: binds these, when the rows turn out to be many."""
     triggers: BoundTriggers | None = None
 
     @property

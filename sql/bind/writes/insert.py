@@ -69,9 +69,7 @@ def bind_insert(state: QueryState, binder: TableBinder, node: exp.Expr, outer: E
         conflict = None  # DO NOTHING without a target, as the view has no index
     is_read = bool(clause or node.args.get("returning"))
     action = write.checked(source.action, is_read=is_read)
-    is_plain = not (is_read or action.new_checks or relation.named.is_view) and isinstance(source.tree, exp.Query)
-    given, bulk_binder = tuple(source.positions), binder if is_plain else None
-    return write.query(INSERT, source.tree, [action], conflict=conflict, given=given, bulk_binder=bulk_binder)
+    return write.query(INSERT, source.tree, [action], conflict=conflict)
 
 
 class ColumnList:

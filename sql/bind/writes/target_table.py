@@ -3,7 +3,7 @@
     engine names   c1, c2, …   columns of the row, at positions 0 … n−1 in the input of compiled functions
 
 Invariants:
-- A row that has passed `RowRules.check` satisfies NOT NULL and CHECK.  `completed` also computes its generated columns.
+- A row that has passed `RowRules.checked` satisfies its domains, NOT NULL and CHECK.
 - Stored expressions are bound when the statement is planned, so an invalid one fails before any row is written.
 """
 
@@ -21,7 +21,7 @@ from dsdb.sql.bind.scalars.binder import Scope
 from dsdb.sql.bind.scalars.domains import DomainBinder, bind_test, with_value
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.catalog.code.triggers import replaces_writes
-from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, IndexState, TableDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, IndexState, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
 from dsdb.sql.catalog.options.vector_indexes import finds_nearest
 from dsdb.sql.catalog.policies import INSERT
@@ -62,6 +62,9 @@ class TableBinder(DomainBinder, Protocol):
     @property
     def is_replica(self) -> bool:
         """Whether session_replication_role is `replica`."""
+
+    def sequence(self, sequence_id: int) -> SequenceDescriptor:
+        """Return a sequence by its id."""
 
     def bind_condition(self, node: exp.Expr, scope: Scope, clause: str) -> exp.Expr:
         """Bind an expression of type boolean."""
@@ -235,47 +238,17 @@ class RowRules:
         self._checks = tuple([(name, rule.compiled) for name, rule in checks])
         self.conditions = (*domains, *[rule for _, rule in checks])
         """The tests of domains, which raise their errors, and the CHECK constraints."""
-        self.has_conditions = bool(self.conditions)
-        generators = {
+        self.generators = {
             at: stored(each.generated, Use.GENERATED, each) for at, each in enumerate(table.columns) if each.generated is not None
         }
-        self.generators = tuple(generators.values())
-        self.generated = tuple([(at, rule.compiled) for at, rule in generators.items()])
-        """Positions of the generated columns, and their compiled expressions."""
+        """The expressions of the generated columns, by position."""
 
     def with_generated(self, positions: Iterable[int]) -> frozenset[int]:
         """Return the positions of columns that a statement sets, with those of the generated columns."""
-        return frozenset([*positions, *[position for position, _ in self.generated]])
+        return frozenset([*positions, *self.generators])
 
-    def with_generated_values(self, rows: Sequence[Row], parameters: Sequence[Datum]) -> Sequence[Row]:
-        """Compute the generated columns of some rows.  Raises the errors of the expressions."""
-        return [self._generated(row, parameters) for row in rows] if self.generated else rows
-
-    def _generated(self, row: Sequence[Datum], parameters: Sequence[Datum]) -> Row:
-        changed = list(row)
-        for position, value in self.generated:
-            changed[position] = value(row, parameters)
-        return tuple(changed)
-
-    def check_rows(self, rows: Sequence[Row], parameters: Sequence[Datum]) -> None:
-        """Do for many rows what `check` does."""
-        required, has_conditions = self.required, self.has_conditions
-        for row in rows:
-            if has_conditions:
-                self.check(row, parameters)
-            for position in required:
-                if row[position] is None:
-                    self.check(row, parameters)
-
-    def completed(self, row: Sequence[Datum], parameters: Sequence[Datum]) -> Row:
-        """Compute the generated columns of a row, and check it.  Raises the same errors as `check`, and those of the expressions."""
-        if self.generated:
-            row = self._generated(row, parameters)
-        self.check(row, parameters)
-        return tuple(row)
-
-    def check(self, row: Sequence[Datum], parameters: Sequence[Datum]) -> None:
-        """Check a row.  Raises NotNullViolationError, CheckViolationError."""
+    def checked(self, row: Row, parameters: Sequence[Datum]) -> Row:
+        """Check a row, and return it.  Raises NotNullViolationError, CheckViolationError."""
         for test in self._domains:
             test(row, parameters)
         for position in self.required:
@@ -293,6 +266,7 @@ class RowRules:
                     detail=self._spelled(row),
                 )
                 raise concerning(error, self._table, constraint=name)
+        return row
 
     def _spelled(self, row: Sequence[Datum]) -> str | None:
         """Return the detail of an error about a row, as far as the user may read it."""

@@ -7,7 +7,7 @@ from dsdb.sql.execute.operators import candidates, engine, groups, joins, locks,
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Producer
 from dsdb.sql.execute.writes.mutate import compile_mutate
-from dsdb.sql.execute.writes.statement_writes import compile_snapshot
+from dsdb.sql.execute.writes.writing import compile_snapshot
 from dsdb.sql.plan import operators
 
 COMPILERS: dict[type[operators.Operator], Callable[[Any, Compile], Producer]] = {

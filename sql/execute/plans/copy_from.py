@@ -1,24 +1,27 @@
-"""COPY t FROM STDIN: completes and checks the rows that come with the statement, and writes them.
+"""COPY t FROM STDIN: the rows that come with a statement, as the source of a write.  Data frames come this way too.
 
-    batches ─▶ `whole_rows` ─▶ `ingest`
+    batches ─▶ cast without loss ─┬─ `loads`, batch by batch
+                                  └─ with UPSERT: a spool ─▶ INSERT … ON CONFLICT (`bind.writes.loaded_upsert`)
 
 Invariants:
 - The rows are read once.  A conflict after that gives 40001, and the client must send them again.
 - The catalogue is held only until the read timestamp is known, so a long COPY delays no schema change.
+- UPSERT first reads the table when all rows have come, so a slow client causes no conflicts.
 """
 
-from collections.abc import AsyncIterator, Sequence
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
 from contextlib import aclosing
-
-import pyarrow as pa
 
 from dsdb.sql.bind.definitions.type_changes import column_value
 from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.writes.loaded_upsert import upsert_statement
 from dsdb.sql.bind.writes.target_table import Target, check_default, check_write, find_written
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.stored.domain_defaults import with_domain_default
 from dsdb.sql.errors import (
+    CardinalityViolationError,
     DuplicateColumnError,
     InvalidColumnReferenceError,
     SerializationError,
@@ -28,86 +31,109 @@ from dsdb.sql.execute.connection.client_inputs import InputStream
 from dsdb.sql.execute.connection.result import Result
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.plans.import_parts import PartJob, begin_part, end_part, run_job
-from dsdb.sql.execute.plans.triggered_rows import CopyTarget
-from dsdb.sql.execute.writes.ingest import open_ingest
-from dsdb.sql.execute.writes.whole_rows import WholeRows
+from dsdb.sql.execute.plans.loads import Batches, Load, Loading
+from dsdb.sql.execute.plans.write_plan import WritePlan
+from dsdb.sql.execute.writes.column_casts import BatchConverter
+from dsdb.sql.execute.writes.on_conflict import RepeatedKeyError
 from dsdb.sql.parse.copy_statement import CopyStatement
 from dsdb.sql.ports.cluster import ImportJob
 from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.rows.staged_import import NUMBER, staged_table
-from dsdb.sql.table.writer import TableWriter
 from dsdb.sql.text.plurals import counted
 
 
-class CopyPlan:
+class _CopyFrom(ABC):
     """A planned COPY … FROM STDIN."""
 
     is_writing = True
     is_reading = True
 
     def __init__(self, statement: CopyStatement, binder: StatementBinder, stream: InputStream | None) -> None:
-        stream = sent_stream(stream)
-        table = find_written(statement.table, binder, "copy to")
-        self._target = Target(table, binder.database.name)
-        self._database = binder.database.name
-        positions = sent_positions(self._target, statement.columns, stream.columns)
-        check_write(binder, self._target, Right.INSERT, positions)
-        for position, column in enumerate(table.columns):
-            if position not in positions:
-                check_default(binder, with_domain_default(column, binder.catalog))
-        types = [given for _, given in stream.columns]
-        self._into = CopyTarget(self._target, binder)
-        self._whole = WholeRows(self._target, positions, types, binder, binder.sequence, is_exact=True, allows=self._into.allows)
-        self._part_of, self._after = statement.part_of, statement.after
+        if stream is None:
+            hint = "Use cursor.copy, cursor.adbc_ingest, dsdb sql or dsdb import, which send them."
+            raise SqlSyntaxError("COPY ... FROM STDIN came without rows", hint=hint)
+        self._statement, self._database = statement, binder.database.name
+        self._table = find_written(statement.table, binder, "copy to")
+        target = Target(self._table, self._database)
+        positions = _sent_positions(target, statement.columns, stream.columns)
+        self._bind(target, positions, binder)
+        columns = [self._table.columns[position] for position in positions]
+        self._converter = BatchConverter([type_ for _, type_ in stream.columns], columns, is_exact=True)
 
-    def explain(self) -> list[str]:
-        """Return the lines for EXPLAIN."""
-        return [f"Copy into {self._target.table.name}: a key that is there is an error"]
+    @abstractmethod
+    def _bind(self, target: Target, positions: Sequence[int], binder: StatementBinder) -> None:
+        """Bind the write of the columns at some positions, and check the user's rights."""
+
+    @abstractmethod
+    async def _write(self, batches: Batches, execution: Execution) -> int:
+        """Write all rows, and return their number."""
 
     async def run(self, execution: Execution) -> Result:
         """Read and write all rows."""
-        stream = unread_stream(execution, self._target.table)
-        if self._part_of is None:
-            job = execution.services.steering.begin_import(f"COPY into {self._target.table.name} of database {self._database}")
-        else:
-            job = PartJob()
-        return await run_job(execution, job, lambda: self._copy(stream, execution, job))
+        stream, statement = _unread_stream(execution, self._table), self._statement
+        what = f"{'upsert' if statement.is_upsert else 'COPY'} into {self._table.name} of database {self._database}"
+        job = execution.services.steering.begin_import(what) if statement.part_of is None else PartJob()
 
-    async def _copy(self, stream: InputStream, execution: Execution, job: ImportJob) -> Result:
-        await execution.check_and_release_catalog()
-        opened, whole_import = self._into.open(execution), None
-        if self._part_of is not None:
-            whole_import = await begin_part(execution.txn, self._target.table, self._part_of, self._after)
-            opened = open_ingest(TableWriter(staged_table(self._target.table, self._part_of)), execution)
-        row, complete = self._after + 1, self._whole.proposed if self._into.checks_rows else self._whole.of
-        batches: AsyncIterator[pa.RecordBatch] = stream.batches()
-        async with aclosing(batches), opened as ingest:  # type: ignore[type-var]
+        async def copy() -> Result:
+            await execution.check_and_release_catalog()
+            count = await self._write(self._received(stream, job), execution)
+            await job.begin_commit()
+            return Result(f"COPY {count}", row_count=count)
+
+        return await run_job(execution, job, copy)
+
+    async def _received(self, stream: InputStream, job: ImportJob) -> Batches:
+        row = self._statement.after + 1
+        async with aclosing(stream.batches()) as batches:  # type: ignore[type-var]
             async for batch in batches:
-                whole = await complete(batch, row, execution)
-                if whole_import is not None:
-                    whole = whole.append_column(NUMBER, pa.array(range(row, row + whole.num_rows), pa.int64()))
-                await ingest.write(whole)
+                yield await self._converter.convert(batch, row)
                 row += batch.num_rows
                 job.note(batch.num_rows)
-            count = await ingest.finish()
-        if whole_import is None:
-            execution.note_changed(self._target.table, count)
-        else:
-            await end_part(execution.txn, whole_import, count, is_unchecked=self._into.checks_rows)
-        await job.begin_commit()
-        return Result(f"COPY {count}", row_count=count)
 
 
-def sent_stream(stream: InputStream | None) -> InputStream:
-    """Return the stream of a COPY that is being planned.  Raises SqlSyntaxError if it has none."""
-    if stream is None:
-        hint = "Use cursor.copy, cursor.adbc_ingest, dsdb sql or dsdb import, which send them."
-        raise SqlSyntaxError("COPY ... FROM STDIN came without rows", hint=hint)
-    return stream
+class CopyPlan(_CopyFrom):
+    """Inserts the rows, or keeps them as a part of an import."""
+
+    def _bind(self, target: Target, positions: Sequence[int], binder: StatementBinder) -> None:
+        check_write(binder, target, Right.INSERT, positions)
+        for position, column in enumerate(target.table.columns):
+            if position not in positions:
+                check_default(binder, with_domain_default(column, binder.catalog))
+        self._load = Load(target, binder, positions)
+
+    async def _write(self, batches: Batches, execution: Execution) -> int:
+        loading, job_id, after = Loading(self._load, execution), self._statement.part_of, self._statement.after
+        if job_id is None:
+            return await loading.write(batches)
+        whole = await begin_part(execution.txn, self._table, job_id, after)
+        count = await loading.stage(batches, job_id, after)
+        await end_part(execution.txn, whole, count, is_unchecked=not loading.can_check_early)
+        return count
 
 
-def unread_stream(execution: Execution, table: TableDescriptor) -> InputStream:
+class UpsertPlan(_CopyFrom):
+    """Inserts the rows, or updates those with their primary keys."""
+
+    def _bind(self, target: Target, positions: Sequence[int], binder: StatementBinder) -> None:
+        self._plan = WritePlan(binder.bind_writing(upsert_statement(self._statement.table, target, positions)))
+
+    async def _write(self, batches: Batches, execution: Execution) -> int:
+        with execution.services.engine.spool().part(self._converter.schema) as part:
+            async with aclosing(batches):
+                async for batch in batches:
+                    await part.add(batch)
+            rows = part.table()
+        await execution.txn.advance()
+        try:
+            return await self._plan.insert(rows, execution)
+        except RepeatedKeyError as error:
+            if error.context is not None:
+                raise  # by the statement of a trigger
+            message = f'cannot upsert into "{self._table.name}": several rows of the data have the primary key {error.key}'
+            raise CardinalityViolationError(message, hint="Keep one row for each key.") from None
+
+
+def _unread_stream(execution: Execution, table: TableDescriptor) -> InputStream:
     """Return the stream of a COPY that is about to run.  Raises SerializationError if an earlier attempt has read it."""
     stream = execution.session.inputs.stream
     assert stream is not None, "planned with it"
@@ -139,7 +165,7 @@ def _named_positions(target: Target, names: Sequence[str]) -> list[int]:
     return positions
 
 
-def sent_positions(target: Target, names: Sequence[str], given: Columns) -> list[int]:
+def _sent_positions(target: Target, names: Sequence[str], given: Columns) -> list[int]:
     """Return the position in the table of each column that is sent.  Raises UndefinedColumnError, DuplicateColumnError, SqlSyntaxError."""
     positions = _named_positions(target, names)
     if len(positions) != len(given):

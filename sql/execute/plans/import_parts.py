@@ -8,7 +8,7 @@ Invariants:
 - FINISH records its success in the commit that writes the rows.  A repeated FINISH writes nothing and returns the same number.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 
 import msgspec
@@ -22,7 +22,7 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import ObjectNotInStateError, ProgramLimitError, QueryCanceledError, SqlError, UndefinedObjectError
 from dsdb.sql.execute.connection.result import Result
 from dsdb.sql.execute.context.services import Execution
-from dsdb.sql.execute.plans.triggered_rows import CopyTarget
+from dsdb.sql.execute.plans.loads import Batches, Load, Loading
 from dsdb.sql.parse.transfer.import_statement import ImportStatement, ImportVerb
 from dsdb.sql.ports.cluster import ImportEnd, ImportJob
 from dsdb.sql.ports.transactions import LeafStage, PortError, Transaction, TransactionRetryError
@@ -108,7 +108,7 @@ class ImportPlan:
         self._statement = statement
         self._table = find_written(statement.table, binder, "copy to")
         binder.access.check(self._table, Right.INSERT, [column.column_id for column in self._table.columns])
-        self._into = CopyTarget(Target(self._table, binder.database.name), binder)
+        self._load = Load(Target(self._table, binder.database.name), binder, range(len(self._table.columns)))
         self._database = binder.database.name
 
     async def run(self, execution: Execution) -> Result:
@@ -149,31 +149,27 @@ class ImportPlan:
         return Result("IMPORT", columns=_COLUMNS, rows=[(found.job_id, found.rows, state)], row_count=1)
 
     async def _finish(self, execution: Execution, found: StagedImport, job: ImportJob) -> Result:
-        """Copy all staged rows into the table."""
+        """Copy all staged rows into the table.  They are checked again, because its constraints may have changed since their part."""
         await execution.check_and_release_catalog()
-        rows, staged = self._rows(execution, found), 0
-        async with aclosing(rows), self._into.open(execution, is_unchecked=found.is_unchecked) as ingest:  # type: ignore[type-var]
-            async for batch in rows:
-                await ingest.write(batch)
-                job.note(batch.num_rows)
-                staged += batch.num_rows
-            count = await ingest.finish()
-        if staged != found.rows:
-            # Another part was written after this transaction's read timestamp.
-            raise TransactionRetryError(f"import {found.job_id} has {counted(found.rows, 'row')}, but a count found {staged}")
+        count = await Loading(self._load, execution).write(self._rows(execution, found, job))
         put_import(execution.txn, msgspec.structs.replace(found, is_done=True, touched=await execution.txn.read_timestamp()))
         discard_rows(execution.txn, found)
-        execution.note_changed(self._table, count)
         await job.begin_commit()
         return Result(f"IMPORT {count}", row_count=count)
 
-    async def _rows(self, execution: Execution, found: StagedImport) -> AsyncIterator[pa.RecordBatch]:
+    async def _rows(self, execution: Execution, found: StagedImport, job: ImportJob) -> Batches:
         """Stream the staged rows in order.  This needs a second transaction, because the first one writes at the same time."""
         staged = rows_of(staged_table(self._table, found.job_id))
         columns = staged.layout.columns[:-1]
         schema = pa.schema([pa.field(f"c{at}", row_arrow.arrow_type(column)) for at, column in enumerate(columns)])
         scan = staged.scan(range(len(columns)), schema.names)
         batches = execution.services.runner.run(LeafStage(scan=scan, ordered=True), execution.services.begin())
+        count = 0
         async with aclosing(batches) as stream:  # type: ignore[type-var]
             async for batch in stream:
                 yield batch if batch.schema == schema else batch.cast(schema)
+                job.note(batch.num_rows)
+                count += batch.num_rows
+        if count != found.rows:
+            # Another part was written after this transaction's read timestamp.
+            raise TransactionRetryError(f"import {found.job_id} has {counted(found.rows, 'row')}, but a count found {count}")

@@ -3,7 +3,7 @@
     keys of all runs ─▶ lock and read them with one request ─▶ slice by slice: evaluate run by run ▸ write ▸ check foreign keys
 
 The result is that of single runs, because a run depends only on the rows that it names, and finds them as the earlier runs have left them.
-This needs a plan that changes no unique key and removes no key that a foreign key may refer to.
+So each step must be a function of one row and its run's parameters, or must be able to join runs (`Step.joins_runs`).
 
 Invariants:
 - A slice in which anything fails is undone, and no later one runs.  The caller finds the failing run by running them one by one.
@@ -20,8 +20,11 @@ import trio
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.operators.matching_rows import lock_matching
+from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.writes.keyed_writes import KeyedChange
 from dsdb.sql.execute.writes.statement_end import run_queue
+from dsdb.sql.execute.writes.step_forms import Phase
+from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
@@ -34,10 +37,13 @@ Run: TypeAlias = tuple[Sequence[Datum], Sequence[bytes]]
 
 
 class PointRuns:
-    """An UPDATE or DELETE whose runs can run at once."""
+    """An UPDATE or DELETE whose runs may be able to run at once."""
 
     def __init__(self, change: KeyedChange) -> None:
-        assert change.is_independent, change.write.table.name
+        before, self._store = change.steps.cut(Phase.STORE)
+        self._functions = [step.compute for step in before.steps if step.compute is not None]
+        are_joined = len(self._functions) == len(before.steps) and all(step.joins_runs for step in self._store.steps)
+        self.is_possible = are_joined and change.triggers is None
         self._change = change
         self._target = change.write.target
 
@@ -59,12 +65,14 @@ class PointRuns:
         else:
             stored.update(zip(keys, await execution.get_for_update(keys, deletes=self._change.deletes)))
         txn, done, count = execution.txn, 0, 0
+        writing = Writing(self._change.write.writer, None, begin_run(execution), execution, self._change.positions)
         while done < len(runs):
             await trio.lowlevel.checkpoint()
             mark, execution.queue = txn.savepoint(), None
             try:
-                evaluated, changes, changed = self._evaluate(runs[done:], stored)
-                await self._change.store(changes, execution)
+                evaluated, olds, news, changed = self._evaluate(runs[done:], stored)
+                await self._store.rows(olds, news, writing)
+                await writing.store()
                 if execution.queue is not None:
                     await run_queue(execution)
             except SqlError:
@@ -72,7 +80,7 @@ class PointRuns:
                 break
             finally:
                 txn.release(mark)
-            done, count = done + evaluated, count + len(changes)
+            done, count = done + evaluated, count + len(olds)
             if len(stored) < len(keys):
                 # Later slices may name the same rows.
                 stored.update(zip(changed, await txn.get(changed)))
@@ -93,11 +101,11 @@ class PointRuns:
             await pause(part)
         return {key: value for key, value in stored.items() if key not in missed} if filters else stored
 
-    def _evaluate(self, runs: Sequence[Run], stored: Mapping[bytes, bytes | None]) -> tuple[int, list[tuple[Row, Row | None]], list[bytes]]:
-        """Evaluate the first runs as one slice.  Return their number, their changes, and the keys of these.  Raises SqlErrors."""
-        decode, filters, change = self._target.rows.decode, self._change.filters, self._change.changed
+    def _evaluate(self, runs: Sequence[Run], stored: Mapping[bytes, bytes | None]) -> tuple[int, list[Row], list[Row], list[bytes]]:
+        """Evaluate the first runs as one slice.  Return their number, the old and the new rows, and their keys.  Raises SqlErrors."""
+        decode, filters, deletes = self._target.rows.decode, self._change.filters, self._change.deletes
         has_parents = bool(self._target.table.foreign_keys)
-        changes: list[tuple[Row, Row | None]] = []
+        olds, news = list[Row](), list[Row]()
         changed: dict[bytes, Row | None] = {}
         now = trio.lowlevel.current_clock().current_time
         until, count = now() + SLICE_S, 0
@@ -107,9 +115,12 @@ class PointRuns:
             for key in keys:
                 old = changed[key] if key in changed else None if (value := stored[key]) is None else decode(value)
                 if old is not None and (not filters or all(holds(old, parameters) is True for holds in filters)):
-                    changed[key] = new = change(old, parameters)
-                    changes.append((old, new))
+                    olds.append(new := old)
+                    for compute in self._functions:
+                        new = compute(new, parameters)
+                    news.append(new)
+                    changed[key] = None if deletes else new
             count += 1
             if now() > until:
                 break
-        return count, changes, list(changed)
+        return count, olds, news, list(changed)

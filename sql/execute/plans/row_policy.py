@@ -1,7 +1,6 @@
-"""Checks the rows that COPY and imports write against the table's policies for INSERT."""
+"""The policies for INSERT, for the rows that COPY and imports write."""
 
-from collections.abc import Sequence
-
+from dsdb.sql.bind.bound import Scalar
 from dsdb.sql.bind.queries.barriers import lift_policy_queries
 from dsdb.sql.bind.queries.from_clause import base_source
 from dsdb.sql.bind.queries.whole_query import query_state
@@ -9,13 +8,9 @@ from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.execute.context.services import Execution
-from dsdb.sql.execute.operators.run import Run, begin_run
-from dsdb.sql.execute.operators.steps import Step, projecting
-from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.plan.tree.queries import plan_query
 from dsdb.sql.plan.tree.scalars import plan_scalar
 from dsdb.sql.plan.tree.scope import Executor, Options, Planning
-from dsdb.sql.table.table_rows import Row
 
 
 class RowPolicy:
@@ -28,16 +23,10 @@ class RowPolicy:
             condition = self._state.row_policy(source, (INSERT,), of_new_rows=True)
         assert condition is not None, "the caller has checked that the policies concern the user"
         lift_policy_queries(self._state, condition)
-        self._condition, self._columns = condition, list(source.positions)
-        self._running: tuple[Step, Run] | None = None
-        """Of the last statement.  Its run keeps the results of the sub-queries."""
+        self._condition, self.columns = condition, list(source.positions)
 
-    async def allows(self, rows: Sequence[Row], execution: Execution) -> list[bool]:
-        """Tell for each of some rows whether it may be written."""
-        if self._running is None or self._running[1].execution is not execution:
-            options = Options(Executor.AUTO, execution.may_use_indexes(), False, execution.services.statistics.of, ())
-            scope = Planning([self._condition], self._state.sources, options, plan_query).scope()
-            planned = plan_scalar(self._condition, self._columns, scope)
-            self._running = projecting([planned], self._columns, compile_operator), begin_run(execution)
-        step, run = self._running
-        return [value is True for (value,) in await step(rows, run)]
+    def planned(self, execution: Execution) -> Scalar:
+        """Return the condition, with plans for its sub-queries."""
+        options = Options(Executor.AUTO, execution.may_use_indexes(), False, execution.services.statistics.of, ())
+        scope = Planning([self._condition], self._state.sources, options, plan_query).scope()
+        return plan_scalar(self._condition, self.columns, scope)

@@ -1,5 +1,7 @@
 """A statement that changes rows: runs its tree of operators to its end, and makes its result."""
 
+from functools import cached_property
+
 import pyarrow as pa
 
 from dsdb.sql.bind.queries.whole_query import WholeQuery
@@ -8,10 +10,11 @@ from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.execute.connection.result import Result
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.operators.run import begin_run, collect
+from dsdb.sql.execute.plans.point_runs import PointRuns
 from dsdb.sql.execute.plans.query_plan import QueryPlan
-from dsdb.sql.execute.writes.keyed_writes import keyed_write
+from dsdb.sql.execute.writes.keyed_writes import KeyedChange, keyed_write
 from dsdb.sql.execute.writes.source_rows import SENT_ROWS
-from dsdb.sql.execute.writes.statement_writes import writes_of
+from dsdb.sql.execute.writes.writing import writes_of
 
 
 class WritePlan(QueryPlan):
@@ -29,7 +32,12 @@ class WritePlan(QueryPlan):
         """The command tag without its number."""
         self._is_returning = self.write is None or self.write.is_returning
         self.keyed = keyed_write(query)
-        """The quicker way, if the statement allows it."""
+        """The whole statement, if it needs no operators."""
+
+    @cached_property
+    def point_runs(self) -> PointRuns | None:
+        """Runs the statement for many lists of parameters at once, if it allows that."""
+        return runs if isinstance(self.keyed, KeyedChange) and (runs := PointRuns(self.keyed)).is_possible else None
 
     async def run(self, execution: Execution) -> Result:
         """Perform all writes."""

@@ -1,6 +1,6 @@
 """Runs an INSERT, UPDATE or DELETE for further parameters that the client has sent with it, as `executemany` does.
 
-    runs ─▶ parts, each with one request for its locks ─┬─ UPDATE and DELETE by key: many runs at once (`dml.point_runs`)
+    runs ─▶ parts, each with one request for its locks ─┬─ UPDATE and DELETE by key: many runs at once (`plans.point_runs`)
                                                         └─ other statements, and after an error: run by run
 
 All runs share one plan, one check of the catalogue and one result.
@@ -21,10 +21,8 @@ from dsdb.sql.bind.statements.effects import only_writes
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.connection.result import Result
 from dsdb.sql.execute.context.services import Execution, Plan, Services
-from dsdb.sql.execute.plans.point_runs import PointRuns
 from dsdb.sql.execute.plans.write_plan import WritePlan
 from dsdb.sql.execute.statements.plan_cache import CachedPlan
-from dsdb.sql.execute.writes.keyed_writes import KeyedChange
 from dsdb.sql.execute.writes.statement_end import run_queue
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.storage.datum import Datum
@@ -59,10 +57,9 @@ class NextRuns:
     async def run(self) -> Result:
         """Run the plan until a run fails or the time is over.  Raises PortErrors, and SqlErrors of the first run."""
         plan = self._cached.plan
-        keyed = plan.keyed if isinstance(plan, WritePlan) else None
-        while isinstance(keyed, KeyedChange) and keyed.is_independent and (part := self._next_part()):
-            runs, rows = await PointRuns(keyed).run(part, self._execution)
-            self._runs, self._rows, self._command = self._runs + runs, self._rows + rows, keyed.write.command.upper()
+        while isinstance(plan, WritePlan) and plan.point_runs is not None and (part := self._next_part()):
+            runs, rows = await plan.point_runs.run(part, self._execution)
+            self._runs, self._rows, self._command = self._runs + runs, self._rows + rows, plan.command
             if runs < len(part):
                 break
         while (part := self._next_part()) and await self._run_each(plan, part):

@@ -51,8 +51,7 @@ from dsdb.sql.execute.context.session_roles import follow_roles
 from dsdb.sql.execute.context.setting_changes import SetPlan
 from dsdb.sql.execute.context.table_locks import LockPlan
 from dsdb.sql.execute.locks.lock_rows import table_lock
-from dsdb.sql.execute.plans.copy_from import CopyPlan
-from dsdb.sql.execute.plans.copy_upsert import UpsertPlan
+from dsdb.sql.execute.plans.copy_from import CopyPlan, UpsertPlan
 from dsdb.sql.execute.plans.cursor_statements import ClosePlan, DeclarePlan, FetchPlan
 from dsdb.sql.execute.plans.explain import ExplainPlan
 from dsdb.sql.execute.plans.import_parts import ImportPlan
@@ -74,7 +73,7 @@ from dsdb.sql.execute.statements.discard import DiscardPlan
 from dsdb.sql.execute.statements.plan_cache import CachedPlan
 from dsdb.sql.execute.statements.prepare import DeallocatePlan, PreparePlan
 from dsdb.sql.execute.statements.scripts import parse_script
-from dsdb.sql.execute.writes.deferred_constraints import SetConstraintsPlan
+from dsdb.sql.execute.writes.statement_end import SetConstraintsPlan
 from dsdb.sql.parse.alter_statements import AlterStatement
 from dsdb.sql.parse.analyze_statement import AnalyzeStatement
 from dsdb.sql.parse.cluster_statements import ClusterStatement

@@ -1,1 +1,1 @@
-"""The steps that write rows.  Start with `mutate`."""
+"""The steps that write rows.  Start with `steps`."""

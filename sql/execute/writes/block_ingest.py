@@ -234,10 +234,11 @@ class BlockIngest:
 
     async def wait_for_blocks(self) -> None:
         """Wait for all blocks, so that duplicates of their rows are found, and write the rows that they have left out."""
-        for _ in range(BLOCKS_IN_FLIGHT_MAX):
-            await self._block_slots.acquire()
-        for _ in range(BLOCKS_IN_FLIGHT_MAX):
-            self._block_slots.release()
+        if self._block_slots.value < BLOCKS_IN_FLIGHT_MAX:
+            for _ in range(BLOCKS_IN_FLIGHT_MAX):
+                await self._block_slots.acquire()
+            for _ in range(BLOCKS_IN_FLIGHT_MAX):
+                self._block_slots.release()
         self._raise_failure()
         left_out, self._left_out = self._left_out, []
         for ordered in left_out:

@@ -1,13 +1,13 @@
 """Writes many changed rows of a table as Arrow columns: what `TableWriter` does for few.
 
     (olds, news) ─▶ for each index: the entries that go, come, or get new values ─▶ `BlockIngest` ─▶ blocks
-                 └▶ foreign keys and deferrable unique keys, noted for the statement's end          └ left out ─▶ single intents
+                                                                                                    └ left out ─▶ single intents
 
 Invariants:
 - Unique keys count at the end: one row may take the key that another gives up, in any order.
 - An entry of a finished index is not written if the columns that it is made of keep their values.  An unfinished index may lack it.
 
-Not here: completing and checking the rows (`whole_rows`, `new_columns`).
+Not here: the other steps of a write (`steps`).
 """
 
 from collections.abc import AsyncIterator, Collection, Iterator, Sequence
@@ -23,20 +23,13 @@ from dsdb.sql.execute.context.services import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.block_ingest import BlockIngest, open_blocks
 from dsdb.sql.execute.writes.ordered_rows import Ordered, duplicate, values_of
-from dsdb.sql.resources.slices import SLICE_ROWS_MAX
 from dsdb.sql.table.column_changes import differing, only_columns
 from dsdb.sql.table.table_rows import TableRows
 from dsdb.sql.table.writer import IndexEntries, TableWriter, WritingStatement
 from dsdb.storage.columnar.blocks.provisional import RowAction
-from dsdb.storage.encoding.row_arrow import array_to_datums
 
 SLICE_ROWS = 2_048
 """Single rows that are encoded and buffered between two checkpoints: some milliseconds of work."""
-
-
-def may_write_columns(writer: TableWriter, execution: Execution, statement: WritingStatement) -> bool:
-    """Tell whether `open_changes` may be used: not under a `Snapshot` beside nodes of dsdb 0.1, where nothing can be flushed."""
-    return execution.txn is statement.txn or statement.txn.block_writer(writer.rows.layout) is not None
 
 
 def batches_of(rows: pa.Table) -> Iterator[pa.RecordBatch]:
@@ -59,11 +52,11 @@ async def open_changes(
     execution: Execution,
     positions: Collection[int] = (),
     *,
-    deletes: bool = True,
+    deletes: bool = False,
     statement: WritingStatement | None = None,
-    reads_first: bool = True,
+    reads_first: bool = False,
 ) -> AsyncIterator["TableChanges"]:
-    """Begin to change rows in the statement's transaction.
+    """Change rows in the statement's transaction.  At the end all are stored, so that only the commit is missing.
 
     positions: of the columns that updates may change; deletes: rows may be deleted; statement: needed under a `Snapshot`; reads_first: a
     new key that no block takes is read, so that a concurrent insert of it is a conflict, and no duplicate.
@@ -82,25 +75,18 @@ async def open_changes(
                 is_unique=index.is_unique,
                 deletes=deletes or bool(index.moved_by(positions)),
             )
-            indexes.append(_IndexChanges(index, await opened.enter_async_context(ingest), positions, statement))
-        yield TableChanges(writer, indexes, positions, statement, execution)
+            indexes.append(_IndexChanges(index, await opened.enter_async_context(ingest), positions))
+        yield TableChanges(writer.table.table_id, indexes, execution, had_flushed=statement.txn.has_flushed)
+        for each in indexes:
+            await each.ingest.finish()
 
 
 class TableChanges:
     """The changes of one write to a table."""
 
-    def __init__(
-        self,
-        writer: TableWriter,
-        indexes: Sequence["_IndexChanges"],
-        positions: Collection[int],
-        statement: WritingStatement,
-        execution: Execution,
-    ) -> None:
-        self._table_id, self._execution = writer.table.table_id, execution
-        self._references, self._indexes, self._positions, self._statement = writer.references, indexes, positions, statement
-        self._had_flushed = statement.txn.has_flushed
-        self._count = 0
+    def __init__(self, table_id: int, indexes: Sequence["_IndexChanges"], execution: Execution, *, had_flushed: bool) -> None:
+        self._table_id, self._indexes, self._execution, self._had_flushed = table_id, indexes, execution, had_flushed
+        self.count = 0
 
     async def write(self, olds: pa.RecordBatch | None, news: pa.RecordBatch | None) -> None:
         """Replace rows, row for row.  Without `olds` they are inserted, without `news` deleted.  No old row may come twice.
@@ -112,14 +98,12 @@ class TableChanges:
         assert rows is not None, "old or new rows"
         if not rows.num_rows:
             return
-        self._count += rows.num_rows
-        if self._count > bulk_limits.ROWS_ONE_BY_ONE_MAX:
+        self.count += rows.num_rows
+        if self.count > bulk_limits.ROWS_ONE_BY_ONE_MAX:
             self._allow_replacing()
         for index in self._indexes:
             await index.write(olds, news)
             await trio.lowlevel.checkpoint()
-        if self._references is not None:
-            await self._references.note_columns(olds, news, self._positions, self._statement.changed_keys)
 
     def _allow_replacing(self) -> None:
         """Let the blocks replace rows of the transaction's earlier blocks, as after DELETE and INSERT of the same keys.
@@ -137,21 +121,12 @@ class TableChanges:
         for index in self._indexes:
             await index.ingest.wait_for_blocks()
 
-    async def finish(self) -> int:
-        """Store the remaining changes, so that only the commit is missing.
-
-        Return the number of all rows.  Raises the same errors as `write`.
-        """
-        for index in self._indexes:
-            await index.ingest.finish()
-        return self._count
-
 
 class _IndexChanges:
     """Turns changes of rows into those of one index."""
 
-    def __init__(self, index: IndexEntries, ingest: BlockIngest, positions: Collection[int], statement: WritingStatement) -> None:
-        self._index, self.ingest, self._statement = index, ingest, statement
+    def __init__(self, index: IndexEntries, ingest: BlockIngest, positions: Collection[int]) -> None:
+        self._index, self.ingest = index, ingest
         self._moving = index.moved_by(positions)
 
     async def write(self, olds: pa.RecordBatch | None, news: pa.RecordBatch | None) -> None:
@@ -179,17 +154,6 @@ class _IndexChanges:
         async with aclosing(self._index.batches(rows)) as batches:
             async for entries in batches:
                 await self.ingest.write(entries, action)
-                if self._index.is_deferrable and action is RowAction.INSERT:
-                    await self._note_deferrable(entries)
-
-    async def _note_deferrable(self, entries: pa.RecordBatch) -> None:
-        changed, index = self._statement.changed_keys, self._index.rows
-        for begin in range(0, entries.num_rows, SLICE_ROWS_MAX):
-            if changed.unique.get(index, ()) is None:
-                return
-            columns = map(array_to_datums, index.layout.columns, entries.slice(begin, SLICE_ROWS_MAX).columns)
-            changed.note_unique(index, filter(None, map(index.span_of_equals, zip(*columns))))
-            await trio.lowlevel.checkpoint()
 
 
 async def _write_singles(index: IndexEntries, execution: Execution, statement: WritingStatement, reads_first: bool, rows: Ordered) -> None:

@@ -1,6 +1,7 @@
 """Computes scalars for all rows of an Arrow batch.
 
-    a bare column ─▶ its array          no column ─▶ evaluated once          pure ─▶ one query in the engine          others ─▶ row by row
+    a column, perhaps with a cast that changes no value ─▶ its array          no column ─▶ evaluated once
+    pure, over many rows ─▶ one query in the engine                           others ─▶ row by row
 
 Invariants:
 - The values and the errors are those of the evaluator.  If the engine fails in any way, the evaluator computes the batch again.
@@ -21,9 +22,11 @@ from dsdb.sql.bind.scalars.evaluate import compares_one_column, is_fixed
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.engine.engine_errors import EngineFaultError
+from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.operators.steps import Step, projecting
+from dsdb.sql.execute.writes.column_casts import cast_unchanged
 from dsdb.sql.plan.operators import subplan_of
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.slices import pause, slices
@@ -49,6 +52,9 @@ class ColumnValues:
         self._positions = {column.name: position for position, column in enumerate(columns)}
         self._layouts = [layout_column(0, column.type) for column in columns]
         self._bare = {at: self._positions[node.name] for at, node in enumerate(scalars) if isinstance(node, exp.Column)}
+        self._cast = {at: node.this for at, node in enumerate(scalars) if isinstance(node, exp.Cast) and isinstance(node.this, exp.Column)}
+        self.may_read = not all(map(is_immediate, scalars))
+        """Whether sub-queries or functions may read tables."""
         self._fixed = [at for at, node in enumerate(scalars) if is_immediate(node) and is_fixed(node)]
         self._pure = [at for at, node in enumerate(scalars) if at not in self._bare and at not in self._fixed and _is_pure(node)]
         self._steps: dict[tuple[int, ...], Step] = {}
@@ -60,12 +66,15 @@ class ColumnValues:
         if not batch.num_rows:
             return [pa.nulls(0, type_) for type_ in types]
         found = {at: batch.column(position) for at, position in self._bare.items()}
+        for at, operand in self._cast.items():
+            array = cast_unchanged(batch.column(self._positions[operand.name]), type_of(operand), type_of(self._scalars[at]))
+            found |= {} if array is None else {at: array}
         if self._fixed:
             firsts = pa.repeat(0, batch.num_rows)
             found |= {at: value.take(firsts) for at, value in zip(self._fixed, await self._by_rows(self._fixed, batch[:1], run))}
-        if self._pure:
+        if batch.num_rows > bulk_limits.ROWS_ONE_BY_ONE_MAX and self._layouts and (pure := [at for at in self._pure if at not in found]):
             with suppress(SqlError, EngineFaultError):
-                found |= zip(self._pure, await self._in_engine(batch, run))
+                found |= zip(pure, await self._in_engine(pure, batch, run))
         if others := [at for at in range(len(types)) if at not in found]:
             found |= zip(others, await self._by_rows(others, batch, run))
         return [found[at] if found[at].type == type_ else found[at].cast(type_) for at, type_ in enumerate(types)]
@@ -75,8 +84,8 @@ class ColumnValues:
         passed = [name for node in scalars for part in node.walk() if (plan := subplan_of(part)) for name in plan.arguments.columns]
         return sorted(column_names(scalars).union(passed).intersection(self._positions))
 
-    async def _in_engine(self, batch: pa.RecordBatch, run: Run) -> list[pa.Array]:
-        scalars = [self._scalars[at] for at in self._pure]
+    async def _in_engine(self, chosen: Sequence[int], batch: pa.RecordBatch, run: Run) -> list[pa.Array]:
+        scalars = [self._scalars[at] for at in chosen]
         # Counting the rows needs some column.
         names = self._operands(scalars) or list(self._positions)[:1]
         with large_values_as_tables() as large_values:
@@ -96,7 +105,7 @@ class ColumnValues:
         layouts = [layout_column(0, type_of(node)) for node in scalars]
         pieces: list[list[pa.Array]] = []
         for part in slices(range(batch.num_rows), len(read) + len(chosen)):
-            made = await step(list(datum_rows(self._layouts, batch.slice(part.start, len(part)), read)), run)
+            made = await step(list(datum_rows(self._layouts, batch.slice(part.start, len(part)), read)) or [()] * len(part), run)
             try:
                 pieces.append(list(map(datums_to_arrow, layouts, zip(*made))))
             except ValueRangeError as error:
@@ -107,12 +116,16 @@ class ColumnValues:
     def _step(self, chosen: Sequence[int]) -> Step:
         if callable(self._evaluator):
             return projecting([self._scalars[at] for at in chosen], list(self._positions), self._evaluator)
-        functions = [self._evaluator[at] for at in chosen]
+        return evaluating([self._evaluator[at] for at in chosen])
 
-        async def step(rows: Sequence[Row], run: Run) -> Sequence[Row]:
-            return [tuple([function(row, run.values) for function in functions]) for row in rows]
 
-        return step
+def evaluating(functions: Sequence[RowFunction]) -> Step:
+    """Return the step that turns each row into the values of compiled scalars."""
+
+    async def step(rows: Sequence[Row], run: Run) -> Sequence[Row]:
+        return [tuple([function(row, run.values) for function in functions]) for row in rows]
+
+    return step
 
 
 def _is_pure(node: exp.Expr) -> bool:

@@ -17,33 +17,36 @@ Invariants:
   removed one.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
-from dsdb.sql.bind.statements.binder import Compiled, StatementBinder
-from dsdb.sql.bind.writes.target_table import RowRules, Target, bind_writer, compile_default
-from dsdb.sql.bind.writes.triggers import as_owner, bind_triggers
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.writes.implied_writes import bind_key_action
+from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.catalog_rows import read_version
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, ForeignKeyAction, TableDescriptor
 from dsdb.sql.catalog.lock_modes import LockMode
-from dsdb.sql.catalog.policies import DELETE, UPDATE
+from dsdb.sql.catalog.policies import DELETE
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.execute.connection.trigger_queue import Constraint, StatementQueue
 from dsdb.sql.execute.context.services import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.execute.locks.lock_rows import table_lock
 from dsdb.sql.execute.operators.locks import in_parts
+from dsdb.sql.execute.operators.run import begin_run
+from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.many_references import RemovedJoin, is_worth_a_join, single_keys
-from dsdb.sql.execute.writes.row_writes import RowWrites
 from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX
-from dsdb.sql.execute.writes.triggers import TableTriggers, compile_triggers
-from dsdb.sql.execute.writes.whole_rows import assignment
+from dsdb.sql.execute.writes.steps import CompiledWrite
+from dsdb.sql.execute.writes.triggers import no_query
+from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.ports.transactions import DeadlineExceededError, LeafStage, LockStrength, SpanScan, StatementRetryError, Transaction
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
+from dsdb.sql.table.column_changes import table_batch
 from dsdb.sql.table.references import ChangedKeys, Reference, RemovedKey, RemovedRows, TableLookup, is_exact, note_added
 from dsdb.sql.table.table_rows import Row, TableRows, rows_of
 from dsdb.sql.table.violations import missing_parent, referenced_row
@@ -87,9 +90,9 @@ async def enforce_foreign_keys(queue: StatementQueue, deferred: ChangedKeys, exe
             if many := lost_rows.get(reference):
                 is_joined = not removed and is_worth_a_join(reference, many, execution)
                 removed |= await single_keys(reference, await _after_join(reference, many, execution) if is_joined else many)
-            for action, keys in _by_action(reference, removed).items():
+            for is_deleted, action, keys in _by_action(reference, removed):
                 if action not in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.RESTRICT):
-                    await _Action(reference, action, execution).run(keys)
+                    await _Action(reference, execution, is_deleted=is_deleted).run(keys)
                 if action is ForeignKeyAction.RESTRICT:
                     await _check_unreferenced(reference, keys, execution)
                 elif action in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.SET_DEFAULT):
@@ -114,8 +117,10 @@ async def _after_join(reference: Reference, removed: Sequence[RemovedRows], exec
     join, txn = RemovedJoin(reference, removed, execution), execution.txn
     if join.action is ForeignKeyAction.NO_ACTION and execution.session.defers(reference.foreign_key):
         return removed
+    if join.action is ForeignKeyAction.SET_DEFAULT:
+        return removed  # each key is checked after the action
     if join.action not in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.RESTRICT):
-        return () if await _Action(reference, join.action, execution).run_joined(join) else removed
+        return () if not execution.is_weak and await _Action(reference, execution, is_deleted=join.is_deleted).run_joined(join) else removed
     if not execution.is_weak:
         return await join.referenced()
     mark = txn.savepoint()
@@ -186,12 +191,11 @@ async def _check_catalog(execution: Execution) -> None:
         raise DeadlineExceededError("a table with a foreign key to a changed one was created")
 
 
-def _by_action(reference: Reference, keys: Mapping[bytes, RemovedKey]) -> dict[ForeignKeyAction, dict[bytes, RemovedKey]]:
-    found: dict[ForeignKeyAction, dict[bytes, RemovedKey]] = {}
-    for key, removed in keys.items():
-        action = reference.foreign_key.on_delete if removed.new is None else reference.foreign_key.on_update
-        found.setdefault(action, {})[key] = removed
-    return found
+def _by_action(reference: Reference, keys: Mapping[bytes, RemovedKey]) -> Iterator[tuple[bool, ForeignKeyAction, dict[bytes, RemovedKey]]]:
+    """Yield the keys of deleted rows, and then those of updated ones, whose children may move to the first."""
+    for is_deleted, action in ((True, reference.foreign_key.on_delete), (False, reference.foreign_key.on_update)):
+        if own := {key: removed for key, removed in keys.items() if (removed.new is None) == is_deleted}:
+            yield is_deleted, action, own
 
 
 # ---- Checks ----
@@ -278,81 +282,46 @@ def _values(reference: Reference, keys: Mapping[bytes, RemovedKey]) -> dict[byte
 
 
 class _Action:
-    """CASCADE, SET NULL or SET DEFAULT of a foreign key."""
+    """CASCADE, SET NULL or SET DEFAULT of a foreign key: the source of a write to the child.  is_deleted: of the parent's rows."""
 
-    def __init__(self, reference: Reference, action: ForeignKeyAction, execution: Execution) -> None:
-        parameter_count = len(execution.parameters) - len(STATEMENT_VALUES)
-        binder = StatementBinder(execution.catalog, execution.session, (), parameter_count)
-        self._reference = reference
-        self._action = action
-        self._execution = execution
-        self._binder = binder
-        self._target = target = Target(reference.child, binder.database.name)
-        self._writer = bind_writer(target, binder)
-        self._rules = RowRules(target, binder, reference.child_positions)
-        pairs = zip(reference.child_positions, reference.parent_positions)
-        self._casts = {ours: assignment(reference.parent.columns[theirs].type, reference.child.columns[ours]) for ours, theirs in pairs}
-        self._defaults: dict[int, Compiled | None] = {}
-        if action is ForeignKeyAction.SET_DEFAULT:
-            columns = reference.child.columns
-            self._defaults = {position: compile_default(target, columns[position], binder) for position in reference.child_positions}
+    def __init__(self, reference: Reference, execution: Execution, *, is_deleted: bool) -> None:
+        binder = StatementBinder(execution.catalog, execution.session, (), len(execution.parameters) - len(STATEMENT_VALUES))
+        write, scalars, given = bind_key_action(Target(reference.child, binder.database.name), binder, reference, is_deleted=is_deleted)
+        compiled = CompiledWrite(write, scalars, no_query)
+        self._reference, self._execution, self._deletes = reference, execution, write.command == DELETE
+        self._steps = compiled.steps(write.actions[0], given)
+        self._writing = Writing(write.writer, compiled.triggers, begin_run(execution), execution, compiled.positions, reads_first=True)
 
     async def run(self, keys: Mapping[bytes, RemovedKey]) -> None:
         """Change the rows that refer to removed keys."""
         reference, execution = self._reference, self._execution
-        is_cascade = self._action is ForeignKeyAction.CASCADE
-        commands = {DELETE if is_cascade and removed.new is None else UPDATE for removed in keys.values()}
-        if (triggers := self._triggers(commands)) is not None:
-            await triggers.begin(execution)
-        strength = execution.write_strength(deletes=DELETE in commands)
-        rows = await _referencing(reference, _values(reference, keys), execution, strength=strength)
-        writes = self._writes(triggers)
-        for part in slices(rows, len(reference.child.columns)):
-            for row in part:
-                parent = self._parent_of(row, keys).new
-                await writes.change(row, None if is_cascade and parent is None else self._changed(row, parent), self._rules.completed)
-            await pause(part)
-        await writes.finish()
+        await self._begin()
+        rows = await _referencing(reference, _values(reference, keys), execution, strength=execution.write_strength(deletes=self._deletes))
+        for olds in slices(rows, len(reference.child.columns)):
+            await self._steps.all_rows(olds, olds if self._deletes else [self._with_new_key(old, keys) for old in olds], self._writing)
+        await self._writing.finish()
 
     async def run_joined(self, join: RemovedJoin) -> bool:
-        """Do the same as `run` on Arrow columns.  Return False, and do nothing, if the rows need locks, triggers or casts."""
-        triggers = self._triggers({DELETE if self._action is ForeignKeyAction.CASCADE and join.is_deleted else UPDATE})
-        if self._execution.is_weak or not join.can_act or (triggers is not None and triggers.needs_rows):
+        """Do the same as `run` on Arrow columns.  Return False, and do nothing, if a step lacks that form."""
+        if not self._steps.has_columns:
             return False
-        if triggers is not None:
-            await triggers.begin(self._execution)
-        writes = self._writes(triggers)
-        writes.count = await join.act(self._target, self._writer, self._rules)
-        await writes.finish()
+        await self._begin()
+        found, child = await join.children(), self._writing.writer.rows
+        async with self._writing.by_columns(deletes=self._deletes):
+            for batch in () if found is None else batches_of(found):
+                await self._steps.columns(table_batch(child, batch.columns[: len(child.table.columns)]), batch, self._writing)
+        await self._writing.finish()
         return True
 
-    def _triggers(self, commands: set[str]) -> TableTriggers | None:
-        child = self._reference.child
-        bound = bind_triggers(child, self._binder, commands, self._reference.child_positions)
-        return compile_triggers(bound if bound is None or self._binder.access.role.role_id == child.owner_id else as_owner(bound))
+    async def _begin(self) -> None:
+        self._execution.session.locks.of_transaction[table_lock(self._reference.child, LockMode.ROW_EXCLUSIVE, is_implicit=True)] = None
+        if self._writing.triggers is not None:
+            await self._writing.triggers.begin(self._execution)
 
-    def _writes(self, triggers: TableTriggers | None) -> RowWrites:
-        reference, execution = self._reference, self._execution
-        execution.session.locks.of_transaction[table_lock(reference.child, LockMode.ROW_EXCLUSIVE, is_implicit=True)] = None
-        return RowWrites(self._writer, triggers, execution, execution, self._rules.with_generated(reference.child_positions))
-
-    def _parent_of(self, row: Row, keys: Mapping[bytes, RemovedKey]) -> RemovedKey:
+    def _with_new_key(self, row: Row, keys: Mapping[bytes, RemovedKey]) -> Row:
         key = self._reference.key_in_child(row)
         assert key is not None, "it refers to a key"
-        return keys[key]
-
-    def _changed(self, row: Row, parent: Row | None) -> Row:
-        changed, named = list(row), self._reference.foreign_key.delete_columns
-        for position, parent_position in zip(self._reference.child_positions, self._reference.parent_positions):
-            if parent is None and named and self._reference.child.columns[position].column_id not in named:
-                continue
-            default = self._defaults.get(position)
-            if self._action is ForeignKeyAction.CASCADE and parent is not None:
-                value = parent[parent_position]
-                changed[position] = None if value is None else self._casts[position](value)
-            else:
-                changed[position] = None if default is None else default((), self._execution.parameters)
-        return tuple(changed)
+        return row if (parent := keys[key].new) is None else (*row, *self._reference.parent_values(parent))
 
 
 # ---- Finding the rows that refer to keys ----
@@ -471,6 +440,3 @@ def _arrow_values(column: ColumnDescriptor, values: Sequence[Datum]) -> pa.Array
         return datums_to_arrow(layout_column(column.column_id, column.type), values)
     except ValueRangeError:
         return None
-
-
-__all__ = ["check_deferred_keys", "check_parents", "enforce_foreign_keys"]

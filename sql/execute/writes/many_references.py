@@ -1,7 +1,7 @@
 """Finds the rows that refer to many removed keys by a join.  Whatever needs a closer look goes to `foreign_keys`, as single keys.
 
     removed keys ─▶ join them with one scan of the child ─┬─ NO ACTION, RESTRICT ───────▶ the keys that rows refer to
-                                                          └─ CASCADE, SET NULL ─▶ `bulk_changes` on these rows
+                                                          └─ CASCADE, SET NULL ─────────▶ these rows
 
 Invariants:
 - A scan reads no more of the child's index than the span from the least removed key to the greatest.
@@ -15,19 +15,13 @@ import numpy as np
 import pyarrow as pa
 import trio
 
-from dsdb.sql.bind.writes.target_table import RowRules, Target
-from dsdb.sql.catalog.descriptors import ForeignKeyAction
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.execute.operators.run import begin_run
-from dsdb.sql.execute.writes.bulk_changes import batches_of, open_changes
-from dsdb.sql.execute.writes.column_rules import ColumnRules
 from dsdb.sql.ports.transactions import LeafStage
 from dsdb.sql.resources.slices import pause, slices
-from dsdb.sql.table.column_changes import datum_rows, table_batch
+from dsdb.sql.table.column_changes import datum_rows
 from dsdb.sql.table.references import Reference, RemovedKey, RemovedRows, is_exact
 from dsdb.sql.table.table_rows import TableRows, rows_of
-from dsdb.sql.table.writer import TableWriter
 from dsdb.storage.encoding.row_arrow import array_to_datums
 from dsdb.storage.keys import Span, key_after
 
@@ -89,38 +83,13 @@ class RemovedJoin:
             begin += olds.num_rows
         return found
 
-    @property
-    def can_act(self) -> bool:
-        """Whether `act` can perform the action."""
-        reference = self._reference
-        pairs = zip(reference.child_positions, reference.parent_positions)
-        needs_cast = any(reference.child.columns[ours].type != reference.parent.columns[theirs].type for ours, theirs in pairs)
-        return self.action is ForeignKeyAction.SET_NULL or (self.action is ForeignKeyAction.CASCADE and (self.is_deleted or not needs_cast))
-
-    async def act(self, target: Target, writer: TableWriter, rules: RowRules) -> int:
-        """Change the rows of the child that refer to the keys.  Return their number.  Raises SqlErrors, PortError."""
-        reference, execution, width = self._reference, self._execution, len(self._child.table.columns)
-        is_cascade, named = self.action is ForeignKeyAction.CASCADE, reference.foreign_key.delete_columns if self.is_deleted else ()
-        assigned = [at for at in reference.child_positions if not named or reference.child.columns[at].column_id in named]
-        deletes, found = is_cascade and self.is_deleted, await self._children(with_new_keys=is_cascade and not self.is_deleted)
-        column_rules, run = ColumnRules(rules, target), begin_run(execution)
-        async with open_changes(writer, execution, () if deletes else rules.with_generated(assigned), deletes=deletes) as changes:
-            for batch in () if found is None else batches_of(found):
-                olds, news = table_batch(self._child, batch.columns[:width]), None
-                if not deletes:
-                    values = dict(zip(assigned, batch.columns[width:] if is_cascade else [pa.nulls(batch.num_rows)] * len(assigned)))
-                    news = table_batch(self._child, [values.get(at, column) for at, column in enumerate(olds.columns)])
-                    await column_rules.check(news := await column_rules.with_generated_values(news, run), run)
-                await changes.write(olds, news)
-            return await changes.finish()
-
-    async def _children(self, *, with_new_keys: bool) -> pa.Table | None:
-        """Return the whole rows of the child that refer to the keys, if there are any.  with_new_keys: followed by these."""
+    async def children(self) -> pa.Table | None:
+        """Return the whole rows of the child that refer to the keys, if there are any.  After an update, the new key follows each."""
         index, span = await self._index_span()
         if index is not self._child:
             span = await self._span_of_rows(index, span)
         positions = range(len(self._child.table.columns))
-        outputs = [f"c{at}" for at in positions] + [name for name in self._keys.column_names if with_new_keys and name.startswith("new")]
+        outputs = [f"c{at}" for at in positions] + [name for name in self._keys.column_names if name.startswith("new")]
         return await self._joined(self._child, span, positions, self._keys, ", ".join(outputs))
 
     async def _span_of_rows(self, index: TableRows, span: Span | None) -> Span | None:

@@ -1,9 +1,9 @@
-"""Performs an INSERT … ON CONFLICT of many rows on Arrow columns.
+"""The column form of ON CONFLICT.
 
-    source ─▶ proposed rows ─▶ grouped by their keys in an arbiter ─▶ the stored rows at these keys ─▶ decided ─▶ `bulk_changes`
-              (`ColumnAction`)  (`key_groups`)                        (`stored_rows`)
+    source ─▶ proposed rows ─▶ grouped by their keys in an arbiter ─▶ the stored rows at these keys ─▶ decided ─▶ stored
+                                (`key_groups`)                        (`stored_rows`)
 
-It has the steps of `mutate` that `many_changes` has.  The outcome is that of `on_conflict`, which takes one row after the other:
+The outcome is that of `on_conflict`, which takes one row after the other:
 
     proposed rows with one key    no row has the key           a row has it
     DO NOTHING                    the first is inserted        all are skipped
@@ -28,16 +28,13 @@ import pyarrow.compute as pc
 from dsdb.sql.execute.engine.spool import SpoolPart
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.engine_runs import row_parts
-from dsdb.sql.execute.operators.expressions import Compile
-from dsdb.sql.execute.operators.run import Run
-from dsdb.sql.execute.writes.bulk_changes import batches_of, open_changes
+from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.key_groups import KeyGroups, KeySorter, Places, keys_in_pieces
-from dsdb.sql.execute.writes.new_columns import ColumnAction
-from dsdb.sql.execute.writes.on_conflict import RepeatedKeyError
+from dsdb.sql.execute.writes.on_conflict import OnConflict, RepeatedKeyError
 from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX, lock_in_order
-from dsdb.sql.execute.writes.statement_writes import writes_of
+from dsdb.sql.execute.writes.step_forms import Phase
 from dsdb.sql.execute.writes.stored_rows import Stored, stored_rows
-from dsdb.sql.plan.operators import Mutate
+from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.ports.transactions import LockStrength, StatementRetryError
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.resources.slices import pause, slices
@@ -65,56 +62,40 @@ class _Updates:
 
 
 class ManyUpserts:
-    """A compiled INSERT … ON CONFLICT.  columns: of its source; positions: of the table's columns that it may change."""
+    """One run of an INSERT … ON CONFLICT over Arrow batches."""
 
-    def __init__(self, mutate: Mutate, columns: Sequence[ResultColumn], positions: frozenset[int], compile_: Compile) -> None:
-        self._write = write = mutate.write
-        assert write.conflict is not None, "the write has the clause"
-        self._rows, self._positions = write.target.rows, positions
-        self._arbiters, update, excluded, self._checks_late = write.conflict
-        self._columns = [ResultColumn(name, column.type) for name, column in zip(write.names, write.table.columns)]
-        both = [*self._columns, *[ResultColumn(name, column.type) for name, column in zip(excluded, self._columns)]]
-        self._insert = ColumnAction(write.actions[0], write, mutate.scalars, columns, compile_)
-        self._update = None if update is None else ColumnAction(update, write, mutate.scalars, both, compile_)
+    def __init__(self, conflict: OnConflict, writing: Writing) -> None:
+        self._conflict, self._writing, self._execution = conflict, writing, writing.run.execution
+        self._write, self._columns, self._rows = conflict.compiled.write, conflict.compiled.columns, writing.writer.rows
+        self._arbiters = conflict.arbiters
+        self._update = None if conflict.update is None else conflict.update.cut(Phase.STORE)[0]
         self._schema = arrow_schema([ResultColumn(f"c{at}", column.type) for at, column in enumerate(self._columns)])
 
-    @staticmethod
-    def can_run(mutate: Mutate) -> bool:
-        """Tell whether the clause allows it: DO UPDATE has a single arbiter, and no row of VALUES has a DEFAULT of its own sequence."""
-        conflict, [insert] = mutate.write.conflict, mutate.write.actions
-        assert conflict is not None, "the write has the clause"
-        if not mutate.source.columns or any(each.rows is not None for each in insert.numbered):
-            return False
-        return conflict.update is None or (len(conflict.arbiters) == 1 and not conflict.update.numbered)
-
-    async def write(self, found: pa.Table, run: Run, give: Callable[[Sequence[Row]], object]) -> int:
-        """Write the rows of the source, and return the number of written ones.  give: takes the rows for RETURNING, in their order.
+    async def write(self, found: pa.Table, give: Callable[[Sequence[Row]], object]) -> None:
+        """Write the rows of the source.  give: takes the rows for RETURNING, in their order.
 
         Raises MovedKeyError, SqlErrors, PortError.
         """
-        spool = run.execution.services.engine.spool()
+        spool = self._execution.services.engine.spool()
         with spool.part(self._schema) as part:
             for batch in batches_of(found):
-                rows = await self._insert.proposed(batch, run)
-                if not self._checks_late:
-                    await self._insert.check_new(rows, run)
-                await part.add(rows)
+                await part.add(await self._conflict.propose.columns(None, batch, self._writing))
             proposed = part.table()
-        if run.execution.is_weak:
-            await self._lock(proposed, run)
+        if self._execution.is_weak:
+            await self._lock(proposed)
         with spool.part(pa.schema([*self._schema, *self._schema, pa.field("number", pa.int64())])) as part:
             updates = _Updates(proposed, part)
-            await (self._skip_conflicts(updates, run) if self._update is None else self._update_conflicts(updates, run))
-            return await self._store(updates, run, give)
+            await (self._skip_conflicts(updates) if self._update is None else self._update_conflicts(updates))
+            await self._store(updates, give)
 
     # ---- Locking ----
 
-    async def _lock(self, proposed: pa.Table, run: Run) -> None:
+    async def _lock(self, proposed: pa.Table) -> None:
         """Lock the keys that will be inserted and the rows that will be updated, as they are at the resulting read timestamp."""
-        txn = writes_of(run).txn
+        txn = self._writing.statement.txn
         for _ in range(SEARCHES_MAX):
             read_ts = await txn.read_timestamp()
-            await lock_in_order(self._keys_to_lock(proposed, run), LockStrength.NO_KEY_UPDATE, run.execution)
+            await lock_in_order(self._keys_to_lock(proposed), LockStrength.NO_KEY_UPDATE, self._execution)
             if txn.read_ts == read_ts or self._locks_all_keys:
                 return
         raise StatementRetryError("other transactions changed the conflicting rows too often")
@@ -123,12 +104,12 @@ class ManyUpserts:
     def _locks_all_keys(self) -> bool:
         return self._update is not None and self._arbiters[0].is_primary
 
-    async def _keys_to_lock(self, proposed: pa.Table, run: Run) -> AsyncGenerator[list[bytes], None]:
-        txn, runner = writes_of(run).txn, run.execution.services.runner
+    async def _keys_to_lock(self, proposed: pa.Table) -> AsyncGenerator[list[bytes], None]:
+        txn, runner = self._writing.statement.txn, self._execution.services.runner
         for arbiter in self._arbiters:
             if arbiter.is_primary and self._rows.key_columns()[0].hidden:
                 continue  # row ids are always new
-            async with aclosing(self._groups(proposed, arbiter, run)) as parts:
+            async with aclosing(self._groups(proposed, arbiter)) as parts:
                 async for groups in parts:
                     is_wanted, row_keys = np.ones(len(groups.keys), np.bool_), list[bytes]()
                     sought = [] if self._locks_all_keys else groups.keys
@@ -141,9 +122,9 @@ class ManyUpserts:
 
     # ---- Finding conflicts ----
 
-    async def _groups(self, proposed: pa.Table, arbiter: IndexEntries, run: Run) -> AsyncGenerator[KeyGroups, None]:
+    async def _groups(self, proposed: pa.Table, arbiter: IndexEntries) -> AsyncGenerator[KeyGroups, None]:
         """Yield the proposed rows that can conflict, by their keys.  They have their numbers, and for DO UPDATE then all columns."""
-        with closing(KeySorter(run.execution.services.engine.spill_directory)) as sorter:
+        with closing(KeySorter(self._execution.services.engine.spill_directory)) as sorter:
             begin = 0
             for batch in batches_of(proposed):
                 places, keys = await _checked_keys(arbiter, batch)
@@ -154,9 +135,9 @@ class ManyUpserts:
                 async for groups in parts:
                     yield groups
 
-    async def _existing(self, arbiter: IndexEntries, keys: list[bytes], run: Run) -> AsyncGenerator[Stored, None]:
+    async def _existing(self, arbiter: IndexEntries, keys: list[bytes]) -> AsyncGenerator[Stored, None]:
         """Yield the rows that have some keys of an arbiter.  For DO NOTHING, only their places count."""
-        statement, runner = writes_of(run), run.execution.services.runner
+        statement, runner = self._writing.statement, self._execution.services.runner
         async with aclosing(stored_rows(arbiter.rows, keys, runner, statement.txn, keys_only=self._update is None)) as parts:
             if arbiter.is_primary or self._update is None:
                 async for stored in parts:
@@ -171,18 +152,18 @@ class ManyUpserts:
 
     # ---- DO NOTHING ----
 
-    async def _skip_conflicts(self, updates: _Updates, run: Run) -> None:
+    async def _skip_conflicts(self, updates: _Updates) -> None:
         is_inserted, repeated = updates.is_inserted, list[Places]()
         for arbiter in self._arbiters:
             if arbiter.is_primary and self._rows.key_columns()[0].hidden:
                 continue  # row ids are always new
             # For each row that shares its key with others, the number of the first of them.
             firsts = np.full(len(is_inserted), -1)
-            async with aclosing(self._groups(updates.proposed, arbiter, run)) as parts:
+            async with aclosing(self._groups(updates.proposed, arbiter)) as parts:
                 async for groups in parts:
                     numbers = groups.columns[0].to_numpy()
                     firsts[numbers] = np.repeat(np.where(groups.sizes > 1, numbers[groups.starts[:-1]], -1), groups.sizes)
-                    async with aclosing(self._existing(arbiter, groups.keys, run)) as found:
+                    async with aclosing(self._existing(arbiter, groups.keys)) as found:
                         async for stored in found:
                             is_inserted[numbers[groups.rows_of(stored.places)[0]]] = False
             if (firsts >= 0).any():
@@ -205,15 +186,15 @@ class ManyUpserts:
 
     # ---- DO UPDATE ----
 
-    async def _update_conflicts(self, updates: _Updates, run: Run) -> None:
+    async def _update_conflicts(self, updates: _Updates) -> None:
         repeated: RepeatedKeyError | None = None
-        async with aclosing(self._groups(updates.proposed, self._arbiters[0], run)) as parts:
+        async with aclosing(self._groups(updates.proposed, self._arbiters[0])) as parts:
             async for groups in parts:
                 is_new, repeats = np.ones(len(groups.keys), np.bool_), list[int]()
-                async with aclosing(self._existing(self._arbiters[0], groups.keys, run)) as found:
+                async with aclosing(self._existing(self._arbiters[0], groups.keys)) as found:
                     async for stored in found:
                         is_new[stored.places] = False
-                        repeats += await self._update_rows(groups, stored, updates, run)
+                        repeats += await self._update_rows(groups, stored, updates)
                 repeats += groups.starts[:-1][is_new & (groups.sizes > 1)][:1].tolist()
                 if repeats and repeated is None:
                     row = table_batch(self._rows, groups.columns[1:]).slice(repeats[0], 1)
@@ -222,18 +203,21 @@ class ManyUpserts:
         if repeated is not None:
             raise repeated
 
-    async def _update_rows(self, groups: KeyGroups, stored: Stored, updates: _Updates, run: Run) -> list[int]:
+    async def _update_rows(self, groups: KeyGroups, stored: Stored, updates: _Updates) -> list[int]:
         """Decide on the proposed rows that meet some stored ones.  Return the place of an updating one that another follows, if any."""
         assert self._update is not None, "the clause has it"
         places, owners = groups.rows_of(stored.places)
         numbers, *excluded = [column.take(places) for column in groups.columns]
         updates.is_inserted[numbers.to_numpy()] = False
         both = pa.RecordBatch.from_arrays([*stored.rows.take(owners).columns, *excluded], names=self._schema.names * 2)
-        updating = np.flatnonzero(await self._update.holds(both, run))
+        updating = np.flatnonzero(await self._conflict.condition.holds(both, self._writing))
+        if not len(updating):
+            return []
         # Only the first of them can update a row.
         updating = updating[np.diff(owners[updating], prepend=-1) > 0]
         both, numbers, places, owners = both.take(updating), numbers.take(updating), places[updating], owners[updating]
-        olds, news = table_batch(self._rows, both.columns[: len(self._columns)]), await self._update.made(both, run)
+        olds = table_batch(self._rows, both.columns[: len(self._columns)])
+        news = await self._update.columns(olds, both, self._writing)
         if await self._moves_keys(self._arbiters[0], olds, news) or await self._moves_keys(self._write.writer.primary, olds, news):
             raise MovedKeyError(row_parts(updates.proposed, self._columns))
         names = [*self._schema.names * 2, "number"]
@@ -241,47 +225,41 @@ class ManyUpserts:
         return [int(place) for place in places[places + 1 < groups.starts[stored.places[owners] + 1]][:1]]
 
     async def _moves_keys(self, index: IndexEntries, olds: pa.RecordBatch, news: pa.RecordBatch) -> bool:
-        moving = index.moved_by(self._positions)
+        moving = index.moved_by(self._writing.positions)
         if not moving or not (differs := differing(olds, news, moving)).true_count:
             return False
         return (await _checked_keys(index, olds.filter(differs)))[1] != (await _checked_keys(index, news.filter(differs)))[1]
 
     # ---- Writing ----
 
-    async def _store(self, updates: _Updates, run: Run, give: Callable[[Sequence[Row]], object]) -> int:
+    async def _store(self, updates: _Updates, give: Callable[[Sequence[Row]], object]) -> None:
         proposed, is_inserted, updated = updates.proposed, updates.is_inserted, updates.spool.table()
         write, width, returned = self._write, len(self._columns), HeldRows[Row]("the written rows need")
 
-        async def written(news: pa.RecordBatch) -> pa.RecordBatch:
+        async def written(news: pa.RecordBatch) -> None:
             if write.is_returning:
                 async for rows in row_parts(pa.table(news), self._columns):
                     returned.take(rows)
-            return news
 
-        if self._checks_late or write.actions[0].view_checks:
-            for rows in _chosen(proposed, is_inserted):
-                if self._checks_late:
-                    await self._insert.check_new(rows, run)
-                await self._insert.check_view(rows, run)
-        async with open_changes(write.writer, run.execution, self._positions, deletes=False, statement=writes_of(run)) as changes:
+        async with self._writing.by_columns():
             for batch in batches_of(updated):
+                assert self._conflict.update is not None, "the clause has updated rows"
                 olds, news = (table_batch(self._rows, batch.columns[begin : begin + width]) for begin in (0, width))
-                await changes.write(olds, await written(news))
+                await written(await self._conflict.update.cut(Phase.STORE)[1].columns(olds, news, self._writing))
             for rows in _chosen(proposed, is_inserted):
-                await changes.write(None, await written(rows))
-            count = await changes.finish()
+                await written(await self._conflict.insert.columns(None, rows, self._writing))
         if write.is_returning:
             order = np.argsort(np.concatenate([updated.column("number").to_numpy(), np.flatnonzero(is_inserted)]))
-            for part in slices(range(count), 1):
+            for part in slices(range(len(order)), 1):
                 give([returned[at] for at in order[part.start : part.stop].tolist()])
                 await pause(part)
-        return count
 
 
 def _chosen(rows: pa.Table, is_chosen: npt.NDArray[np.bool_]) -> Iterator[pa.RecordBatch]:
     begin = 0
     for batch in batches_of(rows):
-        yield batch.filter(is_chosen[begin : begin + batch.num_rows])
+        if (own := is_chosen[begin : begin + batch.num_rows]).any():
+            yield batch.filter(own)
         begin += batch.num_rows
 
 

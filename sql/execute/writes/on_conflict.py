@@ -17,20 +17,18 @@ import trio
 
 from dsdb.sql.bind.rewriting import is_volatile, with_columns
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
-from dsdb.sql.catalog.policies import INSERT, UPDATE
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.context.services import LOCKED_ROWS_MAX, Execution
-from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.matching_rows import lock_ahead
-from dsdb.sql.execute.operators.run import Run
-from dsdb.sql.execute.writes.new_rows import CompiledAction
-from dsdb.sql.execute.writes.row_writes import RowWrites
 from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX
-from dsdb.sql.execute.writes.statement_writes import StatementWrites
+from dsdb.sql.execute.writes.step_forms import Phase, Steps
+from dsdb.sql.execute.writes.steps import CompiledWrite
+from dsdb.sql.execute.writes.writing import StatementWrites, Writing, writes_of
 from dsdb.sql.plan.operators import Mutate, Values
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.ports.transactions import StatementRetryError, Transaction
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX, pause, slices
+from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.table_rows import Row, TableRows, picker
 from dsdb.sql.table.violations import spelled_key
 from dsdb.sql.table.writer import IndexEntries, RowFunction
@@ -52,16 +50,24 @@ class RepeatedKeyError(CardinalityViolationError):
 
 
 class OnConflict:
-    """The compiled ON CONFLICT of a write."""
+    """The compiled ON CONFLICT of a write, and its row form.  The column form is `many_upserts`."""
 
-    def __init__(self, mutate: Mutate, insert: CompiledAction, compile_: Compile) -> None:
+    def __init__(self, mutate: Mutate, compiled: CompiledWrite, insert: Steps) -> None:
         write = mutate.write
         assert write.conflict is not None, "the write has the clause"
-        self._target, self._writer, self._insert = write.target, write.writer, insert
-        self._arbiters, update, excluded, _ = write.conflict
-        self._update = None if update is None else CompiledAction(update, write, mutate.scalars, (*write.names, *excluded), compile_)
-        self._moves_keys = write.writer.moves_keys(write.rules.with_generated(() if update is None else update.assigned))
-        self._listed_keys = _listed_keys(mutate) if update is not None and self._arbiters == (write.writer.primary,) else []
+        self.compiled, self._target, self._writer = compiled, write.target, write.writer
+        self.arbiters, update, excluded, checks_inserted_only = write.conflict
+        self.propose, self.insert = insert.cut(Phase.CHECK if checks_inserted_only else Phase.CHECK_VIEW)
+        """The steps for all rows of the source, and those for the rows without a conflict."""
+        both = [*compiled.columns, *[ResultColumn(name, each.type) for name, each in zip(excluded, compiled.columns)]]
+        self.update = None if update is None else compiled.steps(update, both)
+        self.condition = compiled.condition(update or write.actions[0], both)
+        self.is_row_by_row = self.update is not None and self.update.is_row_by_row
+        # The column form updates rows in the order of one arbiter's keys, which a sequence would show.
+        is_in_any_order = update is None or (len(self.arbiters) == 1 and not update.numbered)
+        self.has_columns = is_in_any_order and (self.update is None or self.update.has_columns)
+        self._moves_keys = write.writer.moves_keys(compiled.positions)
+        self._listed_keys = _listed_keys(mutate) if update is not None and self.arbiters == (write.writer.primary,) else []
 
     async def lock_ahead(self, execution: Execution) -> None:
         """Lock the rows at the primary keys that this run and the next ones propose, as far as VALUES gives them."""
@@ -73,12 +79,13 @@ class OnConflict:
         if self._listed_keys:
             await lock_ahead(execution, keys_of, inserts=True)
 
-    async def write(self, rows: Sequence[Row], writes: RowWrites, statement: StatementWrites, run: Run) -> list[Row]:
+    async def write(self, rows: Sequence[Row], writing: Writing) -> list[Row]:
         """Insert rows, or update those that they conflict with.  Return all written rows, in the order of the proposed ones."""
         keys: list[dict[bytes, IndexEntries]] = []
         for part in slices(rows, len(self._target.table.columns)):
             keys += [{index.rows.key(entry): index for index, entry in self._entries(row)} for row in part]
             await pause(part)
+        statement = writes_of(writing.run)
         touched = statement.touched
         owners, existing = await self.existing(keys, statement)
         written: list[Row] = []
@@ -93,37 +100,40 @@ class OnConflict:
                 owners.update(dict.fromkeys(own_keys, owner))
                 touched.add(owner)
                 new.append(row)
-                await writes.add(INSERT, (), (row,))
                 written.append(row)
                 continue
-            if self._update is None:
+            if self.update is None:
                 continue
+            if new and (writing.triggers is not None or owner in touched):
+                # Triggers and errors follow the order of the rows.
+                await self.insert.all_rows((), new, writing)
+                new = []
             if owner in touched:
                 if owner in existing and owner not in updated:
-                    await writes.store()  # raises 23505 if an earlier row has taken the primary key of this one
+                    await writing.store()  # raises 23505 if an earlier row has taken the primary key of this one
                 raise RepeatedKeyError(self._target.rows, row)
             old = existing[owner]
-            changed = await _changed(self._update, old, row, writes, run)
-            if changed is None:
+            both, _ = await self.condition.split((old + row,), writing.run)
+            if not both or not (made := await self.update.rows((old,), both, writing)):
                 continue
+            [changed] = made
             updated.add(owner)
             if self._moves_keys:
                 owners.update({index.rows.key(entry): None for index, entry in self._entries(old)})
                 owner = self._target.rows.key(changed)
                 owners.update({index.rows.key(entry): owner for index, entry in self._entries(changed)})
             touched.add(owner)
-            await writes.add(UPDATE, (old,), (changed,))
             written.append(changed)
         if new:
-            await self._insert.check_inserted(new, run)
+            await self.insert.all_rows((), new, writing)
         # The reads of the absent keys are recorded.  If another transaction inserts one, the statement is retried and updates the row.
         # But an updated row may have taken the key of a new one.
-        await writes.store(known=() if self._moves_keys and len(written) > len(new) else self._arbiters)
+        await writing.store(known=() if self._moves_keys and updated else self.arbiters)
         return written
 
     def _entries(self, row: Row) -> Iterator[tuple[IndexEntries, Row]]:
         """Yield the entries of a row that conflict with equal ones."""
-        for index in self._arbiters:
+        for index in self.arbiters:
             entry = index.row(row)
             if entry is not None and index.rows.is_checked(entry):
                 yield index, entry
@@ -138,16 +148,16 @@ class OnConflict:
         table_rows, txn = self._target.rows, statement.txn
         wanted = {key: index for some in keys for key, index in some.items()}
         is_locking = len(keys) <= (LOCKED_ROWS_MAX if statement.is_weak else UPSERTED_ROWS_LOCKED_MAX)
-        is_by_primary = self._arbiters == (self._writer.primary,)
-        if is_locking and statement.is_weak and (self._update is None or not is_by_primary):
+        is_by_primary = self.arbiters == (self._writer.primary,)
+        if is_locking and statement.is_weak and (self.update is None or not is_by_primary):
             return await self._locked(keys, wanted, statement)
-        is_locking = is_locking and self._update is not None
+        is_locking = is_locking and self.update is not None
         if is_by_primary:
             stored = await (statement.get_for_update(list(wanted)) if is_locking else txn.get(list(wanted)))
             existing = {key: table_rows.decode(value) for key, value in zip(wanted, stored) if value is not None}
             return {key: key if key in existing else None for key in wanted}, existing
         owners = await _owners(wanted, txn)
-        found = sorted({owner for owner in owners.values() if owner is not None}) if self._update is not None else []
+        found = sorted({owner for owner in owners.values() if owner is not None}) if self.update is not None else []
         values = await (statement.get_for_update(found) if is_locking and found else txn.get(found))
         return owners, {key: table_rows.decode(value) for key, value in zip(found, values) if value is not None}
 
@@ -162,7 +172,7 @@ class OnConflict:
         for _ in range(SEARCHES_MAX):
             with txn.unrecorded():
                 owners = await _owners(wanted, txn)
-            found = sorted({owner for owner in owners.values() if owner is not None}) if self._update is not None else []
+            found = sorted({owner for owner in owners.values() if owner is not None}) if self.update is not None else []
             absent = [key for some in keys if all(owners[key] is None for key in some) for key in some]
             read_ts = await txn.read_timestamp()
             values = await statement.get_for_update([*found, *absent]) if found or absent else []
@@ -175,16 +185,6 @@ async def _owners(keys: Mapping[bytes, IndexEntries], txn: Transaction) -> dict[
     """Return the primary key of the row that has each of some keys of indexes, if there is one."""
     stored = zip(keys.items(), await txn.get(list(keys)))
     return {key: None if value is None else index.row_key(index.rows.decode(value)) for (key, index), value in stored}
-
-
-async def _changed(update: CompiledAction, old: Row, excluded: Row, writes: RowWrites, run: Run) -> Row | None:
-    """Return the updated row, or None if the WHERE clause is not true or a trigger skips it."""
-    rows, _ = await update.split((old + excluded,), run)
-    if not rows:
-        return None
-    await update.check_old(rows, run)
-    new = await writes.before(UPDATE, old, (await update.proposed(rows, run))[0])
-    return None if new is None else (await update.completed((new,), run))[0]
 
 
 def _listed_keys(mutate: Mutate) -> list[list[RowFunction]]:

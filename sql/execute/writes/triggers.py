@@ -6,7 +6,7 @@ Invariants:
 - A function sees only the visible columns of a row.  The hidden ones keep the values that the write has given them.
 - The condition of an AFTER trigger is evaluated when its row is written, so only the events that will fire are queued.
 
-Not here: storing the rows between the triggers (`dsdb.sql.execute.writes.row_writes`).
+Not here: storing the rows between the triggers (`dsdb.sql.execute.writes.writing`).
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -55,7 +55,7 @@ class Trigger:
         self.has_condition = condition is not None
         is_awaited = condition is not None and not is_immediate(condition)
         self._holds = None if condition is None or is_awaited else compile_scalar(condition, positions_of(columns))
-        self._awaited = compile_awaited(condition, columns, _no_query) if condition is not None and is_awaited else None
+        self._awaited = compile_awaited(condition, columns, no_query) if condition is not None and is_awaited else None
 
     async def holds(self, old: Row | None, new: Row | None, execution: Execution) -> bool:
         """Evaluate WHEN."""
@@ -124,7 +124,6 @@ class TableTriggers:
         self._keeps_new = {each.command for each in triggers if each.constraint.new_table is not None}
         self.queues_rows = bool(self.after_row or self._keeps_old or self._keeps_new)
         """Whether written rows are needed at the end of the statement."""
-        self.needs_rows = bool(self.before_row) or self.queues_rows
         self.has_after = bool(self.after_row or self._after_statement)
 
     async def begin(self, execution: Execution) -> None:
@@ -213,5 +212,6 @@ def _by_command(triggers: Sequence[Trigger], timing: str, *, is_row: bool) -> di
     return {command: found for command in COMMANDS if (found := [each for each in chosen if each.command == command])}
 
 
-def _no_query(operator: Operator) -> NoReturn:
-    raise AssertionError("the condition of a trigger has no sub-query")
+def no_query(operator: Operator) -> NoReturn:
+    """Stand in for the compiler of operators, where scalars have no sub-query: in the condition of a trigger, or a default."""
+    raise AssertionError(operator)

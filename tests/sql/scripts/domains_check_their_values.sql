@@ -152,11 +152,9 @@ INSERT INTO t (id) VALUES (true);
 42804 column "id" is of type even but expression is of type boolean
 hint: You will need to rewrite or cast the expression.
 
-# Executors differ: only an insert of columns names the row.
 INSERT INTO t (id, p) SELECT 8, -g FROM generate_series(1, 3000) AS g;
 ---
 23514 value for domain price violates check constraint "price_check"
-detail: Row 1 of what was given.
 
 INSERT INTO t (id) VALUES (4) ON CONFLICT (id) DO UPDATE SET g = 'sad';
 ---

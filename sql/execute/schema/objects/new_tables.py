@@ -15,18 +15,16 @@ from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTab
 from dsdb.sql.bind.definitions.like_clause import with_copies
 from dsdb.sql.bind.definitions.row_ttl import with_ttl
 from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.writes.target_table import Target, bind_writer
+from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.execute.connection.result import Notice, Result
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.objects.new_place import add_own_sequences, names_for_new, new_place
 from dsdb.sql.execute.objects.ownership import check_changes
+from dsdb.sql.execute.plans.loads import Load
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.execute.schema.change_locks import add_to_draft
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan, Edit
-from dsdb.sql.execute.writes.ingest import write_new
-from dsdb.sql.execute.writes.whole_rows import WholeRows
-from dsdb.sql.types.sql_type import stored_type
 
 
 def plan_create_table(create: CreateTable | CreateInvalidTable, binder: StatementBinder) -> "DdlPlan | CreateTableAsPlan":
@@ -108,9 +106,4 @@ async def fill_table(table_id: int, found: pa.Table, query: QueryPlan, binder: S
     assert table is not None, "in the draft"
     binder = binder.for_catalog(execution.catalog)
     target = Target(table, execution.session.database)
-    types = [stored_type(column.type) for column in query.columns]
-    whole = WholeRows(target, target.visible_positions(), types, binder, binder.sequence, assigned=())
-    await write_new(found, whole, bind_writer(target, binder), execution)
-    execution.note_changed(table, found.num_rows)
-    count: int = found.num_rows
-    return count
+    return await Load(target, binder, target.visible_positions(), changed=()).fill(found, query.columns, execution)

@@ -25,8 +25,8 @@ from dsdb.sql.execute.schema.table_changes import part_writes
 from dsdb.sql.execute.schema.table_changes.part_writes import PartSize, in_thread, write_part
 from dsdb.sql.execute.schema.table_changes.stored_rows import positions_in, ranges_of, read_span, sliced_rows
 from dsdb.sql.execute.schema.table_changes.work_parts import WorkParts
+from dsdb.sql.execute.writes.column_casts import assignment
 from dsdb.sql.execute.writes.ordered_rows import in_order
-from dsdb.sql.execute.writes.whole_rows import assignment
 from dsdb.sql.functions.arrays.subscripts import require_flat
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.resources.slices import pause

@@ -18,7 +18,7 @@ import msgspec
 from dsdb.sql.bind.definitions.type_changes import bind_old_rows
 from dsdb.sql.bind.definitions.used_columns import columns_in
 from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.writes.target_table import Target, bind_writer
+from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.code.triggers import Firing
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.row_layouts import known_layouts
@@ -28,18 +28,16 @@ from dsdb.sql.errors import CheckViolationError, NotNullViolationError, SqlError
 from dsdb.sql.execute.context.services import BlockNeededError, Execution
 from dsdb.sql.execute.objects.composite_changes import follow_table_change
 from dsdb.sql.execute.objects.ownership import check_changes
+from dsdb.sql.execute.plans.loads import Load
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.execute.schema.change_locks import add_to_draft
 from dsdb.sql.execute.schema.table_changes.alteration import Alteration
-from dsdb.sql.execute.writes.ingest import write_new
-from dsdb.sql.execute.writes.whole_rows import WholeRows
-from dsdb.sql.types.sql_type import stored_type
 
 _replace = msgspec.structs.replace
 
 
 _ROW = re.compile(r"^Row \d+ of what was given(, column .*?)?\.( |$)")
-"""What `whole_rows` says about rows that a client has sent."""
+"""What `loads` says about rows that a client has sent."""
 
 
 def with_new_indexes(table: TableDescriptor) -> TableDescriptor:
@@ -68,7 +66,6 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     invoker = binder.for_catalog(execution.catalog)
     query = QueryPlan(bind_old_rows(old, schema_name(execution.catalog, old), copied, values, invoker.as_root()))
     invoker.check_calls()
-    types = [stored_type(column.type) for column in query.columns]
     found = await query.table(execution)
     execution.note_job_rows(found.num_rows)
     editor.replace_table(old, _replace(new, version=old.version + 1))
@@ -81,13 +78,12 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     kept = {(column.column_id, column.type) for column in old.columns if column.column_id not in values}
     assigned = [at for at, column in enumerate(new.columns) if (column.column_id, column.type) not in kept]
     target = Target(_for_old_rows(table, alteration, {new.columns[at].name for at in assigned}), binder.database.name)
-    whole = WholeRows(target, [new.columns.index(column) for column in copied], types, binder, binder.sequence, assigned=assigned)
+    load = Load(target, binder, [new.columns.index(column) for column in copied], assigned)
     invoker.check_calls()
     try:
-        await write_new(found, whole, bind_writer(target, binder), execution)
+        await load.fill(found, query.columns, execution)
     except SqlError as error:
         raise error_of_old_row(error) from error
-    execution.note_changed(table, found.num_rows)
 
 
 def _for_old_rows(table: TableDescriptor, alteration: Alteration, assigned: Set[str]) -> TableDescriptor:

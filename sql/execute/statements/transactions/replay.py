@@ -45,7 +45,7 @@ from dsdb.sql.execute.routines.call_plans import CallPlan, DoPlan
 from dsdb.sql.execute.statements.prepare import PreparePlan
 from dsdb.sql.execute.statements.transactions.block_attempts import BlockAttempts
 from dsdb.sql.execute.statements.transactions.outcomes import is_same
-from dsdb.sql.execute.writes.deferred_constraints import SetConstraintsPlan
+from dsdb.sql.execute.writes.statement_end import SetConstraintsPlan
 from dsdb.sql.functions.call_record import RUNNING_CALLS, OtherCallsError
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transaction_statements import Verb

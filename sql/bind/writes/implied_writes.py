@@ -1,0 +1,101 @@
+"""Binds the writes that no statement spells out: the INSERT of a load, and the action of a foreign key."""
+
+from collections.abc import Collection, Sequence
+from typing import NamedTuple
+
+from dsdb.sql.bind.bound import Scalar, column, constant
+from dsdb.sql.bind.writes.actions import policy_violation
+from dsdb.sql.bind.writes.assignments import assigned
+from dsdb.sql.bind.writes.bound_write import Action, Check, Numbered, Write
+from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target, bind_default, bind_writer
+from dsdb.sql.bind.writes.triggers import BoundTriggers, as_owner, bind_triggers
+from dsdb.sql.catalog.descriptors import ForeignKeyAction
+from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
+from dsdb.sql.catalog.stored.domain_defaults import with_domain_defaults
+from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.table.references import Reference
+
+
+class ImpliedWrite(NamedTuple):
+    """A write with one action.  scalars: those that it refers to by number; given: the columns of its source."""
+
+    write: Write
+    scalars: list[Scalar]
+    given: list[ResultColumn]
+
+
+def bind_load(
+    target: Target,
+    binder: TableBinder,
+    positions: Sequence[int],
+    *,
+    changed: Collection[int] | None = None,
+    policy_names: Sequence[str] = (),
+) -> ImpliedWrite:
+    """Bind an INSERT of the columns at some positions, which come in their own types.  Raises SqlErrors.
+
+    changed: for rows that a schema change copies, the positions of their new values; these rows fire no triggers.  policy_names: the
+    table's columns in the condition of a policy, which the caller adds as the last scalar.
+    """
+    columns, names = with_domain_defaults(target.table, binder.catalog).columns, policy_names or list(target.columns)
+    given = {at: ResultColumn(names[at], columns[at].type) for at in positions}
+    scalars, numbered = list[Scalar](), list[Numbered]()
+    for at, each in enumerate(columns):
+        if at in given:
+            scalars.append(_value_of(given[at]))
+        elif each.identity is None:
+            scalars.append(bind_default(target, each, binder) or constant(None, each.type))
+        else:
+            scalars.append(constant(None, each.type))
+            numbered.append(Numbered(at, binder.sequence(each.identity.sequence_id)))
+    every, checks = tuple(range(len(columns))), (Check(len(scalars), policy_violation(target.table)),) if policy_names else ()
+    action = Action(command=INSERT, positions=every, values=every, numbered=tuple(numbered), new_checks=checks)
+    triggers = bind_triggers(target.table, binder, (INSERT,)) if changed is None else None
+    return ImpliedWrite(_write(target, binder, names, action, changed, triggers), scalars, list(given.values()))
+
+
+def bind_key_action(target: Target, binder: TableBinder, reference: Reference, *, is_deleted: bool) -> ImpliedWrite:
+    """Bind CASCADE, SET NULL or SET DEFAULT, for rows of the parent that were deleted, or else updated.  Raises SqlErrors.
+
+    A row of its source is one of the child.  After an update the new key follows it, in the order of the parent's index.
+    """
+    child, key, names = reference.child, reference.foreign_key, list(target.columns)
+    kind, named = (key.on_delete, key.delete_columns) if is_deleted else (key.on_update, ())
+    new_key = [] if is_deleted else [ResultColumn(f"new_{at}", reference.parent.columns[at].type) for at in reference.parent_positions]
+    if kind is ForeignKeyAction.CASCADE:
+        values = {at: assigned(_value_of(new), None, child.columns[at]) for at, new in zip(reference.child_positions, new_key)}
+    else:
+        chosen = {at: child.columns[at] for at in reference.child_positions if not named or child.columns[at].column_id in named}
+        defaults = {at: bind_default(target, each, binder) for at, each in chosen.items() if kind is ForeignKeyAction.SET_DEFAULT}
+        values = {at: defaults.get(at) or constant(None, each.type) for at, each in chosen.items()}
+    action = Action(command=UPDATE if values else DELETE, positions=tuple(values), values=tuple(range(len(values))))
+    triggers = bind_triggers(child, binder, (action.command,), reference.child_positions)
+    if triggers is not None and binder.access.role.role_id != child.owner_id:
+        triggers = as_owner(triggers)
+    given = [ResultColumn(name, each.type) for name, each in zip(names, child.columns)]
+    return ImpliedWrite(_write(target, binder, names, action, values, triggers), list(values.values()), given + new_key)
+
+
+def _value_of(given: ResultColumn) -> Scalar:
+    return column(given.name, given.type, nullable=True, ordinal=0)
+
+
+def _write(
+    target: Target,
+    binder: TableBinder,
+    names: Sequence[str],
+    action: Action,
+    changed: Collection[int] | None,
+    triggers: BoundTriggers | None,
+) -> Write:
+    return Write(
+        command=action.command,
+        target=target,
+        writer=bind_writer(target, binder),
+        rules=RowRules(target, binder, changed),
+        names=tuple(names),
+        actions=(action,),
+        is_returning=False,
+        is_statement=True,
+        triggers=triggers,
+    )

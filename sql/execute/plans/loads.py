@@ -1,0 +1,131 @@
+"""Arrow batches as the source of an INSERT: those of COPY, data frames and imports, of CREATE TABLE AS, and of a table's rewrite.
+
+    batches in the columns' types ─▶ defaults and numbers, as columns ─▶ the other steps, as columns if each has that form
+
+Invariants:
+- Only one batch is held at a time.
+- If the column forms refuse a row, the error names it, counted from 1 in the order of arrival.
+"""
+
+from collections.abc import AsyncGenerator, Collection, Sequence
+from contextlib import aclosing, nullcontext
+from typing import TypeAlias
+
+import pyarrow as pa
+
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.writes.implied_writes import bind_load
+from dsdb.sql.bind.writes.target_table import Target
+from dsdb.sql.errors import SqlError
+from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.execute.operators.engine_runs import row_parts
+from dsdb.sql.execute.operators.run import begin_run
+from dsdb.sql.execute.plans.compiler import compile_operator
+from dsdb.sql.execute.plans.row_policy import RowPolicy
+from dsdb.sql.execute.writes.bulk_changes import batches_of, open_changes
+from dsdb.sql.execute.writes.column_casts import BatchConverter, of_row
+from dsdb.sql.execute.writes.step_forms import Phase, Steps
+from dsdb.sql.execute.writes.steps import CompiledWrite
+from dsdb.sql.execute.writes.writing import Writing
+from dsdb.sql.resources.slices import pause, slices
+from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
+from dsdb.sql.rows.staged_import import NUMBER, staged_table
+from dsdb.sql.table.writer import TableWriter
+from dsdb.sql.types.sql_type import stored_type
+
+Batches: TypeAlias = AsyncGenerator[pa.RecordBatch, None]
+
+
+class Load:
+    """A bound load of the columns at some positions.  changed: as for `bind_load`; such rows meet no policy.  Raises SqlErrors."""
+
+    def __init__(self, target: Target, binder: StatementBinder, positions: Sequence[int], changed: Collection[int] | None = None) -> None:
+        self._columns = [target.table.columns[at] for at in positions]
+        self._policy = RowPolicy(target.table, binder) if changed is None and binder.access.is_filtered(target.table) else None
+        self._bound = bind_load(target, binder, positions, changed=changed, policy_names=self._policy.columns if self._policy else ())
+        self._compiled: tuple[CompiledWrite, Steps] | None = None
+
+    def compiled(self, execution: Execution) -> tuple[CompiledWrite, Steps]:
+        """Return the write and its steps.  The sub-queries of a policy are planned for each run."""
+        if self._compiled is None or self._policy is not None:
+            write, scalars, given = self._bound
+            compiled = CompiledWrite(write, [*scalars, self._policy.planned(execution)] if self._policy else scalars, compile_operator)
+            self._compiled = compiled, compiled.steps(write.actions[0], given)
+        return self._compiled
+
+    async def fill(self, found: pa.Table, columns: Sequence[ResultColumn], execution: Execution) -> int:
+        """Write the result of a query into a table that this transaction has created or emptied.  Few rows stay in its buffer."""
+        converter = BatchConverter([stored_type(each.type) for each in columns], self._columns)
+
+        async def batches() -> Batches:
+            row = 1
+            for batch in batches_of(found):
+                yield await converter.convert(batch, row)
+                row += batch.num_rows
+
+        return await Loading(self, execution).write(batches(), is_many=found.num_rows > bulk_limits.BLOCK_ROWS_MIN)
+
+
+class Loading:
+    """One run of a load.  Its methods close their batches, return the number of written rows, and raise SqlErrors and PortError."""
+
+    def __init__(self, load: Load, execution: Execution) -> None:
+        compiled, steps = load.compiled(execution)
+        self._columns, self._execution = compiled.columns, execution
+        self._writing = Writing(compiled.write.writer, compiled.triggers, begin_run(execution), execution)
+        self._propose, self._rest = steps.cut(Phase.COMPLETE)
+        self._check, self._store = self._rest.cut(Phase.STORE)
+        self.can_check_early = self._check.has_columns
+        """Whether `stage` completes and checks the rows."""
+
+    async def write(self, batches: Batches, *, is_many: bool = True) -> int:
+        """Write rows into the table."""
+        writing, by_columns = self._writing, is_many and self._rest.has_columns
+        if writing.triggers is not None:
+            await writing.triggers.begin(self._execution)
+        async with aclosing(self._proposed(batches)) as proposed, writing.by_columns() if by_columns else nullcontext():
+            async for batch in proposed:
+                if by_columns:
+                    await self._store.columns(None, await self._checked(batch), writing)
+                    continue
+                async with aclosing(row_parts(pa.table(batch), self._columns)) as parts:
+                    async for rows in parts:
+                        await self._rest.all_rows((), rows, writing)
+                        await writing.store()
+        await writing.finish()
+        return writing.count
+
+    async def stage(self, batches: Batches, job_id: int, after: int) -> int:
+        """Keep whole rows for the end of an import, which has so many already.  They take all steps then."""
+        writing, staged = self._writing, TableWriter(staged_table(self._writing.writer.table, job_id))
+        writing.source_rows = after
+        async with aclosing(self._proposed(batches)) as proposed, open_changes(staged, self._execution) as changes:
+            async for batch in proposed:
+                rows = await self._checked(batch) if self.can_check_early else batch
+                numbers = pa.array(range(writing.source_rows + 1, writing.source_rows + 1 + rows.num_rows), pa.int64())
+                await changes.write(None, rows.append_column(NUMBER, numbers))
+        return changes.count
+
+    async def _proposed(self, batches: Batches) -> Batches:
+        async with aclosing(batches):
+            async for batch in batches:
+                if batch.num_rows:
+                    yield await self._propose.columns(None, batch, self._writing)
+                    self._writing.source_rows += batch.num_rows
+
+    async def _checked(self, batch: pa.RecordBatch) -> pa.RecordBatch:
+        """Complete and check rows.  After an error, the row forms find the first wrong one."""
+        try:
+            return await self._check.columns(None, batch, self._writing)
+        except SqlError:
+            if self._writing.changes is not None:
+                await self._writing.changes.wait_for_blocks()
+            for part in slices(range(batch.num_rows), len(self._columns)):
+                for at, row in zip(part, rows_of_batch(batch[part.start : part.stop], self._columns)):
+                    try:
+                        await self._check.rows((), (row,), self._writing)
+                    except SqlError as error:
+                        raise of_row(error, self._writing.source_rows + at + 1, error.column) from None
+                await pause(part)
+            raise

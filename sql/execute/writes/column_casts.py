@@ -1,0 +1,150 @@
+"""Casts Arrow arrays to the types of a table's columns.
+
+Invariants:
+- An error names the column and the row, counted from 1 in the order of arrival.
+- COPY changes no value (`exact_casts`).  A schema change rounds as PostgreSQL does.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+import trio
+
+from dsdb.sql.bind.scalars.session_formats import assignment_function, session_zone, text_parser
+from dsdb.sql.catalog.descriptors import ColumnDescriptor
+from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.errors import DatatypeMismatchError, InvalidDataError, SqlError
+from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
+from dsdb.sql.functions.exact_casts import exact_cast
+from dsdb.sql.functions.rows.from_json import json_reader
+from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, arrow_type
+from dsdb.sql.rows.text_columns import BULK_TEXTS_MIN, parse_column
+from dsdb.sql.types.builtin.vectors import vector_type
+from dsdb.sql.types.sql_type import UNKNOWN, SqlType, TypeName
+from dsdb.sql.types.time_zone import UTC
+from dsdb.sql.types.vector_arrays import from_lists
+from dsdb.storage.datum import Datum, Kind
+from dsdb.storage.encoding import row_arrow
+from dsdb.storage.errors import ValueRangeError
+
+
+def assignment(source: SqlType, column: ColumnDescriptor) -> Callable[[Any], Any]:
+    """Return the function that casts non-NULL values of a type to a column's type, in the present time zone (`session_formats`).
+
+    Raises DatatypeMismatchError if there is no such cast.
+    """
+    target = column.type
+    if source.name is UNKNOWN.name:
+        return text_parser(target)
+    context = cast_context(source, target)
+    if context is None or context > CastContext.ASSIGNMENT:
+        raise DatatypeMismatchError(
+            f'column "{column.name}" is of type {target.general_name} but expression is of type {source.general_name}',
+            hint="You will need to rewrite or cast the expression.",
+        )
+    return assignment_function(source, target) or _same
+
+
+def _same(value: Any) -> Any:
+    return value
+
+
+def _is_text_in_arrow(type_: SqlType) -> bool:
+    """Tell whether data frames and files have no other form than text for a type or its items, as for JSON and enums."""
+    item = type_.element or type_
+    return item.labels is not None or item.is_row or (item.kind is Kind.TEXT and not item.is_text)
+
+
+class ColumnConverter:
+    """Converts values of a type to the type of a column.  is_exact: refuse values that would change."""
+
+    def __init__(self, given: SqlType, column: ColumnDescriptor, *, is_exact: bool = False) -> None:
+        is_written = (
+            is_exact and given.is_array == column.type.is_array and (given.element or given).is_text and _is_text_in_arrow(column.type)
+        )
+        if is_written and not given.is_array:
+            given = UNKNOWN
+        self._given = given
+        self._column = column
+        self._layout = layout_column(0, column.type)
+        self._arrow_type = row_arrow.arrow_type(self._layout)
+        cast: Callable[[Any], Any]
+        if is_exact and given.is_json and (column.type.is_array or column.type.is_row):
+            # Arrow's structs and nested lists arrive as JSON.
+            read = json_reader(column.type, text_parser, has_json_texts=True)
+            cast = lambda text: read(text, None)  # noqa: E731
+        else:
+            cast = (
+                cast_function(given, column.type, explicit=False) or _same if is_written and given.is_array else assignment(given, column)
+            )
+        self._convert: Callable[[Any], Any] = exact_cast(given, column.type, cast) if is_exact else cast
+        self._is_parsed = given.is_unknown or (given.name in (TypeName.TEXT, TypeName.VARCHAR) and column.type.name is TypeName.CHAR)
+        self._zone = session_zone() or UTC
+
+    def convert(self, array: pa.Array, first_row: int) -> pa.Array:
+        """Return the array in the column's Arrow type.  Raises SqlErrors that name the row."""
+        if array.null_count == len(array):
+            return pa.nulls(len(array), self._arrow_type)
+        found = cast_unchanged(array, self._given, self._column.type.base)
+        if found is None and self._is_parsed and len(array) >= BULK_TEXTS_MIN:
+            found = parse_column(array, self._column.type, self._zone, self._convert)
+        return self._one_by_one(array, first_row) if found is None else found
+
+    def _one_by_one(self, array: pa.Array, first_row: int) -> pa.Array:
+        datums = row_arrow.array_to_datums(layout_column(0, self._given), array)
+        converted: list[Datum] = []
+        try:
+            converted += (None if value is None else self._convert(value) for value in datums)
+            return row_arrow.datums_to_arrow(self._layout, converted)
+        except SqlError as error:
+            raise of_row(error, first_row + len(converted), self._column.name) from None
+        except ValueRangeError as error:
+            raise InvalidDataError(f'column "{self._column.name}": {error}') from None
+
+
+def cast_unchanged(array: pa.Array, given: SqlType, wanted: SqlType) -> pa.Array | None:
+    """Cast an array whose values all fit the other type as they are; None if they may not."""
+    is_text = (given.is_text and given.name is not TypeName.CHAR) or given.name is TypeName.UNKNOWN
+    try:
+        if is_text and wanted.name in (TypeName.TEXT, TypeName.VARCHAR):
+            length = wanted.length
+            # A text has at most as many characters as bytes, which are faster to count.
+            fits = length is None or any((pc.max(count(array)).as_py() or 0) <= length for count in (pc.binary_length, pc.utf8_length))
+            return array if fits else None
+        if given == wanted and wanted.name is not TypeName.CHAR:
+            return array
+        if given.is_array and vector_type(wanted):
+            return from_lists(array, wanted)
+        if (given.is_integer and wanted.is_integer) or (given.name is TypeName.REAL and wanted.name is TypeName.DOUBLE):
+            return array.cast(arrow_type(wanted))
+        is_exact = given.is_integer or (given.name is TypeName.DECIMAL and given.precision is not None)
+        if wanted.precision is not None and is_exact and (given.scale or 0) <= (wanted.scale or 0):
+            return array.cast(pa.decimal128(row_arrow.DECIMAL_PRECISION_MAX, wanted.scale or 0)).cast(arrow_type(wanted))
+    except pa.ArrowInvalid:
+        pass
+    return None
+
+
+def of_row(error: SqlError, row: int, column: str | None) -> SqlError:
+    """Add the row and the column to the detail of an error."""
+    place = f"Row {row} of what was given" + (f', column "{column}".' if column is not None else ".")
+    error.detail = place if error.detail is None else f"{place} {error.detail}"
+    return error
+
+
+class BatchConverter:
+    """Converts batches with values of some types to the types of some columns.  Raises DatatypeMismatchError."""
+
+    def __init__(self, given: Sequence[SqlType], columns: Sequence[ColumnDescriptor], *, is_exact: bool = False) -> None:
+        self._converters = [ColumnConverter(type_, column, is_exact=is_exact) for type_, column in zip(given, columns)]
+        self.schema = arrow_schema([ResultColumn(column.name, column.type) for column in columns])
+
+    async def convert(self, batch: pa.RecordBatch, first_row: int) -> pa.RecordBatch:
+        """Return a batch of `schema`.  Raises SqlErrors that name the row."""
+        arrays = []
+        for converter, array in zip(self._converters, batch.columns):
+            arrays.append(converter.convert(array, first_row))
+            await trio.lowlevel.checkpoint()
+        return pa.RecordBatch.from_arrays(arrays, schema=self.schema) if arrays else batch.select([])

@@ -1,0 +1,221 @@
+"""The state of one run of a write, and what the writes of one statement share.
+
+    operators, engine ─▶ `Execution.txn`, under a `Snapshot` a reader of the transaction: the rows as they were before the statement
+    writers           ─▶ `StatementWrites.txn`, the transaction itself: unique keys are checked against the newest rows
+
+Rows are stored when a trigger's function is about to run a statement, which must see them, and else at the source's pace.  So a trigger
+that only computes values leaves a write its batches.
+
+Invariants:
+- A row is replaced or deleted only as it is stored, so its index entries are those of the old row.  If a nested statement has changed it
+  since the source was read, the write fails with 27000.
+"""
+
+from collections.abc import AsyncIterator, Awaitable, Collection, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
+from operator import is_not
+
+import msgspec
+
+from dsdb.sql.errors import SqlError
+from dsdb.sql.errors.triggers import TriggeredChangeError
+from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.run import Consumer, Producer, Run
+from dsdb.sql.execute.writes.bulk_changes import TableChanges, open_changes
+from dsdb.sql.execute.writes.triggers import TableTriggers
+from dsdb.sql.plan.operators import Snapshot
+from dsdb.sql.ports.transactions import LockStrength
+from dsdb.sql.table.references import ChangedKeys
+from dsdb.sql.table.table_rows import Row
+from dsdb.sql.table.writer import CHECKED_KEYS_MAX, IndexEntries, TableWriter, WritingStatement
+
+
+class _StoreError(Exception):
+    """Carries the error of an earlier row through a trigger's function, whose handlers must not catch it."""
+
+
+class Writing(msgspec.Struct, eq=False):
+    """One run of a write: gathers the rows that its steps give it, and stores them together."""
+
+    writer: TableWriter
+    triggers: TableTriggers | None
+    run: Run
+    statement: WritingStatement
+    positions: Collection[int] = ()
+    """Of the columns that its updates set, or their triggers."""
+    reads_first: bool = False
+    """Whether new keys are read before they are written, because the statement may have written them, or has decided by their absence."""
+    source_rows: int = 0
+    """Number of the source's rows before those that the steps now have."""
+    count: int = 0
+    """Number of the written rows."""
+    inserted: list[Row] = []
+    updated: list[tuple[Row, Row]] = []
+    deleted: list[Row] = []
+    """The rows that wait for `store`."""
+    new_keys: list[bytes] = []
+    """Their primary keys, if other writes of the statement must know them."""
+    changes: TableChanges | None = None
+    """Within `by_columns`: takes the batches."""
+    _added_keys: set[bytes] = set()
+    """Unique keys of the rows that it has inserted without reading them."""
+    _is_watched: bool = False
+    """Whether a trigger has run statements.  Then each row is stored at once, so that its error comes before the next trigger."""
+
+    async def fire_before(self, triggers: TableTriggers, command: str, old: Row | None, new: Row | None) -> Row | None:
+        """Fire the BEFORE or INSTEAD OF triggers for a row.  Return the row to write or delete; None to skip it."""
+        if self._is_watched:
+            await self.store()
+        if old is not None and self.is_disturbed:
+            await self._check_unchanged([old], "updated")
+        try:
+            row = await triggers.before(command, old, new, self.run.execution, self._store_for_trigger)
+        except _StoreError as carrier:
+            raise carrier.args[0] from None
+        if row is not None and old is not None and new is not None:
+            self.positions = {*self.positions, *[at for at, differs in enumerate(map(is_not, row, new)) if differs]}
+        return row
+
+    @contextmanager
+    def seen_by_functions(self) -> Iterator[None]:
+        """Store the rows whenever a function that the write calls is about to run a statement."""
+        execution = self.run.execution
+        outside, execution.store_rows = execution.store_rows, self._store_for_trigger
+        try:
+            yield
+        except _StoreError as carrier:
+            raise carrier.args[0] from None
+        finally:
+            execution.store_rows = outside
+
+    async def _store_for_trigger(self) -> None:
+        self._is_watched = True
+        try:
+            await self.store()
+        except SqlError as error:
+            raise _StoreError(error) from None
+
+    async def store(self, known: Collection[IndexEntries] = ()) -> None:
+        """Write the gathered rows: first those that free keys, then those that take them.  known: as for `TableWriter.insert`."""
+        writer, statement = self.writer, self.statement
+        is_disturbed = writer.table.table_id in self.run.execution.written_by_nested
+        if deleted := self.deleted:
+            self.deleted = []
+            if is_disturbed:
+                await self._check_unchanged(deleted, "deleted")
+            await writer.delete(deleted, statement)
+        if updated := self.updated:
+            self.updated = []
+            if is_disturbed:
+                await self._check_unchanged([old for old, _ in updated], "updated")
+            await writer.update(updated, self.positions, statement)
+        if inserted := self.inserted:
+            self.inserted = []
+            # An AFTER trigger must not fire for a duplicate that only the commit would find.
+            reads_first = self.reads_first or statement.is_in_block or (self.triggers is not None and self.triggers.has_after)
+            seen = set() if reads_first else self._added_keys
+            await writer.insert(inserted, statement, seen, reads_first=reads_first, known=() if is_disturbed else known)
+
+    def may_use_columns(self) -> bool:
+        """Tell whether the old rows are still as stored, and writes can be flushed: under a `Snapshot`, not beside nodes of dsdb 0.1."""
+        txn = self.statement.txn
+        return not self.is_disturbed and (self.run.execution.txn is txn or txn.block_writer(self.writer.rows.layout) is not None)
+
+    @asynccontextmanager
+    async def by_columns(self, *, deletes: bool = False) -> AsyncIterator[None]:
+        """Let the column forms store batches.  deletes: they may delete rows."""
+        async with open_changes(
+            self.writer, self.run.execution, self.positions, deletes=deletes, statement=self.statement, reads_first=self.reads_first
+        ) as self.changes:
+            yield
+        self.changes = None
+
+    async def finish(self) -> None:
+        """Store the remaining rows, and queue the AFTER triggers for the statement."""
+        await self.store()
+        self.run.execution.note_changed(self.writer.table, self.count)
+        if self.triggers is not None and self.triggers.has_after:
+            await self.triggers.end(self.run.execution)
+
+    @property
+    def is_disturbed(self) -> bool:
+        """Whether nested statements have changed rows of the table."""
+        return self.writer.table.table_id in self.run.execution.written_by_nested and not self.writer.table.is_view
+
+    async def _check_unchanged(self, olds: Sequence[Row], verb: str) -> None:
+        rows = self.writer.rows
+        for begin in range(0, len(olds), CHECKED_KEYS_MAX):
+            some = olds[begin : begin + CHECKED_KEYS_MAX]
+            for old, stored in zip(some, await self.statement.txn.get(list(map(rows.key, some)))):
+                if stored is None or rows.value(rows.decode(stored)) != rows.value(old):
+                    raise TriggeredChangeError(
+                        f"tuple to be {verb} was already modified by an operation triggered by the current command",
+                        hint="Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows.",
+                    )
+
+
+class StatementWrites:
+    """The writes of one run of a statement.  Implements `WritingStatement`."""
+
+    __slots__ = ("_execution", "is_in_block", "row_count", "touched", "txn")
+
+    def __init__(self, execution: Execution) -> None:
+        self._execution = execution
+        self.txn, self.is_in_block = execution.txn, execution.is_in_block
+        self.row_count = 0
+        """Rows that the statement itself has changed, without those of its WITH."""
+        self.touched: set[bytes] = set()
+        """Old and new primary keys of the changed rows, as far as a write may meet them again."""
+
+    @property
+    def changed_keys(self) -> ChangedKeys:
+        """See `Execution.changed_keys`."""
+        return self._execution.changed_keys
+
+    @property
+    def is_weak(self) -> bool:
+        """See `Execution.is_weak`."""
+        return self._execution.is_weak
+
+    async def get_unique(self, keys: Sequence[bytes], strength: LockStrength = LockStrength.NO_KEY_UPDATE) -> list[bytes | None]:
+        """Do what `Execution.get_unique` does, but always see the statement's own writes."""
+        execution = self._execution
+        reader, execution.txn = execution.txn, self.txn
+        try:
+            return await execution.get_unique(keys, strength)
+        finally:
+            execution.txn = reader
+
+    def flush(self) -> Awaitable[None]:
+        """See `Execution.flush`."""
+        return self._execution.flush()
+
+    async def get_for_update(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        """Do what `Execution.get_for_update` does, but always return the newest rows."""
+        stored = await self._execution.get_for_update(keys)
+        return stored if self.txn is self._execution.txn else await self.txn.get(keys)
+
+
+def writes_of(run: Run) -> StatementWrites:
+    """Return the writes of a run's statement."""
+    writes: StatementWrites | None = run.shared.get(StatementWrites)
+    if writes is None:
+        writes = run.shared[StatementWrites] = StatementWrites(run.execution)
+    return writes
+
+
+def compile_snapshot(snapshot: Snapshot, compile_: Compile) -> Producer:
+    """Compile the reads of a statement that could meet its own writes."""
+    source = compile_(snapshot.source)
+
+    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        execution, txn, inner = run.execution, writes_of(run).txn, run.fork()
+        with txn.reader() as reader:
+            inner.reader = execution.txn = reader
+            try:
+                return await source(inner, consume, wanted)
+            finally:
+                execution.txn = txn
+
+    return produce
