@@ -41,12 +41,15 @@ from dsdb.driver.typeobjects import (
     Timestamp,
     TimestampFromTicks,
 )
+from dsdb.sql.text.sqlglot_sources import prefer_sources
 
 if TYPE_CHECKING:
     from dsdb.driver.aio.connection import AsyncConnection
     from dsdb.driver.connection import Connection
     from dsdb.driver.pool import Pool
     from dsdb.sql.types.ranges.values import Multirange, Range
+
+prefer_sources()
 
 __version__ = "0.4.0"
 

@@ -14,3 +14,9 @@ Invariants:
 - Names, literals, parameters and calls carry the offsets of their token, counted from 0.
 - Each form that PostgreSQL lacks has the comment "Lenient", and is listed in docs/sql.md.
 """
+
+import sqlglot.parser
+
+from dsdb.sql.text.sqlglot_sources import check_sources
+
+check_sources(sqlglot.parser)
