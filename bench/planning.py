@@ -13,12 +13,12 @@ from collections.abc import Callable
 from functools import partial
 
 import click
-from sqlglot import exp
 
 from bench.table import keep
 from bench.tpch_queries import TABLES, queries
-from dsdb.sql.bind.definitions.tables import read_table
+from dsdb.sql.bind.definitions.create_table import CreateTable
 from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.bound_statement import bind_statement
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE, FIRST_DATABASE_ID, DatabaseDescriptor
 from dsdb.sql.execute.connection.session_state import SessionState
@@ -38,8 +38,9 @@ def catalog_of_tables() -> Catalog:
     tables = []
     for number, (name, columns) in enumerate(TABLES.items(), start=FIRST_DATABASE_ID + 1):
         [statement] = parse_statements(f"CREATE TABLE {name} ({columns})")
-        assert isinstance(statement.tree, exp.Create)
-        tables.append(read_table(name, statement.tree.this.expressions, binder).descriptor(number, FIRST_DATABASE_ID, ()))
+        bound = bind_statement(statement, binder)
+        assert isinstance(bound, CreateTable)
+        tables.append(bound.definition.descriptor(number, FIRST_DATABASE_ID, ()))
     return Catalog(1, databases, tables, ())
 
 

@@ -40,7 +40,7 @@ from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.objects.ownership import check_changes
 from dsdb.sql.execute.routines.python.trust import untrusted_warnings
 from dsdb.sql.execute.schema.objects.schemas import add_database
-from dsdb.sql.parse.object_statements import CreateDatabaseStatement
+from dsdb.sql.parse.schema.databases import CreateDatabaseStatement
 from dsdb.sql.ports.transactions import PortError, Transaction
 from dsdb.storage.timestamp import Timestamp
 

@@ -8,7 +8,7 @@ from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.statements.executor import StatementExecutor
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.parse.transfer.backup_statements import RestoreStep
+from dsdb.sql.parse.transfer.backups import RestoreStep
 
 
 class OwnSession:

@@ -62,7 +62,7 @@ from dsdb.sql.execute.schema.table_changes.index_fill import load_index
 from dsdb.sql.execute.schema.table_changes.work_parts import BlockParts, OnlineParts
 from dsdb.sql.execute.sequences.counting import counting_of
 from dsdb.sql.execute.writes.bulk_changes import open_changes
-from dsdb.sql.parse.transfer.backup_statements import RestoreStatement
+from dsdb.sql.parse.transfer.backups import RestoreStatement
 from dsdb.sql.ports.cluster import ImportJob
 from dsdb.sql.table.writer import TableWriter
 from dsdb.sql.text.names import quoted_name

@@ -31,8 +31,8 @@ from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError
 from dsdb.sql.execute.connection.result import Result
 from dsdb.sql.execute.context.as_of import moment_of
 from dsdb.sql.execute.context.services import Execution
-from dsdb.sql.parse.object_statements import CreateDatabaseStatement
-from dsdb.sql.parse.transfer.backup_statements import BackupRequest, BackupStatement, ListBackupsStatement, RestoreStatement
+from dsdb.sql.parse.schema.databases import CreateDatabaseStatement
+from dsdb.sql.parse.transfer.backups import BackupRequest, BackupStatement, ListBackupsStatement, RestoreStatement
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BIGINT, TEXT

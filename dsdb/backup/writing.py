@@ -59,7 +59,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.execute.catalog_views.create_database import create_statements, of_tables
 from dsdb.sql.execute.context.as_of import past_timestamp
 from dsdb.sql.execute.context.services import Execution
-from dsdb.sql.parse.transfer.backup_statements import BackupStatement
+from dsdb.sql.parse.transfer.backups import BackupStatement
 from dsdb.sql.ports.cluster import ImportJob
 from dsdb.sql.ports.transactions import LeafStage, PortError, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn

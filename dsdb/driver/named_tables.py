@@ -148,8 +148,8 @@ def _tables_in(sql: str) -> list[str]:
     if len(statements) != 1:
         return []
     statement = statements[0]
-    tree = statement.tree.statement.tree if isinstance(statement.tree, ExplainStatement) else statement.tree
-    if not isinstance(tree, exp.Expr):
+    tree = (statement.tree.statement if isinstance(statement.tree, ExplainStatement) else statement).row_tree
+    if tree is None:
         return []
     written = {id(write.this) for write in writes_in(tree)}
     common = {found.alias for found in tree.find_all(exp.CTE)}

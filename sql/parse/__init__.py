@@ -1,6 +1,10 @@
-"""Parses SQL text into statements.
+"""Parses SQL text into statements.  Start with `parser.parse_statements`.  Each line imports only those below it.
 
-Start with `parser.parse_statements`.  sqlglot parses PostgreSQL's dialect; modules named `*_statement(s)` parse the statements that
-sqlglot does not know.  `text_limits` bounds the input, `token_fixes` and `operators` correct what sqlglot reads differently
-than PostgreSQL.
+parser                  splits a text, and parses each statement
+commands                the table of the statements other than queries and changes of rows
+schema                  CREATE, ALTER and DROP of objects
+admin, rights, transfer, plpgsql
+session                 transactions, settings, cursors, calls
+object_names, phrases   parts that many statements have
+dialect                 the tokenizer, and the one parser that all of these use: names, types, expressions, queries, writes
 """

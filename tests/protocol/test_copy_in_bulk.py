@@ -21,7 +21,7 @@ from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.writes import column_casts
 from dsdb.sql.execute.writes.column_casts import ColumnConverter
-from dsdb.sql.parse.copy_command import CopyFormat, parse_format
+from dsdb.sql.parse.transfer.copy_command import CopyFormat, parse_format
 from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
 from dsdb.sql.types.sql_type import NUMERIC, UNKNOWN, SqlType, TypeName
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats

@@ -40,7 +40,7 @@ from dsdb.protocol.postgres.states import ServerSide
 from dsdb.protocol.postgres.values import decode_parameter, encoder, sql_type
 from dsdb.rpc.frames import RPC_MAGIC
 from dsdb.sql.errors import CharacterError, DatetimeOverflowError, ProtocolViolationError, SqlError
-from dsdb.sql.parse.copy_command import CopyCommand, CopyFormat, split_copies
+from dsdb.sql.parse.transfer.copy_command import CopyCommand, CopyFormat, split_copies
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import BIGINT, DATE, INT, NUMERIC, TEXT, SqlType, TypeName
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS

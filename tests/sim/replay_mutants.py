@@ -8,7 +8,7 @@ import trio
 from dsdb.sql.execute.connection.journal import Journal
 from dsdb.sql.execute.statements.transactions import replay
 from dsdb.sql.functions.call_record import CallRecord
-from dsdb.sql.parse.transaction_statements import Verb
+from dsdb.sql.parse.session.transactions import Verb
 from dsdb.sql.ports.transactions import AmbiguousCommitError
 from dsdb.txn import KvTransaction
 from tests.sim.node_mutants import Mutant

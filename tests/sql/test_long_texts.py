@@ -1,4 +1,4 @@
-"""The tokenizer reads a long text in pieces, and returns the same tokens as for the whole."""
+"""Long texts have the same tokens, errors and results as short ones."""
 
 import random
 
@@ -7,9 +7,8 @@ import trio
 
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.parse.long_texts import PIECE_CHARS
+from dsdb.sql.parse.dialect.tokenizer import tokenize
 from dsdb.sql.parse.parser import parse_statements
-from dsdb.sql.parse.statement_tokens import tokenize_statements
 from tests.sql.conformance import LocalDatabase
 
 PARTS = (
@@ -30,13 +29,13 @@ PARTS = (
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_a_text_read_in_pieces_has_the_same_tokens(seed: int) -> None:
-    parts = random.Random(seed).choices(PARTS, k=PIECE_CHARS // 2)
+def test_a_long_text_has_the_tokens_of_its_parts(seed: int) -> None:
+    parts = random.Random(seed).choices(PARTS, k=2_000)
     expected, offset = [], 0
     for part in parts:
-        expected += [(token.token_type, token.text, token.start + offset, token.end + offset) for token in tokenize_statements(part)]
+        expected += [(token.token_type, token.text, token.start + offset, token.end + offset) for token in tokenize(part)]
         offset += len(part)
-    assert [(token.token_type, token.text, token.start, token.end) for token in tokenize_statements("".join(parts))] == expected
+    assert [(token.token_type, token.text, token.start, token.end) for token in tokenize("".join(parts))] == expected
 
 
 def test_an_error_in_a_long_text_has_its_position() -> None:

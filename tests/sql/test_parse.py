@@ -12,16 +12,13 @@ from dsdb.sql.errors import (
     SqlSyntaxError,
     StatementTooComplexError,
 )
-from dsdb.sql.parse.object_statements import CreateDatabaseStatement, TruncateStatement
-from dsdb.sql.parse.parser import (
-    ExplainStatement,
-    SplitAtStatement,
-    parse_expression,
-    parse_statements,
-    position_of,
-)
-from dsdb.sql.parse.session.settings import SetStatement, ShowStatement
-from dsdb.sql.parse.transaction_statements import TransactionStatement, Verb
+from dsdb.sql.parse.admin.ranges import SplitAtStatement
+from dsdb.sql.parse.admin.show import ShowStatement
+from dsdb.sql.parse.parser import ExplainStatement, parse_expression, parse_statements, position_of
+from dsdb.sql.parse.schema.databases import CreateDatabaseStatement
+from dsdb.sql.parse.schema.tables import TruncateStatement
+from dsdb.sql.parse.session.settings import SetStatement
+from dsdb.sql.parse.session.transactions import TransactionStatement, Verb
 
 
 def one(sql: str) -> object:

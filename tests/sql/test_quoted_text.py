@@ -25,9 +25,10 @@ from dsdb.sql import parse
 from dsdb.sql.bind.scalars.type_names import type_from
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.parse.copy_command import split_copies
+from dsdb.sql.parse.dialect.tokenizer import tokenize
 from dsdb.sql.parse.parser import parse_expression, parse_statements, parse_type
-from dsdb.sql.parse.statement_tokens import tokenize_statements
+from dsdb.sql.parse.schema.indexes import ColumnName
+from dsdb.sql.parse.transfer.copy_command import split_copies
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.text.names import name_parts, quoted_text
 from dsdb.sql.text.scanner import unquoted
@@ -140,10 +141,12 @@ def shape(value: object) -> list[object]:
     if isinstance(value, msgspec.Struct):
         found: list[object] = [type(value)]
         for key, part in msgspec.structs.asdict(value).items():
-            is_sql = isinstance(part, str) and (key in ("using", "check", "query") or (key == "text" and hasattr(value, "tree")))
+            is_sql = isinstance(part, str) and (key == "query" or (key == "text" and hasattr(value, "tree")))
             is_sql |= key == "text" and hasattr(value, "query")
-            found += [token.text for token in tokenize_statements(part)] if is_sql else [] if key == "start" else shape(part)
+            found += [token.text for token in tokenize(part)] if is_sql else [] if key in ("start", "position") else shape(part)
         return found
+    if isinstance(value, ColumnName):
+        return [value.name, value.is_descending]
     if isinstance(value, list | tuple | dict):
         return [each for part in (value.items() if isinstance(value, dict) else value) for each in shape(part)]
     return [value]
@@ -262,4 +265,4 @@ def test_names_are_not_taken_for_marks_or_split_at_blanks() -> None:
 def test_parsers_compare_words_through_keyword_alone() -> None:
     """`token.text` is the same for the keyword USING, the name "using" and the string 'using'."""
     found = [f"{path.name}: {line.strip()}" for path in PARSER_FILES for line in path.read_text().splitlines() if ".text.upper()" in line]
-    assert [line for line in found if not line.startswith("word_reader.py")] == []
+    assert [line for line in found if not line.startswith("cursor.py")] == []

@@ -12,8 +12,8 @@ import pytest
 from dsdb.env import Address
 from dsdb.protocol.postgres.frames import Fields, message
 from dsdb.sql.errors import SqlError
+from dsdb.sql.parse.dialect.tokenizer import split_statements, tokenize
 from dsdb.sql.parse.parser import parse_statements
-from dsdb.sql.parse.statement_tokens import split_statements, tokenize_statements
 from tests.node.hosts import Host, Hosts, simulate
 from tests.session.postgres_client import SYNC, Client, bind, describe, execute, parse, text
 from tests.sql.test_statement_scripts import SCRIPTS
@@ -33,7 +33,7 @@ def statements_of(code: str) -> list[str]:
         parse_statements(code)
     except SqlError:
         return [code]
-    return [code[group[0].start : group[-1].end + 1] for group in split_statements(tokenize_statements(code))]
+    return [code[group[0].start : group[-1].end + 1] for group in split_statements(tokenize(code))]
 
 
 async def shown(client: Client, code: str) -> str:

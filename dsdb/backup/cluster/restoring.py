@@ -31,7 +31,7 @@ from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError, Serial
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.context.administration import check_superuser
 from dsdb.sql.execute.context.services import Execution
-from dsdb.sql.parse.transfer.backup_statements import RestoreStatement
+from dsdb.sql.parse.transfer.backups import RestoreStatement
 from dsdb.storage.timestamp import Timestamp
 
 _replace = msgspec.structs.replace

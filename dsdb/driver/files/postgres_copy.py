@@ -15,7 +15,7 @@ from dsdb.driver.files.writing import Sink
 from dsdb.protocol.messages import Column
 from dsdb.protocol.postgres.copy_rows import PART_BYTES, RowReader, RowWriter
 from dsdb.sql.errors import SqlError
-from dsdb.sql.parse.copy_command import CopyFormat, parse_format
+from dsdb.sql.parse.transfer.copy_command import CopyFormat, parse_format
 from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.types.sql_type import UNKNOWN

@@ -51,10 +51,10 @@ def tables_in(sql: str) -> "list[exp.Table]":
     from dsdb.sql.parse.parser import ExplainStatement, parse_general
 
     try:
-        trees = [statement.tree for statement in parse_general(sql)]
+        statements = parse_general(sql)
     except SqlError:
         return []
-    trees = [tree.statement.tree if isinstance(tree, ExplainStatement) else tree for tree in trees]
+    trees = [(each.tree.statement if isinstance(each.tree, ExplainStatement) else each).row_tree for each in statements]
     return [table for tree in trees if isinstance(tree, exp.Expr) for table in tree.find_all(exp.Table)]
 
 

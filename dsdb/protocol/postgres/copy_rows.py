@@ -23,7 +23,7 @@ import pyarrow.csv
 
 from dsdb.protocol.postgres.errors import BadCopyFormatError, UntranslatableError
 from dsdb.sql.errors import CharacterError, InvalidColumnReferenceError
-from dsdb.sql.parse.copy_command import CopyFormat
+from dsdb.sql.parse.transfer.copy_command import CopyFormat
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.array_format import repeated
 from dsdb.sql.types.utf8 import decode_value

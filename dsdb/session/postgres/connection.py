@@ -84,10 +84,10 @@ from dsdb.sql.execute.connection.result import Parameter, Result
 from dsdb.sql.execute.plans.fetched_rows import lacking_rows
 from dsdb.sql.execute.statements.execute import PreparedCall, check_columns
 from dsdb.sql.execute.statements.transactions.session_transaction import failed_transaction
-from dsdb.sql.parse.copy_command import CopyCommand, split_copies
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import FetchStatement, Way
-from dsdb.sql.parse.transaction_statements import TransactionStatement, Verb
+from dsdb.sql.parse.session.transactions import TransactionStatement, Verb
+from dsdb.sql.parse.transfer.copy_command import CopyCommand, split_copies
 from dsdb.sql.ports.notifications import Notification
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, are_heavy, run_in_thread
@@ -520,8 +520,8 @@ class PostgresConnection(ClientConnection[ClientMessage]):
 
     async def _open_portal(self, name: str, portal: Portal, rows_max: int = 0) -> None:
         """Run the statement of a portal whose rows are read in steps.  rows_max: of the first step."""
-        is_general = isinstance(portal.prepared.statement, ParsedStatement) and portal.prepared.statement.is_general
-        self._state.portal_rows_max = rows_max if is_general else 0
+        has_rows = isinstance(portal.prepared.statement, ParsedStatement) and portal.prepared.statement.row_tree is not None
+        self._state.portal_rows_max = rows_max if has_rows else 0
         try:
             result = await self._run_portal(portal, is_last=False)
         finally:

@@ -21,8 +21,8 @@ from dsdb.session.session import Session
 from dsdb.sql.errors import QueryCanceledError, SqlSyntaxError
 from dsdb.sql.execute.connection.client_inputs import inputs_of
 from dsdb.sql.execute.connection.result import Parameter, Result
-from dsdb.sql.parse.copy_command import CopyCommand, CopyFormat
 from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.parse.transfer.copy_command import CopyCommand, CopyFormat
 from dsdb.sql.resources.worker_thread import run_in_thread
 from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.result_columns import ResultColumn

@@ -13,8 +13,8 @@ from dsdb.sql.catalog.object_ids import declared_row_type
 from dsdb.sql.errors import DuplicatePreparedStatementError, ProgramLimitError, UndefinedPreparedStatementError
 from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.statements.prepare import PREPARED_MAX
-from dsdb.sql.parse.copy_command import CopyCommand
 from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.parse.transfer.copy_command import CopyCommand
 from dsdb.sql.types.sql_type import UNKNOWN
 
 _PLANNED = (exp.Query, exp.Values, exp.Insert, exp.Update, exp.Delete, exp.Merge)
@@ -28,7 +28,7 @@ class Prepared:
     """
 
     def __init__(self, text: str, statement: ParsedStatement | CopyCommand | None, type_ids: tuple[int, ...] = ()) -> None:
-        if isinstance(statement, ParsedStatement) and isinstance(statement.tree, exp.Expr) and len(type_ids) > statement.parameters:
+        if isinstance(statement, ParsedStatement) and statement.row_tree is not None and len(type_ids) > statement.parameters:
             statement = msgspec.structs.replace(statement, parameters=len(type_ids))
         self.text = text
         self.statement = statement

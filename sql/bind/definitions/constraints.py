@@ -5,21 +5,19 @@
     FOREIGN KEY   its columns, and those of the parent, which then lists the table in `referenced_by`
 
 Invariants:
-- Each clause is either used or refused.
 - Constraints without a name get PostgreSQL's: t_a_key, t_a_fkey, t_a_check.
 
 Not here: PRIMARY KEY and NOT NULL (`tables`), and enforcing constraints (`dsdb.sql.execute.writes`).
 """
 
 from collections.abc import Sequence
-from typing import NamedTuple, TypeAlias, assert_never
+from typing import assert_never
 
 import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.definitions.default_names import default_name
 from dsdb.sql.bind.definitions.expressions import stored_expression
-from dsdb.sql.bind.queries.state import refuse_clauses
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.session import find_table, names_of
 from dsdb.sql.catalog.catalog import Catalog, schema_of
@@ -55,128 +53,9 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.functions.casts import CastContext, cast_context
-from dsdb.sql.parse.constraint_words import Timing
-from dsdb.sql.parse.parser import position_of, table_parts
-from dsdb.sql.parse.tables.storage_clauses import DELETE_COLUMNS, StorageParameter, parameters_of
-from dsdb.sql.parse.word_reader import TableName
+from dsdb.sql.parse.schema.constraints import Check, Constraint, Exclusion, ForeignKey, Unique
+from dsdb.sql.parse.schema.indexes import ColumnName
 from dsdb.sql.types.sql_type import SqlType, TypeName
-
-
-class ColumnName(NamedTuple):
-    """A column that a definition names.  position: in the text, for errors."""
-
-    name: str
-    position: int | None = None
-
-
-class Unique(msgspec.Struct, frozen=True, kw_only=True):
-    """UNIQUE (columns) [INCLUDE (included)] [WITH (parameters)].  is_key: it is a PRIMARY KEY that is DEFERRABLE."""
-
-    name: str | None
-    columns: tuple[ColumnName, ...]
-    included: tuple[ColumnName, ...]
-    nulls_distinct: bool
-    timing: Timing
-    parameters: tuple[StorageParameter, ...]
-    position: int | None
-    is_key: bool = False
-
-
-class Check(msgspec.Struct, frozen=True, kw_only=True):
-    """CHECK (condition)."""
-
-    name: str | None
-    condition: exp.Expr
-
-
-class ForeignKey(msgspec.Struct, frozen=True, kw_only=True):
-    """FOREIGN KEY (columns) REFERENCES parent [(parent_columns)] options.  delete_columns: after ON DELETE SET NULL or SET DEFAULT."""
-
-    name: str | None
-    columns: tuple[ColumnName, ...]
-    parent: TableName
-    parent_columns: tuple[ColumnName, ...]
-    options: tuple[str, ...]
-    delete_columns: tuple[str, ...]
-    position: int | None
-    parent_position: int | None
-
-
-class Unsupported(msgspec.Struct, frozen=True, kw_only=True):
-    """Any other constraint.  It is refused when it is added, so a table that exists already is reported first, as in PostgreSQL."""
-
-    name: str | None
-    message: str
-    position: int | None
-
-
-Constraint: TypeAlias = Unique | Check | ForeignKey | Unsupported
-"""A new constraint.  Its name is None for a default one."""
-
-
-def column_names(nodes: Sequence[exp.Expr]) -> tuple[ColumnName, ...]:
-    """Read a list of columns."""
-    return tuple([ColumnName(node.name, position_of(node)) for node in nodes])
-
-
-def timing_of(key: exp.Expr) -> Timing:
-    """Read when a UNIQUE or PRIMARY KEY is checked.  Raises FeatureNotSupportedError for other options."""
-    options = {option.upper() for option in key.args.get("options") or ()} - {"INITIALLY IMMEDIATE"}
-    if others := options - {"DEFERRABLE", "INITIALLY DEFERRED"}:
-        raise FeatureNotSupportedError(f"{min(others)} is not supported for this constraint", position=position_of(key))
-    return Timing(bool(options), "INITIALLY DEFERRED" in options)
-
-
-def read_constraint(name: str | None, node: exp.Expr) -> Constraint:
-    """Read the definition of a constraint.  Raises FeatureNotSupportedError."""
-    match node:
-        case exp.UniqueColumnConstraint():
-            refuse_clauses(node, "this", "nulls", "include", "options")
-            parameters = node.args.get("include") or exp.IndexParameters()
-            refuse_clauses(parameters, "include")
-            return Unique(
-                name=name,
-                columns=column_names(node.this.expressions),
-                included=column_names(parameters.args.get("include") or ()),
-                nulls_distinct=not node.args.get("nulls"),
-                timing=timing_of(node),
-                parameters=parameters_of(node),
-                position=position_of(node),
-            )
-        case exp.PrimaryKey():
-            refuse_clauses(node, "expressions", "include", "options", "this")
-            refuse_clauses(node.args.get("include") or exp.IndexParameters())
-            return Unique(
-                name=name,
-                columns=column_names(node.expressions),
-                included=(),
-                nulls_distinct=True,
-                timing=timing_of(node),
-                parameters=parameters_of(node),
-                position=position_of(node),
-                is_key=True,
-            )
-        case exp.CheckColumnConstraint():
-            refuse_clauses(node, "this")
-            return Check(name=name, condition=node.this)
-        case exp.ForeignKey():
-            refuse_clauses(node, "expressions", "reference", "options")
-            reference: exp.Reference = node.args["reference"]
-            refuse_clauses(reference, "this", "options")
-            parent = reference.this
-            return ForeignKey(
-                name=name,
-                columns=column_names(node.expressions),
-                parent=table_parts(parent.this if isinstance(parent, exp.Schema) else parent),
-                parent_columns=column_names(parent.expressions if isinstance(parent, exp.Schema) else ()),
-                options=(*(reference.args.get("options") or ()), *(node.args.get("options") or ())),
-                delete_columns=reference.meta.get(DELETE_COLUMNS, ()),
-                position=position_of(node),
-                parent_position=position_of(parent),
-            )
-        case exp.ExcludeColumnConstraint():
-            return Unsupported(name=name, message="exclusion constraints are not supported", position=position_of(node))
-    return Unsupported(name=name, message=f'"{node.sql(dialect="postgres")}" is not supported as a constraint', position=position_of(node))
 
 
 def add_constraint(table: TableDescriptor, new: Constraint, catalog: Catalog, binder: StatementBinder) -> TableDescriptor:
@@ -191,8 +70,8 @@ def add_constraint(table: TableDescriptor, new: Constraint, catalog: Catalog, bi
             return _with_check(table, new, catalog, binder)
         case ForeignKey():
             return _with_foreign_key(table, new, catalog, binder)
-        case Unsupported():
-            raise FeatureNotSupportedError(new.message, position=new.position)
+        case Exclusion():
+            raise FeatureNotSupportedError("exclusion constraints are not supported", position=new.position)
         case _:
             assert_never(new)
 
@@ -256,6 +135,8 @@ def _with_unique(table: TableDescriptor, new: Unique, catalog: Catalog) -> Table
     name, stored = new.name, _key_columns(table, new.included, "unique")
     columns = _key_columns(table, new.columns, "primary key" if new.is_key else "unique")
     if new.is_key:
+        if new.method != "btree" or any(column.is_descending for column in new.columns):
+            raise FeatureNotSupportedError("a DEFERRABLE primary key supports neither DESC nor USING HASH")
         name = name or primary_key_name(table, catalog)
         table = _ready_for_key(table, name, columns)
 
@@ -301,9 +182,9 @@ def _with_check(table: TableDescriptor, new: Check, catalog: Catalog, binder: St
 def _with_foreign_key(table: TableDescriptor, new: ForeignKey, catalog: Catalog, binder: StatementBinder) -> TableDescriptor:
     name, columns = new.name, _key_columns(table, new.columns, "foreign key")
     is_own = names_of(catalog, binder.session).would_find(new.parent, table)
-    parent = table if is_own else find_table(new.parent, catalog, binder.session, position=new.parent_position)
+    parent = table if is_own else find_table(new.parent, catalog, binder.session, position=new.position)
     if parent.query is not None:
-        raise WrongObjectTypeError(f'referenced relation "{parent.name}" is not a table', position=new.parent_position)
+        raise WrongObjectTypeError(f'referenced relation "{parent.name}" is not a table', position=new.position)
     _check_persistence(table, parent, catalog)
     if disabled := next((each for each in (table, parent) if each.key_firing is Firing.DISABLED), None):
         raise FeatureNotSupportedError(
@@ -316,19 +197,18 @@ def _with_foreign_key(table: TableDescriptor, new: ForeignKey, catalog: Catalog,
     if name is None:
         name = _row_constraint_name(table, [table.column_by_id(each).name for each in columns], "fkey", catalog)
     check_key_types(name, [table.column_by_id(each) for each in columns], [parent.column_by_id(each) for each in parent_columns])
-    options = _ReferenceOptions(new.options)
-    if any(table.column_by_id(column_id).generated is not None for column_id in columns) and options.changes_child:
-        raise SqlSyntaxError(f"invalid action for foreign key constraint containing generated column: {options.changes_child}")
+    if any(table.column_by_id(column_id).generated is not None for column_id in columns) and (action := _changing_action(new)):
+        raise SqlSyntaxError(f"invalid action for foreign key constraint containing generated column: {action}")
     key = ForeignKeyDescriptor(
         name=name,
         columns=tuple(columns),
         parent_id=parent.table_id,
         parent_columns=tuple(parent_columns),
-        on_delete=options.on_delete,
-        on_update=options.on_update,
-        is_full=options.is_full,
-        is_deferrable=options.is_deferrable,
-        is_deferred=options.is_deferred,
+        on_delete=new.on_delete,
+        on_update=new.on_update,
+        is_full=new.is_full,
+        is_deferrable=new.timing.is_deferrable,
+        is_deferred=new.timing.is_deferred,
         delete_columns=_delete_columns(table, new.delete_columns, columns),
     )
     return msgspec.structs.replace(table, foreign_keys=(*table.foreign_keys, key))
@@ -414,34 +294,9 @@ def _base_of(type_: SqlType) -> tuple[TypeName, int]:
     return base.name, 0 if base.is_array else id_of_type(base)
 
 
-class _ReferenceOptions:
-    """The clauses after REFERENCES t (…).  Raises FeatureNotSupportedError."""
-
-    def __init__(self, options: Sequence[str]) -> None:
-        self.on_delete = self.on_update = ForeignKeyAction.NO_ACTION
-        self.is_full = self.is_deferrable = self.is_deferred = False
-        for option in options:
-            words = option.upper()
-            if words == "MATCH FULL":
-                self.is_full = True
-                continue
-            if words in ("DEFERRABLE", "INITIALLY DEFERRED"):
-                self.is_deferrable = True
-                self.is_deferred |= words == "INITIALLY DEFERRED"
-                continue
-            if words.startswith("ON DELETE "):
-                self.on_delete = ForeignKeyAction(words.removeprefix("ON DELETE "))
-            elif words.startswith("ON UPDATE "):
-                self.on_update = ForeignKeyAction(words.removeprefix("ON UPDATE "))
-            elif words not in ("MATCH SIMPLE", "INITIALLY IMMEDIATE"):
-                raise FeatureNotSupportedError(f"{words} is not supported for foreign keys")
-
-    @property
-    def changes_child(self) -> str | None:
-        """The first action that sets the foreign key's columns, as text; None if there is none."""
-        setting = (ForeignKeyAction.SET_NULL, ForeignKeyAction.SET_DEFAULT)
-        if self.on_delete in setting:
-            return f"ON DELETE {self.on_delete.value}"
-        if self.on_update in (*setting, ForeignKeyAction.CASCADE):
-            return f"ON UPDATE {self.on_update.value}"
-        return None
+def _changing_action(key: ForeignKey) -> str | None:
+    """Return the first action that sets a foreign key's columns, as text; None if there is none."""
+    setting = (ForeignKeyAction.SET_NULL, ForeignKeyAction.SET_DEFAULT)
+    if key.on_delete in setting:
+        return f"ON DELETE {key.on_delete}"
+    return f"ON UPDATE {key.on_update}" if key.on_update in (*setting, ForeignKeyAction.CASCADE) else None

@@ -1,6 +1,5 @@
 """Applies the clauses of CREATE DOMAIN and ALTER DOMAIN to a descriptor, and prints a descriptor as these statements."""
 
-from collections.abc import Callable
 from typing import assert_never
 
 import msgspec
@@ -18,23 +17,19 @@ from dsdb.sql.catalog.kinds.named_types import named_type
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.domain_defaults import domains_of, next_value_text
 from dsdb.sql.catalog.stored.texts import Use
-from dsdb.sql.errors import DatatypeMismatchError, DuplicateObjectError, SqlError, SqlSyntaxError, UndefinedObjectError
-from dsdb.sql.parse.objects.domain_statements import AddCheck, ChangeCheck, DomainAction, SetDefault, SetRequired
-from dsdb.sql.parse.objects.type_syntax import TypeText
-from dsdb.sql.parse.parser import parse_general, parse_type
+from dsdb.sql.errors import DatatypeMismatchError, DuplicateObjectError, UndefinedObjectError
+from dsdb.sql.parse.parser import parse_type
+from dsdb.sql.parse.schema.domains import AddCheck, ChangeCheck, DomainAction, DomainStatement, SetDefault, SetRequired
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import SqlType
 
 _replace = msgspec.structs.replace
 
 
-def new_domain(name: str, schema_id: int, written: TypeText, binder: StatementBinder) -> DomainDescriptor:
+def new_domain(name: str, schema_id: int, statement: DomainStatement, binder: StatementBinder) -> DomainDescriptor:
     """Return a domain without an id and constraints.  It has the present default of its base.  Raises SqlErrors."""
-    try:
-        base = binder.names.collated(binder.type_named(parse_type(written.text)), written.collation)
-    except SqlError as error:
-        error.position = None  # it is one in another text
-        raise
+    assert statement.base is not None, "CREATE DOMAIN"
+    base = binder.names.collated(binder.type_named(statement.base), statement.collation)
     if base.is_pseudo:
         raise DatatypeMismatchError(f'"{base}" is not a valid base type for a domain')
     default = next((below.default for below in domains_of(base, binder.catalog)), None)
@@ -52,7 +47,7 @@ def changed_domain(domain: DomainDescriptor, action: DomainAction, binder: State
             name = action.name or default_name(domain.name, (), "check", lambda each: domain.check(each) is not None)
             if domain.check(name) is not None:
                 raise DuplicateObjectError(f'constraint "{name}" for domain "{domain.name}" already exists')
-            text = _stored(action.expression, lambda tree: _checked_text(tree, domain.base, binder))
+            text = _checked_text(action.expression, domain.base, binder)
             checks = [*domain.checks, DomainCheck(name=name, expression=text, is_valid=action.is_valid)]
         case ChangeCheck():
             checks = _changed_checks(domain, action)
@@ -79,32 +74,18 @@ def _checked_text(tree: exp.Expr, base: SqlType, binder: StatementBinder) -> str
     return text_to_store(tree, bind, binder)
 
 
-def _default(text: str, domain: DomainDescriptor, binder: StatementBinder) -> str | None:
+def _default(tree: exp.Expr, domain: DomainDescriptor, binder: StatementBinder) -> str | None:
     column = ColumnDescriptor(column_id=0, name=domain.name, type=domain.base)
 
     def bind(copy: exp.Expr) -> None:
         binder.compile(binder.bind_for(copy, Use.DEFAULT, QueryScope((), ()), column), {})
 
-    def store(tree: exp.Expr) -> str:
-        if (sequence := binder.sequence_call(tree)) is None:
-            return text_to_store(tree, bind, binder)
-        bind(exp.Cast(this=exp.Null(), to=parse_type("bigint")))
-        return next_value_text(sequence.sequence_id)
-
-    return None if text.upper() == "NULL" else _stored(text, store)
-
-
-def _stored(text: str, store: Callable[[exp.Expr], str]) -> str:
-    """Parse an expression of a statement, and return its stored text."""
-    try:
-        query = parse_general(f"SELECT ({text})")[0].tree
-        if not isinstance(query, exp.Select) or len(query.expressions) != 1 or isinstance(query.expressions[0], exp.Tuple):
-            raise SqlSyntaxError('syntax error at or near ","')
-        node = query.expressions[0]
-        return store(node.this if isinstance(node, exp.Paren) else node)
-    except SqlError as error:
-        error.position = None  # it is one in another text
-        raise
+    if isinstance(tree, exp.Null):
+        return None
+    if (sequence := binder.sequence_call(tree)) is None:
+        return text_to_store(tree, bind, binder)
+    bind(exp.Cast(this=exp.Null(), to=parse_type("bigint")))
+    return next_value_text(sequence.sequence_id)
 
 
 def qualified_type(type_: SqlType, names: Names) -> str:

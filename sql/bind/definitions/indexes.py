@@ -1,7 +1,6 @@
 """Binds CREATE INDEX.  Its columns are looked up again in each version of the table that gets the index.
 
 Invariants:
-- Each clause is either used or refused.
 - An index has a name that no other relation of its schema has.
 """
 
@@ -13,11 +12,9 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import type_of
-from dsdb.sql.bind.definitions.constraints import ColumnName, column_names
 from dsdb.sql.bind.definitions.default_names import default_name, index_words
 from dsdb.sql.bind.definitions.expressions import key_type, stored_expression
 from dsdb.sql.bind.queries.output_names import output_name
-from dsdb.sql.bind.queries.state import refuse_clauses
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.session import find_table
 from dsdb.sql.bind.writes.target_table import Target
@@ -34,10 +31,10 @@ from dsdb.sql.errors import (
     InvalidParameterError,
     UndefinedColumnError,
 )
-from dsdb.sql.parse.missing_syntax import NULLS_DISTINCT
-from dsdb.sql.parse.parser import position_of, table_parts
-from dsdb.sql.parse.tables.storage_clauses import StorageParameter, parameters_of
-from dsdb.sql.parse.word_reader import TableName
+from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.schema.indexes import ColumnName, CreateIndexStatement, IndexKey
+from dsdb.sql.parse.schema.storage import StorageParameter
 from dsdb.sql.table.key_buckets import BUCKETS_MAX
 from dsdb.sql.types.key_forms import compare_alike
 
@@ -47,15 +44,7 @@ BUCKETS_DEFAULT = 8
 
 _BRIN = "brin"
 """PostgreSQL's small indexes of block ranges.  A B-tree serves the same queries."""
-
-
-class IndexKey(msgspec.Struct, frozen=True, kw_only=True):
-    """A key of a new index.  value: a column or an expression; operator_class: empty for the default one."""
-
-    value: exp.Expr
-    is_descending: bool
-    has_other_nulls: bool
-    operator_class: str
+_SIGNATURE_BYTES_MAX = 2_024
 
 
 class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
@@ -119,27 +108,22 @@ class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
         )
 
 
-def bind_create_index(node: exp.Create, binder: StatementBinder) -> CreateIndex:
+def bind_create_index(statement: CreateIndexStatement, binder: StatementBinder) -> CreateIndex:
     """Bind CREATE INDEX.  Raises SqlErrors."""
-    refuse_clauses(node, "this", "kind", "exists", "unique", "concurrently")
-    index: exp.Index = node.this
-    parameters: exp.IndexParameters = index.args["params"]
-    refuse_clauses(parameters, "columns", "include", "where", "using", "with_storage")
-    buckets, stored_parameters = read_storage(parameters, parameters_of(node))
-    parts, method, where = table_parts(index.args["table"]), _method(parameters), parameters.args.get("where")
-    find_table(parts, binder.catalog, binder.session, position=position_of(index.args["table"]))
+    buckets, parameters = read_storage(statement.method, statement.parameters)
+    find_table(statement.table, binder.catalog, binder.session, position=statement.position)
     bound = CreateIndex(
-        name=index.name,
-        table=parts,
-        keys=tuple([_read_key(part, method) for part in parameters.args["columns"]]),
-        included=column_names(parameters.args.get("include") or ()),
-        predicate=None if where is None else where.this,
-        method=method,
+        name=statement.name,
+        table=statement.table,
+        keys=tuple([_checked_key(key, statement.method) for key in statement.keys]),
+        included=statement.included,
+        predicate=statement.predicate,
+        method=statement.method,
         buckets=buckets,
-        parameters=stored_parameters,
-        is_unique=bool(node.args.get("unique")),
-        nulls_distinct=_null_treatment(parameters),
-        if_not_exists=bool(node.args.get("exists")),
+        parameters=parameters,
+        is_unique=statement.is_unique,
+        nulls_distinct=statement.nulls_distinct,
+        if_not_exists=statement.if_not_exists,
     )
     _check_features(bound)
     return bound
@@ -154,15 +138,6 @@ def _check_cast(key: exp.Expr, table: TableDescriptor, method: str) -> None:
             f'access method "{method}" supports no expression but the cast of a column of vectors, real[] or double precision[]',
             hint="Index a generated column that has the expression.",
         )
-
-
-def _method(parameters: exp.IndexParameters) -> str:
-    """Return the access method that USING names.  Raises FeatureNotSupportedError."""
-    using = parameters.args.get("using")
-    method: str = "btree" if using is None else using.name.lower()
-    if method not in OF_INDEXES:
-        raise FeatureNotSupportedError(f'access method "{method}" is not supported', position=position_of(using))
-    return method
 
 
 def _check_features(index: CreateIndex) -> None:
@@ -182,12 +157,13 @@ def _check_features(index: CreateIndex) -> None:
             raise FeatureNotSupportedError(f'access method "{index.method}" does not support {feature}')
 
 
-def read_storage(parameters: exp.IndexParameters, given: Sequence[StorageParameter]) -> tuple[int, tuple[str, ...]]:
+def read_storage(method: str, given: Sequence[StorageParameter]) -> tuple[int, tuple[str, ...]]:
     """Read USING and WITH.  Return the buckets of a hash index, else 0, and the other parameters.
 
     Raises FeatureNotSupportedError, InvalidParameterError.
     """
-    method = _method(parameters)
+    if method not in OF_INDEXES:
+        raise FeatureNotSupportedError(f'access method "{method}" is not supported')
     count = BUCKETS_DEFAULT if method == "hash" else 0
     for value in [value or "" for name, value in given if name == "buckets"]:
         if method != "hash":
@@ -199,27 +175,26 @@ def read_storage(parameters: exp.IndexParameters, given: Sequence[StorageParamet
     return count, () if method == _BRIN else others
 
 
-def _null_treatment(parameters: exp.IndexParameters) -> bool:
-    """Return whether NULLs are distinct, which the parser writes as a storage parameter."""
-    given = [option for option in parameters.args.get("with_storage") or [] if option.name == NULLS_DISTINCT]
-    return not given or given[0].args["value"].name == "1"
+def _checked_key(key: IndexKey, method: str) -> IndexKey:
+    if key.class_options:
+        _check_class_options(key.operator_class, key.class_options)
+    name = re.sub("_(minmax|minmax_multi|bloom)_ops$", "_ops", key.operator_class) if method == _BRIN else key.operator_class
+    return msgspec.structs.replace(key, value=_bare(key.value), operator_class=name)
 
 
-def _read_key(part: exp.Expr, method: str) -> IndexKey:
-    node, order = (part.this, part.args) if isinstance(part, exp.Ordered) else (part, {})
-    name = node.args["expression"].name if isinstance(node, exp.Opclass) else ""
-    return IndexKey(
-        value=_without_class(node),
-        is_descending=bool(order.get("desc")),
-        has_other_nulls=bool(order.get("nulls_first")) != bool(order.get("desc")),
-        operator_class=re.sub("_(minmax|minmax_multi|bloom)_ops$", "_ops", name) if method == _BRIN else name,
-    )
+def _check_class_options(operator_class: str, options: Sequence[StorageParameter]) -> None:
+    """Check the options of an operator class.  The only one is the size of GiST's signatures, which inverted indexes do not have."""
+    if operator_class not in ("gist_trgm_ops", "tsvector_ops", "gist_hstore_ops", "gist_ltree_ops", "gist__ltree_ops"):
+        raise InvalidParameterError(f"operator class {operator_class} has no options")
+    for name, value in options:
+        if name != "siglen":
+            raise InvalidParameterError(f'unrecognized parameter "{name}"')
+        if not re.fullmatch("[0-9]{1,4}", value or "") or not 1 <= int(value or 0) <= _SIGNATURE_BYTES_MAX:
+            raise InvalidParameterError(f'value {value} out of bounds for option "siglen"')
 
 
-def _without_class(node: exp.Expr) -> exp.Expr:
-    """Return the key of an index without its operator class."""
-    if isinstance(node, exp.Opclass):
-        node = node.this
+def _bare(node: exp.Expr) -> exp.Expr:
+    """Return a key without parentheses around a column or a COLLATE."""
     return node.unnest() if isinstance(node, exp.Paren) and isinstance(node.unnest(), exp.Column | exp.Collate) else node
 
 
@@ -229,7 +204,7 @@ def _without_own_collation(node: exp.Expr, table: TableDescriptor, binder: State
         return node
     scope = Target(table, binder.database.name, schema=binder.names.schema_of(table)).scope
     types = [type_of(binder.bind_for(each.copy(), Use.INDEX_KEY, scope)) for each in (node, node.this)]
-    return _without_class(node.this) if compare_alike(*types) else node
+    return _bare(node.this) if compare_alike(*types) else node
 
 
 def _bound_keys(
@@ -239,8 +214,8 @@ def _bound_keys(
     expressions: list[IndexExpression] = []
     for key in given:
         node, descending = _without_own_collation(key.value, table, binder), key.is_descending
-        if isinstance(node, exp.Column):
-            keys.append(IndexColumn(_column_id(table, *column_names([node])), descending))
+        if isinstance(node, exp.Column) and node.table in ("", table.name):
+            keys.append(IndexColumn(_column_id(table, ColumnName(node.name, position_of(node))), descending))
             continue
         text = stored_expression(node, Use.INDEX_KEY, table, binder)
         column_id = table.next_column_id + len(expressions)

@@ -23,12 +23,13 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
-from dsdb.sql.errors import SqlSyntaxError
-from dsdb.sql.parse.parser import parse_expression, parse_statements, position_of, table_parts
+from dsdb.sql.parse.parser import parse_expression, parse_part
+from dsdb.sql.parse.schema.constraints import Check
+from dsdb.sql.parse.schema.tables import ColumnDefinition, Default, Generated, Like, TableElement, take_element
+from dsdb.sql.parse.trees import Node, without_positions
 from dsdb.sql.text.names import quoted_name, quoted_text
 
 _replace = msgspec.structs.replace
-_OPTIONS = frozenset({"comments", "compression", "constraints", "defaults", "generated", "identity", "indexes", "statistics", "storage"})
 
 
 class LikeSource(msgspec.Struct, frozen=True):
@@ -38,43 +39,36 @@ class LikeSource(msgspec.Struct, frozen=True):
     options: frozenset[str]
 
 
-def expand_like(elements: Sequence[exp.Expr], binder: StatementBinder) -> tuple[list[exp.Expr], list[LikeSource]]:
-    """Replace each LIKE by definitions of columns and constraints.  Raises UndefinedTableError, SqlSyntaxError."""
-    expanded: list[exp.Expr] = []
+def expand_like(elements: Sequence[TableElement | Like], binder: StatementBinder) -> tuple[list[TableElement], list[LikeSource]]:
+    """Replace each LIKE by definitions of columns and constraints.  Raises UndefinedTableError, InsufficientPrivilegeError."""
+    expanded: list[TableElement] = []
     sources: list[LikeSource] = []
     for element in elements:
-        if not isinstance(element, exp.LikeProperty):
+        if not isinstance(element, Like):
             expanded.append(element)
             continue
-        source = LikeSource(binder.names.table(table_parts(element.this), position=position_of(element)), _options(element))
+        source = LikeSource(binder.names.table(element.table, position=element.position), element.options)
         binder.access.check(source.table, Right.SELECT, [column.column_id for column in source.table.columns])
         sources.append(source)
-        definitions = _parsed(list(_definitions(source, binder)))
         # The texts name no schema for types of `public`, which the search_path may lack.
-        for definition in definitions:
-            resolve_types(definition, Names(binder.catalog, binder.names.database_id, binder.names.database, (PUBLIC_SCHEMA,)).type)
-        expanded += definitions
+        names = Names(binder.catalog, binder.names.database_id, binder.names.database, (PUBLIC_SCHEMA,))
+        expanded += [_resolved(parse_part(text, take_element), names) for text in _definitions(source, binder)]
     return expanded, sources
 
 
-def _options(element: exp.LikeProperty) -> frozenset[str]:
-    found: set[str] = set()
-    for option in element.expressions:
-        name = option.args["value"].name.lower()
-        if name != "all" and name not in _OPTIONS:
-            raise SqlSyntaxError(f'syntax error at or near "{name}"', position=position_of(element))
-        chosen = _OPTIONS if name == "all" else {name}
-        found = found | chosen if option.name.upper() == "INCLUDING" else found - chosen
-    return frozenset(found)
+def _resolved(element: TableElement, names: Names) -> TableElement:
+    """Return a parsed copy with its types looked up, and without positions, which are not those of the statement."""
 
+    def tree(node: Node) -> Node:
+        root = exp.Paren(this=without_positions(node))
+        resolve_types(root, names.type)
+        resolved: Node = root.this.pop()
+        return resolved
 
-def _parsed(definitions: Sequence[str]) -> list[exp.Expr]:
-    tree = parse_statements(f"CREATE TABLE t ({', '.join(definitions)})")[0].tree
-    assert isinstance(tree, exp.Create), definitions
-    for node in tree.walk():
-        if node._meta:
-            node._meta.pop("start", None)
-    return [element.pop() for element in list(tree.this.expressions)]
+    if isinstance(element, ColumnDefinition):
+        clauses = [type(each)(tree(each.expression)) if isinstance(each, Default | Generated) else each for each in element.clauses]
+        return _replace(element, type=tree(element.type), clauses=tuple(clauses), position=None)
+    return _replace(element, condition=tree(element.condition)) if isinstance(element, Check) else element
 
 
 def _definitions(source: LikeSource, binder: StatementBinder) -> Iterator[str]:

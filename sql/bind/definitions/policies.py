@@ -20,18 +20,17 @@ from dsdb.sql.bind.rewriting import own_nodes, with_clauses
 from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.errors import FeatureNotSupportedError, UndefinedColumnError, UndefinedTableError
-from dsdb.sql.parse.parser import parse_expression
 
 _REWRITTEN = frozenset({"kind", "expressions", "from_", "joins", "where", "distinct"})
 """Clauses of sub-queries that can do without columns of the policy's table."""
 
 
-def independent_condition(text: str, scope: QueryScope, binder: StatementBinder) -> exp.Expr:
-    """Parse a policy's condition, and rewrite the sub-queries that use the row.  Raises SqlErrors about the sub-queries.
+def independent_condition(condition: exp.Expr, scope: QueryScope, binder: StatementBinder) -> exp.Expr:
+    """Copy a policy's condition, and rewrite the sub-queries that use the row.  Raises SqlErrors about the sub-queries.
 
     scope: the columns of the policy's table.
     """
-    tree: exp.Expr = exp.paren(parse_expression(text), copy=False)
+    tree: exp.Expr = exp.paren(condition)
     for place in list(_query_places(tree)):
         if isinstance(place, exp.Exists) and isinstance(place.this, exp.Select) and not place.this.expressions:
             place.this.set("expressions", [exp.Literal.number(1)])

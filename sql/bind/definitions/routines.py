@@ -36,12 +36,10 @@ from dsdb.sql.errors import (
 from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
 from dsdb.sql.functions import BY_NAME
 from dsdb.sql.functions.casts import CastContext
-from dsdb.sql.parse.objects.object_names import ObjectName, take_object_name
-from dsdb.sql.parse.objects.routine_statements import CreateRoutineStatement
-from dsdb.sql.parse.objects.type_syntax import Argument, TypeText, single_words
-from dsdb.sql.parse.parser import parse_general, parse_type
-from dsdb.sql.parse.statement_tokens import tokenize_statements
-from dsdb.sql.parse.word_reader import Words
+from dsdb.sql.parse.object_names import Argument, ObjectName, SignatureType, TypeOfColumn, take_object_name
+from dsdb.sql.parse.parser import parse_part
+from dsdb.sql.parse.schema.routines import CreateRoutineStatement
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.sql_type import RowFields, SqlType, TypeName
 
 ARGUMENTS_MAX = 100
@@ -67,21 +65,18 @@ class TooManyArgumentsError(ProgramLimitError):
     sqlstate = "54023"
 
 
-def named_type(written: TypeText, names: Names) -> SqlType:
+def named_type(written: SignatureType, names: Names) -> SqlType:
     """Return the type that a signature names.  Raises SqlErrors."""
-    if len(written.column) == 1:
-        raise SqlSyntaxError(f"improper %TYPE reference (too few dotted names): {written.column[0]}")
-    if written.column:
-        table = names.table(written.column[:-1])
-        column = table.column(written.column[-1])
-        if column is None or column.hidden:
-            raise UndefinedColumnError(f'column "{written.column[-1]}" of relation "{table.name}" does not exist')
-        return _without_modifiers(column.type)
-    try:
-        return _without_modifiers(type_from(parse_type(written.text), names.type))
-    except SqlError as error:
-        error.position = None  # it is one in another text
-        raise
+    if not isinstance(written, TypeOfColumn):
+        return _without_modifiers(type_from(written, names.type))
+    *parts, name = written.parts
+    if not 1 <= len(parts) <= 3:
+        raise SqlSyntaxError(f"improper %TYPE reference (too {'many' if parts else 'few'} dotted names): {'.'.join(written.parts)}")
+    table = names.table(parts)
+    column = table.column(name)
+    if column is None or column.hidden:
+        raise UndefinedColumnError(f'column "{name}" of relation "{table.name}" does not exist')
+    return _without_modifiers(column.type)
 
 
 def _without_modifiers(type_: SqlType) -> SqlType:
@@ -127,14 +122,15 @@ def signature_in(text: str, names: Names) -> tuple[tuple[str, ...], list[SqlType
     """Return the name and the types in a text such as `f(integer, text)`.  Raises InvalidTextError, and other SqlErrors."""
     if "(" not in text:
         raise InvalidTextError("expected a left parenthesis")
-    statement = f"FUNCTION {text}"
     try:
-        words = single_words(Words(tokenize_statements(statement)))
-        name = take_object_name(words, "FUNCTION", statement)
-        words.end()
+        name = parse_part(text, lambda parser: take_object_name(parser, "FUNCTION"))
     except SqlSyntaxError as error:
         raise InvalidTextError(f'invalid signature "{text}"', detail=error.message) from None
-    return name.parts, [named_type(argument.type, names) for argument in name.arguments or ()]
+    try:
+        return name.parts, [named_type(argument.type, names) for argument in name.arguments or ()]
+    except SqlError as error:
+        error.position = None  # it is one in another text
+        raise
 
 
 def bind_signature(statement: CreateRoutineStatement, binder: StatementBinder) -> tuple[tuple[RoutineArgument, ...], SqlType]:
@@ -178,7 +174,7 @@ def _check_argument(new: RoutineArgument, written: Argument, earlier: Sequence[R
             raise InvalidFunctionDefinitionError(message)
 
 
-def _default(text: str, argument: RoutineArgument, binder: StatementBinder) -> str:
+def _default(node: exp.Expr, argument: RoutineArgument, binder: StatementBinder) -> str:
     """Check the default of an argument, and return its stored text."""
 
     def bind(tree: exp.Expr) -> None:
@@ -190,14 +186,7 @@ def _default(text: str, argument: RoutineArgument, binder: StatementBinder) -> s
         except DatatypeMismatchError:
             raise DatatypeMismatchError(f"argument of DEFAULT must be type {argument.type}, not type {type_of(bound)}") from None
 
-    try:
-        tree = parse_general(f"SELECT ({text})")[0].tree
-        assert isinstance(tree, exp.Select), text
-        node = tree.expressions[0]
-        return text_to_store(with_sequence_ids(node).this if isinstance(node, exp.Paren) else node, bind, binder, has_effects=True)
-    except SqlError as error:
-        error.position = None  # it is one in another text
-        raise
+    return text_to_store(with_sequence_ids(copy_of(node)), bind, binder, has_effects=True)
 
 
 def _result(statement: CreateRoutineStatement, outputs: Sequence[RoutineArgument], names: Names) -> SqlType:

@@ -17,8 +17,9 @@ from dsdb.sql.catalog.descriptors import TTL_BATCH_ROWS, TTL_CRON, RowTtl, Table
 from dsdb.sql.catalog.options.storage_parameters import OF_ROW_TTL, is_on, with_parameters, without_parameters
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlError, SqlSyntaxError, WrongObjectTypeError
-from dsdb.sql.parse.parser import parse_general
-from dsdb.sql.parse.tables.storage_clauses import StorageParameter
+from dsdb.sql.parse.dialect.grammar import Parser
+from dsdb.sql.parse.parser import parse_part
+from dsdb.sql.parse.schema.storage import StorageParameter
 from dsdb.sql.text.cron import read_cron
 
 WHOLE, EXPRESSION, CRON, PAUSE, BATCH = "ttl", "ttl_expiration_expression", "ttl_job_cron", "ttl_pause", "ttl_delete_batch_size"
@@ -72,18 +73,18 @@ def without_ttl(table: TableDescriptor, given: Sequence[StorageParameter]) -> Ta
 
 def _stored(text: str, table: TableDescriptor, binder: StatementBinder) -> str:
     try:
-        statements = parse_general(f"SELECT {text}")
-        tree = statements[0].tree
-        is_bare = isinstance(tree, exp.Select) and [name for name, part in tree.args.items() if part] == ["expressions"]
-        if len(statements) > 1 or statements[0].as_of or not is_bare or not isinstance(tree, exp.Select) or len(tree.expressions) > 1:
-            raise SqlSyntaxError(f"{EXPRESSION} must be one expression")
-        if isinstance(tree.expressions[0], exp.Alias | exp.Star):
-            raise SqlSyntaxError(f"{EXPRESSION} must be one expression")
-        return stored_expression(tree.expressions[0].pop(), Use.TTL, table, binder)
+        return stored_expression(parse_part(text, _one_expression), Use.TTL, table, binder)
     except SqlError as error:
         error.position = None  # it would count from the beginning of the option's value
         error.detail = error.detail or f"The error is in {EXPRESSION}: {text}"
         raise
+
+
+def _one_expression(parser: Parser) -> exp.Expr:
+    found = parser.scalar()
+    if parser.peek():
+        raise SqlSyntaxError(f"{EXPRESSION} must be one expression")
+    return found
 
 
 def ttl_parameters(table: TableDescriptor, catalog: Catalog) -> list[str]:

@@ -4,7 +4,7 @@ import msgspec
 
 from dsdb.sql.catalog.descriptors import ROW_ID_CACHE, SequenceDescriptor
 from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.parse.sequence_options import SequenceOptions
+from dsdb.sql.parse.schema.sequences import SequenceOptions
 from dsdb.sql.types.sql_type import SqlType, TypeName
 
 _LIMITS = {"smallint": 2**15, "integer": 2**31, "bigint": 2**63}

@@ -1,12 +1,12 @@
 """Reads the definition of a new table, or of what ALTER TABLE adds to one, from its columns and constraints.
 
 Invariants:
-- Each clause is either used or refused.
 - Expressions are bound once here, so a table with an invalid expression is never created.
 
 Not here: UNIQUE, CHECK and foreign keys (`constraints`), which are added to the table when the catalogue for it is known.
 """
 
+from collections import Counter
 from collections.abc import Sequence
 from typing import Any
 
@@ -14,18 +14,13 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.definitions.constraints import (
-    Constraint,
-    ForeignKey,
     add_constraint,
     primary_key_name,
-    read_constraint,
     repeats_key,
-    timing_of,
 )
 from dsdb.sql.bind.definitions.expressions import stored_expression
 from dsdb.sql.bind.definitions.indexes import read_storage
 from dsdb.sql.bind.definitions.sequences import column_sequence, row_id_sequence
-from dsdb.sql.bind.queries.state import refuse_clauses
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import (
@@ -48,12 +43,9 @@ from dsdb.sql.errors import (
     SqlSyntaxError,
     UndefinedColumnError,
 )
-from dsdb.sql.parse.objects.collation_statements import collation_parts
-from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.sequence_options import SequenceOptions, identity_options
-from dsdb.sql.parse.tables.alter_actions import AddElement
-from dsdb.sql.parse.tables.storage_clauses import COMPRESSION, parameters_of
-from dsdb.sql.parse.word_reader import DESCENDING
+from dsdb.sql.parse.schema.constraints import Constraint, ForeignKey, Unique
+from dsdb.sql.parse.schema.sequences import SequenceOptions
+from dsdb.sql.parse.schema.tables import ColumnDefinition, Default, Generated, Identity, Nullable, TableElement
 from dsdb.sql.resources.limits import COLUMNS_MAX
 from dsdb.sql.types.collation import INDETERMINATE, IndeterminateCollationError
 from dsdb.sql.types.sql_type import BIGINT, INT, SMALLINT, SqlType
@@ -64,7 +56,6 @@ _replace = msgspec.structs.replace
 ROW_ID = "rowid"
 """Name of the hidden key column of a table without a primary key."""
 _SERIAL = {"SERIAL": INT, "BIGSERIAL": BIGINT, "SMALLSERIAL": SMALLINT}
-_KINDS = "PRIMARY KEY, UNIQUE, NOT NULL, NULL, DEFAULT, CHECK, REFERENCES GENERATED ... AS IDENTITY and GENERATED ALWAYS AS (...) STORED"
 
 
 class TableDefinition(msgspec.Struct, frozen=True, kw_only=True):
@@ -151,103 +142,80 @@ class _Reader:
         self._table = TableDefinition(name=name)
         self._has_key = base is not None and base.declared_key is not None
 
-    def read(self, elements: Sequence[exp.Expr]) -> TableDefinition:
+    def read(self, elements: Sequence[TableElement]) -> TableDefinition:
         """Return the definition."""
-        constraints: list[tuple[str | None, exp.Expr]] = []
+        constraints, others = list[Constraint](), list[Constraint]()
         for element in elements:
-            match element:
-                case exp.ColumnDef():
-                    constraints += self._column(element)
-                case exp.Constraint():
-                    constraints += [(element.this.name, part) for part in element.expressions]
+            constraints += self._column(element) if isinstance(element, ColumnDefinition) else [element]
+        for constraint in constraints:
+            match constraint:
+                case Unique(is_key=True) if constraint.included:
+                    raise FeatureNotSupportedError("PRIMARY KEY takes no other options than USING HASH and WITH")
+                # A DEFERRABLE key is a secondary index.
+                case Unique(is_key=True) if not constraint.timing.is_deferrable:
+                    self._primary_key(constraint)
                 case _:
-                    constraints.append((None, element))
-        for name, node in constraints:
-            if _is_row_key(node):
-                self._primary_key(name, node)
+                    others.append(constraint)
         if not self._has_key and self._base is None:
             self._add_row_id()
         if len(self._columns) + (0 if self._base is None else len(self._base.columns)) > COLUMNS_MAX:
             raise ProgramLimitError(f"tables can have at most {COLUMNS_MAX} columns")
         self._store_expressions()
-        others = [read_constraint(name, node) for name, node in constraints if not _is_row_key(node)]
         return _replace(self._with_columns(), constraints=tuple(others))
 
     def _with_columns(self) -> TableDefinition:
         sequences = [column.sequence for column in self._columns if column.sequence is not None]
         return _replace(self._table, columns=tuple([column.descriptor for column in self._columns]), sequences=tuple(sequences))
 
-    def _column(self, node: exp.ColumnDef) -> list[tuple[str | None, exp.Expr]]:
-        refuse_clauses(node, "this", "kind", "constraints")
-        name = node.name
+    def _column(self, new: ColumnDefinition) -> list[Constraint]:
+        """Add a column, and return the constraints in its definition."""
+        name, type_node = new.name, new.type.this
         if self._base is not None and self._base.column(name) is not None:
-            message = f'column "{name}" of relation "{self._name}" already exists'
-            raise DuplicateColumnError(message, position=position_of(node))
+            raise DuplicateColumnError(f'column "{name}" of relation "{self._name}" already exists', position=new.position)
         if any(column.descriptor.name == name for column in self._columns):
-            raise DuplicateColumnError(f'column "{name}" specified more than once', position=position_of(node))
-        if node.kind is None:
-            raise SqlSyntaxError(f'column "{name}" has no type', position=position_of(node))
-        serial = _SERIAL.get(node.kind.this.name if isinstance(node.kind.this, exp.DType) else "")
-        column_type = serial or self._binder.type_named(node.kind)
+            raise DuplicateColumnError(f'column "{name}" specified more than once', position=new.position)
+        serial = _SERIAL.get(type_node.name if isinstance(type_node, exp.DType) else "")
+        column_type = self._binder.names.collated(serial or self._binder.type_named(new.type), new.collation)
         check_storable(name, column_type)
         column = _Column(descriptor=ColumnDescriptor(column_id=0, name=name, type=column_type, nullable=serial is None))
-        if COMPRESSION in node.meta:
-            column.change(compression=checked_compression(node.meta[COMPRESSION], column_type))
+        if new.compression is not None:
+            column.change(compression=checked_compression(new.compression, column_type))
         if serial is not None:
             self._add_sequence(column, IdentityKind(0, is_default=True))
         self._columns.append(column)
-        later: list[tuple[str | None, exp.Expr]] = []
-        for constraint in node.args.get("constraints") or ():
-            constraint_name = constraint.this.name if constraint.args.get("this") else None
-            self._column_constraint(column, constraint.kind, constraint_name, later)
-        return later
+        self._check_clauses(new, is_serial=serial is not None)
+        for clause in new.clauses:
+            match clause:
+                case Nullable():
+                    column.change(nullable=clause.is_nullable)
+                case Default():
+                    self._default(column, clause.expression)
+                case Generated():
+                    column.descriptor, column.expression = _replace(column.descriptor, generated=""), clause.expression
+                case Identity():
+                    self._identity(column, clause)
+        return [clause for clause in new.clauses if isinstance(clause, Constraint)]
 
-    def _column_constraint(self, column: _Column, kind: exp.Expr, name: str | None, later: list[tuple[str | None, exp.Expr]]) -> None:
-        column_name = column.descriptor.name
-        match kind:
-            case exp.NotNullColumnConstraint():
-                is_null = bool(kind.args.get("allow_null"))
-                if is_null and column.sequence is not None:
-                    raise SqlSyntaxError(f'conflicting NULL/NOT NULL declarations for column "{column_name}" of table "{self._name}"')
-                column.change(nullable=is_null)
-            case exp.PrimaryKeyColumnConstraint():
-                parameters = kind.args.get("include") or exp.IndexParameters()
-                if kind.args.get("options") == ["USING HASH"]:
-                    parameters.set("using", exp.var("HASH"))
-                    kind.set("options", None)
-                refuse_clauses(kind, "desc", "include", "options")
-                key = exp.PrimaryKey(
-                    expressions=[exp.to_identifier(column_name, quoted=True)], include=parameters, options=kind.args.get("options")
-                )
-                key.meta.update(kind.meta)
-                later.append((name, key))
-            case exp.DefaultColumnConstraint() if isinstance(kind.this, exp.Collate):
-                # sqlglot takes the column's clause for a part of the expression.
-                self._column_constraint(column, exp.CollateColumnConstraint(this=kind.this.expression), None, later)
-                self._default(column, kind.this.this)
-            case exp.DefaultColumnConstraint():
-                self._default(column, kind.this)
-            case exp.CheckColumnConstraint():
-                later.append((name, kind))
-            case exp.ComputedColumnConstraint():
-                refuse_clauses(kind, "this")
-                self._generated(column, kind.this)
-            case exp.GeneratedAsIdentityColumnConstraint():
-                self._identity(column, kind)
-            case exp.UniqueColumnConstraint():
-                kind.set("this", exp.Schema(expressions=[exp.to_identifier(column_name, quoted=True)]))
-                later.append((name, kind))
-            case exp.Reference():
-                later.append((name, exp.ForeignKey(expressions=[exp.to_identifier(column_name, quoted=True)], reference=kind)))
-            case exp.CollateColumnConstraint():
-                column.change(type=self._binder.names.collated(column.descriptor.type, collation_parts(kind.this)))
-            case _:
-                what = kind.sql(dialect="postgres")
-                raise FeatureNotSupportedError(f'column constraint "{what}" is not supported', hint=f"Supported are {_KINDS}.")
+    def _check_clauses(self, new: ColumnDefinition, *, is_serial: bool) -> None:
+        """Check that the clauses of a column do not contradict each other.  Raises SqlSyntaxError."""
+        counts = Counter(map(type, new.clauses))
+        defaults, identities, generated = counts[Default] + is_serial, counts[Identity], counts[Generated]
+        is_required = is_serial or identities or Nullable(False) in new.clauses
+        faults = {
+            "conflicting NULL/NOT NULL declarations": is_required and Nullable(True) in new.clauses,
+            "multiple default values specified": defaults > 1,
+            "multiple identity specifications": identities > 1,
+            "multiple generation clauses specified": generated > 1,
+            "both default and generation expression specified": defaults and generated,
+            "both identity and generation expression specified": identities and generated,
+        }
+        for fault, is_so in faults.items():
+            if is_so:
+                raise SqlSyntaxError(f'{fault} for column "{new.name}" of table "{self._name}"', position=new.position)
 
     def _default(self, column: _Column, node: exp.Expr) -> None:
-        if column.descriptor.identity is not None or column.descriptor.default is not None:
-            raise SqlSyntaxError(f'multiple default values specified for column "{column.descriptor.name}" of table "{self._name}"')
+        if column.descriptor.identity is not None:
+            raise SqlSyntaxError(f'both default and identity specified for column "{column.descriptor.name}" of table "{self._name}"')
         sequence = self._binder.sequence_call(node)
         if sequence is not None:
             column.change(identity=IdentityKind(sequence.sequence_id, is_default=True))
@@ -256,49 +224,36 @@ class _Reader:
         if not isinstance(node, exp.Null) or column.descriptor.type.domain is not None:
             column.descriptor, column.expression = _replace(column.descriptor, default=""), node
 
-    def _identity(self, column: _Column, kind: exp.Expr) -> None:
-        refuse_clauses(kind, "this", "start", "expression")
-        if kind.args.get("expression") is not None:
-            raise SqlSyntaxError("a generated column must be STORED", position=position_of(kind))
+    def _identity(self, column: _Column, identity: Identity) -> None:
         if column.sequence is not None or column.descriptor.default is not None:
             raise SqlSyntaxError(f'both default and identity specified for column "{column.descriptor.name}" of table "{self._name}"')
         if not column.descriptor.type.is_integer or column.descriptor.type.domain is not None:
             raise InvalidParameterError("identity column type must be smallint, integer, or bigint")
         column.change(nullable=False)
         if column.descriptor.identity is None:  # released versions let an earlier DEFAULT nextval(…) win
-            self._add_sequence(column, IdentityKind(0, bool(kind.args.get("this"))), identity_options(kind))
-
-    def _generated(self, column: _Column, node: exp.Expr) -> None:
-        what = f'column "{column.descriptor.name}" of table "{self._name}"'
-        if column.descriptor.generated is not None:
-            raise SqlSyntaxError(f"multiple generation clauses specified for {what}", position=position_of(node))
-        if column.descriptor.identity is not None or column.descriptor.default is not None:
-            raise SqlSyntaxError(f"both default and generation expression specified for {what}", position=position_of(node))
-        column.descriptor, column.expression = _replace(column.descriptor, generated=""), node
+            self._add_sequence(column, IdentityKind(0, identity.is_always), identity.options)
 
     def _add_sequence(self, column: _Column, identity: IdentityKind, options: SequenceOptions | None = None) -> None:
         column.sequence = column_sequence(f"{self._name}_{column.descriptor.name}_seq", column.descriptor.type, options)
         column.change(identity=identity)
 
-    def _primary_key(self, name: str | None, node: exp.Expr) -> None:
+    def _primary_key(self, new: Unique) -> None:
         if self._has_key:
             raise InvalidTableDefinitionError(f'multiple primary keys for table "{self._name}" are not allowed')
         self._has_key = True
-        buckets, parameters = _storage_of(node)
+        buckets, parameters = read_storage(new.method, new.parameters)
         key: list[tuple[str, bool]] = []
-        for part in node.expressions:
-            descending = bool(part.meta.get(DESCENDING))
-            column_name = part.name
+        for column_name, position, descending in new.columns:
             column = next((column for column in self._columns if column.descriptor.name == column_name), None)
             known = None if self._base is None else self._base.column(column_name)
             if column is None and (known is None or known.hidden):
-                raise UndefinedColumnError(f'column "{column_name}" named in key does not exist', position=position_of(part))
+                raise UndefinedColumnError(f'column "{column_name}" named in key does not exist', position=position)
             if any(column_name == other for other, _ in key):
-                raise DuplicateColumnError(f'column "{column_name}" appears twice in primary key constraint', position=position_of(part))
+                raise DuplicateColumnError(f'column "{column_name}" appears twice in primary key constraint', position=position)
             if column is not None:
                 column.change(nullable=False)
             key.append((column_name, descending))
-        self._table = _replace(self._table, key=tuple(key), key_name=name, buckets=buckets, key_parameters=parameters)
+        self._table = _replace(self._table, key=tuple(key), key_name=new.name, buckets=buckets, key_parameters=parameters)
 
     def _add_row_id(self) -> None:
         name = ROW_ID
@@ -322,15 +277,13 @@ class _Reader:
                 default = stored_expression(column.expression, Use.DEFAULT, table, self._binder, described)
                 column.change(default=default)
             else:
-                _check_generated(column.expression, described, table)
+                _check_generated(column.expression, table)
                 generated = stored_expression(column.expression, Use.GENERATED, table, self._binder, described)
                 column.change(generated=generated)
 
 
-def _check_generated(node: exp.Expr, column: ColumnDescriptor, table: TableDescriptor) -> None:
-    """Check that a generated column has no default, and depends on ordinary columns only."""
-    if column.default is not None:
-        raise SqlSyntaxError(f'both default and generation expression specified for column "{column.name}" of table "{table.name}"')
+def _check_generated(node: exp.Expr, table: TableDescriptor) -> None:
+    """Check that a generated column depends on ordinary columns only."""
     for name in sorted({part.name for part in node.find_all(exp.Column)}):
         other = table.column(name)
         if other is not None and other.generated is not None:
@@ -338,20 +291,6 @@ def _check_generated(node: exp.Expr, column: ColumnDescriptor, table: TableDescr
                 f'cannot use generated column "{name}" in column generation expression',
                 detail="A generated column cannot reference another generated column.",
             )
-
-
-def _is_row_key(node: exp.Expr) -> bool:
-    """Tell whether a constraint is a PRIMARY KEY by which rows are stored.  A DEFERRABLE one is a secondary index."""
-    return isinstance(node, exp.PrimaryKey) and not timing_of(node).is_deferrable
-
-
-def _storage_of(node: exp.Expr) -> tuple[int, tuple[str, ...]]:
-    """Read USING HASH and WITH of a PRIMARY KEY, and refuse other options.  The parser leaves empty nodes for options that are absent."""
-    refuse_clauses(node, "include", "expressions", "this", "options")
-    parameters = node.args.get("include") or exp.IndexParameters()
-    if any(value and (name != "using" or value.name.lower() not in ("hash", "btree")) for name, value in parameters.args.items()):
-        raise FeatureNotSupportedError("PRIMARY KEY takes no other options than USING HASH and WITH", position=position_of(node))
-    return read_storage(parameters, parameters_of(node))
 
 
 def checked_compression(name: str, type_: SqlType) -> str:
@@ -388,19 +327,19 @@ def checked_parts(parts: Sequence[str], binder: StatementBinder, *, is_temporary
     return TEMPORARY_SCHEMA, parts[-1]
 
 
-def read_table(name: str, elements: Sequence[exp.Expr], binder: StatementBinder) -> TableDefinition:
+def read_table(name: str, elements: Sequence[TableElement], binder: StatementBinder) -> TableDefinition:
     """Read the elements of a CREATE TABLE.  Raises SqlErrors."""
     return _Reader(name, binder).read(elements)
 
 
-def read_addition(table: TableDescriptor, action: AddElement, binder: StatementBinder) -> TableDefinition:
+def read_addition(table: TableDescriptor, element: TableElement, binder: StatementBinder) -> TableDefinition:
     """Read what an action of ALTER TABLE adds to a table, as the earlier actions have left it.  Raises SqlErrors."""
-    return _Reader(table.name, binder, table).read([action.element])
+    return _Reader(table.name, binder, table).read([element])
 
 
 def table_for_rows(name: str, columns: Sequence[tuple[str, SqlType]], binder: StatementBinder) -> TableDefinition:
     """Define a table for the rows of a query, by the names and types of its columns.  Raises SqlErrors."""
-    nodes = [exp.ColumnDef(this=exp.to_identifier(each, quoted=True), kind=exp.DataType(this=exp.DType.TEXT)) for each, _ in columns]
+    nodes = [ColumnDefinition(name=each, type=exp.DataType(this=exp.DType.TEXT)) for each, _ in columns]
     table = read_table(name, nodes, binder)
     typed = [_replace(column, type=type_) for column, (_, type_) in zip(table.columns, columns)]
     return _replace(table, columns=(*typed, table.columns[-1]))

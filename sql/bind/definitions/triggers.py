@@ -29,8 +29,7 @@ from dsdb.sql.errors import (
     UndefinedFunctionError,
     WrongObjectTypeError,
 )
-from dsdb.sql.parse.objects.trigger_statements import CreateTriggerStatement
-from dsdb.sql.parse.parser import parse_expression
+from dsdb.sql.parse.schema.triggers import CreateTriggerStatement
 from dsdb.sql.types.sql_type import TypeName
 
 
@@ -111,10 +110,10 @@ def _transition_names(statement: CreateTriggerStatement, table: TableDescriptor)
 
 
 def _condition(
-    text: str, statement: CreateTriggerStatement, table: TableDescriptor, binder: StatementBinder
+    condition: exp.Expr, statement: CreateTriggerStatement, table: TableDescriptor, binder: StatementBinder
 ) -> tuple[str, tuple[tuple[int, str], ...]]:
     """Check WHEN.  Return its stored text, and the id and name of each column that it names."""
-    tree, scope = exp.paren(parse_expression(text), copy=False), condition_scope(table)
+    tree, scope = exp.paren(condition), condition_scope(table)
     if tree.find(exp.Query) is not None:
         raise FeatureNotSupportedError("cannot use subquery in trigger WHEN condition")
 

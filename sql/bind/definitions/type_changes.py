@@ -12,7 +12,7 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.errors import DatatypeMismatchError
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.parser import parse_expression
-from dsdb.sql.parse.tables.alter_actions import SetType
+from dsdb.sql.parse.schema.alter_actions import SetType
 from dsdb.sql.types.collation import order_of
 from dsdb.sql.types.sql_type import CLOCK_TYPES, SqlType, TypeName
 

@@ -12,7 +12,7 @@ from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.errors import DuplicateColumnError, SqlSyntaxError
-from dsdb.sql.parse.view_statements import CreateViewStatement
+from dsdb.sql.parse.schema.views import CreateViewStatement
 from dsdb.sql.types.sql_type import stored_type
 
 

@@ -8,7 +8,7 @@ from dsdb.sql.bind.routines.calls import resolve_call
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.code.routines import RoutineCall
-from dsdb.sql.parse.session.procedure_calls import CallStatement
+from dsdb.sql.parse.session.calls import CallStatement
 from dsdb.sql.rows.result_columns import ResultColumn
 
 

@@ -21,7 +21,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.decimals import decimal_of
 from dsdb.sql.functions.time_zones import ZONE_FIELDS
-from dsdb.sql.parse.objects.collation_statements import collation_parts
+from dsdb.sql.parse.dialect.nodes import collation_parts
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.builtin.timetz import TIMETZ
 from dsdb.sql.types.search.configurations import REGCONFIG

@@ -18,7 +18,7 @@ from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.errors import AmbiguousColumnError, DatatypeMismatchError, UndefinedColumnError, UndefinedParameterError, UndefinedTableError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement, position_of
-from dsdb.sql.parse.session.procedure_calls import CallStatement
+from dsdb.sql.parse.session.calls import CallStatement
 from dsdb.sql.types.sql_type import TEXT, SqlType
 
 KEEPS_OIDS = "keeps_oids"
@@ -42,7 +42,7 @@ def mark_variables(
     if isinstance(tree, DeclareStatement):
         inner, names = mark_variables(tree.query, is_variable, conflict)
         return _replace(statement, tree=_replace(tree, query=inner), parameters=len(names)), names
-    part = tree.query if isinstance(tree, CallStatement) else tree.expression if isinstance(tree, exp.Create) else tree
+    part = tree.query if isinstance(tree, CallStatement) else statement.row_tree
     if not isinstance(part, exp.Expr):
         return statement, ()
     numbers: dict[_Name, int] = {}

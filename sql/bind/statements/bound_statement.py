@@ -7,7 +7,7 @@
     all others                       the `Command` that the parser gives
 
 Invariants:
-- Only scalars, queries and the elements of ALTER TABLE … ADD are trees in them.  `dsdb.sql.execute` hands unbound ones back to the binder.
+- Only scalars, queries and the names of types are trees in them.  `dsdb.sql.execute` hands unbound ones back to the binder.
 - The user may name the objects of a bound statement (`named_objects`).
 """
 
@@ -30,12 +30,14 @@ from dsdb.sql.bind.stored.reading import with_present_types
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, IndeterminateTypeError, UndefinedPreparedStatementError
 from dsdb.sql.functions.casts import CastContext
-from dsdb.sql.parse.parser import Command, DeclareStatement, ExplainStatement, ParsedStatement, PrepareStatement, position_of
+from dsdb.sql.parse.commands import Command
+from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement, PrepareStatement, position_of
+from dsdb.sql.parse.schema.indexes import CreateIndexStatement
+from dsdb.sql.parse.schema.tables import CreateTableStatement
+from dsdb.sql.parse.session.calls import CallStatement, ExecuteStatement
 from dsdb.sql.parse.session.cursors import CursorOptions
 from dsdb.sql.parse.session.explain_options import ExplainOptions
-from dsdb.sql.parse.session.prepared import ExecuteStatement
-from dsdb.sql.parse.session.procedure_calls import CallStatement
-from dsdb.sql.parse.transaction_statements import TransactionStatement
+from dsdb.sql.parse.session.transactions import TransactionStatement
 from dsdb.sql.parse.writes.parts import WRITES, writes_in
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType
@@ -85,6 +87,11 @@ def bind_statement(statement: ParsedStatement, binder: StatementBinder) -> Bound
         case exp.Expr():
             with binder.formats():
                 return _bind_tree(statement, tree, binder)
+        case CreateTableStatement():
+            with binder.formats():
+                return bind_create_table(tree, binder)
+        case CreateIndexStatement():
+            return bind_create_index(tree, binder)
         case ExplainStatement():
             return Explain(bind_statement(tree.statement, binder), tree.options, tree.statement.text)
         case DeclareStatement():
@@ -104,17 +111,13 @@ def bind_statement(statement: ParsedStatement, binder: StatementBinder) -> Bound
     return tree
 
 
-def _bind_tree(statement: ParsedStatement, tree: exp.Expr, binder: StatementBinder) -> BoundStatement:
+def _bind_tree(statement: ParsedStatement, tree: exp.Expr, binder: StatementBinder) -> WholeQuery:
     if (present := with_present_types(tree, binder.names)) is not tree:
         statement, tree = msgspec.structs.replace(statement, tree=present), present
     if writes_in(tree):
         if statement.as_of is not None:
             raise FeatureNotSupportedError("AS OF SYSTEM TIME is not supported in a statement that changes rows")
         return binder.bind_writing(statement)
-    if isinstance(tree, exp.Create):
-        return bind_create_index(tree, binder) if tree.args.get("kind") == "INDEX" else bind_create_table(tree, binder)
-    if not isinstance(tree, exp.Query | exp.Values):
-        raise FeatureNotSupportedError(f"{tree.key.upper()} is not supported")
     query = binder.bind_query(tree)
     if statement.as_of is not None and any(map(is_virtual, query.effects.reads)):
         raise FeatureNotSupportedError("virtual tables have no past: AS OF SYSTEM TIME is not supported for them")
@@ -122,12 +125,12 @@ def _bind_tree(statement: ParsedStatement, tree: exp.Expr, binder: StatementBind
 
 
 def describe_general(statement: ParsedStatement, binder: StatementBinder) -> PreparedStatement:
-    """Describe a statement that `is_general`.  Raises IndeterminateTypeError, and the errors of the statement."""
-    tree = statement.tree
-    assert isinstance(tree, exp.Expr), statement
+    """Describe a statement that has a `row_tree`.  Raises IndeterminateTypeError, and the errors of the statement."""
+    tree, rows = statement.tree, statement.row_tree
+    assert rows is not None, statement
     bind_statement(statement, binder)
     types = binder.parameter_types.types(statement.parameters)
-    used = {int(node.this.this) for node in tree.find_all(exp.Parameter)}
+    used = {int(node.this.this) for node in rows.find_all(exp.Parameter)}
     for number, type_ in enumerate(types, start=1):
         if type_ == UNKNOWN and number not in used:
             raise IndeterminateTypeError(f"could not determine data type of parameter ${number}")
@@ -151,7 +154,6 @@ def result_columns(statement: ParsedStatement, binder: StatementBinder) -> tuple
     if not isinstance(tree, (exp.Query, exp.Values, *WRITES)):
         return None
     bound = _bind_tree(statement, tree, binder)
-    assert isinstance(bound, WholeQuery), statement
     return bound.columns if not isinstance(tree, WRITES) or tree.args.get("returning") else None
 
 

@@ -8,42 +8,33 @@ from sqlglot import exp
 from dsdb.sql.bind.queries.row_locks import lock_words
 from dsdb.sql.bind.statements.session import Session
 from dsdb.sql.errors import ReadOnlyTransactionError
-from dsdb.sql.parse.alter_statements import AlterStatement
-from dsdb.sql.parse.cluster_statements import AlterNodeStatement, CancelJobStatement, ScatterStatement, SetClusterStatement
-from dsdb.sql.parse.copy_statement import CopyStatement
-from dsdb.sql.parse.feed_statements import AlterFeedStatement, CreateFeedStatement, DropFeedStatement
-from dsdb.sql.parse.object_statements import (
-    AlterDatabaseStatement,
-    AlterTypeStatement,
-    CreateDatabaseStatement,
-    CreateSchemaStatement,
-    CreateTypeStatement,
-    DropDatabaseStatement,
-    TruncateStatement,
-)
-from dsdb.sql.parse.objects.definition import Definition
-from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement, SessionCommand, SplitAtStatement, table_parts
-from dsdb.sql.parse.range_statements import ConfigureStatement
-from dsdb.sql.parse.roles.grant_statements import DefaultPrivilegesStatement, GrantStatement, OwnedStatement
-from dsdb.sql.parse.roles.policy_statements import (
-    AlterPolicyStatement,
-    CreatePolicyStatement,
-)
-from dsdb.sql.parse.roles.role_statements import AlterRoleStatement, CreateRoleStatement, DropRoleStatement, GrantRoleStatement
-from dsdb.sql.parse.sequence_statements import AlterSequenceStatement, CreateSequenceStatement
-from dsdb.sql.parse.table_statements import CommentStatement, DropIndexStatement, ReindexStatement
-from dsdb.sql.parse.tables.alter_actions import ValidateConstraint
-from dsdb.sql.parse.tables.lock_statement import LockStatement
-from dsdb.sql.parse.temporary_words import temporary_of
-from dsdb.sql.parse.transfer.backup_statements import BackupStatement, RestoreStatement, RestoreStep
-from dsdb.sql.parse.transfer.import_statement import ImportStatement
-from dsdb.sql.parse.transfer.schedule_statements import ChangeScheduleStatement, CreateScheduleStatement
-from dsdb.sql.parse.view_statements import CreateViewStatement, RefreshStatement
+from dsdb.sql.parse.admin.cluster import AlterNodeStatement, CancelJobStatement, ScatterStatement, SetClusterStatement
+from dsdb.sql.parse.admin.ranges import ConfigureStatement, SplitAtStatement
+from dsdb.sql.parse.commands import SessionCommand
+from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement, table_parts
+from dsdb.sql.parse.rights.grants import DefaultPrivilegesStatement, GrantStatement, OwnedStatement
+from dsdb.sql.parse.rights.policies import AlterPolicyStatement, CreatePolicyStatement
+from dsdb.sql.parse.rights.roles import AlterRoleStatement, CreateRoleStatement, DropRoleStatement, GrantRoleStatement
+from dsdb.sql.parse.schema.alter_actions import ValidateConstraint
+from dsdb.sql.parse.schema.alter_table import AlterStatement
+from dsdb.sql.parse.schema.databases import AlterDatabaseStatement, CreateDatabaseStatement, CreateSchemaStatement, DropDatabaseStatement
+from dsdb.sql.parse.schema.indexes import CreateIndexStatement, DropIndexStatement, ReindexStatement
+from dsdb.sql.parse.schema.objects import CommentStatement, Definition
+from dsdb.sql.parse.schema.sequences import AlterSequenceStatement, CreateSequenceStatement
+from dsdb.sql.parse.schema.tables import CreateTableStatement, TruncateStatement
+from dsdb.sql.parse.schema.user_types import AlterTypeStatement, CreateTypeStatement
+from dsdb.sql.parse.schema.views import CreateViewStatement, RefreshStatement
+from dsdb.sql.parse.session.transactions import LockStatement
+from dsdb.sql.parse.transfer.backups import BackupStatement, ChangeScheduleStatement, CreateScheduleStatement, RestoreStatement, RestoreStep
+from dsdb.sql.parse.transfer.changefeeds import AlterFeedStatement, CreateFeedStatement, DropFeedStatement
+from dsdb.sql.parse.transfer.loads import CopyStatement, ImportStatement
 from dsdb.sql.parse.writes.parts import WRITES, target_of, writes_in
 
 ROW_STATEMENTS = frozenset({exp.Select, exp.Insert, exp.Update, exp.Delete, exp.Merge})
 """The most frequent kinds of statements.  One look-up in this set spares them the checks for all others."""
 _OWN_CHANGES: dict[type, str] = {
+    CreateTableStatement: "CREATE TABLE",
+    CreateIndexStatement: "CREATE INDEX",
     TruncateStatement: "TRUNCATE TABLE",
     DropIndexStatement: "DROP INDEX",
     ReindexStatement: "REINDEX",
@@ -86,8 +77,6 @@ def catalog_change(statement: ParsedStatement) -> str | None:
     tree = statement.tree
     if type(tree) in ROW_STATEMENTS:
         return None
-    if isinstance(tree, exp.Create | exp.Drop):
-        return f"{tree.key.upper()} {str(tree.args.get('kind') or '').upper()}".strip()
     if isinstance(tree, Definition):
         return tree.tag
     if isinstance(tree, AlterStatement):
@@ -132,8 +121,8 @@ def runs_in_block(statement: ParsedStatement) -> bool:
     tree = statement.tree
     if type(tree) in ROW_STATEMENTS:
         return False
-    if isinstance(tree, exp.Create):
-        return isinstance(tree.expression, exp.Query | exp.Values) or temporary_of(tree) is not None
+    if isinstance(tree, CreateTableStatement):
+        return tree.query is not None or tree.is_temporary
     if isinstance(tree, CreateViewStatement | CreateSequenceStatement):
         return tree.is_temporary
     if isinstance(tree, DeclareStatement):
@@ -147,7 +136,7 @@ def is_always_serializable(statement: ParsedStatement) -> bool:
     Those that only store the rows of a query do not.
     """
     tree = statement.tree
-    if type(tree) in ROW_STATEMENTS or (isinstance(tree, exp.Create) and isinstance(tree.expression, exp.Query | exp.Values)):
+    if type(tree) in ROW_STATEMENTS or (isinstance(tree, CreateTableStatement) and tree.query is not None):
         return False
     if isinstance(tree, RefreshStatement | CreateViewStatement):
         return False
@@ -207,7 +196,7 @@ def only_writes(statement: ParsedStatement) -> bool:
 
 def table_names(statement: ParsedStatement) -> set[str]:
     """Return the names of the tables whose rows a statement reads or writes, without their schemas."""
-    tree = statement.tree
+    tree = statement.row_tree or statement.tree
     if isinstance(tree, exp.Expr):
         return {table.name for table in tree.find_all(exp.Table) if table.name}
-    return {tree.table[-1]} if isinstance(tree, CopyStatement | ImportStatement) else set()
+    return {tree.table[-1]} if isinstance(tree, CopyStatement | ImportStatement | CreateIndexStatement) else set()

@@ -12,21 +12,20 @@ Invariants:
 
 from collections.abc import Sequence
 
-from sqlglot import exp
-
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import InsufficientPrivilegeError
-from dsdb.sql.parse.alter_statements import AlterStatement
-from dsdb.sql.parse.analyze_statement import AnalyzeStatement
-from dsdb.sql.parse.object_statements import AlterTypeStatement, TruncateStatement
-from dsdb.sql.parse.parser import table_parts
-from dsdb.sql.parse.roles.grant_statements import GrantStatement
-from dsdb.sql.parse.roles.policy_statements import PolicyStatement
-from dsdb.sql.parse.sequence_statements import AlterSequenceStatement
-from dsdb.sql.parse.table_statements import CommentStatement, DropIndexStatement, ReindexStatement
-from dsdb.sql.parse.tables.alter_actions import SetSchema
-from dsdb.sql.parse.view_statements import RefreshStatement
+from dsdb.sql.parse.admin.analyze import AnalyzeStatement
+from dsdb.sql.parse.rights.grants import GrantStatement
+from dsdb.sql.parse.rights.policies import PolicyStatement
+from dsdb.sql.parse.schema.alter_actions import SetSchema
+from dsdb.sql.parse.schema.alter_table import AlterStatement
+from dsdb.sql.parse.schema.indexes import CreateIndexStatement, DropIndexStatement, ReindexStatement
+from dsdb.sql.parse.schema.objects import CommentStatement
+from dsdb.sql.parse.schema.sequences import AlterSequenceStatement
+from dsdb.sql.parse.schema.tables import TruncateStatement
+from dsdb.sql.parse.schema.user_types import AlterTypeStatement
+from dsdb.sql.parse.schema.views import RefreshStatement
 
 _Names = Sequence[Sequence[str]]
 
@@ -59,9 +58,7 @@ def _altered(tree: object) -> _Names:
             return [tree.name]
         case DropIndexStatement():
             return tree.names
-        case exp.Create() if tree.args.get("kind") == "INDEX":
-            return [table_parts(tree.this.args["table"])]
-        case _ if isinstance(tree, PolicyStatement):
+        case _ if isinstance(tree, CreateIndexStatement | PolicyStatement):
             return [tree.table]
     return []
 

@@ -15,16 +15,11 @@ from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.policies import DELETE, UPDATE
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.parse.alter_statements import AlterStatement
-from dsdb.sql.parse.analyze_statement import AnalyzeStatement
-from dsdb.sql.parse.copy_statement import CopyStatement
-from dsdb.sql.parse.object_statements import TruncateStatement
-from dsdb.sql.parse.objects.kind_statements import AlterObject, DropObjects
-from dsdb.sql.parse.objects.trigger_statements import CreateTriggerStatement
-from dsdb.sql.parse.roles.policy_statements import PolicyStatement
-from dsdb.sql.parse.table_statements import CommentStatement, DropIndexStatement, ReindexStatement
-from dsdb.sql.parse.tables.alter_actions import (
-    AddElement,
+from dsdb.sql.parse.admin.analyze import AnalyzeStatement
+from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.rights.policies import PolicyStatement
+from dsdb.sql.parse.schema.alter_actions import (
+    AddConstraint,
     AlterAction,
     ClusterOn,
     SetFiring,
@@ -32,10 +27,15 @@ from dsdb.sql.parse.tables.alter_actions import (
     SetStatistics,
     ValidateConstraint,
 )
-from dsdb.sql.parse.tables.lock_statement import LockStatement
-from dsdb.sql.parse.transfer.import_statement import ImportStatement
-from dsdb.sql.parse.view_statements import CreateViewStatement, RefreshStatement
-from dsdb.sql.parse.word_reader import TableName
+from dsdb.sql.parse.schema.alter_table import AlterStatement
+from dsdb.sql.parse.schema.constraints import ForeignKey
+from dsdb.sql.parse.schema.indexes import DropIndexStatement, ReindexStatement
+from dsdb.sql.parse.schema.objects import AlterObject, CommentStatement, DropObjects
+from dsdb.sql.parse.schema.tables import TruncateStatement
+from dsdb.sql.parse.schema.triggers import CreateTriggerStatement
+from dsdb.sql.parse.schema.views import CreateViewStatement, RefreshStatement
+from dsdb.sql.parse.session.transactions import LockStatement
+from dsdb.sql.parse.transfer.loads import CopyStatement, ImportStatement
 
 TableMode: TypeAlias = tuple[TableDescriptor, LockMode]
 _TABLES = ("TABLE", "VIEW", "MATERIALIZED VIEW")
@@ -133,7 +133,7 @@ def _of_command(bound: BoundStatement | None) -> tuple[LockMode, Iterable[TableN
 def _of_action(action: AlterAction) -> LockMode:
     if isinstance(action, ValidateConstraint | SetParameters | SetStatistics | ClusterOn):
         return LockMode.SHARE_UPDATE_EXCLUSIVE
-    adds_foreign_key = isinstance(action, AddElement) and action.column is None and action.element.find(exp.ForeignKey) is not None
+    adds_foreign_key = isinstance(action, AddConstraint) and isinstance(action.constraint, ForeignKey)
     return LockMode.SHARE_ROW_EXCLUSIVE if adds_foreign_key or isinstance(action, SetFiring) else LockMode.ACCESS_EXCLUSIVE
 
 

@@ -20,9 +20,8 @@ from dsdb.sql.bind.facts import IS_DOMAIN_VALUE, IS_JSON_PATH, OF_EXTENSION, QUA
 from dsdb.sql.bind.scalars.type_names import type_from
 from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.errors import SqlError
-from dsdb.sql.parse.dialect.nodes import PrefixOperator
+from dsdb.sql.parse.dialect.nodes import PrefixOperator, collation_parts
 from dsdb.sql.parse.dialect.printing import sql_of
-from dsdb.sql.parse.objects.collation_statements import collation_parts
 from dsdb.sql.text.names import quoted_name, quoted_text
 
 

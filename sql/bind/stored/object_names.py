@@ -25,7 +25,7 @@ from dsdb.sql.catalog.object_ids import descriptor_id
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.texts import LABEL_SCHEMA, TYPE_SCHEMA
 from dsdb.sql.errors import SqlError, UndefinedObjectError
-from dsdb.sql.parse.objects.collation_statements import collation_node, collation_parts
+from dsdb.sql.parse.dialect.nodes import collation_node, collation_parts
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.array_format import items_of_text
 from dsdb.sql.types.enum_labels import EnumLabels

@@ -13,8 +13,8 @@ from sqlglot import exp
 from dsdb.sql.bind.writes.conflicts import CHECKS_INSERTED_ONLY
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.errors import InvalidColumnReferenceError
+from dsdb.sql.parse.dialect.cursor import TableName
 from dsdb.sql.parse.parser import ParsedStatement, parse_general
-from dsdb.sql.parse.word_reader import TableName
 from dsdb.sql.text.names import quoted_name
 
 

@@ -9,7 +9,7 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.errors import UndefinedColumnError
 from dsdb.sql.execute.connection.result import Notice, Result
 from dsdb.sql.execute.context.services import Execution
-from dsdb.sql.parse.analyze_statement import AnalyzeStatement
+from dsdb.sql.parse.admin.analyze import AnalyzeStatement
 
 _NOTHING_TO_DO = Notice("VACUUM has nothing to do: old versions of rows are removed in the background")
 

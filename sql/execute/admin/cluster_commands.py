@@ -12,7 +12,7 @@ from dsdb.sql.execute.catalog_views.cluster_rows import cluster_setting_rows, cl
 from dsdb.sql.execute.connection.result import Notice, Result
 from dsdb.sql.execute.context.administration import cancel_session, check_superuser
 from dsdb.sql.execute.context.services import Execution
-from dsdb.sql.parse.cluster_statements import (
+from dsdb.sql.parse.admin.cluster import (
     AlterNodeStatement,
     CancelJobStatement,
     CancelSessionStatement,
@@ -21,7 +21,7 @@ from dsdb.sql.parse.cluster_statements import (
     SetClusterStatement,
     ShowClusterStatement,
 )
-from dsdb.sql.parse.range_statements import ConfigureStatement
+from dsdb.sql.parse.admin.ranges import ConfigureStatement
 from dsdb.sql.ports.cluster import RefusedError
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.table_rows import rows_of

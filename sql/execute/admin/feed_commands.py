@@ -24,7 +24,7 @@ from dsdb.sql.execute.admin.shared_directories import directory_warnings
 from dsdb.sql.execute.connection.result import Notice, Result
 from dsdb.sql.execute.context.administration import check_superuser
 from dsdb.sql.execute.context.services import Execution
-from dsdb.sql.parse.feed_statements import AlterFeedStatement, CreateFeedStatement, DropFeedStatement, FeedStatement
+from dsdb.sql.parse.transfer.changefeeds import AlterFeedStatement, CreateFeedStatement, DropFeedStatement, FeedStatement
 from dsdb.sql.types.sql_type import BOOL, INTERVAL
 from dsdb.sql.types.text_format import parse_text
 from dsdb.storage.timestamp import MAX_TIMESTAMP

@@ -14,7 +14,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.execute.connection.result import Result
 from dsdb.sql.execute.context.services import Execution
-from dsdb.sql.parse.parser import SplitAtStatement
+from dsdb.sql.parse.admin.ranges import SplitAtStatement
 from dsdb.sql.ports.cluster import RefusedError
 from dsdb.sql.table.index_table import index_table, is_inverted
 from dsdb.sql.table.table_rows import rows_of

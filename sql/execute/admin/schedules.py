@@ -26,8 +26,8 @@ from dsdb.sql.execute.admin.shared_directories import normal_directory
 from dsdb.sql.execute.connection.result import Notice, Result
 from dsdb.sql.execute.context.administration import check_superuser
 from dsdb.sql.execute.context.services import Execution
-from dsdb.sql.parse.transfer.backup_statements import BackupStatement
-from dsdb.sql.parse.transfer.schedule_statements import (
+from dsdb.sql.parse.transfer.backups import (
+    BackupStatement,
     ChangeScheduleStatement,
     CreateScheduleStatement,
     ScheduleChange,

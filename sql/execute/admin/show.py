@@ -26,7 +26,7 @@ from dsdb.sql.execute.context.administration import check_superuser
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.objects.graph import find_named, place_of
 from dsdb.sql.execute.schema.table_changes.index_comparison import compare_indexes
-from dsdb.sql.parse.session.settings import ShowStatement
+from dsdb.sql.parse.admin.show import ShowStatement
 from dsdb.sql.ports.cluster import NO_NOTE, ProblemInfo, RangeInfo
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.index_table import index_tables

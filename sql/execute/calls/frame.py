@@ -27,7 +27,7 @@ from dsdb.sql.execute.connection.open_cursors import OpenCursors
 from dsdb.sql.execute.connection.result import Notice, Parameter, Result
 from dsdb.sql.execute.context.services import BlockNeededError, Execution
 from dsdb.sql.execute.operators.run import ALL
-from dsdb.sql.parse.transaction_statements import TransactionStatement, Verb
+from dsdb.sql.parse.session.transactions import TransactionStatement, Verb
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum

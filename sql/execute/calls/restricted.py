@@ -16,9 +16,9 @@ from dsdb.sql.execute.calls.own_settings import act_as_owner
 from dsdb.sql.execute.connection.nesting import Nesting
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.parse.parser import DeclareStatement, ParsedStatement, PrepareStatement
+from dsdb.sql.parse.session.calls import DeallocateStatement
 from dsdb.sql.parse.session.cursors import CloseStatement
 from dsdb.sql.parse.session.notifications import ChannelStatement
-from dsdb.sql.parse.session.prepared import DeallocateStatement
 from dsdb.sql.parse.session.settings import DiscardStatement
 
 _OF_SESSION = (PrepareStatement, DeallocateStatement, DeclareStatement, CloseStatement, DiscardStatement)

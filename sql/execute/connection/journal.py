@@ -22,7 +22,7 @@ from dsdb.sql.execute.connection.result import Notice, Parameter, value_of_param
 from dsdb.sql.execute.connection.setting_values import Settings
 from dsdb.sql.functions.call_record import RESULTS_MAX, CallRecord
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.parse.transaction_statements import Verb
+from dsdb.sql.parse.session.transactions import Verb
 from dsdb.sql.resources.memory_budget import FREE_BYTES, Account, Holding, MemoryBudget
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.table_rows import Row

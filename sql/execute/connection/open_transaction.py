@@ -30,7 +30,7 @@ from dsdb.sql.execute.connection.trigger_queue import DeferredQueue
 from dsdb.sql.execute.sequences.own_sequences import OwnSequences
 from dsdb.sql.functions.call_record import CallRecord
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.parse.transaction_statements import Verb
+from dsdb.sql.parse.session.transactions import Verb
 from dsdb.sql.ports.cluster import ImportEnd, ImportJob
 from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.ports.transactions import Isolation, Transaction

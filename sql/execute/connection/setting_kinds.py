@@ -19,7 +19,7 @@ import msgspec
 from dsdb.sql.catalog.cluster_settings import ISOLATION_MODES
 from dsdb.sql.catalog.search_path import parse_search_path
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError
-from dsdb.sql.parse.transaction_statements import LEVELS
+from dsdb.sql.parse.session.transactions import LEVELS
 from dsdb.sql.text.names import name_parts, quoted_name
 from dsdb.sql.types.calendar import SECOND_MICROSECONDS
 from dsdb.sql.types.encodings import ENCODINGS

@@ -42,9 +42,9 @@ from dsdb.sql.execute.locks.watches import Watches
 from dsdb.sql.execute.sequences.client import IssuerRoute, Sequences
 from dsdb.sql.execute.sequences.own_sequences import OwnSequences
 from dsdb.sql.functions.call_record import Call, CallRecord
-from dsdb.sql.parse.object_statements import CreateDatabaseStatement
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.parse.transfer.backup_statements import BackupRequest
+from dsdb.sql.parse.schema.databases import CreateDatabaseStatement
+from dsdb.sql.parse.transfer.backups import BackupRequest
 from dsdb.sql.plan.operators import EngineQuery
 from dsdb.sql.ports.cluster import ClusterSteering, ClusterView
 from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation, KeyParts, LockStrength, RowWait, StageRunner, Transaction

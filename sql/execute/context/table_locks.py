@@ -30,8 +30,8 @@ from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.context.lock_waits import ask_for, lock_timeout_s, timed_out, wait_granted
 from dsdb.sql.execute.context.services import Execution, Services
 from dsdb.sql.execute.locks.lock_rows import Lock, Target, TargetKind, table_lock
-from dsdb.sql.parse.tables.lock_statement import LockStatement
-from dsdb.sql.parse.word_reader import TableName
+from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.session.transactions import LockStatement
 from dsdb.sql.ports.transactions import DeadlineExceededError
 
 NOWAIT_S = 5.0

@@ -25,7 +25,7 @@ from dsdb.sql.catalog.rights import Access, Owned
 from dsdb.sql.catalog.roles import Grant, Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.errors import InsufficientPrivilegeError, SqlError, UndefinedObjectError
-from dsdb.sql.parse.objects.object_names import ObjectName
+from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import SqlType
 

@@ -11,7 +11,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.execute.objects.catalog_object import Place
 from dsdb.sql.execute.objects.members import MemberObject
-from dsdb.sql.parse.objects.object_names import ObjectName
+from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.text.names import quoted_text
 
 

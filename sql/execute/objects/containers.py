@@ -23,7 +23,7 @@ from dsdb.sql.errors import (
     SqlError,
 )
 from dsdb.sql.execute.objects.catalog_object import Address, CatalogObject, DescribedObject, Place
-from dsdb.sql.parse.objects.object_names import ObjectName
+from dsdb.sql.parse.object_names import ObjectName
 
 
 class Database(DescribedObject[DatabaseDescriptor]):

@@ -20,7 +20,7 @@ from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.objects.catalog_object import Address, CatalogObject, Need, Place
 from dsdb.sql.execute.objects.members import MemberObject
 from dsdb.sql.execute.objects.table_parts import Default, TablePart, ViewQuery
-from dsdb.sql.parse.objects.object_names import ObjectName
+from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.table.inverted.operator_class import INVERTED_CLASSES
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import DEFINITIONS, SqlType

@@ -26,7 +26,7 @@ from dsdb.sql.execute.objects.search_configurations import Configuration
 from dsdb.sql.execute.objects.table_parts import Check, Column, Default, ForeignKey, Index, TablePart, ViewQuery
 from dsdb.sql.execute.objects.table_rules import Policy, Trigger, Ttl
 from dsdb.sql.execute.objects.user_types import Enum, UserType
-from dsdb.sql.parse.objects.object_names import ObjectName
+from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.resources.sized_cache import SizedCache
 
 KINDS: tuple[type[CatalogObject], ...] = (

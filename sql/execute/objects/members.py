@@ -15,7 +15,7 @@ from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right
 from dsdb.sql.catalog.stored.needed_ids import needed_ids
 from dsdb.sql.errors.definitions import DuplicateFunctionError
 from dsdb.sql.execute.objects.catalog_object import NORMAL, DescribedObject, Need, Place, need_of
-from dsdb.sql.parse.objects.object_names import ObjectName
+from dsdb.sql.parse.object_names import ObjectName
 
 MemberT = TypeVar("MemberT", bound=Member)
 

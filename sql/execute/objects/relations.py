@@ -15,7 +15,7 @@ from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.errors import DuplicateTableError, FeatureNotSupportedError, SqlError, UndefinedTableError, WrongObjectTypeError
 from dsdb.sql.execute.objects.catalog_object import AUTOMATIC, INTERNAL, DescribedObject, Need, Place, need_of
 from dsdb.sql.execute.objects.type_copies import renew_types
-from dsdb.sql.parse.objects.object_names import ObjectName
+from dsdb.sql.parse.object_names import ObjectName
 
 _RelationT = TypeVar("_RelationT", bound=TableDescriptor | SequenceDescriptor)
 

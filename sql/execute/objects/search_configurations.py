@@ -7,7 +7,7 @@ from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
 from dsdb.sql.errors import DuplicateObjectError, FeatureNotSupportedError
 from dsdb.sql.execute.objects.catalog_object import Place
 from dsdb.sql.execute.objects.members import MemberObject
-from dsdb.sql.parse.objects.object_names import CONFIGURATION, ObjectName
+from dsdb.sql.parse.object_names import CONFIGURATION, ObjectName
 from dsdb.sql.types.search.configurations import built_in_configuration
 
 

@@ -17,7 +17,7 @@ from dsdb.sql.errors import DuplicateObjectError, SqlError, UndefinedObjectError
 from dsdb.sql.execute.objects.catalog_object import NORMAL, Address, Need, Place
 from dsdb.sql.execute.objects.relations import Table
 from dsdb.sql.execute.objects.table_parts import TablePart
-from dsdb.sql.parse.objects.object_names import ObjectName
+from dsdb.sql.parse.object_names import ObjectName
 
 _RuleT = TypeVar("_RuleT", bound=PolicyDescriptor | TriggerDescriptor)
 

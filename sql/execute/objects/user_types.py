@@ -26,7 +26,7 @@ from dsdb.sql.execute.objects.relations import Table, tables_of
 from dsdb.sql.execute.objects.table_parts import TablePart
 from dsdb.sql.execute.objects.type_copies import renew_types
 from dsdb.sql.execute.objects.type_owners import TYPE_FIELDS, check_may_drop_type, check_owns_type
-from dsdb.sql.parse.objects.object_names import ObjectName
+from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.storage.formats import FORMAT_OF_TYPE_OWNERS

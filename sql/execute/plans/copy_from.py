@@ -35,7 +35,7 @@ from dsdb.sql.execute.plans.loads import Batches, Load, Loading
 from dsdb.sql.execute.plans.write_plan import WritePlan
 from dsdb.sql.execute.writes.column_casts import BatchConverter
 from dsdb.sql.execute.writes.on_conflict import RepeatedKeyError
-from dsdb.sql.parse.copy_statement import CopyStatement
+from dsdb.sql.parse.transfer.loads import CopyStatement
 from dsdb.sql.ports.cluster import ImportJob
 from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.result_columns import ResultColumn

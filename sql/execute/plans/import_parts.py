@@ -23,7 +23,7 @@ from dsdb.sql.errors import ObjectNotInStateError, ProgramLimitError, QueryCance
 from dsdb.sql.execute.connection.result import Result
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.plans.loads import Batches, Load, Loading
-from dsdb.sql.parse.transfer.import_statement import ImportStatement, ImportVerb
+from dsdb.sql.parse.transfer.loads import ImportStatement, ImportVerb
 from dsdb.sql.ports.cluster import ImportEnd, ImportJob
 from dsdb.sql.ports.transactions import LeafStage, PortError, Transaction, TransactionRetryError
 from dsdb.sql.rows.result_columns import ResultColumn

@@ -15,7 +15,7 @@ from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.execute.routines.invoke import call_routine
 from dsdb.sql.execute.routines.languages import check_body, language_named
 from dsdb.sql.execute.routines.python.trust import check_author
-from dsdb.sql.parse.session.procedure_calls import DoStatement
+from dsdb.sql.parse.session.calls import DoStatement
 from dsdb.sql.types.sql_type import VOID
 
 BLOCK_NAME = "inline_code_block"

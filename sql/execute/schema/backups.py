@@ -3,8 +3,8 @@
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.connection.result import Result
 from dsdb.sql.execute.context.services import Execution
-from dsdb.sql.parse.object_statements import CreateDatabaseStatement
-from dsdb.sql.parse.transfer.backup_statements import BackupCommand, RestoreStep
+from dsdb.sql.parse.schema.databases import CreateDatabaseStatement
+from dsdb.sql.parse.transfer.backups import BackupCommand, RestoreStep
 
 
 class BackupPlan:

@@ -6,11 +6,10 @@ from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement, describe_call, describe_general
 from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.plans.copy_from import copied_columns
-from dsdb.sql.parse.copy_statement import CopyStatement
 from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement
+from dsdb.sql.parse.session.calls import CallStatement, ExecuteStatement
 from dsdb.sql.parse.session.cursors import FetchStatement
-from dsdb.sql.parse.session.prepared import ExecuteStatement
-from dsdb.sql.parse.session.procedure_calls import CallStatement
+from dsdb.sql.parse.transfer.loads import CopyStatement
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import TEXT
 
@@ -26,7 +25,7 @@ def describe_statement(statement: ParsedStatement, session: SessionState, binder
     Raises the errors of the statement.
     """
     tree = statement.tree
-    if statement.is_general:
+    if statement.row_tree is not None:
         return describe_general(statement, binder)
     if isinstance(tree, DeclareStatement):
         return msgspec.structs.replace(describe_statement(tree.query, session, binder), statement=statement, columns=None)

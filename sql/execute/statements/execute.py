@@ -27,7 +27,7 @@ from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.context.services import Services
 from dsdb.sql.execute.statements.planning import parameter_converters
 from dsdb.sql.parse.parser import ExplainStatement, ParsedStatement
-from dsdb.sql.parse.session.prepared import ExecuteStatement
+from dsdb.sql.parse.session.calls import ExecuteStatement
 from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.text.plurals import counted

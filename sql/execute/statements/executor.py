@@ -60,8 +60,8 @@ from dsdb.sql.execute.statements.transactions.replay import RETRY_SECONDS_MAX
 from dsdb.sql.execute.statements.transactions.session_transaction import SessionTransactions
 from dsdb.sql.functions.call_record import CallRecord
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.parse.session.procedure_calls import CallStatement, DoStatement
-from dsdb.sql.parse.transaction_statements import TransactionStatement
+from dsdb.sql.parse.session.calls import CallStatement, DoStatement
+from dsdb.sql.parse.session.transactions import TransactionStatement
 from dsdb.sql.ports.transaction_status import Begin
 from dsdb.sql.ports.transactions import (
     DeadlineExceededError,

@@ -74,36 +74,28 @@ from dsdb.sql.execute.statements.plan_cache import CachedPlan
 from dsdb.sql.execute.statements.prepare import DeallocatePlan, PreparePlan
 from dsdb.sql.execute.statements.scripts import parse_script
 from dsdb.sql.execute.writes.statement_end import SetConstraintsPlan
-from dsdb.sql.parse.alter_statements import AlterStatement
-from dsdb.sql.parse.analyze_statement import AnalyzeStatement
-from dsdb.sql.parse.cluster_statements import ClusterStatement
-from dsdb.sql.parse.constraint_words import SetConstraints
-from dsdb.sql.parse.copy_statement import CopyStatement
-from dsdb.sql.parse.feed_statements import FeedStatement
-from dsdb.sql.parse.object_statements import ObjectStatement
-from dsdb.sql.parse.objects.definition import Definition
-from dsdb.sql.parse.parser import (
-    Command,
-    ParsedStatement,
-    SessionCommand,
-    SplitAtStatement,
-)
-from dsdb.sql.parse.range_statements import ConfigureStatement
-from dsdb.sql.parse.roles.grant_statements import RightsStatement
-from dsdb.sql.parse.roles.policy_statements import PolicyStatement
-from dsdb.sql.parse.roles.role_statements import RoleStatement
-from dsdb.sql.parse.sequence_statements import AlterSequenceStatement, CreateSequenceStatement
+from dsdb.sql.parse.admin.analyze import AnalyzeStatement
+from dsdb.sql.parse.admin.cluster import ClusterStatement
+from dsdb.sql.parse.admin.ranges import ConfigureStatement, SplitAtStatement
+from dsdb.sql.parse.admin.show import ShowStatement
+from dsdb.sql.parse.commands import Command, ObjectStatement, SessionCommand
+from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.parse.rights.grants import RightsStatement
+from dsdb.sql.parse.rights.policies import PolicyStatement
+from dsdb.sql.parse.rights.roles import RoleStatement
+from dsdb.sql.parse.schema.alter_table import AlterStatement
+from dsdb.sql.parse.schema.indexes import DropIndexStatement, ReindexStatement
+from dsdb.sql.parse.schema.objects import CommentStatement, Definition
+from dsdb.sql.parse.schema.sequences import AlterSequenceStatement, CreateSequenceStatement
+from dsdb.sql.parse.schema.views import CreateViewStatement, RefreshStatement
+from dsdb.sql.parse.session.calls import DeallocateStatement, DoStatement
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
 from dsdb.sql.parse.session.notifications import ChannelStatement
-from dsdb.sql.parse.session.prepared import DeallocateStatement
-from dsdb.sql.parse.session.procedure_calls import DoStatement
-from dsdb.sql.parse.session.settings import DiscardStatement, SetStatement, ShowStatement
-from dsdb.sql.parse.table_statements import CommentStatement, DropIndexStatement, ReindexStatement
-from dsdb.sql.parse.tables.lock_statement import LockStatement
-from dsdb.sql.parse.transfer.backup_statements import BackupCommand
-from dsdb.sql.parse.transfer.import_statement import ImportStatement
-from dsdb.sql.parse.transfer.schedule_statements import ScheduleStatement
-from dsdb.sql.parse.view_statements import CreateViewStatement, RefreshStatement
+from dsdb.sql.parse.session.settings import DiscardStatement, SetStatement
+from dsdb.sql.parse.session.transactions import LockStatement, SetConstraints
+from dsdb.sql.parse.transfer.backups import BackupCommand, ScheduleStatement
+from dsdb.sql.parse.transfer.changefeeds import FeedStatement
+from dsdb.sql.parse.transfer.loads import CopyStatement, ImportStatement
 from dsdb.sql.resources.memory_budget import hold_items
 from dsdb.sql.resources.sized_cache import SizedCache
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread

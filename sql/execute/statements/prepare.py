@@ -13,7 +13,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.execute.connection.result import Result
 from dsdb.sql.execute.context.services import Execution
-from dsdb.sql.parse.session.prepared import DeallocateStatement
+from dsdb.sql.parse.session.calls import DeallocateStatement
 
 PREPARED_MAX = 10_000
 """Prepared statements of one session."""

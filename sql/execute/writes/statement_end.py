@@ -18,7 +18,7 @@ from dsdb.sql.execute.connection.trigger_queue import Constraint, DeferredQueue,
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.writes.foreign_keys import check_deferred_keys, enforce_foreign_keys
 from dsdb.sql.execute.writes.unique_keys import check_unique_keys
-from dsdb.sql.parse.constraint_words import SetConstraints
+from dsdb.sql.parse.session.transactions import SetConstraints
 
 PAUSE_EVENTS = 32
 """Other tasks run after so many events."""

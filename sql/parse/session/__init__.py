@@ -1,1 +1,1 @@
-"""Parses statements that concern the session alone: its prepared statements, cursors and settings."""
+"""The statements that concern one session: its transactions, settings, cursors, calls and channels."""

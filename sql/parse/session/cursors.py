@@ -6,19 +6,16 @@ CLOSE {name | ALL}
 """
 
 import sys
-from collections.abc import Callable
 from enum import Enum
-from typing import TypeVar
 
 import msgspec
-from sqlglot.tokenizer_core import Token
 
-from dsdb.sql.parse.word_reader import Words
+from dsdb.sql.parse.dialect.cursor import NO_NAME
+from dsdb.sql.parse.dialect.grammar import Parser
+from dsdb.sql.parse.phrases import is_number, is_string, take_signed
 
-T = TypeVar("T")
 EVERYTHING = sys.maxsize
 """The count of ALL."""
-_QUERY_VERBS = frozenset({"SELECT", "WITH", "VALUES", "TABLE", "("})
 
 
 class CursorOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -53,75 +50,45 @@ class CloseStatement(msgspec.Struct, frozen=True, kw_only=True):
     name: str | None
 
 
-def parse_declare(words: Words, parse: Callable[[list[Token]], T]) -> tuple[CursorOptions, T]:
-    """Parse the words after DECLARE.  parse: reads the query.  Raises SqlSyntaxError."""
-    name = words.word()
+def take_cursor_options(parser: Parser) -> CursorOptions:
+    """Take the words between DECLARE and its query."""
+    name = parser.word(NO_NAME)
     is_binary, is_scrollable = False, None
-    while not words.take("CURSOR"):
-        if words.take("BINARY"):
+    while not parser.take("CURSOR"):
+        if parser.take("BINARY"):
             is_binary = True
-        elif words.take("SCROLL"):
+        elif is_scrollable is not False and parser.take("SCROLL"):
             is_scrollable = True
-        elif words.take("NO", "SCROLL"):
+        elif not is_scrollable and parser.take("NO", "SCROLL"):
             is_scrollable = False
-        elif not (words.take("INSENSITIVE") or words.take("ASENSITIVE")):
-            raise words.error()
-    is_held = words.take("WITH", "HOLD")
+        elif not (parser.take("INSENSITIVE") or parser.take("ASENSITIVE")):
+            raise parser.error()
+    is_held = parser.take("WITH", "HOLD")
     if not is_held:
-        words.take("WITHOUT", "HOLD")
-    words.expect("FOR")
-    if words.peek() not in _QUERY_VERBS:
-        raise words.error()
-    return CursorOptions(name=name, is_binary=is_binary, is_scrollable=is_scrollable, is_held=is_held), parse(words.tokens[words.index :])
+        parser.take("WITHOUT", "HOLD")
+    parser.expect("FOR")
+    return CursorOptions(name=name, is_binary=is_binary, is_scrollable=is_scrollable, is_held=is_held)
 
 
-def parse_fetch(words: Words, *, is_move: bool) -> FetchStatement:
-    """Parse the words after FETCH or MOVE.  Raises SqlSyntaxError."""
-    way, count = _direction(words)
-    if not words.take("FROM"):
-        words.take("IN")
-    name = words.word()
-    words.end()
-    return FetchStatement(name=name, way=way, count=count, is_move=is_move)
+def parse_fetch(parser: Parser, *, is_move: bool) -> FetchStatement:
+    """Parse FETCH or MOVE."""
+    way, count = _direction(parser) if parser.after(1) else (Way.FORWARD, 1)  # a single word is the name
+    parser.take_one("FROM", "IN")
+    return FetchStatement(name=parser.word(NO_NAME), way=way, count=count, is_move=is_move)
 
 
 _SINGLE = {"NEXT": (Way.FORWARD, 1), "PRIOR": (Way.FORWARD, -1), "FIRST": (Way.ABSOLUTE, 1), "LAST": (Way.ABSOLUTE, -1)}
 
 
-def _direction(words: Words) -> tuple[Way, int]:
-    word = words.peek()
-    if not words.after(1):
-        return Way.FORWARD, 1  # a single word is the name
-    if word in _SINGLE:
-        words.take(word)
+def _direction(parser: Parser) -> tuple[Way, int]:
+    if word := parser.take_one(*_SINGLE):
         return _SINGLE[word]
-    if word in ("ABSOLUTE", "RELATIVE"):
-        words.take(word)
-        count = _count(words)
-        if count is None:
-            raise words.error()
-        return Way(word.lower()), count
-    sign = -1 if words.take("BACKWARD") else 1
-    is_named = sign < 0 or words.take("FORWARD")
-    if words.take("ALL"):
-        return Way.FORWARD, sign * EVERYTHING
-    count = _count(words)
-    return Way.FORWARD, sign * (1 if count is None else count) if is_named or count is not None else 1
+    if word := parser.take_one("ABSOLUTE", "RELATIVE"):
+        return Way[word], take_signed(parser)
+    sign = -1 if parser.take_one("FORWARD", "BACKWARD") == "BACKWARD" else 1
+    return Way.FORWARD, sign * (EVERYTHING if parser.take("ALL") else take_signed(parser) if is_number(parser) or is_string(parser) else 1)
 
 
-def _count(words: Words) -> int | None:
-    sign = -1 if words.take("-") else 1
-    if sign > 0:
-        words.take("+")
-    if words.peek_value().isdecimal():
-        return sign * words.integer()
-    if sign < 0:
-        raise words.error()
-    return None
-
-
-def parse_close(words: Words) -> CloseStatement:
-    """Parse the words after CLOSE.  Raises SqlSyntaxError."""
-    name = None if words.take("ALL") else words.word()
-    words.end()
-    return CloseStatement(name=name)
+def parse_close(parser: Parser) -> CloseStatement:
+    """Parse CLOSE."""
+    return CloseStatement(name=None if parser.take("ALL") else parser.word(NO_NAME))

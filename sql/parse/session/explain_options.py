@@ -2,12 +2,12 @@
 
 import msgspec
 
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError
-from dsdb.sql.parse.word_reader import Words
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError
+from dsdb.sql.parse.dialect.grammar import Parser
+from dsdb.sql.parse.phrases import switch_of, take_options
 
-_OPTIONS = frozenset({"analyze", "costs", "timing", "summary", "verbose", "buffers", "settings", "wal"})
+_OPTIONS = frozenset({"format", "analyze", "costs", "timing", "summary", "verbose", "buffers", "settings", "wal"})
 """The last four change nothing, because plans always have these details or never."""
-_SWITCHES = {"TRUE": True, "ON": True, "1": True, "FALSE": False, "OFF": False, "0": False}
 
 
 class ExplainOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -20,34 +20,19 @@ class ExplainOptions(msgspec.Struct, frozen=True, kw_only=True):
     has_summary: bool = True
 
 
-def parse_explain_options(words: Words) -> ExplainOptions:
-    """Read the words between EXPLAIN and its statement."""
-    if not words.take("("):
-        analyze = words.take("ANALYZE") or words.take("ANALYSE")
-        words.take("VERBOSE")
+def take_explain_options(parser: Parser) -> ExplainOptions:
+    """Take the words between EXPLAIN and its statement."""
+    if parser.peek() != "(" or parser.after(1) in ("(", "SELECT", "WITH", "VALUES", "TABLE"):
+        analyze = bool(parser.take_one("ANALYZE", "ANALYSE"))
+        parser.take("VERBOSE")
         return ExplainOptions(analyze=analyze)
-    is_json, given = False, dict[str, bool]()
-    while not words.take(")"):
-        if words.take("FORMAT"):
-            is_json = words.peek_value() == "JSON"
-            if not is_json and words.peek_value() != "TEXT":
-                raise FeatureNotSupportedError(f"EXPLAIN has the formats TEXT and JSON, not {words.peek_value()}")
-            words.index += 1
-        elif not words.take(","):
-            name = "analyze" if words.take("ANALYZE") or words.take("ANALYSE") else words.word()
-            if name.lower() not in _OPTIONS:
-                raise SqlSyntaxError(f'unrecognized EXPLAIN option "{name}"', position=words.tokens[words.index - 1].start + 1)
-            given[name.lower()] = _is_on(words)
+    written = take_options(parser, "EXPLAIN", _OPTIONS)
+    if (form := written.pop("format", "text").upper()) not in ("TEXT", "JSON"):
+        raise FeatureNotSupportedError(f"EXPLAIN has the formats TEXT and JSON, not {form}")
+    given = {name: switch_of(name, value) for name, value in written.items()}
     analyze = given.get("analyze", False)
     for name in ("wal", "timing"):
         if given.get(name) and not analyze:
             raise InvalidParameterError(f"EXPLAIN option {name.upper()} requires ANALYZE")
     has_costs, has_timing, has_summary = (given.get(name, True) for name in ("costs", "timing", "summary"))
-    return ExplainOptions(analyze=analyze, is_json=is_json, has_costs=has_costs, has_timing=has_timing, has_summary=has_summary)
-
-
-def _is_on(words: Words) -> bool:
-    """Read the value after an option's name; an option without a value is on."""
-    value = words.peek_value()
-    words.index += value in _SWITCHES
-    return _SWITCHES.get(value, True)
+    return ExplainOptions(analyze=analyze, is_json=form == "JSON", has_costs=has_costs, has_timing=has_timing, has_summary=has_summary)

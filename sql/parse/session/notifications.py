@@ -2,9 +2,7 @@
 
 import msgspec
 
-from dsdb.sql.parse.word_reader import Words
-
-CHANNEL_VERBS = ("LISTEN", "UNLISTEN", "NOTIFY")
+from dsdb.sql.parse.dialect.grammar import Parser
 
 
 class ChannelStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -15,9 +13,8 @@ class ChannelStatement(msgspec.Struct, frozen=True, kw_only=True):
     payload: str = ""
 
 
-def parse_channel_statement(words: Words, verb: str) -> ChannelStatement:
-    """Parse the words after one of `CHANNEL_VERBS`.  Raises SqlSyntaxError."""
-    channel = None if verb == "UNLISTEN" and words.take("*") else words.word()
-    payload = words.string() if verb == "NOTIFY" and words.take(",") else ""
-    words.end()
+def parse_channel_statement(parser: Parser, verb: str) -> ChannelStatement:
+    """Parse LISTEN, UNLISTEN or NOTIFY."""
+    channel = None if verb == "UNLISTEN" and parser.take("*") else parser.word()
+    payload = parser.string() if verb == "NOTIFY" and parser.take(",") else ""
     return ChannelStatement(verb=verb, channel=channel, payload=payload)

@@ -1,23 +1,23 @@
-"""Parses SHOW, SET, RESET and DISCARD."""
+"""Parses SET, RESET and DISCARD."""
 
 from enum import Enum
 
 import msgspec
-from sqlglot.tokenizer_core import TokenType
 
-from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.parse.constraint_words import SetConstraints, parse_set_constraints
-from dsdb.sql.parse.objects.object_names import ObjectName, take_object_name
-from dsdb.sql.parse.objects.type_syntax import single_words
-from dsdb.sql.parse.transaction_statements import TransactionStatement, parse_set_transaction
-from dsdb.sql.parse.word_reader import TableName, Words
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError
+from dsdb.sql.parse.dialect.cursor import NO_FUNCTION
+from dsdb.sql.parse.dialect.grammar import Parser
+from dsdb.sql.parse.phrases import SWITCHES, take_before_name, take_dotted, take_text, take_value
+from dsdb.sql.parse.session.transactions import TransactionStatement, parse_set_transaction
+from dsdb.sql.text.keywords import word_set
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.calendar import HOUR_MICROSECONDS
-from dsdb.sql.types.time_format import parse_interval
+from dsdb.sql.types.styles.interval_fields import IntervalFields
 
 _PHRASES = {
     ("TIME", "ZONE"): "timezone",
     ("SESSION", "AUTHORIZATION"): "session_authorization",
+    ("XML", "OPTION"): "xmloption",
     ("ROLE",): "role",
     ("SCHEMA",): "search_path",
     ("NAMES",): "client_encoding",
@@ -25,21 +25,7 @@ _PHRASES = {
 """Words that name a setting, and take its value without TO."""
 _LISTS = frozenset({"datestyle", "search_path"})
 """Settings that take several values."""
-
-
-class ShowStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """SHOW.
-
-    subject: "tables", "columns", "constraints", "create database", "create table", "databases", "indexes", "ranges", "nodes", "schemas",
-    "statements", "statistics", "consistency", "structure", "index consistency", a setting's name, or "all" for all settings.  range_id: in
-    SHOW CONSISTENCY FROM RANGE.
-    """
-
-    subject: str
-    table: TableName | None = None
-    range_id: int | None = None
-    named: ObjectName | None = None
-    """Of the subject "create object": a routine, a type or a sequence."""
+_UNITS = word_set("US MS S M MIN H D B KB MB GB TB KIB MIB GIB TIB")
 
 
 class SetStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -67,110 +53,76 @@ class DiscardStatement(msgspec.Struct, frozen=True, kw_only=True):
     what: Discarded
 
 
-def parse_discard(words: Words) -> DiscardStatement:
-    """Parse the words after DISCARD.  Raises SqlSyntaxError."""
-    word = words.peek()
-    found = {"TEMPORARY": Discarded.TEMPORARY, **{what.name: what for what in Discarded}, "TEMP": Discarded.TEMPORARY}.get(word)
-    if found is None:
-        raise words.error()
-    words.take(word)
-    words.end()
-    return DiscardStatement(what=found)
+def parse_discard(parser: Parser) -> DiscardStatement:
+    """Parse DISCARD."""
+    return DiscardStatement(what=Discarded.TEMPORARY if parser.take("TEMP") else Discarded[parser.expect_one(*Discarded.__members__)])
 
 
-def parse_show(words: Words, sql: str) -> ShowStatement:
-    """Parse the words after SHOW.  Raises SqlSyntaxError."""
-    subject = words.word()
-    table, range_id, named = None, None, None
-    if subject == "create" and (kind := words.peek()) in ("FUNCTION", "PROCEDURE", "ROUTINE", "TYPE", "DOMAIN", "SEQUENCE"):
-        words = single_words(words)
-        words.expect(kind)
-        subject, named = "create object", take_object_name(words, kind, sql)
-    elif subject == "create":
-        if words.take("DATABASE"):
-            subject = "create database"
-        else:
-            words.expect("TABLE")
-            subject, table = "create table", words.name()
-    elif subject in ("columns", "constraints", "index", "indexes", "ranges"):
-        subject = "indexes" if subject == "index" else subject
-        if words.take("FROM"):
-            words.take("TABLE")
-            table = words.name()
-        elif subject == "columns":
-            raise words.error()
-    elif subject == "statistics":
-        words.expect("FOR", "TABLE")
-        table = words.name()
-    elif subject == "consistency":
-        if words.take("FROM", "RANGE"):
-            range_id = words.integer()
-        elif words.take("FROM", "STRUCTURE"):
-            subject = "structure"
-        elif words.take("FROM", "INDEXES"):
-            subject = "index consistency"
-        elif words.take("FROM", "TABLE"):
-            table = words.name()
-    elif subject == "transaction":
-        words.take("ISOLATION", "LEVEL")
-        subject = "transaction_isolation"
-    elif subject == "session":
-        words.expect("AUTHORIZATION")
-        subject = "session_authorization"
-    elif subject == "time":
-        words.expect("ZONE")
-        subject = "timezone"
-    elif words.peek() == ".":
-        words.take(".")
-        subject = f"{subject}.{'.'.join(words.name())}"
-    words.end()
-    return ShowStatement(subject=subject, table=table, range_id=range_id, named=named)
+def parse_set(parser: Parser) -> SetStatement | TransactionStatement:
+    """Parse SET."""
+    is_local = parser.is_name(("AUTHORIZATION", "CHARACTERISTICS", "TO"), 1) and parser.take_one("LOCAL", "SESSION") == "LOCAL"
+    if is_local and parser.is_at("SESSION", "CHARACTERISTICS"):
+        raise FeatureNotSupportedError("SET LOCAL SESSION CHARACTERISTICS is not supported")
+    return parse_set_transaction(parser) or msgspec.structs.replace(_assignment(parser), is_local=is_local)
 
 
-def parse_set(words: Words, verb: str) -> SetStatement | SetConstraints | TransactionStatement:
-    """Parse the words after SET or RESET.  Raises SqlSyntaxError."""
-    if verb == "SET" and words.take("LOCAL"):
-        return msgspec.structs.replace(parse_setting(words, verb), is_local=True)
-    if verb == "SET" and (set_transaction := parse_set_transaction(words)) is not None:
-        return set_transaction
-    if verb == "SET" and (set_constraints := parse_set_constraints(words)) is not None:
-        return set_constraints
-    if words.after(1) != "AUTHORIZATION":
-        words.take("SESSION")
-    return parse_setting(words, verb)
+def parse_reset(parser: Parser) -> SetStatement:
+    """Parse RESET.  Lenient: SESSION before the name."""
+    if parser.after(1) != "AUTHORIZATION":
+        take_before_name(parser, "SESSION")
+    name = "transaction_isolation" if parser.take("TRANSACTION", "ISOLATION", "LEVEL") else _phrase(parser)
+    return SetStatement(name=name or ".".join(take_dotted(parser)), value=None, is_reset=True)
 
 
-def parse_setting(words: Words, verb: str) -> SetStatement:
-    """Parse the words after SET or RESET that name a setting, and after SET its value.  Raises SqlSyntaxError."""
-    phrase = next((each for each in _PHRASES if words.after(len(each)) not in ("=", "TO", ".", "FROM") and words.take(*each)), None)
-    name = ".".join(words.name()) if phrase is None else _PHRASES[phrase]
-    if verb == "RESET" or words.take("FROM", "CURRENT"):
-        words.end()
-        return SetStatement(name=name, value=None, is_reset=verb == "RESET", is_current=verb != "RESET")
-    if phrase is None and not (words.take("=") or words.take("TO")):
-        raise words.error()
+def take_setting_clause(parser: Parser) -> SetStatement:
+    """Take SET or RESET in the definition of a role, database or routine."""
+    return _assignment(parser) if parser.expect_one("SET", "RESET") == "SET" else parse_reset(parser)
+
+
+def _phrase(parser: Parser) -> str | None:
+    for words, name in _PHRASES.items():
+        if parser.after(len(words)) not in ("=", "TO", ".", "FROM") and parser.take(*words):
+            return name
+    return None
+
+
+def _assignment(parser: Parser) -> SetStatement:
+    phrase = _phrase(parser)
+    name = phrase or ".".join(take_dotted(parser))
+    if parser.take("FROM", "CURRENT"):
+        return SetStatement(name=name, value=None, is_current=True)
+    if phrase is None:
+        parser.expect_one("=", "TO")
     key = name.lower()
-    if not words.after(1) and (words.peek() == "DEFAULT" or (words.peek() == "LOCAL" and key == "timezone")):
+    if parser.take("DEFAULT") or (key == "timezone" and parser.take("LOCAL")) or (phrase == "client_encoding" and not parser.peek()):
         return SetStatement(name=name, value=None)
-    if key == "timezone" and words.take("INTERVAL"):
-        return SetStatement(name=name, value=str(parse_interval(words.string())[2] / HOUR_MICROSECONDS))
-    values = [_value(words)]
-    while words.take(","):
-        values.append(_value(words))
+    if key == "timezone" and parser.take("INTERVAL"):
+        return SetStatement(name=name, value=str(_hours(parser)))
+    values = parser.listed(lambda: take_setting_value(parser))
     if len(values) > 1 and key not in _LISTS and "." not in key:
         raise InvalidParameterError(f"SET {name} takes only one argument")
     # The names of schemas are quoted again, because 'a, b' is one.
     return SetStatement(name=name, value=", ".join(map(quoted_name, values) if key == "search_path" else values))
 
 
-def _value(words: Words) -> str:
-    """Take the tokens up to a comma, such as `-1`, `5s` or `Europe/Berlin`.  A single word is in lower case unless it is quoted."""
-    begin = words.index
-    while words.peek() not in (",", ""):
-        words.index += 1
-    tokens = words.tokens[begin : words.index]
-    if not tokens:
-        raise words.error()
-    if len(tokens) == 1 and tokens[0].token_type not in (TokenType.STRING, TokenType.IDENTIFIER):
-        return tokens[0].text.lower()
-    return "".join([token.text for token in tokens])
+def _hours(parser: Parser) -> float:
+    """Take `'interval' [HOUR [TO MINUTE]]`."""
+    text, fields = parser.string(), IntervalFields()
+    if parser.take("HOUR"):
+        fields = IntervalFields("hour", "minute" if parser.take("TO", "MINUTE") else "hour")
+    return fields.parse(text)[2] / HOUR_MICROSECONDS
+
+
+def take_setting_value(parser: Parser) -> str:
+    """Take one value of a setting.  Lenient: a unit after a number, and a word with signs in it, such as `Europe/Berlin` or `$user`."""
+    begin = parser.index
+    if parser.peek()[:1] in ("'", '"'):
+        return take_text(parser)
+    value = "" if parser.take("$") else take_value(parser, NO_FUNCTION - SWITCHES.keys())
+    if value[-1:].isdigit() and parser.peek() in _UNITS and not value[0].isalpha():
+        parser.index += 1
+        return value + parser.text_from(parser.index - 1)
+    end = parser.index
+    while parser.peek()[:1] not in ("", ",", "'", '"') and parser.tokens[parser.index].start == parser.tokens[parser.index - 1].end + 1:
+        parser.index += 1
+    return value if value and parser.index == end else parser.text_from(begin)

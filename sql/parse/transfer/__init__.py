@@ -1,1 +1,1 @@
-"""Parses the statements that move whole tables in and out: backups, and imports in parts."""
+"""The statements that move rows in and out: COPY, imports, backups and changefeeds."""

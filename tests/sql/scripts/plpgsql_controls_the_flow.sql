@@ -26,6 +26,7 @@ DO $$ BEGIN y := 1; END $$;
 DO $$ BEGIN IF false THEN SELEC 1; END IF; END $$;
 ---
 42601 syntax error at or near "SELEC"
+hint: did you mean SELECT?
 
 DO $$ <<a>> BEGIN END b $$;
 ---

@@ -91,12 +91,12 @@ detail: The error is in ttl_expiration_expression: ends; DROP TABLE t
 
 ALTER TABLE t SET (ttl_expiration_expression = '');
 ---
-42601 ttl_expiration_expression must be one expression
+42601 syntax error at end of input
 detail: The error is in ttl_expiration_expression: 
 
 ALTER TABLE t SET (ttl_expiration_expression = 'ends) OR (true');
 ---
-42601 syntax error at or near ")"
+42601 ttl_expiration_expression must be one expression
 detail: The error is in ttl_expiration_expression: ends) OR (true
 
 ALTER TABLE t SET (ttl_expiration_expression = '(SELECT max(ends) FROM t)');

@@ -115,7 +115,8 @@ SHOW
 
 SET LOCAL TRANSACTION READ ONLY;
 ---
-42601 syntax error at or near "READ"
+warning: 25P01 SET TRANSACTION can only be used in transaction blocks
+SET
 
 # RESET ALL and DISCARD ALL, which pools of connections send, leave nothing of the session.
 

@@ -6,7 +6,7 @@ from dsdb.sql.catalog.descriptors import SequenceDescriptor
 from dsdb.sql.catalog.grants.chains import with_new_owner
 from dsdb.sql.execute.schema.roles.owners import new_owner_id
 from dsdb.sql.execute.schema.table_changes.alteration import Alteration
-from dsdb.sql.parse.tables.alter_actions import SetOwner, SetRowSecurity
+from dsdb.sql.parse.schema.alter_actions import SetOwner, SetRowSecurity
 
 
 def set_owner(action: SetOwner, alteration: Alteration) -> None:

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import assert_never
 
-from dsdb.sql.bind.definitions.constraints import Check, Constraint, ForeignKey, Unique, add_constraint
+from dsdb.sql.bind.definitions.constraints import add_constraint
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.session import find_table
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -53,9 +53,9 @@ from dsdb.sql.execute.schema.table_changes.table_change import TableChange, Tabl
 from dsdb.sql.execute.schema.table_changes.table_work import TableWork
 from dsdb.sql.execute.schema.table_changes.work_parts import BlockParts
 from dsdb.sql.execute.schema.unfinished_changes import wait_idle
-from dsdb.sql.parse.alter_statements import AlterStatement
-from dsdb.sql.parse.tables.alter_actions import (
-    AddElement,
+from dsdb.sql.parse.schema.alter_actions import (
+    AddColumn,
+    AddConstraint,
     AddIdentity,
     AddIndexConstraint,
     AlterAction,
@@ -81,6 +81,8 @@ from dsdb.sql.parse.tables.alter_actions import (
     SetType,
     ValidateConstraint,
 )
+from dsdb.sql.parse.schema.alter_table import AlterStatement
+from dsdb.sql.parse.schema.constraints import Check, Constraint, ForeignKey, Unique
 
 
 class _Pass(enum.IntEnum):
@@ -179,15 +181,15 @@ def _pass_of(action: AlterAction | Constraint) -> _Pass:
             return _Pass.DROP
         case SetType():
             return _Pass.TYPE
-        case AddElement(column=str()):
+        case AddColumn():
             return _Pass.ADD_COLUMN
         case SetNotNull():
             return _Pass.NOT_NULL
         case AddIndexConstraint():
             return _Pass.ADOPT_INDEX
-        case AddElement(is_key=True) | Unique():
+        case AddConstraint(Unique()) | Unique():
             return _Pass.ADD_KEY
-        case AddElement() | Check() | ForeignKey() | SetDefault() | AddIdentity():
+        case AddConstraint() | Check() | ForeignKey() | SetDefault() | AddIdentity():
             return _Pass.ADD_OTHER
     return _Pass.REST
 
@@ -198,8 +200,8 @@ async def _apply_all(actions: Sequence[AlterAction], alteration: Alteration) -> 
     for current in _Pass:
         known: list[AlterAction | Constraint] = [*of_columns, *actions]
         for action in [action for action in known if _pass_of(action) is current]:
-            if isinstance(action, AddElement) and action.column is not None:
-                of_columns += await add_column(action.column, action, alteration)
+            if isinstance(action, AddColumn):
+                of_columns += await add_column(action, alteration)
             elif isinstance(action, Constraint):
                 alteration.table = add_constraint(alteration.table, action, alteration.editor.catalog, alteration.binder)
             else:
@@ -209,8 +211,9 @@ async def _apply_all(actions: Sequence[AlterAction], alteration: Alteration) -> 
 
 
 async def _apply(action: AlterAction, alteration: Alteration) -> None:
+    assert not isinstance(action, AddColumn), "its constraints come in later passes"
     match action:
-        case AddElement():
+        case AddConstraint():
             add_constraints(action, alteration)
         case DropColumn():
             await drop_column(action, alteration)

@@ -25,7 +25,7 @@ from dsdb.sql.execute.schema.alter.dependents import check_no_view_uses
 from dsdb.sql.execute.schema.objects.triggers import check_no_trigger_uses
 from dsdb.sql.execute.schema.roles.policies import compile_condition
 from dsdb.sql.execute.schema.table_changes.alteration import Alteration
-from dsdb.sql.parse.tables.alter_actions import SetType
+from dsdb.sql.parse.schema.alter_actions import SetType
 from dsdb.sql.table.index_table import index_table, is_inverted
 from dsdb.sql.types.key_forms import compare_alike
 from dsdb.sql.types.sql_type import BIGINT, SqlType

@@ -10,7 +10,7 @@ Invariants:
 import msgspec
 
 from dsdb.sql.bind.bound import TESTED
-from dsdb.sql.bind.definitions.constraints import Constraint, add_constraint, primary_key_name, repeats_key
+from dsdb.sql.bind.definitions.constraints import add_constraint, primary_key_name, repeats_key
 from dsdb.sql.bind.definitions.expressions import is_volatile
 from dsdb.sql.bind.definitions.sequences import column_sequence
 from dsdb.sql.bind.definitions.tables import TableDefinition, bind_default, read_addition
@@ -39,15 +39,17 @@ from dsdb.sql.execute.schema.objects.triggers import drop_triggers
 from dsdb.sql.execute.schema.removal import CASCADE_HINT
 from dsdb.sql.execute.schema.table_changes.alteration import Alteration
 from dsdb.sql.functions.arrays.subscripts import require_flat
-from dsdb.sql.parse.tables.alter_actions import AddElement, DropColumn, SetDefault, SetNotNull
+from dsdb.sql.parse.schema.alter_actions import AddColumn, AddConstraint, DropColumn, SetDefault, SetNotNull
+from dsdb.sql.parse.schema.constraints import Check, Constraint, ForeignKey
 from dsdb.storage.encoding.row_codec import encode_datum
 from dsdb.storage.formats import FORMAT_OF_SHAPES
 
 _replace = msgspec.structs.replace
 
 
-async def add_column(name: str, action: AddElement, alteration: Alteration) -> list[Constraint]:
+async def add_column(action: AddColumn, alteration: Alteration) -> list[Constraint]:
     """Add a column.  Return its constraints, which may need what later actions add."""
+    name = action.definition.name
     known = alteration.table.column(name)
     if known is not None and not known.hidden and action.if_not_exists:
         message = f'column "{name}" of relation "{alteration.table.name}" already exists, skipping'
@@ -55,7 +57,7 @@ async def add_column(name: str, action: AddElement, alteration: Alteration) -> l
         return []
     free_hidden_name(alteration, name)
     table = alteration.table
-    added = read_addition(table, action, alteration.binder)
+    added = read_addition(table, action.definition, alteration.binder)
     new = added.extended(table, await add_own_sequences(added, alteration.editor, table.table_id, table.database_id, table.schema_id))
     column = alteration.added[new.columns[-1].column_id] = _with_initial(new.columns[-1], alteration)
     alteration.table = with_columns(_replace(new, columns=table.columns), [*table.columns, column])
@@ -63,13 +65,14 @@ async def add_column(name: str, action: AddElement, alteration: Alteration) -> l
     return [constraint for constraint in added.constraints if not repeats_key(alteration.table, constraint)]
 
 
-def add_constraints(action: AddElement, alteration: Alteration) -> None:
+def add_constraints(action: AddConstraint, alteration: Alteration) -> None:
     """Add a constraint."""
     new = table = alteration.table
-    added = read_addition(table, action, alteration.binder)
+    added = read_addition(table, action.constraint, alteration.binder)
     for constraint in added.constraints:
         new = add_constraint(new, constraint, alteration.editor.catalog, alteration.binder)
-    alteration.table = new if action.is_valid else _not_validated(new, table)
+    is_valid = not isinstance(action.constraint, Check | ForeignKey) or action.constraint.is_valid
+    alteration.table = new if is_valid else _not_validated(new, table)
     _add_key(added, alteration)
 
 

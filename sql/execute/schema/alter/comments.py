@@ -14,7 +14,7 @@ from dsdb.sql.execute.schema.alter.indexes import named_index
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan
 from dsdb.sql.execute.schema.objects.composites import plan_attribute_comment
 from dsdb.sql.execute.schema.table_changes.table_change import TableChange, TableChangePlan
-from dsdb.sql.parse.table_statements import CommentStatement
+from dsdb.sql.parse.schema.objects import CommentStatement
 
 _replace = msgspec.structs.replace
 

@@ -17,7 +17,7 @@ from dsdb.sql.execute.schema.alter.dependents import drop_foreign_key, drop_grou
 from dsdb.sql.execute.schema.alter.primary_key import add_primary_key, drop_primary_key
 from dsdb.sql.execute.schema.alter.renames import check_free, constraint_names, with_renamed_index
 from dsdb.sql.execute.schema.table_changes.alteration import Alteration
-from dsdb.sql.parse.tables.alter_actions import AddIndexConstraint, AlterConstraint, DropConstraint, ValidateConstraint
+from dsdb.sql.parse.schema.alter_actions import AddIndexConstraint, AlterConstraint, DropConstraint, ValidateConstraint
 
 _replace = msgspec.structs.replace
 

@@ -11,8 +11,8 @@ from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.schema.alter.dependents import drop_sequence_users
 from dsdb.sql.execute.schema.objects.sequences import alter_sequence
 from dsdb.sql.execute.schema.table_changes.alteration import Alteration
-from dsdb.sql.parse.sequence_options import SequenceOptions
-from dsdb.sql.parse.tables.alter_actions import AddIdentity, DropGenerated, SetIdentity
+from dsdb.sql.parse.schema.alter_actions import AddIdentity, DropGenerated, SetIdentity
+from dsdb.sql.parse.schema.sequences import SequenceOptions
 
 _replace = msgspec.structs.replace
 

@@ -30,10 +30,10 @@ from dsdb.sql.execute.schema.alter.storage import with_index_parameters
 from dsdb.sql.execute.schema.table_changes.alteration import Alteration
 from dsdb.sql.execute.schema.table_changes.rewrite import BlockNeededError
 from dsdb.sql.execute.schema.table_changes.table_change import TableChange, TableChangePlan
-from dsdb.sql.parse.alter_statements import AlterStatement
-from dsdb.sql.parse.table_statements import DropIndexStatement, ReindexStatement
-from dsdb.sql.parse.tables.alter_actions import KeepAsItIs, Rename, SetParameters
-from dsdb.sql.parse.word_reader import TableName
+from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.schema.alter_actions import KeepAsItIs, Rename, SetParameters
+from dsdb.sql.parse.schema.alter_table import AlterStatement
+from dsdb.sql.parse.schema.indexes import DropIndexStatement, ReindexStatement
 
 _replace = msgspec.structs.replace
 _NEW_SUFFIX = "_ccnew"

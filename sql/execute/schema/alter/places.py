@@ -7,7 +7,7 @@ from dsdb.sql.catalog.catalog import schema_of
 from dsdb.sql.catalog.descriptors import SequenceDescriptor
 from dsdb.sql.errors import DuplicateTableError
 from dsdb.sql.execute.schema.table_changes.alteration import Alteration
-from dsdb.sql.parse.tables.alter_actions import SetSchema
+from dsdb.sql.parse.schema.alter_actions import SetSchema
 
 _replace = msgspec.structs.replace
 

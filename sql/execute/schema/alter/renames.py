@@ -15,7 +15,7 @@ from dsdb.sql.catalog.catalog import schema_of
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import DuplicateColumnError, DuplicateObjectError, DuplicateTableError, UndefinedObjectError
 from dsdb.sql.execute.schema.table_changes.alteration import Alteration
-from dsdb.sql.parse.tables.alter_actions import Rename
+from dsdb.sql.parse.schema.alter_actions import Rename
 
 _replace = msgspec.structs.replace
 

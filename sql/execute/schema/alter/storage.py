@@ -21,7 +21,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.schema.table_changes.alteration import Alteration
-from dsdb.sql.parse.tables.alter_actions import ClusterOn, SetColumnStorage, SetLogged, SetParameters, SetReplicaIdentity, SetStatistics
+from dsdb.sql.parse.schema.alter_actions import ClusterOn, SetColumnStorage, SetLogged, SetParameters, SetReplicaIdentity, SetStatistics
 from dsdb.sql.types.type_ids import entry_of
 
 STATISTICS_TARGET_MAX = 10_000

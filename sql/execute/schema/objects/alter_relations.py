@@ -30,8 +30,8 @@ from dsdb.sql.execute.objects.relations import relation_object
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan
 from dsdb.sql.execute.schema.objects.kind_plans import move
 from dsdb.sql.execute.schema.roles.owners import new_owner_id
-from dsdb.sql.parse.alter_statements import AlterStatement
-from dsdb.sql.parse.tables.alter_actions import Rename, SetLogged, SetOwner, SetParameters, SetRowSecurity, SetSchema, StorageAction
+from dsdb.sql.parse.schema.alter_actions import Rename, SetLogged, SetOwner, SetParameters, SetRowSecurity, SetSchema, StorageAction
+from dsdb.sql.parse.schema.alter_table import AlterStatement
 
 _replace = msgspec.structs.replace
 

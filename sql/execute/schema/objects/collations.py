@@ -17,7 +17,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.objects.new_place import names_for_new
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan
-from dsdb.sql.parse.objects.collation_statements import CollationStatement
+from dsdb.sql.parse.schema.text_rules import CollationStatement
 from dsdb.sql.types.collation import CODE_POINTS, ROOT_LOCALE, built_in_collation, is_of_icu, sort_key_of
 from dsdb.sql.types.sql_type import BOOL
 

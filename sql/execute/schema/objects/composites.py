@@ -20,7 +20,6 @@ from dsdb.sql.errors import (
     DuplicateObjectError,
     DuplicateTableError,
     ProgramLimitError,
-    SqlError,
     UndefinedColumnError,
     UndefinedTableError,
     WrongObjectTypeError,
@@ -30,8 +29,7 @@ from dsdb.sql.execute.context.services import BlockNeededError, Execution
 from dsdb.sql.execute.objects.composite_changes import follow_row_change
 from dsdb.sql.execute.objects.new_place import names_for_new
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan
-from dsdb.sql.parse.objects.composite_statements import AttributeChange, CompositeStatement
-from dsdb.sql.parse.parser import parse_type
+from dsdb.sql.parse.schema.user_types import AttributeChange, CompositeStatement
 from dsdb.sql.types.sql_type import SqlType, stored_type
 
 ATTRIBUTES_MAX = 1_600
@@ -120,7 +118,7 @@ def _changed(old: CompositeDescriptor, changes: Sequence[AttributeChange], names
         elif taken in types:
             raise DuplicateColumnError(f'column "{taken}" of relation "{old.name}" already exists')
         elif change.type is not None:
-            types[change.name] = names.collated(_attribute_type(change.name, change.type.text, names), change.type.collation)
+            types[change.name] = names.collated(_attribute_type(change.name, type_from(change.type, names.type)), change.collation)
         elif change.verb == "DROP":
             del types[change.name]
             comments.pop(change.name, None)
@@ -132,11 +130,6 @@ def _changed(old: CompositeDescriptor, changes: Sequence[AttributeChange], names
     return _replace(old, names=tuple(types), types=tuple(types.values()), comments=tuple(comments.items()))
 
 
-def _attribute_type(name: str, text: str, names: Names) -> SqlType:
-    try:
-        type_ = type_from(parse_type(text), names.type)
-    except SqlError as error:
-        error.position = None  # it is one in another text
-        raise
+def _attribute_type(name: str, type_: SqlType) -> SqlType:
     check_storable(name, type_)
     return type_ if type_.domain is not None else stored_type(type_)

@@ -40,8 +40,8 @@ from dsdb.sql.execute.objects.type_copies import renew_types
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan
 from dsdb.sql.execute.schema.table_changes.table_work import TableWork
 from dsdb.sql.execute.schema.table_changes.work_parts import BlockParts
-from dsdb.sql.parse.objects.domain_statements import AddCheck, ChangeCheck, DomainStatement, SetRequired
-from dsdb.sql.parse.word_reader import TableName
+from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.schema.domains import AddCheck, ChangeCheck, DomainStatement, SetRequired
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
@@ -75,12 +75,11 @@ class DomainPlan(DdlPlan):
 
     async def _create(self, editor: CatalogEditor) -> tuple[Notice, ...]:
         statement = self._statement
-        assert statement.base is not None, "CREATE DOMAIN"
         names = await names_for_new(statement.name, editor, self._binder.session)
         schema, name, binder = names.new_place(statement.name), statement.name[-1], self._binder.for_catalog(editor.catalog)
         if names.type((PUBLIC_SCHEMA if schema is None else schema.name, name)) is not None:
             raise DuplicateObjectError(f'type "{name}" already exists')
-        domain = new_domain(name, 0 if schema is None else schema.schema_id, statement.base, binder)
+        domain = new_domain(name, 0 if schema is None else schema.schema_id, statement, binder)
         for action in statement.actions:
             domain = changed_domain(domain, action, binder)
         editor.put(_replace(domain, type_id=await editor.new_id()))

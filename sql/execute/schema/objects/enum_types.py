@@ -33,8 +33,8 @@ from dsdb.sql.execute.objects.type_owners import check_may_place_type
 from dsdb.sql.execute.objects.user_types import Enum, check_type_is_free
 from dsdb.sql.execute.schema.change_locks import commit_change
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan, Edit
-from dsdb.sql.parse.object_statements import AddLabel, AlterTypeStatement, CreateTypeStatement
-from dsdb.sql.parse.objects.object_names import ObjectName
+from dsdb.sql.parse.object_names import ObjectName
+from dsdb.sql.parse.schema.user_types import AddLabel, AlterTypeStatement, CreateTypeStatement
 from dsdb.sql.types.enum_labels import EnumLabels, numbered
 from dsdb.storage.formats import FORMAT_OF_TYPE_OWNERS
 

@@ -15,8 +15,8 @@ from dsdb.sql.execute.objects.catalog_object import Place
 from dsdb.sql.execute.objects.extensions import InstalledExtension
 from dsdb.sql.execute.objects.graph import find_object, place_of
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan
-from dsdb.sql.parse.objects.extension_statements import ExtensionStatement
-from dsdb.sql.parse.objects.object_names import ObjectName
+from dsdb.sql.parse.object_names import ObjectName
+from dsdb.sql.parse.schema.databases import ExtensionStatement
 
 
 def plan_extension(statement: ExtensionStatement, binder: StatementBinder) -> DdlPlan:

@@ -32,8 +32,8 @@ from dsdb.sql.execute.schema.ddl_plan import DdlPlan, Edit, check_is_online
 from dsdb.sql.execute.schema.objects.database_users import DatabaseRemovalPlan
 from dsdb.sql.execute.schema.removal import remove_objects
 from dsdb.sql.execute.schema.roles.owners import new_owner_id
-from dsdb.sql.parse.objects.kind_statements import AlterObject, CommentOnObject, DropObjects
-from dsdb.sql.parse.objects.object_names import ObjectName
+from dsdb.sql.parse.object_names import ObjectName
+from dsdb.sql.parse.schema.objects import AlterObject, CommentOnObject, DropObjects
 
 _MISSING = (InvalidSchemaNameError, UndefinedFunctionError, UndefinedObjectError, UndefinedTableError)
 
@@ -68,7 +68,7 @@ def plan_drop(statement: DropObjects, binder: StatementBinder) -> DdlPlan:
 def _skipped(name: ObjectName, error: SqlError) -> str:
     """Return what DROP IF EXISTS says about a missing object.  PostgreSQL's words differ from those of its errors."""
     if isinstance(error, UndefinedFunctionError):
-        types = ",".join([argument.type.text for argument in name.arguments or ()])
+        types = ",".join([argument.type_text for argument in name.arguments or ()])
         return f"{name.kind.lower()} {name}({types}) does not exist"
     return error.message.replace('" for table "', '" for relation "') if name.table else error.message
 

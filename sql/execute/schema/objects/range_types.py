@@ -20,9 +20,8 @@ from dsdb.sql.execute.objects.graph import place_of
 from dsdb.sql.execute.objects.new_place import names_for_new
 from dsdb.sql.execute.objects.user_types import check_type_is_free
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan
-from dsdb.sql.parse.objects.range_types import CreateRangeType
-from dsdb.sql.parse.parser import parse_type
-from dsdb.sql.parse.word_reader import TableName
+from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.schema.user_types import CreateRangeType
 from dsdb.sql.types.sql_type import RangeName, SqlType, plain_type
 
 
@@ -61,7 +60,7 @@ def plan_range_type(statement: CreateRangeType, binder: StatementBinder) -> DdlP
 
 def _subtype(statement: CreateRangeType, binder: StatementBinder) -> SqlType:
     """Return the type of the bounds.  A range stores their texts, so it must be a type whose texts never change.  Raises SqlErrors."""
-    written = binder.type_named(parse_type(statement.subtype.text))
+    written = binder.type_named(statement.subtype)
     if written.is_pseudo:
         raise DatatypeMismatchError(f"range subtype cannot be {written}")
     if id_of_type(written) or written.is_array or written.subtype or written.definition.is_padded or plain_type(written) != written:

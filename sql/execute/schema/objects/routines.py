@@ -33,7 +33,8 @@ from dsdb.sql.execute.objects.new_place import names_for_new
 from dsdb.sql.execute.routines.languages import check_body
 from dsdb.sql.execute.routines.python.trust import trust
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan, Edit
-from dsdb.sql.parse.objects.routine_statements import AlterRoutineStatement, CreateRoutineStatement, RoutineOptions
+from dsdb.sql.parse.object_names import TypeOfColumn
+from dsdb.sql.parse.schema.routines import AlterRoutineStatement, CreateRoutineStatement, RoutineOptions
 from dsdb.sql.parse.session.settings import SetStatement
 
 _replace = msgspec.structs.replace
@@ -97,8 +98,9 @@ class CreateRoutinePlan(DdlPlan):
         await trust(new, execution)
         editor.put(new)
         self._routine_id = new.routine_id
-        written = [each for each in (*[argument.type for argument in statement.arguments], statement.result) if each and each.column]
-        return tuple([Notice(f"type reference {each.text} converted to {named_type(each, names)}") for each in written])
+        types = [*[argument.type for argument in statement.arguments], statement.result]
+        written = [each for each in types if isinstance(each, TypeOfColumn)]
+        return tuple([Notice(f"type reference {each} converted to {named_type(each, names)}") for each in written])
 
 
 def _language_and_body(statement: CreateRoutineStatement) -> tuple[str, str]:

@@ -25,13 +25,13 @@ from dsdb.sql.execute.schema.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.schema.objects.database_users import DatabaseRemovalPlan
 from dsdb.sql.execute.schema.roles.grants import PRESENT_USER
 from dsdb.sql.execute.schema.roles.owners import new_owner_id
-from dsdb.sql.parse.object_statements import (
+from dsdb.sql.parse.schema.databases import (
     AlterDatabaseStatement,
     CreateDatabaseStatement,
     CreateSchemaStatement,
+    DatabaseFlags,
     DropDatabaseStatement,
 )
-from dsdb.sql.parse.objects.database_options import DatabaseFlags
 
 
 def plan_create_database(statement: CreateDatabaseStatement) -> DdlPlan:

@@ -21,8 +21,8 @@ from dsdb.sql.execute.schema.ddl_plan import DdlPlan
 from dsdb.sql.functions.search.conversion import check_parser
 from dsdb.sql.functions.search.dictionaries import TokenMapping, dictionary_named, mapping_of
 from dsdb.sql.functions.search.tokens import TOKEN_TYPES
-from dsdb.sql.parse.objects.object_names import CONFIGURATION, ObjectName
-from dsdb.sql.parse.objects.search_statements import CreateConfigurationStatement, MappingStatement
+from dsdb.sql.parse.object_names import CONFIGURATION, ObjectName
+from dsdb.sql.parse.schema.text_rules import CreateConfigurationStatement, MappingStatement
 from dsdb.sql.types.search.configurations import built_in_configuration
 
 

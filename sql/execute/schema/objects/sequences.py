@@ -22,8 +22,7 @@ from dsdb.sql.execute.connection.result import Notice, Result
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.objects.new_place import names_for_new, new_place, placed_sequence
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan
-from dsdb.sql.parse.sequence_options import SequenceOptions
-from dsdb.sql.parse.sequence_statements import AlterSequenceStatement, CreateSequenceStatement
+from dsdb.sql.parse.schema.sequences import AlterSequenceStatement, CreateSequenceStatement, SequenceOptions
 
 _replace = msgspec.structs.replace
 

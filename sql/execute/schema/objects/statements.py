@@ -23,26 +23,21 @@ from dsdb.sql.execute.schema.objects.schemas import (
 from dsdb.sql.execute.schema.objects.search_configurations import plan_create_configuration, plan_mapping
 from dsdb.sql.execute.schema.objects.triggers import plan_create_trigger
 from dsdb.sql.execute.schema.objects.truncate import plan_truncate
-from dsdb.sql.parse.object_statements import (
+from dsdb.sql.parse.commands import ObjectStatement
+from dsdb.sql.parse.schema.databases import (
     AlterDatabaseStatement,
-    AlterTypeStatement,
     CreateDatabaseStatement,
     CreateSchemaStatement,
-    CreateTypeStatement,
     DropDatabaseStatement,
-    ObjectStatement,
-    TruncateStatement,
+    ExtensionStatement,
 )
-from dsdb.sql.parse.objects.collation_statements import CollationStatement
-from dsdb.sql.parse.objects.composite_statements import CompositeStatement
-from dsdb.sql.parse.objects.definition import Definition
-from dsdb.sql.parse.objects.domain_statements import DomainStatement
-from dsdb.sql.parse.objects.extension_statements import ExtensionStatement
-from dsdb.sql.parse.objects.kind_statements import AlterObject, CommentOnObject, DropObjects
-from dsdb.sql.parse.objects.range_types import CreateRangeType
-from dsdb.sql.parse.objects.routine_statements import AlterRoutineStatement, CreateRoutineStatement
-from dsdb.sql.parse.objects.search_statements import CreateConfigurationStatement, MappingStatement
-from dsdb.sql.parse.objects.trigger_statements import CreateTriggerStatement
+from dsdb.sql.parse.schema.domains import DomainStatement
+from dsdb.sql.parse.schema.objects import AlterObject, CommentOnObject, Definition, DropObjects
+from dsdb.sql.parse.schema.routines import AlterRoutineStatement, CreateRoutineStatement
+from dsdb.sql.parse.schema.tables import TruncateStatement
+from dsdb.sql.parse.schema.text_rules import CollationStatement, CreateConfigurationStatement, MappingStatement
+from dsdb.sql.parse.schema.triggers import CreateTriggerStatement
+from dsdb.sql.parse.schema.user_types import AlterTypeStatement, CompositeStatement, CreateRangeType, CreateTypeStatement
 
 PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
     DropObjects: plan_drop,

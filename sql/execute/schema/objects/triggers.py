@@ -28,8 +28,8 @@ from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan
 from dsdb.sql.execute.schema.removal import CASCADE_HINT
 from dsdb.sql.execute.schema.table_changes.alteration import Alteration
-from dsdb.sql.parse.objects.trigger_statements import CreateTriggerStatement
-from dsdb.sql.parse.tables.alter_actions import SetFiring
+from dsdb.sql.parse.schema.alter_actions import SetFiring
+from dsdb.sql.parse.schema.triggers import CreateTriggerStatement
 
 _replace = msgspec.structs.replace
 

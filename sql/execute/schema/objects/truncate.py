@@ -19,7 +19,7 @@ from dsdb.sql.execute.connection.result import Notice, Result
 from dsdb.sql.execute.context.services import BlockNeededError, Execution
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.writes.triggers import compile_triggers
-from dsdb.sql.parse.object_statements import TruncateStatement
+from dsdb.sql.parse.schema.tables import TruncateStatement
 
 
 class TruncatePlan(DdlPlan):

@@ -40,7 +40,7 @@ from dsdb.sql.execute.schema.change_locks import add_to_draft
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan
 from dsdb.sql.execute.schema.objects.new_tables import fill_table
 from dsdb.sql.execute.schema.table_changes.rewrite import BlockNeededError, with_new_indexes
-from dsdb.sql.parse.view_statements import CreateViewStatement, RefreshStatement
+from dsdb.sql.parse.schema.views import CreateViewStatement, RefreshStatement
 
 _replace = msgspec.structs.replace
 

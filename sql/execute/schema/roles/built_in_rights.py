@@ -9,8 +9,8 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.execute.catalog_views.pg_catalog.functions_table import function_oid
 from dsdb.sql.execute.connection.result import Notice
-from dsdb.sql.parse.objects.object_names import ObjectName
-from dsdb.sql.parse.roles.grant_statements import GrantStatement
+from dsdb.sql.parse.object_names import ObjectName
+from dsdb.sql.parse.rights.grants import GrantStatement
 
 _SCHEMA = ("pg_catalog",)
 

@@ -14,7 +14,7 @@ from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.schema.roles.grants import role_id_of
-from dsdb.sql.parse.roles.grant_statements import DefaultPrivilegesStatement
+from dsdb.sql.parse.rights.grants import DefaultPrivilegesStatement
 
 
 def plan_default_privileges(statement: DefaultPrivilegesStatement) -> DdlPlan:

@@ -32,8 +32,8 @@ from dsdb.sql.execute.objects.graph import KINDS, find_named, place_of
 from dsdb.sql.execute.objects.relations import Relation
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.schema.roles.built_in_rights import grant_on_built_in, is_built_in
-from dsdb.sql.parse.objects.object_names import ObjectName
-from dsdb.sql.parse.roles.grant_statements import COLUMN_RIGHTS, RIGHTS_OF, GrantedKind, GrantStatement
+from dsdb.sql.parse.object_names import ObjectName
+from dsdb.sql.parse.rights.grants import COLUMN_RIGHTS, RIGHTS_OF, GrantedKind, GrantStatement
 
 PRESENT_USER = frozenset({"current_user", "session_user", "current_role"})
 """Words for the user in place of a role's name."""

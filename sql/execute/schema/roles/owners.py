@@ -19,7 +19,7 @@ from dsdb.sql.execute.objects.graph import ObjectGraph, place_of
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan, Edit, check_is_online
 from dsdb.sql.execute.schema.removal import remove_objects
 from dsdb.sql.execute.schema.roles.grants import PRESENT_USER, role_id_of
-from dsdb.sql.parse.roles.grant_statements import OwnedStatement
+from dsdb.sql.parse.rights.grants import OwnedStatement
 
 
 def new_owner_id(name: str | None, editor: CatalogEditor, session: Session) -> int:

@@ -28,11 +28,7 @@ from dsdb.sql.errors import DuplicateObjectError, FeatureNotSupportedError, SqlS
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan
 from dsdb.sql.execute.schema.roles.grants import role_id_of
-from dsdb.sql.parse.roles.policy_statements import (
-    AlterPolicyStatement,
-    CreatePolicyStatement,
-    PolicyStatement,
-)
+from dsdb.sql.parse.rights.policies import AlterPolicyStatement, CreatePolicyStatement, PolicyStatement
 
 _replace = msgspec.structs.replace
 
@@ -95,12 +91,11 @@ class _PolicyChange:
     def _roles(self, names: tuple[str, ...]) -> tuple[int, ...]:
         return tuple([role_id_of(name, self._editor, self._binder.session) for name in names])
 
-    def _with_conditions(self, policy: PolicyDescriptor, using: str | None, check: str | None) -> PolicyDescriptor:
-        texts = {"using": using, "check": check}
+    def _with_conditions(self, policy: PolicyDescriptor, using: exp.Expr | None, check: exp.Expr | None) -> PolicyDescriptor:
         columns = dict(policy.columns)
-        for field, text in texts.items():
-            if text is not None:
-                stored, references, used = self._condition(text)
+        for field, condition in (("using", using), ("check", check)):
+            if condition is not None:
+                stored, references, used = self._condition(condition)
                 columns |= used
                 policy = _replace(policy, **{field: stored, f"{field}_references": references})
         if len(set(columns.values())) < len(columns):
@@ -110,11 +105,11 @@ class _PolicyChange:
             )
         return _replace(policy, columns=tuple(sorted(columns.items())))
 
-    def _condition(self, text: str) -> tuple[str, tuple[ViewReference, ...], dict[int, str]]:
+    def _condition(self, condition: exp.Expr) -> tuple[str, tuple[ViewReference, ...], dict[int, str]]:
         """Check a condition.  Return its stored text, the tables in its sub-queries, and the columns."""
         binder = self._binder
         scope = row_scope(self._table, binder)
-        tree = independent_condition(text, scope, binder)
+        tree = independent_condition(condition, scope, binder)
         stored = stored_query(tree, scope, binder)
         tree = stored_tree(stored.text, Use.POLICY, self._table, binder.names, stored.references)
         used = {column.name for column in own_columns(tree)}

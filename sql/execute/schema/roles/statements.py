@@ -41,8 +41,8 @@ from dsdb.sql.execute.schema.roles.default_privileges import plan_default_privil
 from dsdb.sql.execute.schema.roles.grants import PRESENT_USER, plan_grant
 from dsdb.sql.execute.schema.roles.owners import named_by, plan_owned
 from dsdb.sql.execute.schema.roles.passwords import PASSWORD_CHARS_MIN, make_verifier
-from dsdb.sql.parse.roles.grant_statements import DefaultPrivilegesStatement, GrantStatement, OwnedStatement, RightsStatement
-from dsdb.sql.parse.roles.role_statements import (
+from dsdb.sql.parse.rights.grants import DefaultPrivilegesStatement, GrantStatement, OwnedStatement, RightsStatement
+from dsdb.sql.parse.rights.roles import (
     AlterRoleStatement,
     CreateRoleStatement,
     DropRoleStatement,

@@ -24,8 +24,8 @@ from dsdb.sql.errors import QueryCanceledError, UndefinedTableError
 from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.connection.setting_values import Settings
 from dsdb.sql.execute.context.services import Execution, Services
-from dsdb.sql.parse.alter_statements import AlterStatement
 from dsdb.sql.parse.parser import parse_statements
+from dsdb.sql.parse.schema.alter_table import AlterStatement
 from dsdb.sql.ports.transactions import Transaction
 
 

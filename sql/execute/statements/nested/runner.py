@@ -49,12 +49,11 @@ from dsdb.sql.execute.statements.execute import CALLS, resolve_execute
 from dsdb.sql.execute.statements.plan_cache import CachedPlan
 from dsdb.sql.execute.statements.planning import StatementPlanner
 from dsdb.sql.execute.statements.transactions.statement_snapshots import RUNS_MAX
-from dsdb.sql.parse.copy_statement import CopyStatement
+from dsdb.sql.parse.admin.show import ShowStatement
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
-from dsdb.sql.parse.session.settings import ShowStatement
-from dsdb.sql.parse.transaction_statements import TransactionStatement, Verb
-from dsdb.sql.parse.transfer.import_statement import ImportStatement
+from dsdb.sql.parse.session.transactions import TransactionStatement, Verb
+from dsdb.sql.parse.transfer.loads import CopyStatement, ImportStatement
 from dsdb.sql.ports.transactions import Isolation, RowLockedError, StatementRetryError
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.resources.worker_thread import are_heavy, is_statement_heavy, mark_statement

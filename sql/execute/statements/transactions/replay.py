@@ -48,7 +48,7 @@ from dsdb.sql.execute.statements.transactions.outcomes import is_same
 from dsdb.sql.execute.writes.statement_end import SetConstraintsPlan
 from dsdb.sql.functions.call_record import RUNNING_CALLS, OtherCallsError
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.parse.transaction_statements import Verb
+from dsdb.sql.parse.session.transactions import Verb
 from dsdb.sql.ports.transactions import (
     ConcurrentUpdateError,
     DeadlineExceededError,
@@ -291,7 +291,7 @@ def _record(session: SessionState, transaction: OpenTransaction, step: Ran, plan
 def _record_failure(session: SessionState, transaction: OpenTransaction, step: Ran, error: SqlError) -> None:
     if not transaction.savepoints or error.sqlstate.startswith(_OF_CHANCE):
         return
-    if step.statement.is_general and catalog_change(step.statement) is None and not session.inputs.shape:
+    if step.statement.row_tree is not None and catalog_change(step.statement) is None and not session.inputs.shape:
         step.outcome.failure = failure_of(error)
         transaction.journal.add(step)
     else:

@@ -61,11 +61,11 @@ from dsdb.sql.execute.statements.transactions.notifications import changing_chan
 from dsdb.sql.execute.statements.transactions.own_commit import OwnCommit
 from dsdb.sql.execute.statements.transactions.replay import PAUSE_SECONDS, Replayer
 from dsdb.sql.functions.call_record import CallRecord
-from dsdb.sql.parse.constraint_words import SetConstraints
+from dsdb.sql.parse.admin.show import ShowStatement
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
-from dsdb.sql.parse.session.settings import SetStatement, ShowStatement
-from dsdb.sql.parse.transaction_statements import TransactionStatement, Verb
+from dsdb.sql.parse.session.settings import SetStatement
+from dsdb.sql.parse.session.transactions import SetConstraints, TransactionStatement, Verb
 from dsdb.sql.ports.cluster import ImportEnd
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 from dsdb.sql.ports.transactions import (

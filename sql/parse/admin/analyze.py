@@ -1,0 +1,57 @@
+"""Parses ANALYZE and VACUUM.
+
+ANALYZE [VERBOSE] [table [(column, …)], …]
+VACUUM [FULL] [FREEZE] [VERBOSE] [ANALYZE] [table [(column, …)], …]
+VACUUM (ANALYZE, VERBOSE, …) [table [(column, …)], …]
+"""
+
+import msgspec
+
+from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.dialect.grammar import Parser
+from dsdb.sql.parse.phrases import switch_of, take_before_name, take_columns, take_options
+from dsdb.sql.text.keywords import word_set
+
+_ANALYZE_OPTIONS = word_set("verbose skip_locked")
+_VACUUM_OPTIONS = _ANALYZE_OPTIONS | word_set("analyze full freeze disable_page_skipping index_cleanup process_toast truncate parallel")
+"""All but `analyze` concern how PostgreSQL stores rows, and have no effect."""
+
+
+class AnalyzeStatement(msgspec.Struct, frozen=True, kw_only=True):
+    """ANALYZE, or VACUUM.
+
+    tables: () for all tables of the database, each with the columns whose distinct values are counted, () for all.
+    is_vacuum: whether it is a VACUUM; collects: whether it collects statistics, as each ANALYZE does.
+    """
+
+    tables: tuple[tuple[TableName, tuple[str, ...]], ...] = ()
+    is_vacuum: bool = False
+    collects: bool = True
+
+
+def parse_analyze(parser: Parser) -> AnalyzeStatement:
+    """Parse ANALYZE.  Lenient: TABLE before the names."""
+    if not parser.take("VERBOSE") and parser.peek() == "(":
+        _switches(take_options(parser, "ANALYZE", _ANALYZE_OPTIONS))
+    take_before_name(parser, "TABLE")
+    return AnalyzeStatement(tables=_tables(parser))
+
+
+def parse_vacuum(parser: Parser) -> AnalyzeStatement:
+    """Parse VACUUM."""
+    if parser.peek() == "(":
+        collects = _switches(take_options(parser, "VACUUM", _VACUUM_OPTIONS)).get("analyze", False)
+    else:
+        for option in ("FULL", "FREEZE", "VERBOSE"):
+            parser.take(option)
+        if collects := bool(parser.take_one("ANALYZE", "ANALYSE")):
+            parser.take("VERBOSE")  # lenient
+    return AnalyzeStatement(tables=_tables(parser), is_vacuum=True, collects=collects)
+
+
+def _switches(options: dict[str, str]) -> dict[str, bool]:
+    return {name: switch_of(name, value) for name, value in options.items() if name not in ("index_cleanup", "parallel")}
+
+
+def _tables(parser: Parser) -> tuple[tuple[TableName, tuple[str, ...]], ...]:
+    return tuple(parser.listed(lambda: (parser.name(), take_columns(parser)))) if parser.peek() else ()

@@ -1,1 +1,0 @@
-"""Parses the statements about routines, and those that all kinds of objects have."""

@@ -1,1 +1,0 @@
-"""Operators where sqlglot parses them differently than PostgreSQL: their names and their precedence."""

@@ -1,0 +1,1 @@
+"""The statements about roles, their rights, and the policies of rows."""

@@ -1,1 +1,0 @@
-"""Parses the statements about roles and their rights."""

@@ -1,0 +1,1 @@
+"""The statements that create, alter and drop the objects of the catalogue."""

@@ -1,0 +1,223 @@
+"""Parses ALTER of tables and the other relations: indexes, views and sequences.
+
+ALTER TABLE t ADD COLUMN a int DEFAULT 1, DROP b        ─▶ AlterStatement(actions=(AddColumn, DropColumn))
+"""
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.catalog.code.triggers import FIRING_WORDS, Firing
+from dsdb.sql.errors import FeatureNotSupportedError, SqlError
+from dsdb.sql.errors.definitions import INHERITANCE_HINT, PARTITION_HINT
+from dsdb.sql.parse.admin.ranges import RangeStatement, take_range_action
+from dsdb.sql.parse.dialect.cursor import NO_NAME, TableName
+from dsdb.sql.parse.dialect.grammar import Parser
+from dsdb.sql.parse.phrases import NO_ROLE, take_cascade, take_collation, take_relation, take_signed
+from dsdb.sql.parse.schema.alter_actions import (
+    AddColumn,
+    AddConstraint,
+    AddIdentity,
+    AddIndexConstraint,
+    AlterAction,
+    AlterConstraint,
+    ClusterOn,
+    DropColumn,
+    DropConstraint,
+    DropGenerated,
+    KeepAsItIs,
+    Rename,
+    SetColumnStorage,
+    SetDefault,
+    SetFiring,
+    SetIdentity,
+    SetLogged,
+    SetNotNull,
+    SetOwner,
+    SetParameters,
+    SetReplicaIdentity,
+    SetRowSecurity,
+    SetSchema,
+    SetStatistics,
+    SetType,
+    ValidateConstraint,
+)
+from dsdb.sql.parse.schema.constraints import DEFERRABLE, is_constraint, take_constraint, take_constraint_name, take_marks, timing_of
+from dsdb.sql.parse.schema.sequences import AlterSequenceStatement, take_always, take_identity, take_identity_changes, take_sequence_options
+from dsdb.sql.parse.schema.storage import take_access_method, take_parameters, take_tablespace
+from dsdb.sql.parse.schema.tables import take_column_definition
+
+_MISSING_ACTIONS = (
+    "INHERIT",
+    "NO INHERIT",
+    "OF",
+    "NOT OF",
+    "ATTACH PARTITION",
+    "DETACH PARTITION",
+    "ENABLE RULE",
+    "ENABLE ALWAYS RULE",
+    "ENABLE REPLICA RULE",
+    "DISABLE RULE",
+    "DEPENDS ON EXTENSION",
+    "NO DEPENDS ON EXTENSION",
+)
+
+
+class AlterStatement(msgspec.Struct, frozen=True, kw_only=True):
+    """ALTER TABLE | INDEX | VIEW | … name action [, …].  kind: these words."""
+
+    kind: str
+    name: TableName
+    actions: tuple[AlterAction, ...]
+    if_exists: bool = False
+
+
+def parse_alter(parser: Parser, kind: str) -> AlterStatement | AlterSequenceStatement | RangeStatement:
+    """Parse ALTER of a kind of relation."""
+    if parser.is_at("ALL", "IN"):
+        raise FeatureNotSupportedError(f"ALTER {kind} ALL IN TABLESPACE is not supported")
+    if_exists = parser.take("IF", "EXISTS")
+    name = take_relation(parser) if kind == "TABLE" else parser.name()
+    if not if_exists and (of_ranges := take_range_action(parser, kind, name)) is not None:
+        return of_ranges
+    actions: list[AlterAction]
+    if parser.take("RENAME"):
+        actions = [_rename(parser, kind)]
+    elif parser.take("SET", "SCHEMA"):
+        actions = [SetSchema(name=parser.word(NO_NAME))]
+    elif kind == "SEQUENCE" and not (parser.is_at("OWNER") or parser.is_at("SET", "LOGGED") or parser.is_at("SET", "UNLOGGED")):
+        return AlterSequenceStatement(name=name, options=take_sequence_options(parser, "ALTER"), if_exists=if_exists)
+    else:
+        actions = [_action(parser, kind)] if kind == "SEQUENCE" else parser.listed(lambda: _action(parser, kind))
+    return AlterStatement(kind=kind, name=name, actions=tuple(actions), if_exists=if_exists)
+
+
+def _rename(parser: Parser, kind: str) -> Rename:
+    if parser.take("TO"):
+        return Rename(kind="relation", new_name=parser.word(NO_NAME))
+    if kind in ("INDEX", "SEQUENCE"):
+        raise parser.error()
+    part, name = parser.take_one("CONSTRAINT", "COLUMN") or "COLUMN", parser.word()
+    parser.expect("TO")
+    return Rename(kind=part.lower(), name=name, new_name=parser.word())
+
+
+def _action(parser: Parser, kind: str) -> AlterAction:
+    if parser.take("OWNER", "TO"):
+        return SetOwner(name=parser.word(NO_ROLE))
+    if kind == "TABLE":
+        if parser.take("ADD"):
+            return _add(parser)
+        if parser.take("DROP"):
+            action = DropConstraint if parser.take_one("CONSTRAINT", "COLUMN") == "CONSTRAINT" else DropColumn
+            return action(if_exists=parser.take("IF", "EXISTS"), name=parser.word(), cascade=take_cascade(parser))
+        if parser.take("VALIDATE", "CONSTRAINT"):
+            return ValidateConstraint(name=parser.word(NO_NAME))
+        if parser.take("ALTER", "CONSTRAINT"):
+            name, timing = parser.word(NO_NAME), timing_of(take_marks(parser, "FOREIGN KEY", DEFERRABLE))
+            return AlterConstraint(name=name, is_deferrable=timing.is_deferrable, is_deferred=timing.is_deferred)
+        if (switch := _switch(parser)) is not None:
+            return switch
+    if kind in ("TABLE", "MATERIALIZED VIEW") and parser.take("ALTER"):
+        parser.take("COLUMN")
+        return _alter_column(parser, parser.word())
+    if (storage := _parameters(parser, None) if kind == "VIEW" else _storage(parser)) is not None:
+        return storage
+    raise _unknown_action(parser, kind)
+
+
+def _unknown_action(parser: Parser, kind: str) -> SqlError:
+    """Return the error for an action that only PostgreSQL has, or nobody."""
+    action = "ALTER COLUMN" if parser.is_at("ALTER") else next((each for each in _MISSING_ACTIONS if parser.is_at(*each.split())), None)
+    if action is None:
+        return parser.error()
+    hint = PARTITION_HINT if "PARTITION" in action else INHERITANCE_HINT if "INHERIT" in action else None
+    return FeatureNotSupportedError(f"ALTER {kind} ... {action} is not supported", hint=hint, position=parser.position())
+
+
+def _add(parser: Parser) -> AddColumn | AddConstraint | AddIndexConstraint:
+    if parser.take("COLUMN") or not is_constraint(parser):
+        return AddColumn(if_not_exists=parser.take("IF", "NOT", "EXISTS"), definition=take_column_definition(parser))
+    name, is_primary = take_constraint_name(parser), parser.take("PRIMARY", "KEY", "USING", "INDEX")
+    if not is_primary and not parser.take("UNIQUE", "USING", "INDEX"):
+        return AddConstraint(take_constraint(parser, name))
+    index = parser.word(NO_NAME)
+    if DEFERRABLE in take_marks(parser, "PRIMARY KEY" if is_primary else "UNIQUE", DEFERRABLE):
+        hint = "Add the constraint with its columns, and drop the index."
+        raise FeatureNotSupportedError("an existing index cannot become a DEFERRABLE constraint", hint=hint)
+    return AddIndexConstraint(name=name, index=index, is_primary=is_primary)
+
+
+def _switch(parser: Parser) -> AlterAction | None:
+    """Parse an action on row security or triggers; None if it is another one."""
+    for switch in (("ENABLE",), ("DISABLE",), ("FORCE",), ("NO", "FORCE")):
+        if parser.take(*switch, "ROW"):
+            parser.expect("LEVEL", "SECURITY")
+            return SetRowSecurity(is_on=switch[0] in ("ENABLE", "FORCE"), is_forcing="FORCE" in switch)
+    for firing, said in FIRING_WORDS.items():
+        if parser.take(*said.split(), "TRIGGER"):
+            group = parser.peek() if firing in (Firing.ORIGIN, Firing.DISABLED) and parser.peek() in ("ALL", "USER") else None
+            name = parser.word()
+            return SetFiring(firing=firing, name=None if group else name, includes_keys=group == "ALL")
+    return None
+
+
+def _storage(parser: Parser) -> AlterAction | None:
+    """Parse an action on how PostgreSQL stores a table or index; None if it is another one."""
+    if (parameters := _parameters(parser, None)) is not None:
+        return parameters
+    if parser.take("SET", "LOGGED"):
+        return SetLogged(is_logged=True)
+    if parser.take("SET", "UNLOGGED"):
+        return SetLogged(is_logged=False)
+    if parser.take("CLUSTER", "ON"):
+        return ClusterOn(index=parser.word())
+    if parser.take("SET", "WITHOUT", "CLUSTER"):
+        return ClusterOn(index=None)
+    if parser.take("REPLICA", "IDENTITY"):
+        for kind in ("DEFAULT", "FULL", "NOTHING"):
+            if parser.take(kind):
+                return SetReplicaIdentity(kind=kind[0].lower())
+        parser.expect("USING", "INDEX")
+        return SetReplicaIdentity(kind="i", index=parser.word())
+    if take_tablespace(parser, "SET") or take_access_method(parser, "SET", "ACCESS", "METHOD") or parser.take("SET", "WITHOUT", "OIDS"):
+        return KeepAsItIs()
+    return None
+
+
+def _parameters(parser: Parser, column: str | None) -> SetParameters | None:
+    verb = parser.peek()
+    if verb not in ("SET", "RESET") or parser.after(1) != "(":
+        return None
+    parser.index += 1
+    return SetParameters(parameters=take_parameters(parser), is_reset=verb == "RESET", column=column)
+
+
+def _alter_column(parser: Parser, column: str) -> AlterAction:
+    if parser.take("SET", "DEFAULT"):
+        return SetDefault(column=column, expression=_bare_scalar(parser))
+    if parser.take("DROP", "DEFAULT"):
+        return SetDefault(column=column, expression=None)
+    if (is_required := parser.take("SET", "NOT", "NULL")) or parser.take("DROP", "NOT", "NULL"):
+        return SetNotNull(column=column, is_required=is_required)
+    if parser.take("DROP"):
+        return DropGenerated(column=column, kind=parser.expect_one("IDENTITY", "EXPRESSION").lower(), if_exists=parser.take("IF", "EXISTS"))
+    if parser.take("SET", "STATISTICS"):
+        return SetStatistics(column=column, target=take_signed(parser))
+    if (is_compression := parser.take("SET", "COMPRESSION")) or parser.take("SET", "STORAGE"):
+        return SetColumnStorage(column=column, name=parser.word(), is_compression=is_compression)
+    if (parameters := _parameters(parser, column)) is not None:
+        return parameters
+    if parser.take("TYPE") or parser.take("SET", "DATA", "TYPE"):
+        type_, collation = parser.type_name(), take_collation(parser)
+        return SetType(column=column, type=type_, collation=collation, using=_bare_scalar(parser) if parser.take("USING") else None)
+    if parser.peek() in ("RESTART", "SET"):
+        is_always, options = take_identity_changes(parser)
+        return SetIdentity(column=column, is_always=is_always, options=options)
+    parser.expect("ADD", "GENERATED")
+    return AddIdentity(column=column, is_always=take_always(parser), options=take_identity(parser))
+
+
+def _bare_scalar(parser: Parser) -> exp.Expr:
+    """Take an expression, and return it without outer parentheses."""
+    found = parser.scalar()
+    return found.unnest().pop() if isinstance(found, exp.Paren) else found

@@ -1,0 +1,224 @@
+"""Parses the constraints of tables.  One in the definition of a column gives the same node as one that names the column.
+
+Not here: NOT NULL (`tables`), and what the names mean (`dsdb.sql.bind.definitions.constraints`).
+"""
+
+from typing import NamedTuple, TypeAlias
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.catalog.descriptors import ForeignKeyAction
+from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
+from dsdb.sql.parse.dialect.cursor import NO_NAME, TableName
+from dsdb.sql.parse.dialect.grammar import Parser
+from dsdb.sql.parse.phrases import take_columns
+from dsdb.sql.parse.schema.indexes import ColumnName, take_hash, take_included, take_index_key, take_key_columns, take_nulls_distinct
+from dsdb.sql.parse.schema.storage import StorageParameter, take_tablespace, take_with
+
+NOT_VALID, NO_INHERIT, DEFERRABLE = "NOT VALID", "NO INHERIT", "DEFERRABLE"
+_DEFERRED = "INITIALLY DEFERRED"
+_TIMINGS = (DEFERRABLE, "NOT DEFERRABLE", _DEFERRED, "INITIALLY IMMEDIATE")
+
+
+class Timing(NamedTuple):
+    """When a constraint is checked."""
+
+    is_deferrable: bool = False
+    is_deferred: bool = False
+
+
+class Unique(msgspec.Struct, frozen=True, kw_only=True):
+    """UNIQUE, or PRIMARY KEY if is_key: (columns) [INCLUDE (included)] [USING method] [WITH (parameters)]."""
+
+    name: str | None
+    is_key: bool
+    columns: tuple[ColumnName, ...]
+    included: tuple[ColumnName, ...]
+    nulls_distinct: bool
+    method: str
+    parameters: tuple[StorageParameter, ...]
+    timing: Timing
+
+
+class Check(msgspec.Struct, frozen=True, kw_only=True):
+    """CHECK (condition) [NOT VALID]."""
+
+    name: str | None
+    condition: exp.Expr
+    is_valid: bool
+
+
+class ForeignKey(msgspec.Struct, frozen=True, kw_only=True):
+    """FOREIGN KEY (columns) REFERENCES parent [(parent_columns)] ….  position: of the parent's name; is_full: MATCH FULL."""
+
+    name: str | None
+    columns: tuple[ColumnName, ...]
+    parent: TableName
+    parent_columns: tuple[ColumnName, ...]
+    position: int
+    is_full: bool
+    on_delete: ForeignKeyAction
+    delete_columns: tuple[str, ...]
+    """After ON DELETE SET NULL or SET DEFAULT."""
+    on_update: ForeignKeyAction
+    timing: Timing
+    is_valid: bool
+
+
+class Exclusion(msgspec.Struct, frozen=True, kw_only=True):
+    """EXCLUDE.  It is refused only when it is added, because CREATE TABLE IF NOT EXISTS may skip it."""
+
+    name: str | None
+    position: int
+
+
+Constraint: TypeAlias = Unique | Check | ForeignKey | Exclusion
+"""A new constraint.  Its name is None for a default one."""
+
+
+def is_constraint(parser: Parser) -> bool:
+    """Tell whether the next element of a table is a constraint.  Lenient: a column may have most of these words as its name."""
+    word, following = parser.peek(), parser.after(1)
+    if word in ("CHECK", "UNIQUE", "EXCLUDE"):
+        return following in ("(", "NULLS", "USING", "KEY", "INDEX")
+    return word == "CONSTRAINT" or (word in ("PRIMARY", "FOREIGN") and following == "KEY")
+
+
+def take_constraint_name(parser: Parser) -> str | None:
+    """Take `[CONSTRAINT name]`."""
+    return parser.word(NO_NAME) if parser.take("CONSTRAINT") else None
+
+
+def take_constraint(parser: Parser, name: str | None, column: ColumnName | None = None) -> Constraint:
+    """Take a constraint after its name.  column: the one in whose definition it stands."""
+    if parser.take("CHECK"):
+        condition = parser.wrapped(parser.scalar)
+        if column is not None:
+            parser.take("NO", "INHERIT")
+        is_valid = column is not None or NOT_VALID not in take_marks(parser, "CHECK", NOT_VALID, NO_INHERIT)
+        return Check(name=name, condition=condition, is_valid=is_valid)
+    if parser.peek() in ("UNIQUE", "PRIMARY"):
+        return _unique(parser, name, column)
+    if column is None and parser.peek() == "EXCLUDE":
+        return _exclusion(parser, name)
+    return _foreign_key(parser, name, column)
+
+
+def _unique(parser: Parser, name: str | None, column: ColumnName | None) -> Unique:
+    if is_key := not parser.take("UNIQUE"):
+        parser.expect("PRIMARY", "KEY")
+    nulls_distinct = is_key or take_nulls_distinct(parser)
+    if column is None:
+        columns = take_key_columns(parser, has_order=is_key)
+    else:
+        columns = (column._replace(is_descending=is_key and parser.take_one("ASC", "DESC") == "DESC"),)
+    included = take_included(parser)
+    method = take_hash(parser) if is_key and not parser.take("USING", "BTREE") else ""
+    parameters = take_with(parser)
+    take_tablespace(parser, "USING", "INDEX")
+    marks = take_marks(parser, "PRIMARY KEY" if is_key else "UNIQUE", DEFERRABLE) if column is None else _take_column_marks(parser)
+    return Unique(
+        name=name,
+        is_key=is_key,
+        columns=columns,
+        included=included,
+        nulls_distinct=nulls_distinct,
+        method=method or "btree",
+        parameters=parameters,
+        timing=timing_of(marks),
+    )
+
+
+def _foreign_key(parser: Parser, name: str | None, column: ColumnName | None) -> ForeignKey:
+    if column is None:
+        parser.expect("FOREIGN", "KEY")
+    columns = take_key_columns(parser) if column is None else (column,)
+    parser.expect("REFERENCES")
+    position, parent = parser.position(), parser.name()
+    parent_columns = take_key_columns(parser) if parser.peek() == "(" else ()
+    match, on_delete, on_update, delete_columns, marks = "", None, None, tuple[str, ...](), set[str]()
+    # Lenient: the clauses may come in any order.
+    while True:
+        marks = marks or (take_marks(parser, "FOREIGN KEY", DEFERRABLE, NOT_VALID) if column is None else _take_column_marks(parser))
+        if not match and parser.take("MATCH"):
+            if (match := parser.expect_one("FULL", "PARTIAL", "SIMPLE")) == "PARTIAL":
+                raise FeatureNotSupportedError("MATCH PARTIAL is not supported for foreign keys")
+        elif on_delete is None and parser.take("ON", "DELETE"):
+            on_delete, delete_columns = _action(parser)
+        elif on_update is None and parser.take("ON", "UPDATE"):
+            on_update, listed = _action(parser)
+            if listed:
+                raise FeatureNotSupportedError(f"a column list with {on_update} is only supported for ON DELETE actions")
+        else:
+            break
+    return ForeignKey(
+        name=name,
+        columns=columns,
+        parent=parent,
+        parent_columns=parent_columns,
+        position=position,
+        is_full=match == "FULL",
+        on_delete=on_delete or ForeignKeyAction.NO_ACTION,
+        delete_columns=delete_columns,
+        on_update=on_update or ForeignKeyAction.NO_ACTION,
+        timing=timing_of(marks),
+        is_valid=NOT_VALID not in marks,
+    )
+
+
+def _action(parser: Parser) -> tuple[ForeignKeyAction, tuple[str, ...]]:
+    for action in ForeignKeyAction:
+        if parser.take(*action.split()):
+            return action, take_columns(parser) if action.startswith("SET") else ()
+    raise parser.error()
+
+
+def _exclusion(parser: Parser, name: str | None) -> Exclusion:
+    def element() -> None:
+        take_index_key(parser)
+        parser.expect("WITH")
+        parser.operator_symbol()
+
+    found = Exclusion(name=name, position=parser.position())
+    parser.expect("EXCLUDE")
+    if parser.take("USING"):
+        parser.word(NO_NAME)
+    parser.wrapped_list(element)
+    take_included(parser)
+    take_with(parser)
+    take_tablespace(parser, "USING", "INDEX")
+    if parser.take("WHERE"):
+        parser.wrapped(parser.scalar)
+    take_marks(parser, "EXCLUDE", DEFERRABLE)
+    return found
+
+
+def take_marks(parser: Parser, kind: str, *allowed: str) -> set[str]:
+    """Take [NOT] DEFERRABLE, INITIALLY …, NOT VALID and NO INHERIT in any order.  Raises FeatureNotSupportedError for one not allowed."""
+    marks = set[str]()
+    while mark := next((each for each in (*_TIMINGS, NOT_VALID, NO_INHERIT) if parser.take(*each.split())), None):
+        marks.add(mark)
+    if timing_of(marks).is_deferrable:
+        marks.add(DEFERRABLE)
+    for mark in (DEFERRABLE, NOT_VALID, NO_INHERIT):
+        if mark in marks and mark not in allowed:
+            raise FeatureNotSupportedError(f"{kind} constraints cannot be marked {mark}")
+    return marks
+
+
+def _take_column_marks(parser: Parser) -> set[str]:
+    """A column's constraint has only the marks of its timing, and each once."""
+    marks = set[str]()
+    while mark := next((each for each in _TIMINGS if each not in marks and parser.take(*each.split())), None):
+        marks.add(mark)
+    return marks
+
+
+def timing_of(marks: set[str]) -> Timing:
+    """Return when a constraint with some marks is checked.  Raises SqlSyntaxError."""
+    if marks >= {_DEFERRED, "NOT DEFERRABLE"}:
+        raise SqlSyntaxError("constraint declared INITIALLY DEFERRED must be DEFERRABLE")
+    if marks >= {DEFERRABLE, "NOT DEFERRABLE"} or marks >= {_DEFERRED, "INITIALLY IMMEDIATE"}:
+        raise SqlSyntaxError("conflicting constraint properties")
+    return Timing(DEFERRABLE in marks or _DEFERRED in marks, _DEFERRED in marks)

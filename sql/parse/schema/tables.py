@@ -1,0 +1,232 @@
+"""Parses CREATE TABLE with the definitions of its columns, and TRUNCATE.
+
+    CREATE [TEMPORARY | UNLOGGED] TABLE [IF NOT EXISTS] name (column | constraint | LIKE other, …) storage
+    CREATE [TEMPORARY | UNLOGGED] TABLE [IF NOT EXISTS] name [(column, …)] storage AS query [WITH [NO] DATA]
+
+Not here: `constraints`, and which clauses of a column contradict each other (`dsdb.sql.bind.definitions.tables`).
+"""
+
+from typing import TypeAlias
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidTableDefinitionError, SqlSyntaxError
+from dsdb.sql.errors.definitions import INHERITANCE_HINT, PARTITION_HINT
+from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.dialect.grammar import Parser
+from dsdb.sql.parse.phrases import is_string, take_cascade, take_collation, take_columns, take_relation, take_text
+from dsdb.sql.parse.schema.constraints import Constraint, is_constraint, take_constraint, take_constraint_name
+from dsdb.sql.parse.schema.indexes import ColumnName
+from dsdb.sql.parse.schema.sequences import SequenceOptions, take_always, take_identity
+from dsdb.sql.parse.schema.storage import Persistence, StorageParameter, take_access_method, take_tablespace, take_with, take_with_data
+
+_LIKE_OPTIONS = ("COMMENTS", "COMPRESSION", "CONSTRAINTS", "DEFAULTS", "GENERATED", "IDENTITY", "INDEXES", "STATISTICS", "STORAGE")
+_ON_COMMIT = {"PRESERVE": "", "DELETE": "delete rows", "DROP": "drop"}
+_MISSING_HINTS = {"INHERITS": INHERITANCE_HINT, "PARTITION": PARTITION_HINT, "OF": None}
+
+
+class Nullable(msgspec.Struct, frozen=True):
+    """NULL or NOT NULL."""
+
+    is_nullable: bool
+
+
+class Default(msgspec.Struct, frozen=True):
+    """DEFAULT expression."""
+
+    expression: exp.Expr
+
+
+class Generated(msgspec.Struct, frozen=True):
+    """GENERATED ALWAYS AS (expression) STORED."""
+
+    expression: exp.Expr
+
+
+class Identity(msgspec.Struct, frozen=True):
+    """GENERATED ALWAYS | BY DEFAULT AS IDENTITY [(options)]."""
+
+    is_always: bool
+    options: SequenceOptions
+
+
+ColumnClause: TypeAlias = Nullable | Default | Generated | Identity | Constraint
+
+
+class ColumnDefinition(msgspec.Struct, frozen=True, kw_only=True):
+    """name type [COMPRESSION method] [COLLATE collation] clauses.  position: of the name."""
+
+    name: str
+    type: exp.DataType
+    position: int | None = None
+    compression: str | None = None
+    collation: TableName | None = None
+    clauses: tuple[ColumnClause, ...] = ()
+
+
+class Like(msgspec.Struct, frozen=True, kw_only=True):
+    """LIKE table.  options: what INCLUDING and EXCLUDING leave, in lower case."""
+
+    table: TableName
+    position: int
+    options: frozenset[str]
+
+
+TableElement: TypeAlias = ColumnDefinition | Constraint
+
+
+class CreateTableStatement(msgspec.Struct, frozen=True, kw_only=True):
+    """CREATE TABLE with elements, or with a query and perhaps names for its columns.  on_commit: as in `TableDescriptor`."""
+
+    name: TableName
+    is_temporary: bool
+    is_unlogged: bool
+    if_not_exists: bool = False
+    elements: tuple[TableElement | Like, ...] = ()
+    columns: tuple[str, ...] = ()
+    parameters: tuple[StorageParameter, ...] = ()
+    on_commit: str = ""
+    query: exp.Expr | None = None
+    has_data: bool = True
+
+
+class TruncateStatement(msgspec.Struct, frozen=True, kw_only=True):
+    """TRUNCATE [TABLE] t [, …] [RESTART IDENTITY | CONTINUE IDENTITY] [CASCADE | RESTRICT]."""
+
+    tables: tuple[TableName, ...]
+    restart_identity: bool = False
+    cascade: bool = False
+
+
+def parse_create_table(parser: Parser, persistence: Persistence) -> CreateTableStatement:
+    """Parse CREATE TABLE.  Lenient: a string may name the table or a column, and SELECT needs no AS."""
+    if_not_exists = parser.take("IF", "NOT", "EXISTS")
+    name = (_new_name(parser),) if is_string(parser) else parser.name()
+    has_list = parser.peek() == "(" and parser.after(1) != "SELECT"
+    columns = take_columns(parser) if has_list and parser.after(2) in (",", ")") else ()
+    elements = _elements(parser) if has_list and not columns else None
+    if parser.peek() in _MISSING_HINTS:
+        message = "options of CREATE TABLE (INHERITS, PARTITION BY, ...) are not supported"
+        raise FeatureNotSupportedError(message, hint=_MISSING_HINTS[parser.peek()], position=parser.position())
+    take_access_method(parser, "USING")
+    parameters = () if parser.take("WITHOUT", "OIDS") else take_with(parser)
+    on_commit = _on_commit(parser, is_temporary=persistence.is_temporary(name))
+    take_tablespace(parser)
+    query = _query(parser) if elements is None else None
+    return CreateTableStatement(
+        name=name,
+        is_temporary=persistence.is_temporary(name),
+        is_unlogged=persistence is Persistence.UNLOGGED,
+        if_not_exists=if_not_exists,
+        elements=elements or (),
+        columns=columns,
+        parameters=parameters,
+        on_commit=on_commit,
+        query=query,
+        has_data=query is None or take_with_data(parser),
+    )
+
+
+def _new_name(parser: Parser) -> str:
+    if parser.peek() == "''":
+        raise parser.error()
+    return take_text(parser, ())
+
+
+def _on_commit(parser: Parser, *, is_temporary: bool) -> str:
+    if not parser.take("ON", "COMMIT"):
+        return ""
+    if (verb := parser.expect_one(*_ON_COMMIT)) != "DROP":
+        parser.expect("ROWS")
+    if not is_temporary:
+        raise InvalidTableDefinitionError("ON COMMIT can only be used on temporary tables")
+    return _ON_COMMIT[verb]
+
+
+def _query(parser: Parser) -> exp.Expr:
+    if not parser.is_at("SELECT") and not parser.is_at("(", "SELECT"):
+        parser.expect("AS")
+    if parser.peek() == "EXECUTE":
+        raise FeatureNotSupportedError("CREATE TABLE ... AS EXECUTE is not supported", position=parser.position())
+    return parser.query()
+
+
+def _elements(parser: Parser) -> tuple[TableElement | Like, ...]:
+    def element() -> TableElement | Like:
+        return _like(parser) if parser.take("LIKE") else take_element(parser)
+
+    return () if parser.take("(", ")") else tuple(parser.wrapped_list(element))
+
+
+def _like(parser: Parser) -> Like:
+    position, table, options = parser.position(), parser.name(), frozenset[str]()
+    while verb := parser.take_one("INCLUDING", "EXCLUDING"):
+        chosen = map(str.lower, _LIKE_OPTIONS if parser.take("ALL") else [parser.expect_one(*_LIKE_OPTIONS)])
+        options = options.union(chosen) if verb == "INCLUDING" else options.difference(chosen)
+    return Like(table=table, position=position, options=options)
+
+
+def take_element(parser: Parser) -> TableElement:
+    """Take the definition of a column or constraint."""
+    return take_constraint(parser, take_constraint_name(parser)) if is_constraint(parser) else take_column_definition(parser)
+
+
+def take_column_definition(parser: Parser) -> ColumnDefinition:
+    """Take the definition of a column."""
+    position, name, type_ = parser.position(), _new_name(parser), parser.type_name()
+    compression = parser.word() if parser.take("COMPRESSION") else None
+    collation, clauses = take_collation(parser), list[ColumnClause]()
+    while parser.peek() not in (",", ")", ""):
+        clauses.append(_column_clause(parser, ColumnName(name, position)))
+        collation = collation or take_collation(parser)
+    return ColumnDefinition(name=name, type=type_, position=position, compression=compression, collation=collation, clauses=tuple(clauses))
+
+
+def _column_clause(parser: Parser, column: ColumnName) -> ColumnClause:
+    name = take_constraint_name(parser)
+    if parser.take("NOT"):
+        parser.expect("NULL")
+        return Nullable(False)
+    if parser.take("NULL"):
+        return Nullable(True)
+    if parser.take("DEFAULT"):
+        return Default(parser.restricted_scalar())
+    if parser.take("AS"):  # lenient
+        return Generated(parser.wrapped(parser.scalar))
+    if not parser.take("GENERATED"):
+        return take_constraint(parser, name, column)
+    is_always = parser.is_at("AS", "IDENTITY") or take_always(parser)  # lenient
+    if not parser.is_at("AS", "("):
+        return Identity(is_always, take_identity(parser))
+    if not is_always:
+        raise SqlSyntaxError("for a generated column, GENERATED ALWAYS must be specified", position=parser.position())
+    parser.expect("AS")
+    expression = parser.wrapped(parser.scalar)
+    if not parser.take("STORED"):
+        raise SqlSyntaxError("a generated column must be STORED", position=parser.position())
+    return Generated(expression)
+
+
+def select_into(tree: exp.Expr) -> CreateTableStatement | None:
+    """Take INTO out of a query, and return the equal CREATE TABLE … AS; None if it has no INTO."""
+    first = tree
+    while isinstance(first, exp.SetOperation | exp.Subquery):
+        first = first.this
+    into = first.args.get("into") if isinstance(first, exp.Select) else None
+    if into is None:
+        return None
+    name = tuple([part.name for part in into.pop().this.parts])
+    persistence = Persistence.TEMPORARY if into.args.get("temporary") else Persistence.PERMANENT
+    return CreateTableStatement(
+        name=name, is_temporary=persistence.is_temporary(name), is_unlogged=bool(into.args.get("unlogged")), query=tree
+    )
+
+
+def parse_truncate(parser: Parser) -> TruncateStatement:
+    """Parse TRUNCATE."""
+    parser.take("TABLE")
+    tables = parser.listed(lambda: take_relation(parser))
+    if verb := parser.take_one("RESTART", "CONTINUE"):
+        parser.expect("IDENTITY")
+    return TruncateStatement(tables=tuple(tables), restart_identity=verb == "RESTART", cascade=take_cascade(parser))
