@@ -10,6 +10,7 @@
     Not, Is, Cast, EQ, LT, …          mark, null_test           arguments_of
     In, Coalesce                      mark                      arguments_of
     Filter, Window                    `scalars.calls`           `call_clauses`
+    SubQuery, Quantified              their method `of`         their properties (`relational`)
 
 Invariants:
 - Every scalar node of a bound tree has a type.  Only a NULL or quoted literal whose type no context has determined has UNKNOWN.
@@ -168,9 +169,9 @@ def null_test(operand: exp.Expr) -> exp.Expr:
     return mark(exp.Is(this=operand, expression=exp.Null()), BOOL, nullable=False)
 
 
-def as_output(value: exp.Expr, engine_name: str) -> exp.Expr:
-    """Make an output of a SELECT.  It is always an Alias, also of a sub-query, which sqlglot's `alias_` would name itself."""
-    return exp.Alias(this=value, alias=exp.Identifier(this=engine_name, quoted=False))
+def column_for(engine_name: str, value: exp.Expr) -> exp.Expr:
+    """Make the column that stands for a value, which an inner query gives under a name."""
+    return column(engine_name, type_of(value), nullable=nullable_of(value), ordinal=0)
 
 
 def call(node: exp.Expr, key: str, type_: SqlType, *, nullable: bool, **meta: Any) -> exp.Expr:

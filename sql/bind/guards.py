@@ -12,10 +12,11 @@ from collections.abc import Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import Render, arguments_of, case_of, constant, is_typed, type_of
+from dsdb.sql.bind.bound import Render, arguments_of, case_of, constant, type_of
 from dsdb.sql.bind.call_clauses import bare_call, filter_of, sort_keys_of
 from dsdb.sql.bind.queries.row_security import is_harmless
-from dsdb.sql.bind.rewriting import is_volatile
+from dsdb.sql.bind.relational import Query, Select, SubQuery
+from dsdb.sql.bind.rewriting import find_relations, has_query, is_volatile, relations_in
 
 GUARD_CHARS_MAX = 20_000
 """Longest guard, in characters of SQL.  A guard is printed twice, so nested ones would grow exponentially."""
@@ -27,11 +28,12 @@ def has_guard(condition: exp.Expr) -> bool:
     return isinstance(condition, exp.And | exp.Or) and (has_guard(condition.this) or not is_harmless(condition.expression))
 
 
-def has_guarded_query(tree: exp.Expr) -> bool:
-    """Tell whether a tree has a sub-query that PostgreSQL may leave out for some rows: behind a guard, or beyond a LIMIT."""
-    if tree.find(exp.Limit) is not None and any(is_typed(query) for query in tree.find_all(exp.Subquery, exp.Exists)):
+def has_guarded_query(query: Query) -> bool:
+    """Tell whether a query has a sub-query that PostgreSQL may leave out for some rows: behind a guard, or beyond a LIMIT."""
+    holders = [node for node in relations_in(query) if node.sub_queries]
+    if holders and any(select.limit for select in find_relations(query, Select)):
         return True
-    return any(query.find_ancestor(*_LAZY) is not None for query in tree.find_all(exp.Select))
+    return any(isinstance(node, _LAZY) and has_query(node) for holder in holders for node in holder.scalar_nodes)
 
 
 def engine_connector(node: exp.Expr, render: Render) -> str:
@@ -55,7 +57,7 @@ def engine_coalesce(node: exp.Expr, render: Render) -> str:
 def _guards(operands: Sequence[exp.Expr], texts: Sequence[str]) -> Sequence[str]:
     """Return the texts of the operands before the last one that may fail; none if printing them twice costs too much."""
     count = max([at for at, operand in enumerate(operands) if at and not is_harmless(operand)], default=0)
-    is_costly = sum(map(len, texts[:count])) > GUARD_CHARS_MAX or any(operand.find(exp.Query) for operand in operands[:count])
+    is_costly = sum(map(len, texts[:count])) > GUARD_CHARS_MAX or has_query(*operands[:count])
     return () if is_costly else texts[:count]
 
 
@@ -80,4 +82,4 @@ def _is_computed(value: exp.Expr) -> bool:
 
 def _may_differ(node: exp.Expr) -> bool:
     """Tell whether a second copy of a node may have another value, or costs a query."""
-    return isinstance(node, exp.Query) or is_volatile(node)
+    return isinstance(node, SubQuery) or is_volatile(node)

@@ -19,10 +19,11 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import column, constant_of, is_constant, type_of
 from dsdb.sql.bind.queries.group_by import is_same
-from dsdb.sql.bind.rewriting import is_volatile
+from dsdb.sql.bind.rewriting import is_volatile, rewritten
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.scalars.overloads import is_null_with
 from dsdb.sql.errors import SqlError
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.sql_type import BOOL, SqlType
 from dsdb.storage.datum import Datum, Kind
 
@@ -89,7 +90,7 @@ def _passes(known: _Comparison, condition: exp.Expr) -> bool:
             # x > 5 has x > 5, but 5 itself does not pass.
             condition = _INCLUSIVE[type(condition)](**condition.copy().args)
     subject = column("x", type_of(known.subject), nullable=True, ordinal=0)
-    tested = condition.copy().transform(lambda node: subject.copy() if is_same(node, known.subject) else node, copy=False)
+    tested = copy_of(rewritten(condition, lambda node: subject.copy() if is_same(node, known.subject) else None))
     for found in tested.find_all(exp.Column):
         if found.name != "x" or not (found.parent is None or isinstance(found.parent, _COMPARED)):
             return False

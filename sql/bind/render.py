@@ -1,7 +1,7 @@
 """Prints bound trees as SQL for the engine, DuckDB.
 
 This module prints scalar expressions.  They have all parentheses, and each constant and cast has its type, because DuckDB infers types
-differently than PostgreSQL.  sqlglot prints the query around them.
+differently than PostgreSQL.  `query_sql` prints the query around them.
 
 Invariants:
 - In the engine a printed expression has the type that `engine_type` returns for its bound type (of a DECIMAL, only the scale).
@@ -16,7 +16,6 @@ from decimal import Decimal
 from typing import Any
 
 from sqlglot import exp
-from sqlglot.dialects.dialect import Dialect
 
 from dsdb.sql.bind.bound import (
     TESTED,
@@ -40,12 +39,13 @@ from dsdb.sql.bind.bound import (
     vector_function_of,
 )
 from dsdb.sql.bind.call_clauses import FrameEnd, SortKey, WindowFrame, filter_of, frame_of, partition_of, sort_keys_of
-from dsdb.sql.bind.cells.parameter_table import engine_rows, parameter_table_of
 from dsdb.sql.bind.engine_casts import engine_cast, engine_type
 from dsdb.sql.bind.facts import IS_EXPLICIT_CAST, PARAMETER
 from dsdb.sql.bind.float_checks import engine_checked, may_overflow
 from dsdb.sql.bind.guards import engine_coalesce, engine_connector, filtered_call, has_guard
 from dsdb.sql.bind.large_values import large_values_in_text, move_to_table
+from dsdb.sql.bind.query_sql import QueryPrinter
+from dsdb.sql.bind.relational import Quantified, SubQuery, SubQueryKind
 from dsdb.sql.bind.rewriting import with_columns
 from dsdb.sql.bind.scalars.arrays import is_flat
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
@@ -71,9 +71,19 @@ from dsdb.sql.types.sql_type import BYTEA, DOUBLE, INTERVAL, NUMERIC, SqlType, T
 from dsdb.sql.types.text_format import render_constant as render_constant
 from dsdb.storage.arrays import ShapedArray
 
-_DUCKDB = Dialect.get_or_raise("duckdb")
 SUMMED_PRECISION_MAX = 26
 """Sums of values with up to so many digits fit the engine's DECIMAL."""
+
+_SYMBOLS: dict[type[exp.Expr], str] = {
+    exp.EQ: "=",
+    exp.NEQ: "<>",
+    exp.LT: "<",
+    exp.LTE: "<=",
+    exp.GT: ">",
+    exp.GTE: ">=",
+    exp.NullSafeEQ: "IS NOT DISTINCT FROM",
+    exp.NullSafeNEQ: "IS DISTINCT FROM",
+}
 
 
 def engine_output(column_sql: str, type_: SqlType) -> str:
@@ -82,42 +92,12 @@ def engine_output(column_sql: str, type_: SqlType) -> str:
 
 
 def engine_sql(bound: exp.Expr) -> str:
-    """Print a bound scalar or a bound query for the engine.
-
-    Raises: FeatureNotSupportedError.
-    """
-    if is_typed(bound) and not isinstance(bound, exp.Query):
-        return engine_with_draws(bound, render) or render(bound)
-    return engine_tree(bound).sql(dialect=_DUCKDB)
+    """Print a bound scalar for the engine.  Raises FeatureNotSupportedError."""
+    return engine_with_draws(bound, render) or render(bound)
 
 
-def engine_tree(tree: exp.Expr) -> exp.Expr:
-    """Copy a tree with every bound scalar in it replaced by its printed text.  A tree that is a scalar must be a condition.
-
-    Raises: FeatureNotSupportedError.
-    """
-    if is_typed(tree) and not isinstance(tree, exp.Query | exp.Subquery):
-        is_condition = tree.parent is None or isinstance(tree.parent, exp.Where | exp.Having | exp.Join)
-        return exp.Var(this=_render_condition(tree, engine_sql) if is_condition else engine_sql(tree))
-    if (table := parameter_table_of(tree)) is not None:
-        return engine_rows(tree, table)
-    if isinstance(tree, exp.Ordered):
-        return exp.Var(this=f"{_sort_key(tree.this, engine_tree(tree.this).sql(dialect=_DUCKDB))} {_direction(tree)}")
-    if isinstance(tree, exp.Distinct) and isinstance(tree.args.get("on"), exp.Tuple):
-        # The engine refuses a bare literal here, and all constants make the same groups.
-        keys = ["CAST(0 AS INTEGER)" if is_constant(part) else _sort_key(part, engine_sql(part)) for part in tree.args["on"].expressions]
-        return exp.Distinct(on=exp.Tuple(expressions=[exp.Var(this=key) for key in keys]))
-    if isinstance(tree, exp.Union) and tree.meta.get("needs_keys"):
-        raise FeatureNotSupportedError(f"a recursive UNION of type {tree.meta['needs_keys']} is not supported here", hint="Use UNION ALL.")
-    copied = type(tree)()
-    for key, value in tree.args.items():
-        if isinstance(value, exp.Expr):
-            copied.set(key, engine_tree(value))
-        elif isinstance(value, list):
-            copied.set(key, [engine_tree(item) if isinstance(item, exp.Expr) else item for item in value])
-        else:
-            copied.set(key, value)
-    return copied
+ENGINE = QueryPrinter(engine_sql, lambda condition: _render_condition(condition, engine_sql))
+"""Prints bound queries and their clauses."""
 
 
 def _sort_key(node: exp.Expr, text: str) -> str:
@@ -173,15 +153,6 @@ def _comparison_key(text: str, type_: SqlType) -> str:
     return f"numeric_key({engine_cast(text, type_, NUMERIC)})"
 
 
-def _comparable_query(left: exp.Expr, query: exp.Expr, key: Callable[[str, SqlType], str] = engine_equality_key) -> tuple[str, str]:
-    """Print a value and a query so that the engine compares the value correctly with the query's values."""
-    if _has_own_key(type_of(left)) or type_of(left).is_array:
-        return key(engine_sql(left), type_of(left)), f"(SELECT {key('v', type_of(query))} FROM {_query(query)} AS q(v))"
-    if NUMERIC not in (type_of(left), type_of(query)):
-        return engine_sql(left), _query(query)
-    return _comparison_key(engine_sql(left), type_of(left)), f"(SELECT {_comparison_key('v', type_of(query))} FROM {_query(query)} AS q(v))"
-
-
 def render(node: exp.Expr) -> str:
     """Print one bound scalar."""
     if is_constant(node):
@@ -190,10 +161,7 @@ def render(node: exp.Expr) -> str:
         return table_sql or render_constant(constant_of(node), type_of(node))
     if call_of(node) is not None:
         return _render_call(node, "")
-    renderer = _RENDERERS.get(type(node))
-    if renderer is not None:
-        return renderer(node)
-    return f"({_generic(node)})"
+    return _RENDERERS[type(node)](node)
 
 
 def _render_condition(node: exp.Expr, operand: Render = render) -> str:
@@ -201,19 +169,6 @@ def _render_condition(node: exp.Expr, operand: Render = render) -> str:
     if not isinstance(node, exp.And | exp.Or) or (operand is not render and with_draws_as_columns(node)[1]):
         return operand(node)
     return f"({_render_condition(node.this, operand)} {node.key.upper()} {_render_condition(node.expression, operand)})"
-
-
-def _generic(node: exp.Expr) -> str:
-    """Print a node without a rule of its own: sqlglot prints the node, this module prints the bound scalars below it."""
-    copied = type(node)()
-    for key, value in node.args.items():
-        if isinstance(value, exp.Expr):
-            copied.set(key, engine_tree(value))
-        elif isinstance(value, list):
-            copied.set(key, [engine_tree(item) if isinstance(item, exp.Expr) else item for item in value])
-        else:
-            copied.set(key, value)
-    return copied.sql(dialect=_DUCKDB)
 
 
 def _render_tested(node: exp.Expr, test: exp.Expr) -> str:
@@ -357,11 +312,6 @@ def _render_order(order: Sequence[SortKey]) -> str:
     return ", ".join([f"{_sort_key(key.value, render(key.value))} {key.direction}" for key in order])
 
 
-def _direction(item: exp.Expr) -> str:
-    # sqlglot omits NULLS FIRST and LAST where they are DuckDB's default, but our settings change the default.
-    return f"{'DESC' if item.args.get('desc') else 'ASC'} NULLS {'FIRST' if item.args.get('nulls_first') else 'LAST'}"
-
-
 def _render_filter(node: exp.Expr) -> str:
     return _render_call(filtered_call(node), _filter_clause(node))
 
@@ -422,23 +372,29 @@ def _render_parameter(node: exp.Expr) -> str:
     return f"CAST(${PARAMETER.of(node)} AS {engine_type(type_of(node))})"
 
 
-def _render_comparison(symbol: str) -> Callable[[exp.Expr], str]:
-    key = engine_sort_key if symbol in ("<", "<=", ">", ">=") else engine_equality_key
-
-    def printed(node: exp.Expr) -> str:
-        right = node.args["expression"]
-        if isinstance(right, exp.Any | exp.All):
-            value, query = _comparable_query(node.this, right.this, key)
-            return f"({value} {symbol} {'ANY' if isinstance(right, exp.Any) else 'ALL'} {query})"
-        one, other = _comparable(node.this, right, key=key)
-        return f"({one} {symbol} {other})"
-
-    return printed
+def _render_comparison(node: exp.Expr) -> str:
+    one, other = _comparable(node.this, node.expression, key=_key_for(type(node)))
+    return f"({one} {_SYMBOLS[type(node)]} {other})"
 
 
-def _query(node: exp.Expr) -> str:
-    text = engine_tree(node).sql(dialect=_DUCKDB) if isinstance(node, exp.Query | exp.Subquery) else _generic(node)
-    return text if isinstance(node, exp.Subquery) else f"({text})"
+def _key_for(comparison: type[exp.Expr]) -> Callable[[str, SqlType], str]:
+    return engine_sort_key if comparison in (exp.LT, exp.LTE, exp.GT, exp.GTE) else engine_equality_key
+
+
+def _render_quantified(node: Quantified) -> str:
+    """Print a value and a query so that the engine compares the value correctly with the query's values."""
+    value, rows, ours, theirs = engine_sql(node.this), render(node.rows), type_of(node.this), type_of(node.rows)
+    key = _key_for(node.comparison) if _has_own_key(ours) or ours.is_array else _comparison_key if NUMERIC in (ours, theirs) else None
+    if key is not None:
+        value, rows = key(value, ours), f"(SELECT {key('v', theirs)} FROM {rows} AS q(v))"
+    return f"({value} IN {rows})" if node.is_in else f"({value} {_SYMBOLS[node.comparison]} {node.rows.kind.name} {rows})"
+
+
+def _render_sub_query(node: SubQuery) -> str:
+    text, type_ = f"({ENGINE.query(node.query)})", type_of(node)
+    if node.kind in (SubQueryKind.ARRAY, SubQueryKind.ARRAY_OF_ARRAYS):
+        return engine_collected(f"ARRAY{text}", (type_.element or type_) if node.kind is SubQueryKind.ARRAY else type_)
+    return f"(EXISTS{text})" if node.kind is SubQueryKind.EXISTS else text
 
 
 _CAST_ITEMS_MAX = 64
@@ -450,10 +406,6 @@ def _is_integer_constant(node: exp.Expr) -> bool:
 
 
 def _render_in(node: exp.Expr) -> str:
-    query = node.args.get("query")
-    if query is not None:
-        value, values = _comparable_query(node.this, query)
-        return f"({value} IN {values})"
     if len(node.expressions) > _CAST_ITEMS_MAX and type_of(node.this).is_integer and all(map(_is_integer_constant, node.expressions)):
         return f"({render(node.this)} IN ({', '.join([str(constant_of(item)) for item in node.expressions])}))"
     value, *items = _comparable(node.this, *node.expressions)
@@ -498,20 +450,13 @@ def _render_cast(node: exp.Expr) -> str:
     return engine_cast(render(node.this), type_of(node.this), type_of(node), explicit=explicit, is_flat=is_flat(node.this))
 
 
-_RENDERERS: dict[type[exp.Expr], Callable[[exp.Expr], str]] = {
+_RENDERERS: dict[type[exp.Expr], Callable[[Any], str]] = {
     exp.Column: lambda node: node.name,
     exp.Parameter: _render_parameter,
     exp.And: lambda node: engine_connector(node, render),
     exp.Or: lambda node: engine_connector(node, render),
     exp.Not: lambda node: f"(NOT {render(node.this)})",
-    exp.EQ: _render_comparison("="),
-    exp.NEQ: _render_comparison("<>"),
-    exp.LT: _render_comparison("<"),
-    exp.LTE: _render_comparison("<="),
-    exp.GT: _render_comparison(">"),
-    exp.GTE: _render_comparison(">="),
-    exp.NullSafeEQ: _render_comparison("IS NOT DISTINCT FROM"),
-    exp.NullSafeNEQ: _render_comparison("IS DISTINCT FROM"),
+    **dict.fromkeys(_SYMBOLS, _render_comparison),
     exp.Is: lambda node: f"({render(node.this)} IS NULL)",
     exp.In: _render_in,
     exp.Case: _render_case,
@@ -519,8 +464,9 @@ _RENDERERS: dict[type[exp.Expr], Callable[[exp.Expr], str]] = {
     exp.Cast: _render_cast,
     exp.Filter: _render_filter,
     exp.Window: _render_window,
-    exp.Subquery: lambda node: _query(node),
-    exp.Array: lambda node: engine_collected(f"ARRAY{_query(node.expressions[0])}", type_of(node.expressions[0])),
+    SubQuery: _render_sub_query,
+    Quantified: _render_quantified,
+    exp.TryCast: lambda node: f"(TRY_CAST({render(node.this)} AS TEXT))",
     exp.Paren: lambda node: render(node.this),
     exp.Var: lambda node: node.name,
 }

@@ -1,33 +1,108 @@
-"""Inspects bound trees, and makes changed copies of them.
+"""Inspects bound trees, and makes changed copies of them.  A tree is a relational node or a scalar, with all its sub-queries.
+
+                 relational nodes                         nodes of scalars
+    visit        relations_in, find_relations             nodes_in
+    replace      transformed, with_children               rewritten, with_scalars_rewritten
 
 Invariants:
-- No function here changes a tree that it is given.
+- No function here changes a tree that it is given.  A result shares the relational nodes in which nothing was replaced.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any
+import dataclasses
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, TypeAlias, TypeVar, cast
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, has_value, mark, parameter_of, type_of, vector_function_of
-from dsdb.sql.bind.facts import ORIGIN
+from dsdb.sql.bind.bound import call_of, has_value, mark, type_of, vector_function_of
+from dsdb.sql.bind.facts import ORIGIN, PARAMETER
+from dsdb.sql.bind.relational import ChangeInput, ChangeScalar, Modify, Query, Relational, Select, SubQuery, ValuesList, own_nodes
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.registry import Volatility
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.sql_type import INTERVAL, SqlType
 from dsdb.storage.datum import Datum
 
-STATEMENT_PARAMETERS = "parameters of the statement"
-"""Key in the meta of VALUES after `substitute_parameters`: all their values, for a long one (`dsdb.sql.bind.cells`)."""
+Tree: TypeAlias = Relational | exp.Expr
+
+Replace: TypeAlias = Callable[[exp.Expr], exp.Expr | None]
+"""Returns a new node for a node of a scalar, the node itself to keep all of it, or None to look at its parts."""
+
+Node = TypeVar("Node", bound=Relational)
 
 
-def rewritten(node: exp.Expr, replace: Callable[[exp.Expr], exp.Expr | None]) -> exp.Expr:
-    """Return a tree with some nodes replaced; the tree itself if there are none.
+def relations_in(tree: Tree) -> list[Relational]:
+    """Return the relational nodes of a tree, level by level."""
+    nodes: list[Relational] = [each.query for each in own_nodes(tree) if type(each) is SubQuery] if isinstance(tree, exp.Expr) else [tree]
+    for node in nodes:
+        nodes += node.children
+    return nodes
 
-    replace: returns a new node for a node, the node itself to keep all of it, or None to look at its parts.
-    """
+
+def find_relations(tree: Tree, class_: type[Node]) -> list[Node]:
+    """Return the relational nodes of one class."""
+    return [node for node in relations_in(tree) if isinstance(node, class_)]
+
+
+def nodes_in(tree: Tree) -> list[exp.Expr]:
+    """Return the nodes of all scalars in a tree."""
+    nodes = own_nodes(tree) if isinstance(tree, exp.Expr) else []
+    if not nodes or SubQuery in map(type, nodes):
+        for relation in relations_in(tree):
+            nodes += relation.scalar_nodes
+    return nodes
+
+
+def with_children(node: Node, change: ChangeInput) -> Node:
+    """Return a node with its inputs and the queries in its scalars replaced; the node itself if they all stay."""
+    changed = {child: new for child in dict.fromkeys(node.children) if (new := change(child)) is not child}
+    if not changed:
+        return node
+
+    def new_child(child: Relational) -> Relational:
+        return changed.get(child, child)
+
+    return cast(Node, node.with_parts(new_child, lambda scalar: with_queries(scalar, new_child) if node.sub_queries else scalar))
+
+
+def with_queries(scalar: exp.Expr, change: ChangeInput) -> exp.Expr:
+    """Return a scalar with its outermost queries replaced."""
+    return rewritten(scalar, lambda part: part.with_query(change(part.query)) if isinstance(part, SubQuery) else None)
+
+
+def transformed(query: Query, change: ChangeInput) -> Query:
+    """Return a query with each relational node replaced, from the inside out.  A node that several places share is replaced once."""
+    done: dict[Relational, Relational] = {}
+
+    def visit(node: Relational) -> Relational:
+        if node not in done:
+            done[node] = change(with_children(node, visit))
+        return done[node]
+
+    result = visit(query)
+    assert isinstance(result, Query), result
+    return result
+
+
+def with_own_scalars(node: Node, change: ChangeScalar) -> Node:
+    """Return a node with its own scalars replaced; the node itself if they all stay."""
+    changed = {id(scalar): new for scalar in node.scalars() if (new := change(scalar)) is not scalar}
+    return cast(Node, node.with_parts(lambda child: child, lambda scalar: changed.get(id(scalar), scalar))) if changed else node
+
+
+def with_scalars_rewritten(node: Node, replace: Replace) -> Node:
+    """Return a relational tree in which each scalar is `rewritten`."""
+    inputs = {child: with_scalars_rewritten(child, replace) for child in node.inputs()}
+    return with_own_scalars(with_children(node, lambda child: inputs.get(child, child)), lambda scalar: rewritten(scalar, replace))
+
+
+def rewritten(node: exp.Expr, replace: Replace) -> exp.Expr:
+    """Return a scalar with some nodes replaced, from the outside in; the scalar itself if there are none."""
     found = replace(node)
     if found is not None or has_value(node) or isinstance(node, exp.Column | exp.Parameter):
         return node if found is None else found
+    if isinstance(node, SubQuery):
+        return node.with_query(with_scalars_rewritten(node.query, replace))
     changed = {id(part): new for part in node.iter_expressions() if (new := rewritten(part, replace)) is not part}
     if not changed:
         return node
@@ -42,47 +117,102 @@ def rewritten(node: exp.Expr, replace: Callable[[exp.Expr], exp.Expr | None]) ->
     return made
 
 
+def rewritten_by_level(node: exp.Expr, replace: Callable[[exp.Expr, bool], exp.Expr | None]) -> exp.Expr:
+    """Do the same, and tell `replace` whether a node stands inside a sub-query."""
+
+    def own(part: exp.Expr) -> exp.Expr | None:
+        found = replace(part, False)
+        if found is None and isinstance(part, SubQuery):
+            return part.with_query(with_scalars_rewritten(part.query, lambda inner: replace(inner, True)))
+        return found
+
+    return rewritten(node, own)
+
+
 def with_columns(node: exp.Expr, values: Mapping[str, exp.Expr]) -> exp.Expr:
     """Return a tree with expressions in place of some columns, by engine name."""
     return rewritten(node, lambda part: values[part.name].copy() if isinstance(part, exp.Column) and part.name in values else None)
 
 
-def substitute_parameters(tree: exp.Expr, parameters: Sequence[Datum]) -> exp.Expr:
-    """Copy a bound tree and replace its parameters by constants.  parameters: the client's values, then those of STATEMENT_VALUES."""
-    copied = tree.copy()
-    # Change the nodes in place, because replacing a node takes time proportional to its siblings.
-    for node in copied.walk():
-        number = parameter_of(node)
-        if number is not None:
-            value = parameters[number - 1]
+def written_order(select: Select) -> tuple[exp.Expr, ...]:
+    """Return ORDER BY with expressions in place of the names of outputs."""
+    outputs = dict(select.outputs)
+    return tuple([with_columns(element, outputs) for element in select.order])
+
+
+def sorted_by(element: exp.Expr, value: exp.Expr) -> exp.Expr:
+    """Return an element of ORDER BY with another value."""
+    return exp.Ordered(**{**element.args, "this": value})
+
+
+def substitute_parameters(scalar: exp.Expr, parameters: Sequence[Datum]) -> exp.Expr:
+    """Return a scalar with constants for its parameters.  parameters: the client's values, then those of STATEMENT_VALUES."""
+    scalar = _with_values(scalar, parameters)
+    return with_queries(scalar, lambda query: with_parameters(query, parameters)) if has_query(scalar) else scalar
+
+
+def with_parameters(node: Node, parameters: Sequence[Datum]) -> Node:
+    """Do the same for a relational tree."""
+    node = with_children(node, lambda child: with_parameters(child, parameters))
+    if exp.Parameter in map(type, node.scalar_nodes):
+        node = with_own_scalars(node, lambda scalar: _with_values(scalar, parameters))
+    if isinstance(node, ValuesList) and node.table is not None:
+        return cast(Node, dataclasses.replace(node, table=node.table._replace(parameters=parameters)))
+    return node
+
+
+def _with_values(scalar: exp.Expr, parameters: Sequence[Datum]) -> exp.Expr:
+    """Substitute the parameters outside sub-queries."""
+    if exp.Parameter not in map(type, own_nodes(scalar)):
+        return scalar
+    copied = copy_of(scalar)
+    for node in own_nodes(copied):
+        if isinstance(node, exp.Parameter):
+            value = parameters[PARAMETER.of(node) - 1]
             mark(node, type_of(node), nullable=value is None, constant=True, datum=value)
-        elif isinstance(node, exp.Values):
-            node.meta[STATEMENT_PARAMETERS] = parameters
     return copied
 
 
-def with_clauses(query: exp.Expr, **clauses: Any) -> exp.Expr:
-    """Copy a query with other clauses, which become parts of the copy.  None removes one."""
-    kept = {name: value for name, value in query.args.items() if value and name not in clauses}
-    copies = {name: [part.copy() for part in value] if isinstance(value, list) else value for name, value in kept.items()}
-    copies = {name: value.copy() if isinstance(value, exp.Expr) else value for name, value in copies.items()}
-    return type(query)(**copies, **{name: value for name, value in clauses.items() if value is not None})
+def column_names(trees: Iterable[Tree]) -> set[str]:
+    """Return the engine names of all columns in some trees."""
+    return {node.name for tree in trees for node in nodes_in(tree) if type(node) is exp.Column}
 
 
-def column_names(nodes: Iterable[exp.Expr]) -> set[str]:
-    """Return the engine names of all columns in some trees, also in their sub-queries."""
-    return {found.name for node in nodes for found in node.find_all(exp.Column)}
+def columns_in(trees: Iterable[Tree]) -> dict[str, exp.Expr]:
+    """Return a node for each of these names."""
+    return {node.name: node for tree in trees for node in nodes_in(tree) if type(node) is exp.Column}
 
 
-def own_nodes(node: exp.Expr) -> Iterator[exp.Expr]:
-    """Yield the nodes of a scalar, without those inside its sub-queries."""
-    return node.walk(prune=lambda part: isinstance(part, exp.Query))
+def has_query(*scalars: exp.Expr | None) -> bool:
+    """Tell whether one of some scalars has a sub-query."""
+    return SubQuery in map(type, own_nodes(*filter(None, scalars)))
+
+
+def has_window(scalars: Iterable[exp.Expr]) -> bool:
+    """Tell whether one of some scalars has a call with OVER outside its sub-queries."""
+    return exp.Window in map(type, own_nodes(*scalars))
+
+
+def has_effects(tree: Tree) -> bool:
+    """Tell whether a tree locks or writes rows, or has a call with an effect."""
+    return any(map(is_effect, nodes_in(tree))) or takes_locks(tree)
+
+
+def has_volatile(tree: Tree) -> bool:
+    """Tell whether a tree locks or writes rows, or has a volatile call."""
+    return any(map(is_volatile, nodes_in(tree))) or takes_locks(tree)
+
+
+def takes_locks(tree: Tree) -> bool:
+    """Tell whether a relational tree locks or writes rows.  In a scalar, `is_effect` finds the sub-queries that do."""
+    nodes = () if isinstance(tree, exp.Expr) else relations_in(tree)
+    return any(isinstance(node, Modify) or (isinstance(node, Select) and node.locks) for node in nodes)
 
 
 def is_effect(node: exp.Expr) -> bool:
-    """Tell whether a node locks or writes rows, or calls a function that must be awaited, such as nextval()."""
+    """Tell whether a node is a sub-query that locks rows, or calls a function that must be awaited, such as nextval()."""
     key = call_of(node)
-    return isinstance(node, exp.Lock | exp.Merge) if key is None else OVERLOADS[key].has_effect
+    return (type(node) is SubQuery and takes_locks(node.query)) if key is None else OVERLOADS[key].has_effect
 
 
 def is_awaited(node: exp.Expr) -> bool:
@@ -117,16 +247,3 @@ def has_unseen_spellings(type_: SqlType) -> bool:
     """Tell whether the engine takes different values of a type for the same: '1 month' and '30 days', or 0 and -0."""
     item = type_.element or type_
     return item.is_float or item.plain == INTERVAL
-
-
-def from_items(select: exp.Expr) -> list[exp.Expr]:
-    """Return the operands of a bound SELECT's FROM and joins."""
-    first = select.args.get("from_")
-    return [] if first is None else [first.this, *(join.this for join in select.args.get("joins") or ())]
-
-
-def clause_of(query: exp.Expr, name: str) -> exp.Expr | None:
-    """Return the expression of WHERE, HAVING, LIMIT or OFFSET, if the query has that clause."""
-    clause = query.args.get(name)
-    found: exp.Expr | None = None if clause is None else clause.expression if name in ("limit", "offset") else clause.this
-    return found

@@ -14,6 +14,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import Render, call_of, column, engine_text, has_value, is_typed, type_of
 from dsdb.sql.bind.large_values import large_values_in_text
+from dsdb.sql.bind.relational import Quantified, SubQuery
 from dsdb.sql.bind.rewriting import is_draw, is_volatile, rewritten, written_at
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 
@@ -64,16 +65,11 @@ def engine_with_draws(node: exp.Expr, render: Render) -> str | None:
 
 
 def _is_drawn(node: exp.Expr) -> bool:
-    return is_draw(node) or (_takes_query(node) and any(map(is_draw, node.walk())))
+    return is_draw(node) or (isinstance(node, SubQuery | Quantified) and any(map(is_draw, node.walk())))
 
 
 def _is_passed(node: exp.Expr) -> bool:
     """Tell whether a node is evaluated outside the lambda."""
     if (key := call_of(node)) is not None:
         return is_draw(node) or OVERLOADS[key].kind is not FunctionKind.SCALAR
-    return isinstance(node, exp.Column | exp.Var | exp.Filter | exp.Window) or _takes_query(node)
-
-
-def _takes_query(node: exp.Expr) -> bool:
-    is_test = node.args.get("query") is not None or isinstance(node.args.get("expression"), exp.Any | exp.All)
-    return is_test or isinstance(node, exp.Query | exp.Exists | exp.Array)
+    return isinstance(node, exp.Column | exp.Var | exp.Filter | exp.Window | SubQuery | Quantified)

@@ -109,6 +109,14 @@ def with_facts_of(source: Expr, node: Node) -> Node:
     return node
 
 
+class Enclosure:
+    """A part of a node that is no node itself, but has trees in it.  Walks enter it, and copies share it."""
+
+    def trees(self) -> list[Expr]:
+        """Return its outermost trees."""
+        raise NotImplementedError
+
+
 def walk(tree: Expr, prune: Callable[[Expr], object] | None = None) -> Iterator[Expr]:
     """Yield the nodes of a tree level by level, as `Expr.walk` does.  prune: tells whether to leave out the nodes below one."""
     nodes = [tree]
@@ -120,6 +128,8 @@ def walk(tree: Expr, prune: Callable[[Expr], object] | None = None) -> Iterator[
                     nodes.append(part)
                 elif type(part) is list:
                     nodes += [item for item in part if isinstance(item, Expr)]
+                elif isinstance(part, Enclosure):
+                    nodes += part.trees()
 
 
 def find_all(tree: Expr, *classes: type[Node]) -> list[Node]:

@@ -23,6 +23,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from sqlglot import exp
 
+from dsdb.sql.bind.relational import group_keys
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
@@ -254,7 +255,7 @@ class LeafEstimate:
                 return 1 - self._guessed(node.this)
             case exp.NEQ():
                 return 1 - EQUAL_SHARE
-            case exp.EQ() | exp.In() if not node.args.get("query"):
+            case exp.EQ() | exp.In():
                 equal = self._equality(node)
                 if equal is not None and self._known(equal[0]) is not None:
                     return self._equal_share(*equal, None)
@@ -267,8 +268,7 @@ class LeafEstimate:
         leaf = self._leaf
         tail = leaf.tail if leaf.partial is None else leaf.partial.tail
         if leaf.partial is not None and tail is None:
-            group = leaf.partial.query.args.get("group")
-            return 1.0 if group is None else self._groups(group.expressions)
+            return self._groups(group_keys(leaf.partial.query.group))
         if tail is None:
             return self.rows
         if tail.is_distinct:
@@ -293,7 +293,7 @@ class LeafEstimate:
 
 
 def _number(node: exp.Expr, parameters: Sequence[Datum]) -> int:
-    value: Datum = int(node.this) if isinstance(node, exp.Literal) and "type" not in node.meta else constant_value(node, parameters)
+    value = constant_value(node, parameters)
     return value if isinstance(value, int) else 0
 
 

@@ -14,14 +14,15 @@ Invariants:
 - The query uses the block once, with a condition that dropped rows do not meet.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, conjuncts_of, constant, is_constant, mark
+from dsdb.sql.bind.relational import CommonTable, CteReference, Derived, Item, Query, Select
+from dsdb.sql.bind.rewriting import find_relations, has_query, has_window, with_columns, written_order
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.functions import OVERLOADS
-from dsdb.sql.plan.block_rows import written_out
 from dsdb.sql.types.sql_type import BIGINT, BOOL
 
 _RANKS = frozenset({"row_number", "rank", "dense_rank"})
@@ -31,40 +32,35 @@ _KEPT = {exp.LT: exp.LT, exp.LTE: exp.LTE, exp.EQ: exp.LTE}
 """The comparison for a part, by that for the whole table: a row's rank in its part may be lower."""
 
 
-def first_rows(block: exp.Select) -> exp.Expr | None:
+def first_rows(block: Select, tree: Query) -> exp.Expr | None:
     """Return the condition on a window function by which a leaf keeps rows of a block without joins or aggregates; None: it keeps all."""
-    if any(block.args.get(name) for name in ("limit", "offset")) and not block.args.get("distinct"):
+    if (block.counts and not block.is_distinct) or has_query(*block.results):
         return None
-    if any(output.find(exp.Query) is not None for output in block.expressions):
-        return None
-    distinct = block.args.get("distinct")
-    return _numbered(block) if distinct is None else _first_of_each(block, distinct)
+    return _first_of_each(block) if block.is_distinct else _numbered(block, tree)
 
 
-def _first_of_each(block: exp.Select, distinct: exp.Expr) -> exp.Expr | None:
+def _first_of_each(block: Select) -> exp.Expr | None:
     """Read DISTINCT ON."""
-    on, order = distinct.args.get("on"), block.args.get("order")
-    if on is None or block.find(exp.Window) is not None or (order is not None and order.find(exp.Query) is not None):
+    if not block.distinct_on or has_window(block.results):
         return None
-    groups = on.expressions if isinstance(on, exp.Tuple) else [on]
-    number = exp.Window(this=make_call("row_number", [], None), partition_by=[written_out(group, block) for group in groups])
-    if order is not None:
-        number.set("order", written_out(order, block))
+    groups = [with_columns(key, dict(block.outputs)).copy() for key in block.distinct_on]
+    number = exp.Window(this=make_call("row_number", [], None), partition_by=groups)
+    if block.order:
+        number.set("order", exp.Order(expressions=[element.copy() for element in written_order(block)]))
     return mark(exp.LTE(this=mark(number, BIGINT), expression=constant(1, BIGINT)), BOOL)
 
 
-def _numbered(block: exp.Select) -> exp.Expr | None:
+def _numbered(block: Select, tree: Query) -> exp.Expr | None:
     """Read a condition on a column that ranks the rows."""
-    windows = list(block.find_all(exp.Window))
+    windows = [node for node in block.scalar_nodes if isinstance(node, exp.Window)]
     if not windows or any(not _is_rank(window) or _over(window) != _over(windows[0]) for window in windows):
         return None
-    found = _use(block)
+    found = _use(block, tree)
     if found is None:
         return None
     user, names = found
-    numbers = {name: output.this for name, output in zip(names, block.expressions) if isinstance(output.this, exp.Window)}
-    where = user.args.get("where")
-    for condition in conjuncts_of(where.this) if where is not None else ():
+    numbers = {name: value for name, value in zip(names, block.values) if isinstance(value, exp.Window)}
+    for condition in conjuncts_of(user.where):
         for kind, numbered, bound in _sides(condition):
             if kind in _KEPT and isinstance(numbered, exp.Column) and numbered.name in numbers:
                 return mark(_KEPT[kind](this=numbers[numbered.name].copy(), expression=bound.copy()), BOOL)
@@ -76,9 +72,8 @@ def _is_rank(window: exp.Window) -> bool:
     return key is not None and OVERLOADS[key].name in _RANKS and not window.args.get("spec")
 
 
-def _over(window: exp.Window) -> str:
-    order = window.args.get("order")
-    return f"{[part.sql() for part in window.args.get('partition_by') or ()]} {'' if order is None else order.sql()}"
+def _over(window: exp.Window) -> object:
+    return window.args.get("partition_by") or [], window.args.get("order")
 
 
 def _sides(condition: exp.Expr) -> Iterator[tuple[type[exp.Expr], exp.Expr, exp.Expr]]:
@@ -92,24 +87,10 @@ def _sides(condition: exp.Expr) -> Iterator[tuple[type[exp.Expr], exp.Expr, exp.
         yield _TURNED[type(condition)], right, left
 
 
-def _use(block: exp.Select) -> tuple[exp.Select, list[str]] | None:
-    """Return the query that uses a block in its FROM, and its names for the columns; None if several do, or none."""
-    names = [output.alias for output in block.expressions]
-    operand: exp.Expr | None = block.parent
-    if isinstance(operand, exp.CTE):
-        names = _called(operand, names)
-        uses = [table for table in block.root().find_all(exp.Table) if table.name == operand.alias]
-        if len(uses) != 1:
-            return None
-        operand = uses[0]
-    elif not isinstance(operand, exp.Subquery):
-        return None
-    place = operand.parent
-    user = place.parent if isinstance(place, exp.From | exp.Join) else None
-    return (user, _called(operand, names)) if isinstance(user, exp.Select) else None
-
-
-def _called(operand: exp.Expr, names: list[str]) -> list[str]:
-    alias = operand.args.get("alias")
-    columns = alias.args.get("columns") if isinstance(alias, exp.TableAlias) else None
-    return [column.name for column in columns] if columns else names
+def _use(block: Select, tree: Query) -> tuple[Select, Sequence[str]] | None:
+    """Return the SELECT that uses a block in its FROM, and its names for the columns; None if several do, or none."""
+    names = {cte.name for cte in find_relations(tree, CommonTable) if cte.query is block}
+    uses: list[Item] = [item for item in find_relations(tree, Derived) if item.query is block]
+    uses += [item for item in find_relations(tree, CteReference) if item.target in names]
+    users = [select for select in find_relations(tree, Select) if len(uses) == 1 and uses[0] in select.items]
+    return (users[0], uses[0].columns) if users else None

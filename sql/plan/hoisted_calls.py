@@ -15,13 +15,13 @@ Invariants:
 
 import functools
 from collections.abc import Mapping, Sequence
-from typing import TypeVar, cast
 
 import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import arguments_of, call_of, column, mark, type_of
-from dsdb.sql.bind.rewriting import column_names
+from dsdb.sql.bind.relational import Output, Query, Select, group_keys
+from dsdb.sql.bind.rewriting import column_names, find_relations, rewritten, with_scalars_rewritten
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import OVERLOADS, TYPE_CODES, Overload
@@ -34,7 +34,6 @@ from dsdb.storage.datum import Datum
 
 PASSING_SHARE_MIN = 1 / 8
 """If the conditions of a leaf leave fewer of its rows, the engine computes the calls for these faster than the scan does for all."""
-Tree = TypeVar("Tree", bound=exp.Expr)
 
 
 def hoist_in_leaf(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: StatisticsOf) -> tuple[LeafPlan, tuple[ColumnCall, ...]]:
@@ -47,9 +46,11 @@ def hoist_in_leaf(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: St
     if not hoister.calls and not _passes_many(leaf, parameters, statistics_of):
         return leaf, ()
     if leaf.outputs is not None:
-        changed = replace(changed, outputs=tuple(map(hoister.rewrite, leaf.outputs)))
+        changed = replace(changed, outputs=tuple([Output(name, hoister.rewrite(value)) for name, value in leaf.outputs]))
     if leaf.partial is not None:
-        partial = replace(leaf.partial, query=hoister.rewrite(leaf.partial.query), tail=hoister.rewrite_tail(leaf.partial.tail))
+        partial = replace(
+            leaf.partial, query=with_scalars_rewritten(leaf.partial.query, hoister.replaced), tail=hoister.rewrite_tail(leaf.partial.tail)
+        )
         changed = replace(changed, partial=partial)
     changed = replace(changed, tail=hoister.rewrite_tail(leaf.tail))
     return (changed, tuple(hoister.calls.values())) if hoister.calls else (leaf, ())
@@ -67,7 +68,7 @@ def hoist_in_query(
         hoister = _Hoister(names, parameters, gateway)
         filters = tuple(map(hoister.rewrite, leaf.filters))
         if hoister.calls or _passes_many(leaf, parameters, statistics_of):
-            gateway = hoister.rewrite(gateway)
+            gateway = with_scalars_rewritten(gateway, hoister.replaced)
         if hoister.calls:
             calls[leaf.input_name] = tuple(hoister.calls.values())
             shipped = (*leaf.shipped, *[call.name for call in calls[leaf.input_name]])
@@ -99,15 +100,16 @@ def _passes_many(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: Sta
 class _Hoister:
     """Replaces the calls on some columns.  query: the columns by which it groups stay, because a group has no further ones."""
 
-    def __init__(self, names: set[str], parameters: Sequence[Datum], query: exp.Expr | None) -> None:
-        self._names = names - column_names(() if query is None else query.find_all(exp.Group))
+    def __init__(self, names: set[str], parameters: Sequence[Datum], query: Query | None) -> None:
+        selects = [] if query is None else find_relations(query, Select)
+        self._names = names - column_names(key for select in selects for key in group_keys(select.group))
         self._parameters = parameters
         self.calls: dict[tuple[object, ...], ColumnCall] = {}
         """By function, column and arguments."""
 
-    def rewrite(self, tree: Tree) -> Tree:
+    def rewrite(self, scalar: exp.Expr) -> exp.Expr:
         """Return a changed copy."""
-        return cast(Tree, tree.transform(self._replaced))
+        return rewritten(scalar, self.replaced)
 
     def rewrite_tail(self, tail: LeafTail | None) -> LeafTail | None:
         """Return a changed copy of the order by which a leaf drops rows."""
@@ -116,20 +118,21 @@ class _Hoister:
         first = None if tail.first is None else self.rewrite(tail.first)
         return msgspec.structs.replace(tail, order=tuple(map(self.rewrite, tail.order)), first=first)
 
-    def _replaced(self, node: exp.Expr) -> exp.Expr:
+    def replaced(self, node: exp.Expr) -> exp.Expr | None:
+        """Return what takes the place of a call; None for other nodes."""
         key = call_of(node)
         if key is None or not _can_be_hoisted(OVERLOADS[key]):
-            return node
+            return None
         arguments = arguments_of(node)
         varying = [each for each in arguments if not is_fixed(each)]
         if len(varying) != 1 or not isinstance(source := varying[0], exp.Column) or source.name not in self._names:
-            return node
+            return None
         try:
             values = tuple([None if each is source else compile_scalar(each, {})((), self._parameters) for each in arguments])
         except SqlError:
-            return node  # the query raises the error, if it needs the value
+            return None  # the query raises the error, if it needs the value
         if values.count(None) > 1:
-            return node
+            return None
         is_certain = _all_fit(values, type_of(source))
         new = ColumnCall(f"{source.name}_{len(self.calls) + 1}", key, source.name, values, is_certain)
         name = self.calls.setdefault((key, source.name, values), new).name

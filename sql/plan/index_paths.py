@@ -26,7 +26,7 @@ from dsdb.sql.bind.bound import column, conjuncts_of
 from dsdb.sql.bind.implication import follows
 from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
-from dsdb.sql.bind.rewriting import is_effect
+from dsdb.sql.bind.rewriting import is_effect, rewritten
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.bind.scalars.coerce import coerce_condition
 from dsdb.sql.bind.scalars.scalar import bind_scalar
@@ -84,15 +84,6 @@ def index_paths(
     positions: of the table's columns, by engine name.  names: see `BaseSource.names`.
     """
     return [path for index in table.indexes if (path := _path(table, index, conjuncts, positions, names)) is not None]
-
-
-def best_path(paths: Sequence[IndexPath], access: KeyAccess) -> IndexPath | None:
-    """Choose without statistics: return the path whose index the conditions pin most; None if they pin the primary key as much.
-
-    access: of the table.
-    """
-    best = max(paths, key=lambda path: path.access.rank, default=None)
-    return best if best is not None and best.access.rank > access.rank else None
 
 
 def _bound(text: str, use: Use, table: TableDescriptor, scope: QueryScope, names: Names | None) -> exp.Expr:
@@ -171,12 +162,12 @@ def _is_immediate(node: exp.Expr) -> bool:
 
 
 def _with_columns(node: exp.Expr, expressions: Sequence[tuple[exp.Expr, exp.Expr]]) -> exp.Expr:
-    """Copy a bound condition, with columns in place of expressions.  expressions: each with its column."""
+    """Return a bound condition with columns in place of expressions.  expressions: each with its column."""
 
-    def replace(current: exp.Expr) -> exp.Expr:
-        return next((found.copy() for expression, found in expressions if is_same(expression, current)), current)
+    def replace(current: exp.Expr) -> exp.Expr | None:
+        return next((found.copy() for expression, found in expressions if is_same(expression, current)), None)
 
-    return node.copy().transform(replace, copy=False)
+    return rewritten(node, replace)
 
 
 def _name(expression: IndexExpression) -> str:

@@ -19,13 +19,11 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import conjuncts_of, type_of
 from dsdb.sql.bind.queries.scope import BaseSource
+from dsdb.sql.bind.relational import Block, Compound, Derived, Expansion, JoinSide, Quantified, Query, Select, TableInput
+from dsdb.sql.bind.rewriting import find_relations, relations_in
 from dsdb.sql.types.sql_type import SqlType, TypeName
 
 _KEY_TYPES = (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT, TypeName.OID, TypeName.TEXT, TypeName.NAME, TypeName.DATE)
-
-
-_JOIN_PARTS = frozenset({"expressions", "from_", "joins", "kind"})
-"""Parts of a SELECT that is only a join in parentheses."""
 
 
 class KeyEdge(msgspec.Struct, frozen=True, kw_only=True):
@@ -41,7 +39,7 @@ class KeyEdge(msgspec.Struct, frozen=True, kw_only=True):
     is_outer: bool = False
 
 
-def key_edges(tree: exp.Query, sources: Sequence[BaseSource], *, through_queries: bool = False) -> tuple[KeyEdge, ...]:
+def key_edges(tree: Query, sources: Sequence[BaseSource], *, through_queries: bool = False) -> tuple[KeyEdge, ...]:
     """Find the equalities of a bound query, in each direction in which they restrict a table.
 
     through_queries: a column of a source can restrict a table also as the output of a sub-query.
@@ -50,8 +48,8 @@ def key_edges(tree: exp.Query, sources: Sequence[BaseSource], *, through_queries
     if through_queries and owners:
         owners |= _outputs(tree, owners)
     edges: list[KeyEdge] = []
-    for block in tree.find_all(exp.Select):
-        direct = {operand.name for operand in _operands(block) if isinstance(operand, exp.Table)}
+    for block in [node for node in relations_in(tree) if owners and isinstance(node, Block)]:
+        direct = set(_tables(block))
         for conjunct in _conditions(block):
             edges += _edges(conjunct, owners, direct)
         for extended, conjunct in _outer_conditions(block):
@@ -59,16 +57,12 @@ def key_edges(tree: exp.Query, sources: Sequence[BaseSource], *, through_queries
     return tuple(dict.fromkeys(edges))
 
 
-def _outputs(tree: exp.Query, owners: Mapping[str, tuple[str, str]]) -> dict[str, tuple[str, str]]:
+def _outputs(tree: Query, owners: Mapping[str, tuple[str, str]]) -> dict[str, tuple[str, str]]:
     """Return the outputs of sub-queries that are columns, with the source and name of the column."""
-    passed = {
-        output.alias: output.this.name
-        for block in tree.find_all(exp.Select)
-        # The outputs of a set operation have the names of its first query, but also values of the others.
-        if not isinstance(block.parent.parent if isinstance(block.parent, exp.Subquery) else block.parent, exp.SetOperation)
-        for output in block.expressions
-        if isinstance(output, exp.Alias) and isinstance(output.this, exp.Column)
-    }
+    # The outputs of a set operation have the names of its first query, but also values of the others.
+    sides = {side for compound in find_relations(tree, Compound) for side in (compound.left, compound.right)}
+    outputs = [output for block in find_relations(tree, Select) if block not in sides for output in block.outputs]
+    passed = {name: value.name for name, value in outputs if isinstance(value, exp.Column)}
     found = {}
     for name, inner in passed.items():
         # An output may have the name of the column that it is.
@@ -79,7 +73,7 @@ def _outputs(tree: exp.Query, owners: Mapping[str, tuple[str, str]]) -> dict[str
     return found
 
 
-def edges_to(driver: str, tree: exp.Query, sources: Sequence[BaseSource]) -> tuple[KeyEdge, ...]:
+def edges_to(driver: str, tree: Query, sources: Sequence[BaseSource]) -> tuple[KeyEdge, ...]:
     """Return the equalities between the driver of a broadcast join and other tables, each with the driver as its target."""
     found: list[KeyEdge] = []
     for edge in key_edges(tree, sources):
@@ -90,45 +84,34 @@ def edges_to(driver: str, tree: exp.Query, sources: Sequence[BaseSource]) -> tup
     return tuple(dict.fromkeys(found))
 
 
-def _operands(block: exp.Select) -> Iterator[exp.Expr]:
-    """Yield what the block joins, also within joins in parentheses."""
-    from_ = block.args.get("from_")
-    direct = [] if from_ is None else [from_.this]
-    direct += [join.this for join in block.args.get("joins") or ()]
-    for operand in direct:
-        if isinstance(operand, exp.Subquery) and _is_only_join(operand.this):
-            yield from _operands(operand.this)
-        yield operand
+def _tables(block: Block) -> Iterator[str]:
+    """Yield the input names of the tables that a block joins, also within joins in parentheses and expansions."""
+    for item in block.items:
+        inner = item.query if isinstance(item, Derived) else item
+        if isinstance(inner, TableInput):
+            yield inner.name
+        elif isinstance(inner, Expansion) or (isinstance(inner, Select) and inner.is_star and inner.is_plain and not inner.where):
+            yield from _tables(inner)
 
 
-def _is_only_join(query: exp.Expr) -> bool:
-    if not isinstance(query, exp.Select) or any(value and name not in _JOIN_PARTS for name, value in query.args.items()):
-        return False
-    return any(isinstance(output, exp.Star) for output in query.expressions)
+def _conditions(block: Block) -> Iterator[exp.Expr]:
+    if isinstance(block, Select):
+        yield from conjuncts_of(block.where)
+    if not any(join.side.extends_left for join in block.joins):
+        yield from (conjunct for join in block.joins if join.side is JoinSide.INNER for conjunct in conjuncts_of(join.on))
 
 
-def _conditions(block: exp.Select) -> Iterator[exp.Expr]:
-    where, joins = block.args.get("where"), block.args.get("joins") or []
-    if where is not None:
-        yield from conjuncts_of(where.this)
-    if all(join.side in ("", "LEFT") for join in joins):
-        for join in joins:
-            if not join.side and join.args.get("on") is not None:
-                yield from conjuncts_of(join.args["on"])
-
-
-def _outer_conditions(block: exp.Select) -> Iterator[tuple[str, exp.Expr]]:
+def _outer_conditions(block: Block) -> Iterator[tuple[str, exp.Expr]]:
     """Yield the conjuncts of each LEFT JOIN with the name of the table that it may extend with NULL."""
-    for join in block.args.get("joins") or ():
-        if join.side == "LEFT" and isinstance(join.this, exp.Table) and join.args.get("on") is not None:
-            yield from ((join.this.name, conjunct) for conjunct in conjuncts_of(join.args["on"]))
+    for item, side, on in block.joins:
+        if side is JoinSide.LEFT and isinstance(item, TableInput):
+            yield from ((item.name, conjunct) for conjunct in conjuncts_of(on))
 
 
 def _edges(conjunct: exp.Expr, owners: Mapping[str, tuple[str, str]], direct: set[str]) -> Iterator[KeyEdge]:
-    left, right = conjunct.this, conjunct.args.get("expression")
-    is_among = isinstance(conjunct, exp.In)
-    if is_among:
-        right = _only_column(conjunct.args.get("query"))
+    left, right, is_among = conjunct.this, conjunct.expression, False
+    if isinstance(conjunct, Quantified) and conjunct.is_in:
+        right, is_among = _only_column(conjunct.rows.query), True
     if not ((is_among or isinstance(conjunct, exp.EQ)) and isinstance(left, exp.Column) and isinstance(right, exp.Column)):
         return
     types = type_of(left), type_of(right)
@@ -140,11 +123,9 @@ def _edges(conjunct: exp.Expr, owners: Mapping[str, tuple[str, str]], direct: se
             yield KeyEdge(source=from_[0], source_column=from_[1], target=to[0], target_column=target.name)
 
 
-def _only_column(query: exp.Expr | None) -> exp.Expr | None:
+def _only_column(query: Query) -> exp.Expr | None:
     """Return the table's column that a query with one output selects: whatever else it does, its values are among the column's."""
-    query = query.this if isinstance(query, exp.Subquery) else query
-    outputs = query.expressions if isinstance(query, exp.Select) else []
-    return outputs[0].unalias() if len(outputs) == 1 else None
+    return query.outputs[0].value if isinstance(query, Select) and len(query.outputs) == 1 else None
 
 
 def _is_key(type_: SqlType) -> bool:

@@ -23,8 +23,6 @@ from dsdb.sql.plan.index_paths import bound_index
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.storage.columnar.nearest.request import Metric
 
-_APPROXIMATE = "approximate"
-
 
 class NearestOrder(msgspec.Struct, frozen=True, kw_only=True):
     """An order by the distance between a column and one vector.
@@ -42,11 +40,13 @@ class NearestOrder(msgspec.Struct, frozen=True, kw_only=True):
     is_correlated: bool
 
 
+class _Approximate(exp.Ordered):
+    """An element of ORDER BY that a vector index may give."""
+
+
 def as_approximate(element: exp.Expr) -> exp.Expr:
-    """Return an element of ORDER BY that a vector index may give."""
-    marked = element.copy()
-    marked.meta[_APPROXIMATE] = True
-    return marked
+    """Allow a vector index to give an element of ORDER BY."""
+    return _Approximate(**element.copy().args)
 
 
 def nearest_order(
@@ -60,7 +60,7 @@ def nearest_order(
 
     outer: the columns of outer plans.  plan: plans a scalar.
     """
-    if len(order) != 1 or not order[0].meta.get(_APPROXIMATE) or order[0].args.get("desc") or order[0].args.get("nulls_first"):
+    if len(order) != 1 or not isinstance(order[0], _Approximate) or order[0].args.get("desc") or order[0].args.get("nulls_first"):
         return None
     distance, table = order[0].this.unnest(), source.table
     operator = (call_of(distance) or "").partition("(")[0]

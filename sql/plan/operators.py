@@ -23,6 +23,7 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.relational import SubQueryKind
 from dsdb.sql.bind.writes.bound_write import Write
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.plan.index_paths import IndexPath
@@ -66,24 +67,13 @@ class Arguments(NamedTuple):
     after: int
 
 
-class SubplanKind(enum.Enum):
-    """What an expression makes of the rows of a sub-query."""
-
-    VALUE = enum.auto()
-    EXISTS = enum.auto()
-    ARRAY = enum.auto()
-    ARRAY_OF_ARRAYS = enum.auto()
-    ANY = enum.auto()
-    ALL = enum.auto()
-
-
 class Subplan(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     """A sub-query in an expression.
 
     comparison: of ANY and ALL, over the columns `left` and `right`.  is_constant: it has the same value in the whole statement.
     """
 
-    kind: SubplanKind
+    kind: SubQueryKind
     plan: Operator
     arguments: Arguments
     is_constant: bool

@@ -28,23 +28,37 @@ Invariants:
 Not here: aggregates without partial results (string_agg, percentiles, regressions), whose rows are gathered.
 """
 
+import itertools
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
 
 import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import arguments_of, call_of, column, engine_text, mark, type_of
 from dsdb.sql.bind.engine_casts import engine_type
+from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate
 from dsdb.sql.bind.queries.scope import BaseSource
+from dsdb.sql.bind.relational import Query, Relational, Select, SubQuery, TableInput, group_keys, outputs_of, own_nodes
 from dsdb.sql.bind.render import render
-from dsdb.sql.bind.rewriting import is_volatile
-from dsdb.sql.bind.scalars.calls import contains_aggregate, is_aggregate, is_windowed
+from dsdb.sql.bind.rewriting import (
+    column_names,
+    columns_in,
+    has_query,
+    has_volatile,
+    has_window,
+    rewritten,
+    transformed,
+    written_order,
+)
+from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.functions import OVERLOADS, decimals
 from dsdb.sql.functions.aggregates.statistics import SPREADS, engine_exact_spread
 from dsdb.sql.functions.sort_keys import engine_extreme
-from dsdb.sql.plan.block_rows import BlockRows, block_rows, has_query, written_out
+from dsdb.sql.plan.block_rows import BlockRows, block_rows, read_once
 from dsdb.sql.plan.first_rows import first_rows
 from dsdb.sql.plan.join_keys import KeyEdge
 from dsdb.sql.ports.transactions import PartitionOrder
@@ -83,19 +97,23 @@ class Partitioning(msgspec.Struct, frozen=True, kw_only=True):
 class PartialQuery(msgspec.Struct, frozen=True, kw_only=True):
     """The part of an aggregation that a leaf computes, from any part of its rows.
 
-    query: bound, over the leaf's input name; columns: its outputs; broadcast: other leaves that it joins, whose rows are sent to it; edges:
+    query: bound, over the leaf's input name; broadcast: other leaves that it joins, whose rows are sent to it; edges:
     the join keys between these and the leaf; hash_join: the join key, if one of them is not broadcast, but both tables are repartitioned
     by its columns; partitioning: the query needs whole groups, so the leaf's rows are repartitioned first (`repartition`).
     """
 
-    query: exp.Select
-    columns: tuple[tuple[str, SqlType], ...]
+    query: Select
     broadcast: tuple[str, ...] = ()
     edges: tuple[KeyEdge, ...] = ()
     hash_join: KeyEdge | None = None
     partitioning: Partitioning | None = None
     tail: "LeafTail | None" = None
     """Of a join without aggregates: the joined rows that suffice."""
+
+    @property
+    def columns(self) -> list[tuple[str, SqlType]]:
+        """The names and types of its outputs."""
+        return [(name, type_of(value)) for name, value in self.query.outputs]
 
 
 class LeafTail(msgspec.Struct, frozen=True, kw_only=True):
@@ -104,113 +122,80 @@ class LeafTail(msgspec.Struct, frozen=True, kw_only=True):
     first: instead of these, a condition on a window function that keeps the first rows of each group (`first_rows`).
     """
 
-    order: tuple[exp.Ordered, ...] = ()
+    order: tuple[exp.Expr, ...] = ()
     limit: exp.Expr | None = None
     offset: exp.Expr | None = None
     is_distinct: bool = False
     first: exp.Expr | None = None
 
 
-class SplitQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """The work that was pushed down, by the input names of leaves."""
+class SplitQuery(msgspec.Struct, frozen=True):
+    """The query that is left for the gateway, and the work that was pushed down, by the input names of leaves."""
 
-    partials: Mapping[str, PartialQuery]
-    tails: Mapping[str, LeafTail]
+    gateway: Query
+    partials: Mapping[str, PartialQuery] = {}
+    tails: Mapping[str, LeafTail] = {}
 
 
-def split(tree: exp.Query, sources: Sequence[BaseSource], driver: str | None = None) -> SplitQuery:
-    """Split blocks of a bound query, in place, where possible.
+def split(tree: Query, sources: Sequence[BaseSource], driver: str | None = None) -> SplitQuery:
+    """Split the blocks of a bound query where possible.
 
-    sources: the tables that leaves read, each used once in the tree; driver: the table whose leaf runs the joins of a block.
+    sources: the tables that leaves read; driver: the table whose leaf runs the joins of a block.
     """
-    by_name = {source.input_name: source for source in sources}
+    by_name = read_once(tree, sources)
     partials: dict[str, PartialQuery] = {}
     tails: dict[str, LeafTail] = {}
-    numbers = iter(range(1, 1_000_000))
-    # From the inside out, because splitting a block copies the queries in its expressions.
-    for block in reversed(list(tree.find_all(exp.Select))):
-        rows = block_rows(block, by_name)
-        if rows is None or not partials.keys().isdisjoint(rows.sources):
-            # The block inside was split, so this one has groups in place of the table's rows.
-            continue
+    numbers = itertools.count(1)
+
+    def divided(block: Relational) -> Relational:
+        # If the block inside was split, this one has groups in place of the table's rows.
+        if not isinstance(block, Select) or (rows := block_rows(block, by_name)) is None or not partials.keys().isdisjoint(rows.sources):
+            return block
         name = driver if len(rows.sources) > 1 else next(iter(rows.sources))
         if name is None or name not in rows.divisible:
-            continue
-        if _is_aggregating(block):
-            partial = _Splitter(block, rows, name, numbers).split()
-            if partial is not None:
-                partials[name] = partial
-            continue
-        if len(rows.sources) > 1:
-            if (partial := _first_joined(block, rows, name)) is not None:
-                partials[name] = partial
-        elif (tail := _tail(block)) is not None:
+            return block
+        leaf, tail = None, None
+        if block.group or any(map(contains_aggregate, block.results)):
+            with suppress(_UnsplittableError):
+                block, leaf = _Splitter(block, rows, numbers).split()
+        elif len(rows.sources) > 1:
+            leaf, tail = _first_joined(block, rows), _top_rows(block)
+        elif (tail := _tail(block, tree)) is not None:
             tails[name] = tail
-    return SplitQuery(partials=partials, tails=tails)
+        if leaf is None:
+            return block
+        partials[name] = PartialQuery(query=leaf, broadcast=tuple([other for other in rows.sources if other != name]), tail=tail)
+        return block.reading(TableInput(name, leaf.columns))
+
+    return SplitQuery(transformed(tree, divided), partials, tails)
 
 
-def _is_aggregating(block: exp.Select) -> bool:
-    return bool(block.args.get("group")) or any(map(contains_aggregate, _parts(block)))
-
-
-def _parts(block: exp.Select) -> Iterator[exp.Expr]:
-    """Return the expressions that a block computes from its rows."""
-    yield from block.expressions
-    for name in ("having", "order"):
-        if block.args.get(name):
-            yield block.args[name]
-    distinct = block.args.get("distinct")
-    if distinct is not None and distinct.args.get("on"):
-        yield distinct.args["on"]
-
-
-def _tail(block: exp.Select) -> LeafTail | None:
-    """Return which rows a leaf may drop, for a block that does not aggregate."""
-    if not isinstance(block.args["from_"].this, exp.Table) or block.args.get("joins") or block.args.get("where"):
+def _tail(block: Select, tree: Query) -> LeafTail | None:
+    """Return which rows a leaf may drop, for a block of a query that does not aggregate."""
+    if not isinstance(block.first, TableInput) or block.joins or block.where:
         return None
-    first = first_rows(block)
+    first = first_rows(block, tree)
     if first is not None:
         return LeafTail(first=first)
-    if any(part.find(exp.Query, exp.Window) for part in _parts(block)):
+    if has_query(*block.results) or has_window(block.results) or block.distinct_on:
         return None
-    distinct = block.args.get("distinct")
-    if distinct is not None:
-        return LeafTail(is_distinct=True) if distinct.args.get("on") is None else None
-    return _top_rows(block)
+    return LeafTail(is_distinct=True) if block.is_distinct else _top_rows(block)
 
 
-def _first_joined(block: exp.Select, rows: BlockRows, driver: str) -> PartialQuery | None:
-    """Split a sorted join with a LIMIT, in place: the driver joins its rows, and gives the first of them."""
-    if block.args.get("distinct") or not block.args.get("order") or any(part.find(exp.Query, exp.Window) for part in _parts(block)):
+def _first_joined(block: Select, rows: BlockRows) -> Select | None:
+    """Return the driver's query for a sorted join with a LIMIT: it joins its rows, and gives the first of them."""
+    if block.is_distinct or not block.order or block.limit is None or block.sub_queries or has_window(block.results):
         return None
-    tail = _top_rows(block)
-    used = {node.name: node for part in _parts(block) for node in part.find_all(exp.Column) if node.name in rows.columns}
-    if tail is None or not used or any(type_of(node).name is TypeName.INTERVAL for node in used.values()):
+    used = {name: node for name, node in columns_in(block.results).items() if name in rows.columns}
+    if not used or any(type_of(node).name is TypeName.INTERVAL for node in used.values()) or any(map(has_volatile, written_order(block))):
         return None
-    if any(is_volatile(node) for key in tail.order for node in key.walk()):
+    return block.only_rows(outputs_of(used))
+
+
+def _top_rows(block: Select) -> LeafTail | None:
+    if block.limit is None or has_query(*block.counts):
         return None
-    joined = {name: block.args.get(name) for name in ("from_", "joins", "where")}
-    query = exp.Select(expressions=[exp.alias_(node.copy(), name, copy=False) for name, node in used.items()], **joined)
-    _read_from(block, driver)
-    columns = tuple([(name, type_of(node)) for name, node in used.items()])
-    return PartialQuery(query=query, columns=columns, broadcast=tuple([name for name in rows.sources if name != driver]), tail=tail)
-
-
-def _read_from(block: exp.Select, driver: str) -> None:
-    """Let a block read what a leaf gives, in place of its joins and conditions."""
-    block.set("where", None)
-    block.set("joins", None)
-    block.set("from_", exp.From(this=exp.Table(this=exp.to_identifier(driver))))
-
-
-def _top_rows(block: exp.Select) -> LeafTail | None:
-    limit, offset, order = (block.args.get(name) for name in ("limit", "offset", "order"))
-    if limit is None or has_query(limit) or has_query(offset):
-        return None
-    keys = tuple(element.copy() for element in order.expressions) if order is not None else ()
-    for key in keys:
-        key.set("this", written_out(key.this, block))
-    return LeafTail(order=keys, limit=limit.expression, offset=offset.expression if offset is not None else None)
+    return LeafTail(order=written_order(block), limit=block.limit, offset=block.offset)
 
 
 class _UnsplittableError(Exception):
@@ -220,92 +205,50 @@ class _UnsplittableError(Exception):
 class _Splitter:
     """Splits one aggregating block."""
 
-    def __init__(self, block: exp.Select, rows: BlockRows, driver: str, numbers: Iterator[int]) -> None:
+    def __init__(self, block: Select, rows: BlockRows, numbers: Iterator[int]) -> None:
         self._block = block
         self._rows = rows
-        self._driver = driver
         self._numbers = numbers
         self._known: dict[str, str] = {}
         """Names of partial aggregates and distinct values, by their text."""
-        self._outputs: list[tuple[exp.Expr, SqlType]] = []
+        self._outputs: dict[str, exp.Expr] = {}
         self._distinct: exp.Expr | None = None
 
-    def split(self) -> PartialQuery | None:
-        """Rewrite the block, and return the query of its leaf; None if the block cannot be split, and stays unchanged."""
-        block = self._block
-        group = block.args.get("group")
-        groups = {node.name: node for node in group.find_all(exp.Column)} if group is not None else {}
-        try:
-            changed = {name: self._final(part) for name in ("having", "order") if (part := block.args.get(name)) is not None}
-            expressions = [self._final(output) for output in block.expressions]
-            distinct = block.args.get("distinct")
-            if distinct is not None and distinct.args.get("on"):
-                raise _UnsplittableError
-            self._check(groups, [*changed.values(), *expressions])
-        except _UnsplittableError:
-            return None
-        leaf = self._leaf_query(list(groups.values()))
-        for name, part in changed.items():
-            block.set(name, part)
-        block.set("expressions", expressions)
-        _read_from(block, self._driver)
-        columns = [(node.name, type_of(node)) for node in groups.values()]
-        broadcast = tuple(name for name in self._rows.sources if name != self._driver)
-        columns += [(output.alias, type_) for output, type_ in self._outputs]
-        return PartialQuery(query=leaf, columns=tuple(columns), broadcast=broadcast)
+    def split(self) -> tuple[Select, Select]:
+        """Return the block with aggregates that combine partial results, and the query of its leaf.  Raises _UnsplittableError."""
+        block, groups = self._block, columns_in(group_keys(self._block.group))
+        if block.distinct_on:
+            raise _UnsplittableError
+        final = block.with_results(lambda value: rewritten(value, self._final))
+        self._check(groups, final.results)
+        keys = (*groups.values(), *filter(None, [self._distinct]))
+        return final, replace(block.only_rows(outputs_of(groups | self._outputs)), group=keys)
 
-    def _leaf_query(self, groups: list[exp.Expr]) -> exp.Select:
-        outputs = [exp.alias_(node.copy(), node.name, copy=False) for node in groups] + [output for output, _ in self._outputs]
-        rows = {name: self._block.args.get(name) for name in ("from_", "joins", "where")}
-        leaf = exp.Select(expressions=outputs, **rows)
-        keys = [node.copy() for node in groups]
-        if self._distinct is not None:
-            keys.append(self._distinct.copy())
-        if keys:
-            leaf.set("group", exp.Group(expressions=keys))
-        return leaf
-
-    def _check(self, groups: Mapping[str, exp.Expr], parts: Sequence[exp.Expr]) -> None:
+    def _check(self, groups: Mapping[str, exp.Expr], results: Sequence[exp.Expr]) -> None:
         """Check that the gateway needs only groups and partial results, and that none of them is an interval, which leaves cannot give."""
-        given = {output.alias for output, _ in self._outputs}
-        own = {output.alias for output in self._block.expressions}
-        for node in (node for part in parts for node in part.find_all(exp.Column)):
-            if node.name in self._rows.columns and node.name not in groups:
-                raise _UnsplittableError
-            if not node.find_ancestor(exp.Query) and node.name not in groups and node.name not in given | own:
-                raise _UnsplittableError
-        if any(node.name not in self._rows.columns for output, _ in self._outputs for node in output.find_all(exp.Column)):
+        given = {**groups, **self._outputs}
+        known = {*given, *self._block.columns}
+        if not given or any(isinstance(node, exp.Column) and node.name not in known for node in own_nodes(*results)):
             raise _UnsplittableError
-        types = [type_of(node) for node in groups.values()] + [type_ for _, type_ in self._outputs]
-        if any(type_.name is TypeName.INTERVAL for type_ in types):
+        if (
+            not column_names(results) & self._rows.columns <= groups.keys()
+            or not column_names(self._outputs.values()) <= self._rows.columns
+        ):
+            raise _UnsplittableError
+        if any(type_of(value).name is TypeName.INTERVAL for value in given.values()):
             raise _UnsplittableError
 
-    def _final(self, node: exp.Expr) -> exp.Expr:
-        """Copy an expression, with aggregates that combine partial results."""
-        if isinstance(node, exp.Query):
-            return node.copy()
-        called = node
-        while isinstance(called, exp.Filter | exp.WithinGroup):
-            called = called.this
-        if is_aggregate(called) and not is_windowed(called):
-            return self._combined(node, called)
-        copied = type(node)()
-        if node._meta:
-            copied.meta.update(node.meta)
-        for key, value in node.args.items():
-            if isinstance(value, exp.Expr):
-                copied.set(key, self._final(value))
-            elif isinstance(value, list):
-                copied.set(key, [self._final(item) if isinstance(item, exp.Expr) else item for item in value])
-            else:
-                copied.set(key, value)
-        return copied
+    def _final(self, node: exp.Expr) -> exp.Expr | None:
+        """Replace an aggregate by one that combines partial results."""
+        if is_group_aggregate(node):
+            return self._combined(node, node.this if isinstance(node, exp.Filter) else node)
+        return node if isinstance(node, SubQuery) else None
 
     def _combined(self, node: exp.Expr, called: exp.Expr) -> exp.Expr:
         key = call_of(called)
         assert key is not None, "an aggregate is a call"
         name, arguments, result = OVERLOADS[key].name, arguments_of(called), type_of(called)
-        if has_query(node) or called.args.get("order") or (node is not called and not isinstance(node, exp.Filter)):
+        if has_query(node) or called.args.get("order"):
             raise _UnsplittableError
         if called.meta.get("distinct") and name not in ("min", "max", "bool_and", "bool_or", "every"):
             return self._of_distinct(node, called, arguments)
@@ -380,5 +323,5 @@ class _Splitter:
 
     def _named(self, node: exp.Expr) -> str:
         name = f"p{next(self._numbers)}"
-        self._outputs.append((exp.alias_(node, name, copy=False), type_of(node)))
+        self._outputs[name] = node
         return name

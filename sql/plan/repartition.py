@@ -19,75 +19,67 @@ Invariants:
 Not here: work over any part of the rows (`partial`); when a repartition pays (`distributed_joins`).
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
+from dataclasses import replace
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, type_of
+from dsdb.sql.bind.bound import column_for, type_of
 from dsdb.sql.bind.queries.scope import BaseSource
+from dsdb.sql.bind.relational import Output, Relational, Select, TableInput, outputs_of
+from dsdb.sql.bind.rewriting import column_names, has_query, sorted_by, transformed, with_columns, written_order
 from dsdb.sql.bind.scalars.calls import contains_aggregate
-from dsdb.sql.plan.block_rows import BlockRows, block_rows, has_query, written_out
-from dsdb.sql.plan.partial import PartialQuery, Partitioning
+from dsdb.sql.plan.block_rows import BlockRows, block_rows, read_once
+from dsdb.sql.plan.partial import PartialQuery, Partitioning, SplitQuery
 from dsdb.sql.types.sql_type import TypeName
 
 HASHED_TYPES = (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT, TypeName.TEXT, TypeName.DATE)
 SORTED_TYPES = (*HASHED_TYPES, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ)
 """Types that Arrow and the engine sort alike."""
 
-_CLAUSES = frozenset({"expressions", "from_", "joins", "where", "group", "having", "distinct", "order", "limit", "offset", "kind"})
 
-
-def repartition_blocks(tree: exp.Query, sources: Sequence[BaseSource], taken: Collection[str]) -> dict[str, PartialQuery]:
-    """Move blocks that can run over parts out of a bound query, in place; return their queries by the input names of leaves.
-
-    taken: leaves that already have other work.
-    """
-    by_name = {source.input_name: source for source in sources if source.input_name not in taken}
+def repartition_blocks(parts: SplitQuery, sources: Sequence[BaseSource]) -> SplitQuery | None:
+    """Move the blocks that can run over parts out of the gateway's query, for the leaves without other work.  None if there are none."""
+    tree = parts.gateway
+    by_name = {name: source for name, source in read_once(tree, sources).items() if name not in parts.partials and name not in parts.tails}
     found: dict[str, PartialQuery] = {}
-    for block in reversed(list(tree.find_all(exp.Select))):
-        rows = block_rows(block, by_name)
-        if rows is None or len(rows.sources) != 1 or not _is_own(block, rows):
-            continue
-        [name] = rows.sources
-        if name in found:
-            # The block inside was moved, so this one no longer sees the table's rows.
-            continue
-        partitioning = _parting(block, by_name[name]) or (_sorting(block, by_name[name]) if block is tree else None)
-        if partitioning is not None:
-            found[name] = _taken_out(block, name, partitioning)
-    return found
+
+    def moved(block: Relational) -> Relational:
+        if (
+            not isinstance(block, Select)
+            or (rows := block_rows(block, by_name)) is None
+            or len(rows.sources) != 1
+            or not _is_own(block, rows)
+        ):
+            return block
+        [(name, source)] = rows.sources.items()
+        partitioning = _parting(block, source) or (_sorting(block, source) if block is tree else None)
+        # If the block inside was moved, this one no longer sees the table's rows.
+        if partitioning is None or name in found:
+            return block
+        rest, query = _taken_out(block, name, is_sorted=partitioning.is_sorted)
+        found[name] = PartialQuery(query=query, partitioning=partitioning)
+        return rest
+
+    gateway = transformed(tree, moved)
+    return SplitQuery(gateway, {**parts.partials, **found}, parts.tails) if found else None
 
 
-def _is_own(block: exp.Select, rows: BlockRows) -> bool:
+def _is_own(block: Select, rows: BlockRows) -> bool:
     """Return whether a block depends only on its own rows, and has only outputs that leaves can give."""
-    parts = list(_parts(block))
-    if any(value and name not in _CLAUSES for name, value in block.args.items()) or any(map(has_query, parts)):
+    if block.ctes or block.is_star or has_query(*block.results) or not column_names(block.results) <= rows.columns.union(block.columns):
         return False
-    if not all(isinstance(output, exp.Alias) for output in block.expressions):
+    if block.distinct_on or (block.is_distinct and block.order):
         return False
-    known = rows.columns | {output.alias for output in block.expressions}
-    if any(node.name not in known for part in parts for node in part.find_all(exp.Column)):
-        return False
-    distinct = block.args.get("distinct")
-    if distinct is not None and (distinct.args.get("on") or block.args.get("order")):
-        return False
-    return not any(type_of(output.this).name is TypeName.INTERVAL for output in block.expressions)
+    return not any(type_of(value).name is TypeName.INTERVAL for value in block.values)
 
 
-def _parts(block: exp.Select) -> Iterator[exp.Expr]:
-    yield from block.expressions
-    yield from (part for name in ("group", "having", "order") if (part := block.args.get(name)) is not None)
-
-
-def _parting(block: exp.Select, source: BaseSource) -> Partitioning | None:
+def _parting(block: Select, source: BaseSource) -> Partitioning | None:
     """Return the columns that all windows and groups of a block have in common; None if there are none."""
-    group = block.args.get("group")
-    together = [window.args.get("partition_by") or () for part in _parts(block) for window in part.find_all(exp.Window)]
-    if group is not None:
-        if any(value and name != "expressions" for name, value in group.args.items()):
-            return None
-        together.append(group.expressions)
-    elif any(map(contains_aggregate, _parts(block))):
+    together = [node.args.get("partition_by") or () for node in block.scalar_nodes if isinstance(node, exp.Window)]
+    if block.group:
+        together.append(block.group)
+    elif any(map(contains_aggregate, block.results)):
         return None
     if not together:
         return None
@@ -96,13 +88,12 @@ def _parting(block: exp.Select, source: BaseSource) -> Partitioning | None:
     return Partitioning(columns=columns) if columns else None
 
 
-def _sorting(block: exp.Select, source: BaseSource) -> Partitioning | None:
+def _sorting(block: Select, source: BaseSource) -> Partitioning | None:
     """Return the first column of a sort; None without a sort, or if a LIMIT wants only the first rows."""
-    order = block.args.get("order")
-    if order is None or any(block.args.get(name) for name in ("distinct", "limit", "offset")):
+    if not block.order or block.is_distinct or block.counts:
         return None
-    first = order.expressions[0]
-    by = written_out(first.this, block)
+    first = written_order(block)[0]
+    by = first.this
     if not isinstance(by, exp.Column) or by.name not in source.positions or not _is_among(source, by.name, SORTED_TYPES):
         return None
     return Partitioning(
@@ -115,21 +106,13 @@ def _is_among(source: BaseSource, name: str, types: Collection[TypeName]) -> boo
     return type_.name in types and not type_.has_key_bytes
 
 
-def _taken_out(block: exp.Select, name: str, partitioning: Partitioning) -> PartialQuery:
-    """Move the work over rows out of a block; return it."""
-    outputs = [output.copy() for output in block.expressions]
-    own, order = {output.alias for output in outputs}, block.args.get("order")
-    if order is not None and not partitioning.is_sorted:
-        for number, element in enumerate(order.expressions):
-            if not (isinstance(element.this, exp.Column) and element.this.name in own):
-                by = exp.alias_(written_out(element.this, block), f"o{number}_{name}", copy=False)
-                outputs.append(by)
-                element.set("this", column(by.alias, type_of(by.this), nullable=True, ordinal=0))
-    query = exp.Select(expressions=outputs)
-    for clause in ("from_", "joins", "where", "group", "having", *(("order",) if partitioning.is_sorted else ())):
-        query.set(clause, block.args.get(clause))
-        block.set(clause, None)
-    given = [column(output.alias, type_of(output.this), nullable=True, ordinal=0) for output in block.expressions]
-    block.set("expressions", [exp.alias_(node, node.name, copy=False) for node in given])
-    block.set("from_", exp.From(this=exp.Table(this=exp.to_identifier(name))))
-    return PartialQuery(query=query, columns=tuple((output.alias, type_of(output.this)) for output in outputs), partitioning=partitioning)
+def _taken_out(block: Select, name: str, *, is_sorted: bool) -> tuple[Select, Select]:
+    """Move the work over rows out of a block.  Return the rest, and that work."""
+    outputs, order = dict(block.outputs), [] if is_sorted else list(block.order)
+    for number, element in enumerate(order):
+        if not (isinstance(element.this, exp.Column) and element.this.name in outputs):
+            outputs[key := f"o{number}_{name}"] = with_columns(element.this, outputs)
+            order[number] = sorted_by(element, column_for(key, element.this))
+    query = replace(block.only_rows(outputs_of(outputs)), group=block.group, having=block.having, order=block.order if is_sorted else ())
+    given = tuple([Output(output.name, column_for(*output)) for output in block.outputs])
+    return replace(block.reading(TableInput(name, query.columns)), outputs=given, group=(), having=None, order=tuple(order)), query

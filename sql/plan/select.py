@@ -26,13 +26,14 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.queries.change_functions import ChangesSource
+from dsdb.sql.bind.queries.outer_aggregates import is_grouped
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.rewriting import column_names, is_volatile
-from dsdb.sql.bind.scalars.calls import catalog_calls, contains_aggregate
+from dsdb.sql.bind.relational import Output, Query, Select, TableInput
+from dsdb.sql.bind.rewriting import column_names, has_window, is_volatile, written_order
+from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.system_tables import is_virtual
-from dsdb.sql.plan.block_rows import ordered_by
 from dsdb.sql.plan.engine_rewrites.passes import rewrite_for_engine
 from dsdb.sql.plan.index_paths import IndexPath, index_paths
 from dsdb.sql.plan.join_keys import KeyEdge, edges_to, key_edges
@@ -46,14 +47,12 @@ from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import NUMERIC
 from dsdb.storage.datum import Kind
 
-_NO_PARTS = SplitQuery(partials={}, tails={})
-
 
 class LeafPlan(msgspec.Struct, frozen=True, kw_only=True):
     """The part of a query that reads one use of a base table.
 
     columns: engine name and table position of each column read; filters: bound conditions for its query; outputs: of a streaming plan, the
-    bound outputs, each an Alias; shipped: otherwise, the engine names of the columns that it gives; partial: an aggregation that it does
+    bound outputs; shipped: otherwise, the engine names of the columns that it gives; partial: an aggregation that it does
     in their place; tail: rows that it may leave out.
     """
 
@@ -62,7 +61,7 @@ class LeafPlan(msgspec.Struct, frozen=True, kw_only=True):
     access: KeyAccess
     columns: tuple[tuple[str, int], ...]
     filters: tuple[exp.Expr, ...]
-    outputs: tuple[exp.Expr, ...] | None = None
+    outputs: tuple[Output, ...] | None = None
     shipped: tuple[str, ...] = ()
     partial: PartialQuery | None = None
     tail: LeafTail | None = None
@@ -120,7 +119,7 @@ class SelectPlan(msgspec.Struct, frozen=True, kw_only=True):
 
     columns: tuple[ResultColumn, ...]
     leaves: tuple[LeafPlan, ...]
-    gateway: exp.Query | None
+    gateway: Query | None
     virtual: tuple[VirtualInput, ...] = ()
     virtual_edges: tuple[KeyEdge, ...] = ()
     """Join keys between virtual tables."""
@@ -185,64 +184,51 @@ class BroadcastPlans:
 
 
 def plan_select(query: WholeQuery) -> SelectPlan:
-    """Plan the stages of a bound query.  This changes its tree and its sources."""
-    tree, columns, sources = query.tree, query.columns, query.sources
-    rewrite_for_engine(tree, sources)
+    """Plan the stages of a bound query.  This changes its sources."""
+    tree, columns, sources = rewrite_for_engine(query.tree), query.columns, query.sources
     for source in sources:
         source.filters, source.policy = source.conditions(), None
     at_leaves = [source for source in sources if source.is_stored]
     if catalog_calls(tree):
         # Only the gateway knows the session, so the leaves compute nothing of this query.
-        return _gathering(sources, at_leaves, columns, tree.copy(), _NO_PARTS)
-    streaming = _streaming(sources, tree)
-    if streaming is not None:
-        source = streaming
-        in_key_order = bool(tree.args.get("order"))
-        leaf = _leaf(source, column_names(tree.expressions), tuple(tree.expressions), in_key_order=in_key_order)
-        limit, offset = tree.args.get("limit"), tree.args.get("offset")
+        return _gathering(sources, at_leaves, columns, SplitQuery(tree))
+    if isinstance(tree, Select) and len(sources) == 1 and _streams(tree, sources[0]):
+        leaf = _leaf(sources[0], column_names(tree.values), tree.outputs, in_key_order=bool(tree.order))
         return SelectPlan(
-            columns=columns,
-            leaves=(leaf,),
-            gateway=None,
-            limit=limit.expression if limit is not None else None,
-            offset=offset.expression if offset is not None else None,
-            in_key_order=in_key_order,
+            columns=columns, leaves=(leaf,), gateway=None, limit=tree.limit, offset=tree.offset, in_key_order=bool(tree.order)
         )
-    plain = _gathering(sources, at_leaves, columns, tree.copy(), _NO_PARTS)
+    plain = _gathering(sources, at_leaves, columns, SplitQuery(tree))
     plain = msgspec.structs.replace(plain, repartitioned=cache(partial(_repartitioned, plain, sources, at_leaves)))
     if len(at_leaves) > 1:
         plain = msgspec.structs.replace(plain, broadcasts=BroadcastPlans(partial(_driven, plain, sources, at_leaves)))
     parts = split(tree, at_leaves)
     if not parts.partials and not parts.tails:
         return plain
-    return msgspec.structs.replace(_gathering(sources, at_leaves, columns, tree, parts), plain=plain)
+    return msgspec.structs.replace(_gathering(sources, at_leaves, columns, parts), plain=plain)
 
 
 def _repartitioned(plan: SelectPlan, sources: Sequence[BaseSource], at_leaves: Sequence[BaseSource]) -> SelectPlan | None:
     assert plan.gateway is not None, "its leaves only scan and filter"
-    tree = plan.gateway.copy()
-    parts = split(tree, at_leaves)
-    found = repartition_blocks(tree, at_leaves, {*parts.partials, *parts.tails})
-    parts = msgspec.structs.replace(parts, partials={**parts.partials, **found})
-    return _gathering(sources, at_leaves, plan.columns, tree, parts) if found else None
+    parts = repartition_blocks(split(plan.gateway, at_leaves), at_leaves)
+    return None if parts is None else _gathering(sources, at_leaves, plan.columns, parts)
 
 
 def _driven(plan: SelectPlan, sources: Sequence[BaseSource], at_leaves: Sequence[BaseSource], driver: str) -> SelectPlan | None:
     assert plan.gateway is not None, "several leaves are gathered"
-    tree = plan.gateway.copy()
-    parts = split(tree, at_leaves, driver)
+    parts = split(plan.gateway, at_leaves, driver)
     if driver not in parts.partials or not parts.partials[driver].broadcast:
         return None
     partial = msgspec.structs.replace(parts.partials[driver], edges=edges_to(driver, parts.partials[driver].query, at_leaves))
     parts = msgspec.structs.replace(parts, partials={**parts.partials, driver: partial})
     edges = tuple(edge for edge in plan.edges if driver not in (edge.source, edge.target))
-    return msgspec.structs.replace(_gathering(sources, at_leaves, plan.columns, tree, parts), edges=edges)
+    return msgspec.structs.replace(_gathering(sources, at_leaves, plan.columns, parts), edges=edges)
 
 
 def _gathering(
-    sources: Sequence[BaseSource], at_leaves: Sequence[BaseSource], columns: tuple[ResultColumn, ...], tree: exp.Query, parts: SplitQuery
+    sources: Sequence[BaseSource], at_leaves: Sequence[BaseSource], columns: tuple[ResultColumn, ...], parts: SplitQuery
 ) -> SelectPlan:
     """Plan a query over gathered leaves."""
+    tree = parts.gateway
     used = column_names([tree, *(found.query for found in parts.partials.values())])
     virtual = [source for source in sources if is_virtual(source.table)]
     virtual_edges = key_edges(tree, virtual, through_queries=True)
@@ -258,33 +244,24 @@ def _gathering(
     )
 
 
-def _streaming(sources: Sequence[BaseSource], tree: exp.Query) -> BaseSource | None:
-    """Return the only table of a SELECT that turns its rows into those of the result one by one."""
-    if len(sources) != 1 or not sources[0].is_stored or not isinstance(tree, exp.Select):
-        return None
-    if any(tree.args.get(name) for name in ("with_", "joins", "where", "group", "having", "distinct")):
-        return None
-    from_ = tree.args.get("from_")
-    if from_ is None or not isinstance(from_.this, exp.Table) or from_.this.name != sources[0].input_name:
-        return None
-    if any(tree.args[name].find(exp.Query) is not None for name in ("limit", "offset") if tree.args.get(name)):
-        return None
-    if any(part.find(exp.Query, exp.Window) is not None or contains_aggregate(part) for part in tree.expressions):
-        return None
-    if tree.args.get("order") and not _is_in_key_order(tree, sources[0]):
-        return None
-    return sources[0]
+def _streams(tree: Select, source: BaseSource) -> bool:
+    """Tell whether a SELECT turns the rows of its only table into those of the result one by one."""
+    if not source.is_stored or not isinstance(tree.first, TableInput) or tree.ctes or tree.joins or tree.where or tree.is_distinct:
+        return False
+    if tree.sub_queries or has_window(tree.values) or is_grouped(tree):
+        return False
+    return not tree.order or _is_in_key_order(tree, source)
 
 
-def _is_in_key_order(tree: exp.Select, source: BaseSource) -> bool:
+def _is_in_key_order(tree: Select, source: BaseSource) -> bool:
     """Return whether a sorted SELECT wants all rows in key order."""
-    if tree.args.get("limit") or tree.args.get("offset"):
+    if tree.counts:
         return False
     access = key_access(source.table, source.filters, source.positions)
-    return not access.is_scattered and key_direction(ordered_by(tree), source.positions, access) is False
+    return not access.is_scattered and key_direction(written_order(tree), source.positions, access) is False
 
 
-def _leaf(source: BaseSource, used: set[str], outputs: tuple[exp.Expr, ...] | None = None, *, in_key_order: bool = False) -> LeafPlan:
+def _leaf(source: BaseSource, used: set[str], outputs: tuple[Output, ...] | None = None, *, in_key_order: bool = False) -> LeafPlan:
     """Plan a leaf.
 
     used: names of the columns that the query needs, besides those of the leaf's filters; in_key_order: its rows must come so.
@@ -307,7 +284,7 @@ def _leaf_of(
     positions: Mapping[str, int],
     access: KeyAccess,
     used: set[str],
-    outputs: tuple[exp.Expr, ...] | None,
+    outputs: tuple[Output, ...] | None,
 ) -> LeafPlan:
     """Plan a leaf that reads a table, or an index as a table.  positions: of its columns, by engine name."""
     read = used | column_names(access.residual)
@@ -367,11 +344,10 @@ def _cheapest(table: TableDescriptor, positions: Mapping[str, int]) -> tuple[str
 def streamed_changes(plan: SelectPlan) -> ChangesInput | None:
     """Return the changes of a table if the query returns them as they are; None for every other query."""
     tree = plan.gateway
-    if len(plan.changes) != 1 or plan.leaves or plan.virtual or plan.given or not isinstance(tree, exp.Select):
+    if len(plan.changes) != 1 or plan.leaves or plan.virtual or plan.given or not isinstance(tree, Select):
         return None
     [use] = plan.changes
-    if any(value and name not in ("expressions", "from_") for name, value in tree.args.items()):
+    if not tree.is_plain or tree.joins or tree.where or not isinstance(tree.first, TableInput):
         return None
-    names = [output.unalias().name for output in tree.expressions if isinstance(output.unalias(), exp.Column)]
-    is_whole = len(names) == len(tree.expressions) and names == [name for name, _ in use.columns]
-    return use if is_whole and len(names) == use.width and isinstance(tree.args["from_"].this, exp.Table) else None
+    names = [value.name if isinstance(value, exp.Column) else None for value in tree.values]
+    return use if names == [name for name, _ in use.columns] and len(names) == use.width else None

@@ -10,16 +10,17 @@ Invariants:
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import nullcontext
+from dataclasses import replace
 
 import msgspec
 import pyarrow as pa
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import conjunction, type_of
-from dsdb.sql.bind.engine_casts import engine_type
+from dsdb.sql.bind.bound import conjunction, engine_text, type_of
 from dsdb.sql.bind.large_values import large_values_as_tables
-from dsdb.sql.bind.render import engine_output, engine_sql, engine_tree
-from dsdb.sql.bind.rewriting import substitute_parameters
+from dsdb.sql.bind.relational import EngineRows, Output, Query, Relational, Select, TableInput
+from dsdb.sql.bind.render import ENGINE, engine_output, engine_sql
+from dsdb.sql.bind.rewriting import Tree, has_query, nodes_in, substitute_parameters, transformed, with_parameters
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError, NumericOutOfRangeError
@@ -33,6 +34,7 @@ from dsdb.sql.ports.transactions import ExchangeStage, LeafStage, PartitionedLea
 from dsdb.sql.python.vector_functions import functions_in
 from dsdb.sql.rows.result_columns import arrow_type
 from dsdb.sql.table.table_rows import rows_of
+from dsdb.sql.types.sql_type import BIGINT
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import array_to_datums
 from dsdb.storage.errors import ValueRangeError
@@ -66,22 +68,15 @@ def leaf_stage(
     Raises SqlErrors about a parameter's value.
     """
     printed, calls = (leaf, ()) if statistics_of is None or keys else hoist_in_leaf(leaf, parameters, statistics_of)
+    chosen = [f"{name} IN (SELECT k FROM {_keys_name(name)})" for name in keys]
     with large_values_as_tables() as large_values:
-        query = leaf_query(printed, parameters, is_bare_wanted=bool(keys))
-    for column_name in keys:
-        assert query is not None, "as wanted"
-        chosen = exp.Select(expressions=[exp.column("k")], from_=exp.From(this=exp.Table(this=exp.to_identifier(_keys_name(column_name)))))
-        query.where(exp.In(this=exp.column(column_name), query=chosen.subquery(copy=False)), copy=False)
-    scan_limit = None
-    if limit is not None and not leaf.filters:
-        scan_limit = limit
-    elif limit is not None and query is not None:
-        query.set("limit", exp.Limit(expression=exp.Literal.number(limit)))
+        sql = _leaf_sql(printed, parameters, INPUT, chosen) if keys or _needs_query(printed) else None
+    if limit is not None and leaf.filters:
+        sql, limit = f"{sql} LIMIT {limit}", None
     is_partial = leaf.partial is not None or (leaf.tail is not None and leaf.tail.first is not None)
-    scan = leaf_scan(leaf, parameters, spans=_looked_up(leaf, parameters, keys, looked_up_max), limit=scan_limit)
+    scan = leaf_scan(leaf, parameters, spans=_looked_up(leaf, parameters, keys, looked_up_max), limit=limit)
     tables = {_keys_name(column_name): pa.table({"k": values}) for column_name, values in keys.items()} | dict(beside) | large_values
     sides = tuple(SideTable(name, streamed(table)) for name, table in tables.items())
-    sql = None if query is None else query.sql(dialect="duckdb")
     return LeafStage(scan=scan, sql=sql, is_partial=is_partial, beside=sides, ordered=ordered, functions=functions_in(sql), calls=calls)
 
 
@@ -142,40 +137,35 @@ def view_sql(leaf: LeafPlan, parameters: Sequence[Datum], *, selected: str | Non
     kept = leaf.texts.get(name)
     if kept is not None:
         return kept
-    query = leaf_query(leaf, parameters, is_bare_wanted=True, input_name=scan_name(leaf), selected=selected)
-    assert query is not None, "as wanted"
-    text = query.sql(dialect="duckdb")
+    scan = scan_name(leaf)
+    text = _leaf_sql(leaf, parameters, scan if selected is None else f"(SELECT * FROM {scan} WHERE {selected}) AS {scan}")
     if not _has_parameters(leaf.filters):
         leaf.texts[name] = text
     return text
 
 
-def _has_parameters(trees: Iterable[exp.Expr]) -> bool:
-    return any(node._meta and "parameter" in node.meta for tree in trees for node in tree.walk())
+def _has_parameters(trees: Iterable[Tree]) -> bool:
+    return any(isinstance(node, exp.Parameter | exp.Placeholder) for tree in trees for node in nodes_in(tree))
 
 
-def leaf_query(
-    leaf: LeafPlan, parameters: Sequence[Datum], *, is_bare_wanted: bool = False, input_name: str = INPUT, selected: str | None = None
-) -> exp.Select | None:
-    """Return the query of a leaf; None if its scan is its result, unless `is_bare_wanted`."""
-    if leaf.partial is not None:
-        return _partial_query(leaf, leaf.partial, parameters)
-    outputs: list[exp.Expr]
-    if leaf.outputs is None:
-        outputs = [exp.column(name) for name in leaf.shipped]
-        if not leaf.filters and leaf.tail is None and not is_bare_wanted:
-            return None
-    else:
-        if not leaf.filters and all(isinstance(output.this, exp.Column) for output in leaf.outputs):
-            return None
-        outputs = [_output(output, parameters) for output in leaf.outputs]
-    query = exp.Select(expressions=outputs, from_=exp.From(this=_scan(input_name, selected)))
+def _needs_query(leaf: LeafPlan) -> bool:
+    """Tell whether the result of a leaf is more than its scan."""
+    return bool(leaf.partial or leaf.filters or leaf.tail) or not all(isinstance(value, exp.Column) for _, value in leaf.outputs or ())
+
+
+def _leaf_sql(leaf: LeafPlan, parameters: Sequence[Datum], scan: str, more: Sequence[str] = ()) -> str:
+    """Print the query of a leaf.  scan: its FROM.  more: further conditions on the rows of that."""
     where = conjunction(leaf.filters)
-    if where is not None:
-        query.set("where", exp.Where(this=_engine(where, parameters)))
-    if leaf.tail is not None:
-        _set_tail(query, leaf.tail, parameters)
-    return query
+    conditions = more if where is None else [ENGINE.condition(substitute_parameters(where, parameters)), *more]
+    rows = f"{scan} WHERE {' AND '.join(conditions)}" if conditions else scan
+    if leaf.partial is not None:
+        return _partial_sql(leaf.partial, parameters, {leaf.input_name: f"SELECT * FROM {rows}"})
+    outputs = [
+        f"{value.name if isinstance(value, exp.Column) else _typed(substitute_parameters(value, parameters))} AS {name}"
+        for name, value in leaf.outputs or ()
+    ]
+    distinct = "DISTINCT " if leaf.tail is not None and leaf.tail.is_distinct else ""
+    return f"SELECT {distinct}{', '.join(outputs or leaf.shipped)} FROM {rows}{_tail_sql(leaf.tail, parameters)}"
 
 
 def parted_stage(leaf: LeafPlan, parameters: Sequence[Datum]) -> ExchangeStage:
@@ -207,66 +197,22 @@ def _exchange_of(
     leaves: tuple[PartitionedLeaf, ...], partial: PartialQuery, parameters: Sequence[Datum], beside: Mapping[str, pa.Table]
 ) -> ExchangeStage:
     with large_values_as_tables() as large_values:
-        sql = _partial_outputs(partial, parameters).sql(dialect="duckdb")
+        sql = _partial_sql(partial, parameters, {})
     return ExchangeStage(leaves, sql, tuple(SideTable(name, streamed(table)) for name, table in {**beside, **large_values}.items()))
 
 
-def _partial_outputs(partial: PartialQuery, parameters: Sequence[Datum]) -> exp.Select:
-    """Return a partial query over tables that have the names of leaves."""
-    outputs: list[exp.Expr] = []
-    for output, (name, type_) in zip(partial.query.expressions, partial.columns):
-        printed = engine_sql(substitute_parameters(output.this, parameters))
-        outputs.append(exp.alias_(exp.Var(this=f"CAST({printed} AS {engine_type(type_)})"), name))
-    query = _engine(partial.query, parameters)
-    query.set("expressions", outputs)
-    assert isinstance(query, exp.Select), "a partial query is a SELECT"
-    if partial.tail is not None:
-        _set_tail(query, partial.tail, parameters)
-    return query
+def _partial_sql(partial: PartialQuery, parameters: Sequence[Datum], inputs: Mapping[str, str]) -> str:
+    return _query_sql(partial.query, parameters, inputs) + _tail_sql(partial.tail, parameters)
 
 
-def _partial_query(leaf: LeafPlan, partial: PartialQuery, parameters: Sequence[Datum]) -> exp.Select:
-    query = _partial_outputs(partial, parameters)
-    rows = exp.Select(expressions=[exp.Star()], from_=exp.From(this=_scan()))
-    where = conjunction(leaf.filters)
-    if where is not None:
-        rows.set("where", exp.Where(this=_engine(where, parameters)))
-    for table in list(query.find_all(exp.Table)):
-        if table.name == leaf.input_name:
-            table.replace(rows.subquery(leaf.input_name, copy=False))
-    return query
-
-
-def _set_tail(query: exp.Select, tail: LeafTail, parameters: Sequence[Datum]) -> None:
-    if tail.is_distinct:
-        query.set("distinct", exp.Distinct())
-        return
-    if tail.first is not None:
-        query.set("qualify", exp.Qualify(this=_engine(tail.first, parameters)))
-        return
-    limit = row_count(tail.limit, parameters, "LIMIT")
-    if limit is None:
-        return
-    offset = row_count(tail.offset, parameters, "OFFSET") or 0
-    if tail.order:
-        query.set("order", exp.Order(expressions=[_engine(element, parameters) for element in tail.order]))
-    query.set("limit", exp.Limit(expression=exp.Literal.number(limit + offset)))
-
-
-def _scan(input_name: str = INPUT, selected: str | None = None) -> exp.Expr:
-    scan = exp.Table(this=exp.to_identifier(input_name))
-    if selected is None:
-        return scan
-    query = exp.Select(expressions=[exp.Star()], from_=exp.From(this=scan), where=exp.Where(this=exp.column(selected)))
-    return query.subquery(input_name, copy=False)
-
-
-def _output(output: exp.Expr, parameters: Sequence[Datum]) -> exp.Expr:
-    """Return an output in the type of its column."""
-    node = output.this
-    if isinstance(node, exp.Column):
-        return exp.alias_(exp.column(node.name), output.alias)
-    return exp.alias_(exp.Var(this=engine_output(engine_sql(substitute_parameters(node, parameters)), type_of(node))), output.alias)
+def _tail_sql(tail: LeafTail | None, parameters: Sequence[Datum]) -> str:
+    """Print the last clauses of a leaf's query, which drop rows."""
+    if tail is not None and tail.first is not None:
+        return f" QUALIFY {ENGINE.condition(substitute_parameters(tail.first, parameters))}"
+    if tail is None or (limit := row_count(tail.limit, parameters, "LIMIT")) is None:
+        return ""
+    order = ENGINE.order([substitute_parameters(element, parameters) for element in tail.order])
+    return f"{order and f' ORDER BY {order}'} LIMIT {limit + (row_count(tail.offset, parameters, 'OFFSET') or 0)}"
 
 
 def gateway_sql(plan: SelectPlan, parameters: Sequence[Datum], *, is_narrow: bool = False) -> str:
@@ -277,7 +223,7 @@ def gateway_sql(plan: SelectPlan, parameters: Sequence[Datum], *, is_narrow: boo
     if kept is not None:
         return kept
     with decimals.in_64_bits() if is_narrow else nullcontext():
-        text = _gateway_text(plan, plan.gateway.copy(), parameters)
+        text = _query_sql(plan.gateway, parameters, {})
     if not _has_parameters([plan.gateway]):
         plan.texts[name] = text
     return text
@@ -304,44 +250,45 @@ def local_sql(
     kept = plan.texts.get(name)
     if kept is not None:
         return kept
-    tree, leaves = plan.gateway.copy(), {leaf.input_name: leaf for leaf in plan.leaves}
-    for table in list(tree.find_all(exp.Table)):
-        if table.name in leaves:
-            query = exp.Var(this=view_sql(leaves[table.name], parameters, selected=selected if table.name in partly else None))
-            table.replace(exp.Subquery(this=query, alias=exp.TableAlias(this=exp.to_identifier(table.name))))
+    views = {leaf.input_name: view_sql(leaf, parameters, selected=selected if leaf.input_name in partly else None) for leaf in plan.leaves}
     with decimals.in_64_bits() if is_narrow else nullcontext():
-        text = _gateway_text(plan, tree, parameters, encoded)
+        text = _query_sql(plan.gateway, parameters, views, encoded)
     if not _has_parameters([plan.gateway, *(condition for leaf in plan.leaves for condition in leaf.filters)]):
         plan.texts[name] = text
     return text
 
 
-def _gateway_text(plan: SelectPlan, tree: exp.Expr, parameters: Sequence[Datum], encoded: Collection[int] = ()) -> str:
-    """Print a copy of the gateway's query, which this changes."""
-    for name, node_class in (("limit", exp.Limit), ("offset", exp.Offset)):
-        for node in list(tree.find_all(node_class)):
-            if node.expression.find(exp.Query) is not None:
-                # The engine computes it, and refuses a negative count itself.
-                continue
-            count = row_count(node.expression, parameters, name.upper())
-            if count is None:
-                node.pop()
-            else:
-                node.set("expression", exp.Literal.number(count))
-    tree = _engine(tree, parameters)
-    if isinstance(plan.gateway, exp.Select) and all(isinstance(output, exp.Alias) for output in plan.gateway.expressions):
-        for place, (output, bound) in enumerate(zip(tree.expressions, plan.gateway.expressions)):
-            if place not in encoded:
-                output.set("this", exp.Var(this=engine_output(output.this.sql(dialect="duckdb"), type_of(bound.this))))
-    return tree.sql(dialect="duckdb")
+def _query_sql(query: Query, parameters: Sequence[Datum], inputs: Mapping[str, str], encoded: Collection[int] = ()) -> str:
+    """Print a query with its outputs in their types.  inputs: queries in place of some tables.  encoded: as of `local_sql`."""
+
+    def counted(count: exp.Expr | None, clause: str) -> exp.Expr | None:
+        if has_query(count):
+            return count  # the engine computes it, and refuses a negative count itself
+        number = row_count(count, parameters, clause)
+        return None if number is None else engine_text(str(number), BIGINT)
+
+    def completed(node: Relational) -> Relational:
+        if isinstance(node, TableInput) and node.name in inputs:
+            return EngineRows(inputs[node.name], node.name, node.columns)
+        if isinstance(node, Select) and node.counts:
+            return replace(node, limit=counted(node.limit, "LIMIT"), offset=counted(node.offset, "OFFSET"))
+        return node
+
+    query = with_parameters(transformed(query, completed), parameters)
+    if isinstance(query, Select) and not query.is_star:
+        values = [value if at in encoded else engine_text(_typed(value), type_of(value)) for at, value in enumerate(query.values)]
+        query = replace(query, outputs=tuple(map(Output, query.columns, values)))
+    return ENGINE.query(query)
+
+
+def _typed(value: exp.Expr) -> str:
+    return engine_output(engine_sql(value), type_of(value))
 
 
 def row_count(node: exp.Expr | None, parameters: Sequence[Datum], clause: str) -> int | None:
     """Compute a LIMIT or OFFSET; None if there is none.  Raises InvalidLimitError, InvalidOffsetError if it is negative."""
     if node is None:
         return None
-    if isinstance(node, exp.Literal) and "type" not in node.meta:
-        return int(node.this)
     value = compile_scalar(node, {})((), parameters)
     if value is None:
         return None
@@ -357,7 +304,3 @@ def leaf_schema(leaf: LeafPlan) -> pa.Schema:
         return pa.schema([pa.field(name, arrow_type(type_)) for name, type_ in leaf.partial.columns])
     positions = dict(leaf.columns)
     return pa.schema([pa.field(name, arrow_type(leaf.table.columns[positions[name]].type)) for name in leaf.shipped])
-
-
-def _engine(tree: exp.Expr, parameters: Sequence[Datum]) -> exp.Expr:
-    return engine_tree(substitute_parameters(tree, parameters))

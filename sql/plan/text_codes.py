@@ -15,6 +15,8 @@ import numpy as np
 import pyarrow as pa
 from sqlglot import exp
 
+from dsdb.sql.bind.relational import GroupElement, Select
+from dsdb.sql.bind.rewriting import nodes_in
 from dsdb.sql.plan.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.stages import scan_name
 from dsdb.sql.types.sql_type import TypeName
@@ -76,17 +78,16 @@ def encode_texts(chosen: Sequence[EncodableColumn], scanned: Mapping[str, pa.Tab
 def _only_grouped(plan: SelectPlan) -> dict[str, list[int]]:
     """Return the columns of leaves that the query only groups by and selects, with their positions in the result."""
     tree = plan.gateway
-    group = tree.args.get("group") if isinstance(tree, exp.Select) else None
-    if tree is None or group is None or len(group.expressions) < 2:
+    if not isinstance(tree, Select) or len(tree.group) < 2:
         return {}
     shipped = {name for leaf in plan.leaves for name in leaf.shipped}
-    uses = Counter(node.name for node in tree.find_all(exp.Column))
-    sorted_by = Counter(_names(element.this for element in tree.args["order"].expressions) if tree.args.get("order") else ())
-    outputs = [output.this.name if isinstance(output.this, exp.Column) else None for output in tree.expressions]
+    uses = Counter(node.name for node in nodes_in(tree) if isinstance(node, exp.Column))
+    sorted_by = Counter(_names(element.this for element in tree.order))
+    outputs = [value.name if isinstance(value, exp.Column) else None for value in tree.values]
     found = {}
-    for name in _names(group.expressions):
+    for name in _names(tree.group):
         places = [place for place, output in enumerate(outputs) if output == name]
-        aliases = [tree.expressions[place].alias for place in places]
+        aliases = [tree.outputs[place].name for place in places]
         are_texts = all(type_.name in _TEXTS and not type_.has_key_bytes for type_ in [plan.columns[place].type for place in places])
         is_plain = uses[name] == 1 + len(places) and all(uses[alias] == sorted_by[alias] for alias in aliases)
         if places and are_texts and is_plain and name in shipped:
@@ -94,7 +95,7 @@ def _only_grouped(plan: SelectPlan) -> dict[str, list[int]]:
     return found
 
 
-def _names(nodes: Iterable[exp.Expr]) -> list[str]:
+def _names(nodes: Iterable[GroupElement]) -> list[str]:
     return [node.name for node in nodes if isinstance(node, exp.Column)]
 
 

@@ -84,7 +84,7 @@ def _restricted(condition: exp.Expr, parameters: Sequence[Datum]) -> tuple[str, 
             for one, other in (sides, sides[::-1]):
                 if (name := _column(one)) is not None and _is_value(other) and type_of(one).kind is type_of(other).kind:
                     return name, {_value(other, parameters)}
-        case exp.In() if condition.args.get("query") is None and all(map(_is_value, condition.expressions)):
+        case exp.In() if all(map(_is_value, condition.expressions)):
             name = _column(condition.this)
             if name is not None and all(type_of(item).kind is type_of(condition.this).kind for item in condition.expressions):
                 return name, {_value(item, parameters) for item in condition.expressions}

@@ -5,9 +5,10 @@ from functools import partial
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import type_of
-from dsdb.sql.bind.cells.shapes import CellColumn, add_table
+from dsdb.sql.bind.cells.shapes import CellColumn, parameter_table
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.state import Clause, QueryState
+from dsdb.sql.bind.relational import Select, SubQuery, ValuesList
 from dsdb.sql.bind.rewriting import is_effect, is_volatile
 from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, is_unknown, without_fixed_length
 from dsdb.sql.bind.scalars.collations import has_collation
@@ -30,7 +31,7 @@ def bind_cells(state: QueryState, cells: ValuesCells, scope: QueryScope) -> Boun
         bound = state.scalar(node, scope, Clause.VALUES)
         # The rows of the engine are evaluated before its query runs.
         is_computed = is_evaluable(bound) or any(is_effect(part) and is_volatile(part) for part in bound.walk())
-        if not is_computed or bound.find(exp.Column, exp.Query) or has_collation([bound]) or type_of(bound).is_row:
+        if not is_computed or bound.find(exp.Column, SubQuery) or has_collation([bound]) or type_of(bound).is_row:
             raise _UnfitCellError
         return bound
 
@@ -46,11 +47,9 @@ def bind_cells(state: QueryState, cells: ValuesCells, scope: QueryScope) -> Boun
         RelationColumn(name=f"column{index + 1}", engine_name=state.engine_name(), type=type_, nullable=each.is_nullable, ordinal=index)
         for index, (type_, each) in enumerate(zip(types, bound))
     ]
-    alias = exp.TableAlias(this=exp.to_identifier(state.query_name()), columns=[exp.to_identifier(each.engine_name) for each in columns])
-    values = exp.Values(expressions=[exp.Tuple(expressions=[each.value(type_) for type_, each in zip(types, bound)])], alias=alias)
-    values.meta["column_types"] = tuple(types)
-    add_table(values, bound, cells)
-    return BoundQuery(tree=exp.Select(expressions=[exp.Star()], from_=exp.From(this=values)), columns=tuple(columns))
+    name, row = state.query_name(), tuple([each.value(type_) for type_, each in zip(types, bound)])
+    values = ValuesList((row,), name, tuple([each.engine_name for each in columns]), tuple(types), parameter_table(bound, cells))
+    return BoundQuery(tree=Select(first=values, is_star=True), columns=tuple(columns))
 
 
 def _common_type(nodes: list[exp.Expr]) -> SqlType:

@@ -26,15 +26,14 @@ from typing import Any, NamedTuple
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import constant, constant_of, decimal_type, declared_type, has_value, mark, nullable_of, type_of
-from dsdb.sql.bind.cells.parameter_table import PARAMETER_TABLE, ParameterTable
 from dsdb.sql.bind.literal_parameters import DIGITS, KIND, SLOT, STAND_IN, VALUE, LiteralParameters, Step, UnfitLiteralError, take_steps
 from dsdb.sql.bind.queries.state import QueryState
-from dsdb.sql.bind.rewriting import is_volatile, rewritten
+from dsdb.sql.bind.relational import ParameterTable
+from dsdb.sql.bind.rewriting import has_query, is_volatile, rewritten
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import parse_general
 from dsdb.sql.parse.queries.values_cells import ValuesCells
 from dsdb.sql.parse.text_limits import check_token_count
-from dsdb.sql.parse.trees import Marks
 from dsdb.sql.text.fingerprint import joined
 from dsdb.sql.text.scanner import unquoted
 from dsdb.sql.types.sql_type import BOOL, INT, SqlType
@@ -158,7 +157,7 @@ class CellColumn:
             with _positions_from(self._starts[row]):
                 bound = self._bind(node := _parsed(self._texts[row]))
             # A plan runs a sub-query once, so a volatile one cannot serve several rows.
-            served = [row] if bound.find(exp.Query) and any(map(is_volatile, bound.walk())) else rows[at:]
+            served = [row] if has_query(bound) and any(map(is_volatile, bound.walk())) else rows[at:]
             self.bound.append(bound)
             self.equal_cells.append((node, served))
             if has_value(bound):
@@ -179,7 +178,7 @@ class CellColumn:
         needs = [
             (KIND if first in named else VALUE) if type(first) is _Parameter else slot.need for first, slot in zip(firsts, literals.slots)
         ]
-        if bound.find(exp.Query):
+        if has_query(bound):
             return _each_text(cells)  # the conditions of its tables lie outside the tree
         keys = [
             cells.literals[at] if need == VALUE else map(_digits, own, cells.literals[at])
@@ -239,12 +238,12 @@ class CellColumn:
             stored[row] = value
 
 
-def add_table(values: exp.Expr, columns: Iterable[CellColumn], cells: ValuesCells) -> None:
-    """Give the bound VALUES whose row has the `value` of each column its table of parameters."""
+def parameter_table(columns: Iterable[CellColumn], cells: ValuesCells) -> ParameterTable:
+    """Return the table for the bound VALUES whose row has the `value` of each column."""
     table = {name: own for each in columns for name, own in each.table.items()}
     # `list` alone would hold the GIL for long.
     rows: list[tuple[Datum, ...]] = [row for row in zip(*table.values())] if table else [()] * cells.row_count  # noqa: C416
-    values._meta = Marks(values.meta, **{PARAMETER_TABLE: ParameterTable(tuple(table), rows, cells.parameters)})
+    return ParameterTable(tuple(table), rows, cells.parameters)
 
 
 def parsed_rows(cells: ValuesCells) -> list[list[exp.Expr]]:

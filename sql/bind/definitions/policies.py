@@ -16,7 +16,8 @@ from dsdb.sql.bind.queries.query import bind_query
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.state import Environment
 from dsdb.sql.bind.queries.whole_query import query_state
-from dsdb.sql.bind.rewriting import own_nodes, with_clauses
+from dsdb.sql.bind.relational import Query, Select, own_nodes
+from dsdb.sql.bind.rewriting import nodes_in
 from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.errors import FeatureNotSupportedError, UndefinedColumnError, UndefinedTableError
@@ -66,7 +67,7 @@ def _query_of(place: exp.Expr) -> exp.Expr:
     return found
 
 
-def _bind(query: exp.Expr, binder: StatementBinder, environment: Environment) -> exp.Expr:
+def _bind(query: exp.Expr, binder: StatementBinder, environment: Environment) -> Query:
     context = binder.context.within("this clause")
     context.access = None
     state = query_state(binder.catalog, binder.database.database_id, context)
@@ -97,22 +98,27 @@ def _independent(place: exp.Expr, scope: QueryScope, binder: StatementBinder) ->
     ):
         raise _refused()
 
-    def selecting(*outputs: exp.Expr) -> exp.Expr:
-        return with_clauses(query, where=None, distinct=None, expressions=[output.copy() for output in outputs])
+    def selecting(*outputs: exp.Expr) -> exp.Select:
+        rows = query.copy()
+        for name, clause in (("where", None), ("distinct", None), ("expressions", [output.copy() for output in outputs])):
+            rows.set(name, clause)
+        return rows
 
     def is_own(expression: exp.Expr) -> bool:
         return _is_bound(selecting(expression), binder)
 
-    def bound(*outputs: exp.Expr) -> exp.Expr:
-        return _bind(selecting(*outputs), binder, Environment(parent=scope))
+    def bound(*outputs: exp.Expr) -> Select:
+        select = _bind(selecting(*outputs), binder, Environment(parent=scope))
+        assert isinstance(select, Select), select
+        return select
 
     outputs = bound(*query.expressions)
-    if sum(map(is_set_call, outputs.walk())) > sum(map(is_set_call, bound(exp.Null()).walk())):
+    if sum(map(is_set_call, nodes_in(outputs))) > sum(map(is_set_call, nodes_in(bound(exp.Null())))):
         raise _refused()
-    if isinstance(place, exp.Exists) and any(map(contains_aggregate, outputs.expressions)):
+    if isinstance(place, exp.Exists) and any(map(contains_aggregate, outputs.values)):
         return exp.true()  # an aggregate without GROUP BY returns a row, whatever the condition is
     has_keys = "distinct" in clauses and query.args["distinct"].args.get("on") is not None
-    if isinstance(place, exp.In) and (has_keys or any(each.find(exp.Window) or contains_aggregate(each) for each in outputs.expressions)):
+    if isinstance(place, exp.In) and (has_keys or any(each.find(exp.Window) or contains_aggregate(each) for each in outputs.values)):
         raise _refused()
     own, ties = list[exp.Expr](), list[exp.Expr]()
     for condition in _conjuncts(query.args["where"].this):
@@ -122,7 +128,7 @@ def _independent(place: exp.Expr, scope: QueryScope, binder: StatementBinder) ->
     inner, outer = ties[0].this, ties[0].expression
     if not is_own(inner):
         inner, outer = outer, inner
-    if not is_own(inner) or not _uses_only(bound(outer).expressions[0], scope):
+    if not is_own(inner) or not _uses_only(bound(outer).values[0], scope):
         raise _refused()
     is_exact = not _is_below_connectors(place)
     if is_exact:
@@ -131,7 +137,8 @@ def _independent(place: exp.Expr, scope: QueryScope, binder: StatementBinder) ->
         if is_exact or place.this.find(exp.Column) is not None:
             raise _refused()
         own.append(exp.EQ(this=query.expressions[0].unalias().copy(), expression=place.this.copy()))
-    values = with_clauses(selecting(inner), where=exp.Where(this=exp.and_(*own)) if own else None)
+    values = selecting(inner)
+    values.set("where", exp.Where(this=exp.and_(*own)) if own else None)
     found = exp.In(this=outer.copy(), query=exp.Subquery(this=values))
     return exp.Anonymous(this="coalesce", expressions=[found, exp.false()]) if is_exact else found
 

@@ -17,6 +17,7 @@ from dsdb.sql.bind.queries.references import named_tables
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState
 from dsdb.sql.bind.queries.whole_query import query_state
+from dsdb.sql.bind.relational import Output, Select
 from dsdb.sql.bind.scalars.coerce import coerce_condition
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.stored.notes import noting
@@ -63,7 +64,8 @@ def bind_alone(tree: exp.Expr, scope: QueryScope | None, binder: StatementBinder
     state.is_definition = True
     if scope is None:
         return state, bind_query(state, tree, Environment())
-    return state, BoundQuery(tree=exp.Select(expressions=[coerce_condition(state.scalar(tree, scope, Clause.WHERE), "POLICY")]), columns=())
+    condition = coerce_condition(state.scalar(tree, scope, Clause.WHERE), "POLICY")
+    return state, BoundQuery(tree=Select((Output(state.engine_name(), condition),)), columns=())
 
 
 def stored_query(tree: exp.Expr, scope: QueryScope | None, binder: StatementBinder) -> StoredQuery:

@@ -16,7 +16,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.queries.state import Clause, NamedTable, QueryState, refuse_clauses
-from dsdb.sql.bind.rewriting import is_effect
+from dsdb.sql.bind.rewriting import has_effects, has_query
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.system_tables import is_virtual
@@ -93,8 +93,7 @@ def bind_changes(state: QueryState, node: exp.Expr) -> FromItem:
     alias = node.args.get("alias")
     columns = _columns(table, positions, [] if alias is None else [column.name for column in alias.columns], node)
     relation = Relation(alias=name if alias is None else alias.name, columns=columns)
-    tree = exp.Table(this=exp.to_identifier(source.input_name))
-    return FromItem(tree=tree, joins=[], relations=(relation,), visible=columns, filterable=())
+    return FromItem(tree=source.item(), relations=(relation,), visible=columns, filterable=())
 
 
 def _table(state: QueryState, name: exp.Column) -> TableDescriptor:
@@ -112,7 +111,7 @@ def _table(state: QueryState, name: exp.Column) -> TableDescriptor:
 
 def _moment(state: QueryState, node: exp.Expr) -> exp.Expr:
     bound = state.scalar(node, QueryScope((), ()), Clause.FUNCTION)
-    if bound.find(exp.Query) is not None or any(map(is_effect, bound.walk())):
+    if has_query(bound) or has_effects(bound):
         raise FeatureNotSupportedError("a moment cannot come from a sub-query or a call with an effect", position=position_of(node))
     return coerce(bound, TEXT) if state.type_of(bound) == UNKNOWN else bound
 

@@ -15,11 +15,12 @@ from functools import partial
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, conjuncts_of, mark, routine_of, type_of
+from dsdb.sql.bind.relational import Quantified, SubQuery
 from dsdb.sql.bind.rewriting import is_volatile, rewritten
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 
-_COMPARISONS = (exp.EQ, exp.NEQ, exp.LT, exp.LTE, exp.GT, exp.GTE, exp.In, exp.NullSafeEQ, exp.NullSafeNEQ)
+_COMPARISONS = (exp.EQ, exp.NEQ, exp.LT, exp.LTE, exp.GT, exp.GTE, exp.In, Quantified, exp.NullSafeEQ, exp.NullSafeNEQ)
 _CONNECTORS = (exp.And, exp.Or, exp.Not)
 
 
@@ -55,7 +56,7 @@ def computed_parameter(value: exp.Expr, computed: list[exp.Expr]) -> exp.Expr:
 def _can_be_computed(value: exp.Expr) -> bool:
     nodes = list(value.walk())
     routines = [called.routine for called in map(routine_of, nodes) if called is not None]
-    if not routines or any(isinstance(node, exp.Column | exp.Query | exp.Any | exp.All) or is_volatile(node) for node in nodes):
+    if not routines or any(isinstance(node, exp.Column | SubQuery) or is_volatile(node) for node in nodes):
         return False
     if any(OVERLOADS[key].kind is not FunctionKind.SCALAR for key in map(call_of, nodes) if key is not None):
         return False

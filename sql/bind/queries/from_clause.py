@@ -17,7 +17,7 @@ from collections.abc import Sequence
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, conjunction, conjuncts_of, constant, constant_of, is_constant
+from dsdb.sql.bind.bound import conjunction, conjuncts_of, constant, constant_of, is_constant
 from dsdb.sql.bind.queries.change_functions import bind_changes, is_change_function
 from dsdb.sql.bind.queries.reads import check_catalog_table
 from dsdb.sql.bind.queries.references import reference_of
@@ -26,7 +26,8 @@ from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relati
 from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState, refuse_clauses
 from dsdb.sql.bind.queries.table_functions import as_table, bind_table_function, named_table
 from dsdb.sql.bind.queries.views import as_referenced, bind_view
-from dsdb.sql.bind.rewriting import is_effect
+from dsdb.sql.bind.relational import CteReference, Item, Join, JoinSide, Output, Select, SubQuery, own_nodes
+from dsdb.sql.bind.rewriting import column_names, is_effect
 from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.bind.scalars.coerce import coerce, common_type
 from dsdb.sql.bind.scalars.operators import compare
@@ -55,7 +56,7 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.types.sql_type import DOUBLE
 
-NO_FROM = FromItem(tree=None, joins=[], relations=(), visible=(), filterable=())
+NO_FROM = FromItem(tree=None, relations=(), visible=(), filterable=())
 """The item of a query without FROM."""
 SHOWS_HIDDEN = "shows_hidden"
 """Mark of a parsed table whose hidden columns the query may name (`hidden_name`)."""
@@ -98,7 +99,7 @@ def _cross_join(state: QueryState, left: FromItem, right: FromItem) -> FromItem:
     repeated = _repeated(state, left, right, [], is_outer=False)
     return FromItem(
         tree=repeated or left.tree,
-        joins=[] if repeated else [*left.joins, exp.Join(this=_operand(state, right), kind="CROSS")],
+        joins=() if repeated else (*left.joins, Join(_operand(state, right))),
         relations=left.relations + right.relations,
         visible=left.visible + right.visible,
         filterable=left.filterable + right.filterable,
@@ -107,10 +108,10 @@ def _cross_join(state: QueryState, left: FromItem, right: FromItem) -> FromItem:
 
 def _names(left: FromItem, right: FromItem) -> FromItem:
     """Return an item with the names of two others, but without rows."""
-    return FromItem(tree=None, joins=[], relations=left.relations + right.relations, visible=left.visible + right.visible, filterable=())
+    return FromItem(tree=None, relations=left.relations + right.relations, visible=left.visible + right.visible, filterable=())
 
 
-def _repeated(state: QueryState, left: FromItem, right: FromItem, conditions: Sequence[exp.Expr], *, is_outer: bool) -> exp.Subquery | None:
+def _repeated(state: QueryState, left: FromItem, right: FromItem, conditions: Sequence[exp.Expr], *, is_outer: bool) -> Item | None:
     """Return the join of a function to the rows that its arguments refer to, or None for other joins.
 
     It keeps the order of the function's rows.  The engine runs LATERAL joins as hash joins, which lose it.
@@ -119,22 +120,16 @@ def _repeated(state: QueryState, left: FromItem, right: FromItem, conditions: Se
     if right.tree is None or right.repetition is None or (is_outer and conditions):
         return None
     names = {column.engine_name for relation in left.relations for column in relation.columns}
-    if not any(column.name in names for column in right.tree.find_all(exp.Column)):
+    if names.isdisjoint(column_names([right.tree])):
         return None
-    rows = right.repetition(left, is_outer)
-    if conditions:
-        source = exp.From(this=rows.subquery(state.query_name(), copy=False))
-        rows = exp.Select(expressions=[exp.Star()], from_=source, where=exp.Where(this=conjunction(conditions)))
-    return rows.subquery(state.query_name(), copy=False)
+    rows = state.derived(right.repetition(left, is_outer))
+    return state.derived(Select(first=rows, is_star=True, where=conjunction(conditions))) if conditions else rows
 
 
-def _operand(state: QueryState, item: FromItem) -> exp.Expr:
+def _operand(state: QueryState, item: FromItem) -> Item:
     """Return an item as one operand of a join.  A nested join becomes a sub-query, which works because engine names are unique."""
     assert item.tree is not None, "an operand of a join has a tree"
-    if not item.joins:
-        return item.tree
-    inner = exp.Select(expressions=[exp.Star()], from_=exp.From(this=item.tree), joins=item.joins)
-    return inner.subquery(state.query_name(), copy=False)
+    return state.derived(Select((), item.tree, item.joins, is_star=True)) if item.joins else item.tree
 
 
 def _bind_item(state: QueryState, node: exp.Expr, before: FromItem, environment: Environment) -> FromItem:
@@ -196,12 +191,9 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
         if not cte.has_rows:
             raise FeatureNotSupportedError(f'WITH query "{name}" does not have a RETURNING clause', position=position_of(node))
         columns = tuple(msgspec.structs.replace(column, engine_name=state.engine_name()) for column in cte.columns)
-        renamed = exp.TableAlias(
-            this=exp.to_identifier(state.query_name()), columns=[exp.to_identifier(column.engine_name) for column in columns]
-        )
-        tree = exp.Table(this=exp.to_identifier(cte.engine_name), alias=renamed)
+        tree = CteReference(cte.engine_name, state.query_name(), tuple([column.engine_name for column in columns]))
         relation = Relation(alias=alias.name if alias else name, columns=rename_columns(columns, alias, name), is_cte=True)
-        return FromItem(tree=tree, joins=[], relations=(relation,), visible=relation.columns, filterable=())
+        return FromItem(tree=tree, relations=(relation,), visible=relation.columns, filterable=())
     reference = reference_of(node)
     table = state.table(node) if reference is None else _referenced(state, reference)
     if table.is_view or is_given(table) or is_virtual(table):
@@ -221,10 +213,9 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
     if node.meta.get(SHOWS_HIDDEN):
         columns = with_hidden(columns, table)
     relation = _named_relation(state, node, table, columns, reference)
-    tree = exp.Table(this=exp.to_identifier(source.input_name))
     # The gateway has all rows of tables from the client, so there is no stage to push a condition down to.
     filterable = () if is_given(table) else (source,)
-    return FromItem(tree=tree, joins=[], relations=(relation,), visible=relation.columns, filterable=filterable)
+    return FromItem(tree=source.item(), relations=(relation,), visible=relation.columns, filterable=filterable)
 
 
 def hidden_name(column: ColumnDescriptor) -> str:
@@ -283,8 +274,7 @@ def _referenced(state: QueryState, reference: ViewReference) -> TableDescriptor:
 def _bind_view(state: QueryState, node: exp.Table, view: TableDescriptor, reference: ViewReference | None) -> FromItem:
     bound = bind_view(state, view)
     relation = _named_relation(state, node, view, bound.columns, reference)
-    tree = bound.tree.subquery(state.query_name(), copy=False)
-    return FromItem(tree=tree, joins=[], relations=(relation,), visible=relation.columns, filterable=bound.filterable)
+    return FromItem(tree=state.derived(bound.tree), relations=(relation,), visible=relation.columns, filterable=bound.filterable)
 
 
 def _named_relation(
@@ -329,8 +319,7 @@ def _derived(state: QueryState, node: exp.Expr, environment: Environment) -> Fro
     bound = state.bind_query(node, environment)
     name = alias.name if alias else ""
     relation = Relation(alias=name, columns=rename_columns(bound.columns, alias, name))
-    tree = bound.tree.subquery(state.query_name(), copy=False)
-    return FromItem(tree=tree, joins=[], relations=(relation,), visible=relation.columns, filterable=bound.filterable)
+    return FromItem(tree=state.derived(bound.tree), relations=(relation,), visible=relation.columns, filterable=bound.filterable)
 
 
 def _with_alias(item: FromItem, node: exp.Expr) -> FromItem:
@@ -379,7 +368,7 @@ def _join(state: QueryState, before: FromItem, left: FromItem, join: exp.Join, e
     left_filterable, right_filterable = _filterable(side, left, right)
     conditions = push_down(conditions, (*left_filterable[0], *right_filterable[0]))
     repeated = _repeated(state, left, right, conditions, is_outer=side == "LEFT") if side in ("", "LEFT") else None
-    joins = [] if repeated else [*left.joins, _engine_join(_operand(state, right), side, conditions)]
+    joins = () if repeated else (*left.joins, Join(_operand(state, right), JoinSide(side), conjunction(conditions)))
     relations = (*_null_extended(left.relations, side in ("RIGHT", "FULL")), *_null_extended(right.relations, side in ("LEFT", "FULL")))
     item = FromItem(
         tree=repeated or left.tree,
@@ -399,12 +388,6 @@ def _using_pair(pair: tuple[RelationColumn, RelationColumn], merged: RelationCol
     left, right = [JoinedColumn((*aliases.get(each.engine_name, ()), each.name), each.engine_name, each.type) for each in pair]
     is_kept = merged.engine_name in (left.engine_name, right.engine_name)
     return UsingPair(left, right, "" if is_kept else merged.engine_name, side == "RIGHT")
-
-
-def _engine_join(right: exp.Expr, side: str, conditions: Sequence[exp.Expr]) -> exp.Join:
-    if conditions:
-        return exp.Join(this=right, side=side or None, on=conjunction(conditions))
-    return exp.Join(this=right, side=side, on=exp.true()) if side else exp.Join(this=right, kind="CROSS")
 
 
 def _filterable(side: str, left: FromItem, right: FromItem) -> tuple[tuple[tuple[BaseSource, ...], ...], ...]:
@@ -427,9 +410,9 @@ def push_down(conditions: Sequence[exp.Expr], sources: Sequence[BaseSource]) -> 
     """
     kept = []
     for condition in conditions:
-        names = {column.name for column in condition.find_all(exp.Column)}
+        names = column_names([condition])
         holder = next((source for source in sources if names and names <= source.positions.keys()), None)
-        needs_gateway = any(isinstance(node, exp.Query) or is_effect(node) for node in condition.walk())
+        needs_gateway = any(isinstance(node, SubQuery) or is_effect(node) for node in own_nodes(condition))
         if holder is not None and not is_virtual(holder.table):
             needs_gateway |= bool(catalog_calls(condition))
         if holder is None or needs_gateway or not holder.takes(condition):
@@ -478,7 +461,7 @@ def _with_visible(
     if not pairs:
         return msgspec.structs.replace(item, visible=rest)
     merged = []
-    projections: list[exp.Expr] = [exp.Star()]
+    projections: list[Output] = []
     for pair in pairs:
         kept = _kept_column(pair, side)
         if kept is not None:
@@ -487,13 +470,11 @@ def _with_visible(
         value = state.merge_using_columns(*pair, side)
         column = RelationColumn(name=pair[0].name, engine_name=state.engine_name(), type=state.type_of(value))
         merged.append(column)
-        projections.append(as_output(value, column.engine_name))
-    if len(projections) == 1:
+        projections.append(Output(column.engine_name, value))
+    if not projections:
         return msgspec.structs.replace(item, visible=(*merged, *rest))
-    assert item.tree is not None, "a join has a left operand"
-    inner = exp.Select(expressions=projections, from_=exp.From(this=item.tree), joins=item.joins)
-    tree = inner.subquery(state.query_name(), copy=False)
-    return FromItem(tree=tree, joins=[], relations=item.relations, visible=(*merged, *rest), filterable=item.filterable)
+    tree = state.derived(Select(tuple(projections), item.tree, item.joins, is_star=True))
+    return FromItem(tree=tree, relations=item.relations, visible=(*merged, *rest), filterable=item.filterable)
 
 
 def _kept_column(pair: tuple[RelationColumn, RelationColumn], side: str) -> RelationColumn | None:

@@ -10,6 +10,7 @@ Invariants:
 import itertools
 import math
 from collections.abc import Sequence
+from functools import partial
 from typing import NamedTuple
 
 import msgspec
@@ -19,7 +20,8 @@ from dsdb.sql.bind.bound import call_of, column, constant, constant_of, has_valu
 from dsdb.sql.bind.facts import IS_DIRECT
 from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate
 from dsdb.sql.bind.queries.scope import BaseSource, QueryScope
-from dsdb.sql.bind.rewriting import rewritten
+from dsdb.sql.bind.relational import GroupElement, GroupingKind, GroupingList, Output, SubQuery
+from dsdb.sql.bind.rewriting import columns_in, rewritten, rewritten_by_level
 from dsdb.sql.bind.scalars.operators import compare
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.stored.notes import current_notes
@@ -86,50 +88,43 @@ class Grouping(msgspec.Struct, kw_only=True):
     is_plain: whether there are no grouping sets.  volatile: projections one level lower, for values that are used twice.
     """
 
-    elements: list[exp.Expr]
+    elements: list[GroupElement]
     keys: list[GroupKey]
-    computed: list[exp.Expr]
+    computed: list[Output]
     is_plain: bool
-    volatile: list[exp.Expr] = []
+    volatile: list[Output] = []
 
     def key_of(self, node: exp.Expr) -> GroupKey | None:
         """Return the first key that has this expression."""
         return next((key for key in self.keys if is_same(key.bound, node)), None)
 
 
-def distinct_sets(elements: Sequence[exp.Expr]) -> list[exp.Expr]:
+def distinct_sets(elements: Sequence[GroupElement]) -> list[GroupElement]:
     """Return the elements of GROUP BY DISTINCT: all its grouping sets, each once.  Raises StatementTooComplexError."""
     unique = {frozenset(key.name for key in keys): keys for keys in grouping_sets(elements)}
-    tuples = [exp.Tuple(expressions=[key.copy() for key in {key.name: key for key in keys}.values()]) for keys in unique.values()]
-    return [exp.GroupingSets(expressions=tuples)]
+    sets = [GroupingList(GroupingKind.ALL, tuple(columns_in(keys).values())) for keys in unique.values()]
+    return [GroupingList(GroupingKind.SETS, tuple(sets))]
 
 
-def grouping_sets(elements: Sequence[exp.Expr]) -> list[list[exp.Expr]]:
-    """Return the keys of each grouping set of a bound GROUP BY.  Raises StatementTooComplexError."""
-    return _sets_of(exp.Tuple(expressions=[element.copy() for element in elements]))
-
-
-def _sets_of(element: exp.Expr) -> list[list[exp.Expr]]:
-    """Return the grouping sets that a bound element stands for."""
-    if isinstance(element, exp.Column):
-        return [[element]]
-    parts = [_sets_of(part) for part in element.expressions]
-    if isinstance(element, exp.GroupingSets):
+def grouping_sets(elements: Sequence[GroupElement], kind: GroupingKind = GroupingKind.ALL) -> list[list[exp.Expr]]:
+    """Return the keys of each grouping set of a bound GROUP BY, or of a list in it.  Raises StatementTooComplexError."""
+    parts = [grouping_sets(each.parts, each.kind) if isinstance(each, GroupingList) else [[each]] for each in elements]
+    if kind is GroupingKind.SETS:
         return [keys for part in parts for keys in part]
-    if isinstance(element, exp.Rollup):
+    if kind is GroupingKind.ROLLUP:
         return [[key for part in parts[:count] for key in part[0]] for count in range(len(parts), -1, -1)]
-    choices = [[*part, []] for part in parts] if isinstance(element, exp.Cube) else parts
+    choices = [[*part, []] for part in parts] if kind is GroupingKind.CUBE else parts
     if math.prod(map(len, choices)) > SETS_MAX:
         raise StatementTooComplexError(f"too many grouping sets present (maximum {SETS_MAX})")
     return [[key for keys in chosen for key in keys] for chosen in itertools.product(*choices)]
 
 
-def _always_grouped(element: exp.Expr) -> set[str]:
+def _always_grouped(element: GroupElement) -> set[str]:
     """Return the columns that are in all grouping sets of a bound element."""
-    if isinstance(element, exp.Column):
+    if not isinstance(element, GroupingList):
         return {element.name}
-    parts = [] if isinstance(element, exp.Rollup | exp.Cube) else [_always_grouped(part) for part in element.expressions]
-    return set.intersection(*parts) if isinstance(element, exp.GroupingSets) else set[str]().union(*parts)
+    parts = [] if element.kind in (GroupingKind.ROLLUP, GroupingKind.CUBE) else list(map(_always_grouped, element.parts))
+    return set.intersection(*parts) if element.kind is GroupingKind.SETS else set[str]().union(*parts)
 
 
 class Grouper:
@@ -157,7 +152,7 @@ class Grouper:
 
     def rewrite(self, node: exp.Expr) -> exp.Expr:
         """Replace the grouped expressions in an expression by their columns.  Raises GroupingError if it uses an ungrouped column."""
-        grouped = node.transform(self._replace)
+        grouped = rewritten_by_level(node, self._replace)
         self._check(grouped)
         return grouped
 
@@ -165,14 +160,19 @@ class Grouper:
         """Rewrite an aggregate of this query that stands in a sub-query."""
         return self._replace_arguments(node) if call_of(node) == GROUPING else self._for_each_set(node)
 
-    def _replace(self, node: exp.Expr) -> exp.Expr:
-        if call_of(node) == GROUPING and node.parent_select is None:
+    def _replace(self, node: exp.Expr, is_nested: bool, aggregate: exp.Expr | None = None) -> exp.Expr | None:
+        """Replace one node.  aggregate: the one around it, whose arguments are computed before grouping."""
+        if node is aggregate:
+            return None
+        if call_of(node) == GROUPING and not is_nested:
             return self._replace_arguments(node)
-        if isinstance(node, exp.Filter) and node.parent_select is None:
-            return self._for_each_set(node)
+        if isinstance(node, exp.Filter) and not is_nested and (copies := self._for_each_set(node)) is not node:
+            return copies
+        if aggregate is None and not is_nested and is_group_aggregate(node):
+            return rewritten_by_level(node, partial(self._replace, aggregate=node))
         key = self._grouping.key_of(node)
-        if key is None or (type_of(node).has_spellings and _is_aggregated(node)):
-            return node
+        if key is None or (aggregate is not None and type_of(node).has_spellings):
+            return None
         return (key.representative or key.column).copy()
 
     def _for_each_set(self, aggregate: exp.Expr) -> exp.Expr:
@@ -212,14 +212,14 @@ class Grouper:
         return replaced
 
     def _check(self, node: exp.Expr) -> None:
-        waiting = [node]
+        waiting = [(node, False)]
         while waiting:
-            current = waiting.pop()
-            if is_group_aggregate(current) and (current.parent_select is None or current in self._representatives):
+            current, is_nested = waiting.pop()
+            if is_group_aggregate(current) and (not is_nested or current in self._representatives):
                 continue
             if isinstance(current, exp.Column) and current.name in self._scope.engine_names and current.name not in self._grouped:
                 self._add_dependent(current)
-            waiting += current.iter_expressions()
+            waiting += [(part, is_nested or isinstance(current, SubQuery)) for part in current.iter_expressions()]
 
     def _add_dependent(self, node: exp.Column) -> None:
         if node.name in self._dependent:
@@ -240,14 +240,6 @@ class Grouper:
                 if found.engine_name == engine_name:
                     return f"{relation.alias}.{found.name}" if relation.alias else found.name
         return next((found.name for found in self._scope.visible if found.engine_name == engine_name), engine_name)
-
-
-def _is_aggregated(node: exp.Expr) -> bool:
-    """Return whether a node is inside the arguments of an aggregate, which are computed before grouping."""
-    parent = node.parent
-    while parent is not None and not (is_group_aggregate(parent) and parent.parent_select is None):
-        parent = parent.parent
-    return parent is not None
 
 
 def grouped_column(engine_name: str, node: exp.Expr) -> exp.Expr:

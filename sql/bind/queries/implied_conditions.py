@@ -10,6 +10,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import balanced, conjunction, conjuncts_of
 from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.queries.scope import BaseSource
+from dsdb.sql.bind.relational import SubQuery
 from dsdb.sql.bind.rewriting import is_volatile
 
 BRANCHES_MAX = 64
@@ -48,7 +49,7 @@ def _branches(condition: exp.Expr) -> list[exp.Expr]:
 
 
 def _is_plain(part: exp.Expr) -> bool:
-    return not any(isinstance(node, exp.Query) or is_volatile(node) for node in part.walk()) and part.find(exp.Column) is not None
+    return not any(isinstance(node, SubQuery) or is_volatile(node) for node in part.walk()) and part.find(exp.Column) is not None
 
 
 def _is_of(part: exp.Expr, source: BaseSource) -> bool:

@@ -12,9 +12,10 @@ from contextlib import suppress
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, column, type_of
+from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.queries.scope import BoundQuery, PassedSource, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.state import Environment, QueryState
+from dsdb.sql.bind.relational import Select, outputs_of
 from dsdb.sql.bind.routines.bodies import result_form
 from dsdb.sql.bind.routines.calls import Resolved
 from dsdb.sql.bind.routines.inlining import inlining, is_plain, of_type, simple_query, with_arguments
@@ -48,15 +49,12 @@ def inlined_query(state: QueryState, resolved: Resolved) -> BoundQuery | None:
 
 def _with_result_types(state: QueryState, bound: BoundQuery, resolved: Resolved) -> BoundQuery:
     form, fields = result_form(resolved.call, [each.type for each in bound.columns]), resolved.call.result.fields
-    values = [column(each.engine_name, each.type, nullable=each.nullable, ordinal=0) for each in bound.columns]
+    values = bound.values()
     values = [of_type(coerce(value, type_, CastContext.ASSIGNMENT), type_) for value, type_ in zip(values, form.types)]
     if fields is not None and not form.is_row:
         values = [field_of(values[0].copy(), at) for at in range(len(fields.names))]
     outputs = {state.engine_name(): value for value in values}
-    tree = exp.Select(
-        expressions=[as_output(value, name) for name, value in outputs.items()],
-        from_=exp.From(this=bound.tree.subquery(state.query_name(), copy=False)),
-    )
+    tree = Select(outputs_of(outputs), state.derived(bound.tree))
     passed = {name: value.name for name, value in outputs.items() if isinstance(value, exp.Column)}
     filterable = [PassedSource(table, {name: own for name, own in passed.items() if own in table.positions}) for table in bound.filterable]
     columns = [RelationColumn(name="", engine_name=name, type=type_of(value)) for name, value in outputs.items()]

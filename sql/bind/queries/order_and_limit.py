@@ -3,11 +3,14 @@
 Not here: evaluating LIMIT and OFFSET, which happens when the query runs (`dsdb.sql.plan.stages`).
 """
 
+from dataclasses import replace
+
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import is_constant, type_of
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
+from dsdb.sql.bind.relational import Select
 from dsdb.sql.bind.scalars.coerce import coerce, refuse_order
 from dsdb.sql.bind.scalars.collations import refuse_conflict
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidColumnReferenceError, UndefinedColumnError, UndefinedTableError
@@ -27,7 +30,7 @@ def ordered(element: exp.Expr, node: exp.Expr) -> exp.Ordered:
     return exp.Ordered(this=node, desc=bool(element.args.get("desc")), nulls_first=bool(element.args.get("nulls_first")))
 
 
-def set_limits(state: QueryState, body: exp.Select, query: exp.Expr, environment: Environment) -> None:
+def with_limits(state: QueryState, body: Select, query: exp.Expr, environment: Environment) -> Select:
     """Bind LIMIT (or FETCH) and OFFSET of the unbound `query`, and add them to the bound `body`."""
     limit, offset = query.args.get("limit"), query.args.get("offset")
     count: exp.Expr | None = None
@@ -42,11 +45,12 @@ def set_limits(state: QueryState, body: exp.Select, query: exp.Expr, environment
     if count is not None and not isinstance(count, exp.Null) and not (isinstance(count, exp.Var) and count.name in _NO_LIMIT):
         bound = _count(state, count, environment, "LIMIT")
         is_constant(bound)  # the planner chooses by its value
-        body.set("limit", exp.Limit(expression=bound))
+        body = replace(body, limit=bound)
     if offset is not None:
         refuse_clauses(offset, "expression")
         if not isinstance(offset.expression, exp.Null):
-            body.set("offset", exp.Offset(expression=_count(state, offset.expression, environment, "OFFSET")))
+            body = replace(body, offset=_count(state, offset.expression, environment, "OFFSET"))
+    return body
 
 
 def _count(state: QueryState, raw: exp.Expr, environment: Environment, clause: str) -> exp.Expr:

@@ -8,12 +8,15 @@ Invariants:
 - In a bound tree each aggregate stands in the query that it belongs to.
 """
 
-from collections.abc import Callable, Iterator, Sequence, Set
+from collections.abc import Callable, Set
+from dataclasses import replace
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, column, nullable_of, type_of
+from dsdb.sql.bind.bound import column_for
 from dsdb.sql.bind.queries.scope import QueryScope
+from dsdb.sql.bind.relational import Derived, Select, SubQuery, filler, group_keys, outputs_of, own_nodes
+from dsdb.sql.bind.rewriting import column_names, columns_in, rewritten, rewritten_by_level
 from dsdb.sql.bind.scalars.calls import is_aggregate, is_windowed
 from dsdb.sql.errors import GroupingError
 
@@ -23,18 +26,14 @@ def is_group_aggregate(node: exp.Expr) -> bool:
     return is_aggregate(node.this if isinstance(node, exp.Filter) else node) and not is_windowed(node)
 
 
+def is_grouped(select: Select) -> bool:
+    """Tell whether a SELECT gives a row for each group."""
+    return bool(select.group or select.having) or any(map(is_group_aggregate, own_nodes(*select.results)))
+
+
 def is_key_aggregate(node: exp.Expr, own: Set[str]) -> bool:
     """Tell whether a node in a sub-query stands for a key (`group_by.GroupKey`) of the outer query that has some columns."""
-    return is_group_aggregate(node) and set() < _names_in(node) <= own
-
-
-def _aggregates_in(node: exp.Expr, *, enters_queries: bool) -> Iterator[exp.Expr]:
-    nodes = node.walk(prune=lambda inner: is_group_aggregate(inner) or (isinstance(inner, exp.Query) and not enters_queries))
-    return filter(is_group_aggregate, list(nodes))
-
-
-def _names_in(node: exp.Expr) -> set[str]:
-    return {found.name for found in node.find_all(exp.Column)}
+    return is_group_aggregate(node) and set() < column_names([node]) <= own
 
 
 def move_outer_aggregates(bound: exp.Expr, scope: QueryScope, new_name: Callable[[], str]) -> exp.Expr:
@@ -42,37 +41,36 @@ def move_outer_aggregates(bound: exp.Expr, scope: QueryScope, new_name: Callable
 
     Raises: GroupingError, if the clause that is being bound in an aggregate's query allows none, or if aggregates are nested.
     """
-    for aggregate in _aggregates_in(bound, enters_queries=False):
-        names = _names_in(aggregate)
+
+    def moved(node: exp.Expr) -> exp.Expr | None:
+        if not is_group_aggregate(node):
+            return node if isinstance(node, SubQuery) else None
+        names = column_names([node])
         owner = next((each for each in scope.outwards() if not names.isdisjoint({*each.engine_names, *each.aggregates})), scope)
         if not names.isdisjoint(owner.aggregates):
             raise GroupingError("aggregate function calls cannot be nested")
         if owner.clause_without_aggregates is not None:
             raise GroupingError(f"aggregate functions are not allowed in {owner.clause_without_aggregates}")
-        if owner is not scope:
-            bound = _replaced_by_column(bound, aggregate, new_name(), owner.aggregates)
-    return bound
+        if owner is scope:
+            return node
+        owner.aggregates[name := new_name()] = node
+        return column_for(name, node)
+
+    return rewritten(bound, moved)
 
 
-def _replaced_by_column(root: exp.Expr, aggregate: exp.Expr, name: str, aggregates: dict[str, exp.Expr]) -> exp.Expr:
-    value = column(name, type_of(aggregate), nullable=nullable_of(aggregate), ordinal=0)
-    aggregate.replace(value)
-    aggregates[name] = aggregate
-    return value if root is aggregate else root
-
-
-def lift_above_groups(body: exp.Select, scope: QueryScope, new_name: Callable[[], str], query_name: str) -> exp.Select:
+def lift_above_groups(body: Select, scope: QueryScope, new_name: Callable[[], str], query_name: str) -> Select:
     """Split a bound, grouped SELECT in two: a sub-query computes the keys and all aggregates, and the rest reads its columns."""
-    aggregates = dict(scope.aggregates)
-    grouped = exp.Select(**{name: body.args.pop(name, None) for name in ("from_", "joins", "where", "group")})
-    for aggregate in _aggregates_in(body, enters_queries=True):
-        if aggregate.parent_select is body or is_key_aggregate(aggregate, scope.engine_names):
-            _replaced_by_column(body, aggregate, new_name(), aggregates)
-    group = grouped.args.get("group")
-    keys: Sequence[exp.Column] = [] if group is None else list(group.find_all(exp.Column))
-    outputs = {key.name: key.copy() for key in keys} | aggregates
-    grouped.set("expressions", [as_output(value, name) for name, value in outputs.items()])
-    body.set("from_", exp.From(this=grouped.subquery(query_name, copy=False)))
-    if (having := body.args.pop("having", None)) is not None:
-        body.set("where", exp.Where(this=having.this))
-    return body
+    outputs = columns_in(group_keys(body.group)) | scope.aggregates
+
+    def lifted(node: exp.Expr, is_nested: bool) -> exp.Expr | None:
+        if not is_group_aggregate(node):
+            return None
+        if is_nested and not is_key_aggregate(node, scope.engine_names):
+            return node
+        outputs[name := new_name()] = node
+        return column_for(name, node)
+
+    above = body.with_results(lambda value: rewritten_by_level(value, lifted))
+    grouped = replace(body.only_rows(outputs_of(outputs) or filler(new_name())), group=body.group)
+    return replace(above.reading(Derived(grouped, query_name)), where=above.having, group=(), having=None)

@@ -111,7 +111,7 @@ def _strong_name(node: exp.Expr) -> str | None:
 def result_column(name: str, bound: exp.Expr) -> ResultColumn:
     """Return the result column of a bound expression."""
     called = bound
-    while isinstance(called, exp.Alias | exp.Filter | exp.Window):
+    while isinstance(called, exp.Filter | exp.Window):
         called = called.this
     key, type_ = call_of(called), type_of(bound)
     return ResultColumn(name, COMPUTED_NUMERIC if type_ == NUMERIC and key is not None and OVERLOADS[key].result == "numeric" else type_)

@@ -12,25 +12,39 @@ Not here: the clauses of one SELECT (`select`), FROM (`from_clause`), stages (`d
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, column, nullable_of, type_of
+from dsdb.sql.bind.bound import column, nullable_of, type_of
 from dsdb.sql.bind.cells.query import bind_cells
 from dsdb.sql.bind.cells.shapes import parsed_rows
-from dsdb.sql.bind.queries.order_and_limit import ordered, set_limits
+from dsdb.sql.bind.queries.order_and_limit import ordered, with_limits
 from dsdb.sql.bind.queries.recursion import check_recursion, in_order_of_references, is_endless, references
 from dsdb.sql.bind.queries.row_locks import lock_words
-from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, Relation, RelationColumn
-from dsdb.sql.bind.queries.select import bind_select, filler
+from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, Relation, RelationColumn, outputs_for
+from dsdb.sql.bind.queries.select import bind_select
 from dsdb.sql.bind.queries.spelled_sets import spelled_set_operation
 from dsdb.sql.bind.queries.state import Clause, Cte, Environment, QueryState, UserName, refuse_clauses
+from dsdb.sql.bind.relational import (
+    CommonTable,
+    Compound,
+    CteReference,
+    Modify,
+    Output,
+    Query,
+    Recursion,
+    Select,
+    SetOperator,
+    ValuesList,
+    filler,
+)
 from dsdb.sql.bind.rewrites.search_and_cycle import check_clauses, clauses_of, passing_on, with_added_columns
+from dsdb.sql.bind.rewriting import find_relations, has_effects
 from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, refuse_equality, unify, without_fixed_length
 from dsdb.sql.bind.scalars.collations import CollationMismatchError, common_collation, refuse_conflict
 from dsdb.sql.bind.scalars.overloads import canonical_value
-from dsdb.sql.bind.writes.bound_write import holder_of
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     DuplicateAliasError,
@@ -52,7 +66,7 @@ def bind_query(state: QueryState, node: exp.Expr, environment: Environment) -> B
 def _bind_with_unknowns(state: QueryState, node: exp.Expr, environment: Environment) -> BoundQuery:
     """Bind a query whose columns can have the type UNKNOWN.  The caller determines their types."""
     with_ = node.args.get("with_")
-    ctes: list[exp.CTE] = []
+    ctes: list[CommonTable] = []
     if with_ is not None:
         ctes, environment = _bind_with(state, with_, environment)
     match node:
@@ -75,10 +89,18 @@ def _bind_with_unknowns(state: QueryState, node: exp.Expr, environment: Environm
         case _:
             raise SqlSyntaxError(f"{node.key} is not a query", position=position_of(node))
     if ctes:
-        bound = _wrap(state, bound) if bound.tree.args.get("with_") else bound
-        is_recursive = bool(with_ is not None and with_.args.get("recursive"))
-        holder_of(bound.tree, ctes).set("with_", exp.With(expressions=ctes, recursive=is_recursive))
+        tree, columns = _wrap(state, bound) if bound.tree.ctes else (bound.tree, bound.columns)
+        return BoundQuery(tree=_with_ctes(tree, tuple(ctes)), columns=columns, filterable=bound.filterable if tree is bound.tree else ())
     return bound
+
+
+def _with_ctes(query: Query, ctes: tuple[CommonTable, ...]) -> Query:
+    """Give a query its WITH.  That of a write goes to its source if possible, so that the engine can run both together."""
+    if isinstance(query, Select) and isinstance(node := query.first, Modify) and isinstance(node.source, Query) and not node.source.ctes:
+        above = {each.target for value in (*query.values, *node.values) for each in find_relations(value, CteReference)}
+        if not any(cte.name in above or has_effects(cte) for cte in ctes):
+            return replace(query, first=replace(node, source=replace(node.source, ctes=ctes)))
+    return replace(query, ctes=ctes)
 
 
 def _with_outer_clauses(node: exp.Subquery) -> exp.Expr:
@@ -106,15 +128,13 @@ def cast_query(state: QueryState, bound: BoundQuery, types: Sequence[SqlType]) -
     """Cast the columns of a query to these types, implicitly.  Raises DatatypeMismatchError, CannotCoerceError."""
     if all(found.type == wanted for found, wanted in zip(bound.columns, types)):
         return bound
-    if not _is_plain(bound):
-        bound = _wrap(state, bound)
-    assert isinstance(bound.tree, exp.Select), "a wrapped query is a SELECT"
-    columns = []
-    for alias, found, wanted in zip(bound.tree.expressions, bound.columns, types):
-        if found.type != wanted:
-            alias.set("this", coerce_exactly(alias.this, wanted))
-        columns.append(msgspec.structs.replace(found, type=wanted))
-    return BoundQuery(tree=bound.tree, columns=tuple(columns))
+    select, columns = _plain(state, bound)
+    outputs = [
+        output if found.type == wanted else Output(output.name, coerce_exactly(output.value, wanted))
+        for output, found, wanted in zip(select.outputs, columns, types)
+    ]
+    columns = tuple([msgspec.structs.replace(found, type=wanted) for found, wanted in zip(columns, types)])
+    return BoundQuery(tree=replace(select, outputs=tuple(outputs)), columns=columns)
 
 
 def _of_both(ours: RelationColumn, theirs: RelationColumn) -> RelationColumn:
@@ -123,24 +143,17 @@ def _of_both(ours: RelationColumn, theirs: RelationColumn) -> RelationColumn:
     return msgspec.structs.replace(ours, nullable=ours.nullable or theirs.nullable, declared=declared)
 
 
-def _is_plain(bound: BoundQuery) -> bool:
-    """Return whether casts can be added to the SELECT list itself, where they determine how a literal of type UNKNOWN is parsed."""
-    return isinstance(bound.tree, exp.Select) and not bound.tree.args.get("distinct")
+def _plain(state: QueryState, bound: BoundQuery) -> tuple[Select, tuple[RelationColumn, ...]]:
+    """Return a SELECT whose outputs can be cast: if possible the query itself, where a cast determines how a literal is parsed."""
+    tree = bound.tree
+    return (tree, bound.columns) if isinstance(tree, Select) and not (tree.is_distinct or tree.is_star) else _wrap(state, bound)
 
 
-def _wrap(state: QueryState, bound: BoundQuery) -> BoundQuery:
-    """Return `SELECT … FROM (query)` with new engine names."""
-    projections: list[exp.Expr] = []
-    columns = []
-    for found in bound.columns:
-        renamed = msgspec.structs.replace(found, engine_name=state.engine_name())
-        node = column(found.engine_name, found.type, nullable=found.nullable, ordinal=found.ordinal)
-        projections.append(as_output(node, renamed.engine_name))
-        columns.append(renamed)
-    inner = bound.tree.subquery(state.query_name(), copy=False)
-    return BoundQuery(
-        tree=exp.Select(expressions=projections or [filler(state.engine_name())], from_=exp.From(this=inner)), columns=tuple(columns)
-    )
+def _wrap(state: QueryState, bound: BoundQuery) -> tuple[Select, tuple[RelationColumn, ...]]:
+    """Return `SELECT … FROM (query)`, and its columns, which have new engine names."""
+    columns = tuple([msgspec.structs.replace(found, engine_name=state.engine_name()) for found in bound.columns])
+    rows = state.derived(bound.tree)
+    return Select(outputs_for(columns, bound.values()) or filler(state.engine_name()), rows), columns
 
 
 def _with_order_and_limit(state: QueryState, node: exp.Expr, bound: BoundQuery, environment: Environment) -> BoundQuery:
@@ -149,24 +162,18 @@ def _with_order_and_limit(state: QueryState, node: exp.Expr, bound: BoundQuery, 
     if order is None and not node.args.get("limit") and not node.args.get("offset"):
         return bound
     inner = _resolve_unknowns(state, bound)
-    result = _wrap(state, inner)
-    assert isinstance(result.tree, exp.Select), "a wrapped query is a SELECT"
+    select, columns = _wrap(state, inner)
     scope = QueryScope((Relation(alias="", columns=inner.columns),), inner.columns, environment.parent, environment.ctes)
-    elements = []
-    for element in order.expressions if order is not None else ():
-        elements.append(ordered(element, _order_key(state, element.this, result, scope)))
-    if elements:
-        result.tree.set("order", exp.Order(expressions=elements))
-    set_limits(state, result.tree, node, environment)
-    return result
+    elements = [ordered(element, _order_key(state, element.this, columns, scope)) for element in (order.expressions if order else ())]
+    return BoundQuery(tree=with_limits(state, replace(select, order=tuple(elements)), node, environment), columns=columns)
 
 
-def _order_key(state: QueryState, raw: exp.Expr, result: BoundQuery, scope: QueryScope) -> exp.Expr:
+def _order_key(state: QueryState, raw: exp.Expr, columns: Sequence[RelationColumn], scope: QueryScope) -> exp.Expr:
     if isinstance(raw, exp.Literal) and raw.is_int:
         number = int(raw.this)
-        if not 1 <= number <= len(result.columns):
+        if not 1 <= number <= len(columns):
             raise InvalidColumnReferenceError(f"ORDER BY position {number} is not in select list", position=position_of(raw))
-        found = result.columns[number - 1]
+        found = columns[number - 1]
         return column(found.engine_name, found.type, nullable=found.nullable, ordinal=0)
     if not isinstance(raw, exp.Column):
         raise FeatureNotSupportedError(
@@ -208,37 +215,28 @@ def _combined(state: QueryState, node: exp.SetOperation, left: BoundQuery, right
     is_spelled = isinstance(node, exp.Union) and node.args.get("distinct") and not all(type_.has_plain_equality for type_ in types)
     if not isinstance(node, exp.Union) and not all(type_.has_plain_equality for type_ in types):
         return spelled_set_operation(state, node, left, right)
-    is_distinct = node.args.get("distinct") and not is_spelled
-    tree = type(node)(this=_operand(left.tree), expression=_operand(right.tree), distinct=is_distinct)
+    tree = Compound(SetOperator[word], left.tree, right.tree, is_distinct=bool(node.args.get("distinct")) and not is_spelled)
     columns = tuple(map(_of_both, left.columns, right.columns))
     bound = BoundQuery(tree=tree, columns=columns)
     if is_spelled:
         # Equal DECIMALs can have different digits (1.5 and 1.50).  DISTINCT ON keeps the digits of one of them.
-        bound = _wrap(state, bound)
-        bound.tree.set("distinct", exp.Distinct(on=exp.Tuple(expressions=[output.this.copy() for output in bound.tree.expressions])))
+        select, columns = _wrap(state, bound)
+        return BoundQuery(tree=replace(select, is_distinct=True, distinct_on=tuple(bound.values())), columns=columns)
     return bound
 
 
 def _output(bound: BoundQuery, at: int) -> exp.Expr:
     """Return the expression of an output, or else a column that stands for it."""
-    found = bound.columns[at]
-    own = next((each.this for each in bound.tree.expressions if each.alias == found.engine_name), None)
-    return column(found.engine_name, found.type, nullable=True, ordinal=0) if own is None else own
+    return (bound.tree.values if isinstance(bound.tree, Select) and not bound.tree.is_star else bound.values())[at]
 
 
 def _canonical(state: QueryState, bound: BoundQuery) -> BoundQuery:
     """Remove trailing zeros from DECIMALs without precision and from JSONB, so that equal values have equal text."""
     if not any(found.type.has_spellings for found in bound.columns):
         return bound
-    bound = bound if _is_plain(bound) else _wrap(state, bound)
-    for alias, found in zip(bound.tree.expressions, bound.columns):
-        if found.type.has_spellings:
-            alias.set("this", canonical_value(alias.this) or alias.this)
-    return bound
-
-
-def _operand(tree: exp.Query) -> exp.Expr:
-    return exp.Subquery(this=tree)
+    select, columns = _plain(state, bound)
+    values = [(canonical_value(value) or value) if found.type.has_spellings else value for value, found in zip(select.values, columns)]
+    return BoundQuery(tree=replace(select, outputs=outputs_for(columns, values)), columns=columns)
 
 
 def _bind_values(state: QueryState, node: exp.Values, environment: Environment) -> BoundQuery:
@@ -265,19 +263,16 @@ def _bind_values(state: QueryState, node: exp.Values, environment: Environment) 
     return BoundQuery(tree=_values_tree(state, rows, columns), columns=tuple(columns))
 
 
-def _values_tree(state: QueryState, rows: Sequence[Sequence[exp.Expr]], columns: Sequence[RelationColumn]) -> exp.Select:
+def _values_tree(state: QueryState, rows: Sequence[Sequence[exp.Expr]], columns: Sequence[RelationColumn]) -> Select:
     if len(rows) == 1:
-        named = [as_output(value, found.engine_name) for value, found in zip(rows[0], columns)]
-        return exp.Select(expressions=named)
-    names = [exp.to_identifier(found.engine_name) for found in columns]
-    alias = exp.TableAlias(this=exp.to_identifier(state.query_name()), columns=names)
-    values = exp.Values(expressions=[exp.Tuple(expressions=list(row)) for row in rows], alias=alias)
-    return exp.Select(expressions=[exp.Star()], from_=exp.From(this=values))
+        return Select(outputs_for(columns, rows[0]))
+    names, types = tuple([found.engine_name for found in columns]), tuple(map(type_of, rows[0]))
+    return Select(first=ValuesList(tuple(map(tuple, rows)), state.query_name(), names, types), is_star=True)
 
 
-def _bind_with(state: QueryState, with_: exp.With, environment: Environment) -> tuple[list[exp.CTE], Environment]:
+def _bind_with(state: QueryState, with_: exp.With, environment: Environment) -> tuple[list[CommonTable], Environment]:
     refuse_clauses(with_, "expressions", "recursive")
-    trees: list[exp.CTE] = []
+    trees: list[CommonTable] = []
     own: set[str] = set()
     for node in in_order_of_references(with_.expressions) if with_.args.get("recursive") else with_.expressions:
         refuse_clauses(node, "this", "alias", "materialized", "search", "cycle")
@@ -292,15 +287,14 @@ def _bind_with(state: QueryState, with_: exp.With, environment: Environment) -> 
             inner = check_recursion(node).args.get("with_")
             before, inside = ([], environment) if inner is None else _bind_with(state, inner, environment)
             trees += before
-            bound = _bind_recursive(state, node, engine_name, inside)
+            bound, recursion = _bind_recursive(state, node, engine_name, inside)
         elif clauses_of(node):
             raise SqlSyntaxError("WITH query is not recursive", position=position_of(node))
         else:
-            bound = bind_query(state, node.this, environment)
+            bound, recursion = bind_query(state, node.this, environment), None
         columns = _named_columns(node, bound.columns)
-        names = [exp.to_identifier(found.engine_name) for found in columns]
-        alias = exp.TableAlias(this=exp.to_identifier(engine_name), columns=names)
-        trees.append(exp.CTE(this=bound.tree, alias=alias, materialized=node.args.get("materialized")))
+        names = tuple([found.engine_name for found in columns])
+        trees.append(CommonTable(bound.tree, engine_name, names, node.args.get("materialized"), recursion))
         has_rows = not isinstance(node.this, WRITES) or bool(node.this.args.get("returning"))
         environment = environment.with_ctes({name: Cte(engine_name=engine_name, columns=columns, has_rows=has_rows)})
     return trees, environment
@@ -317,7 +311,7 @@ def _named_columns(node: exp.CTE, columns: Sequence[RelationColumn]) -> tuple[Re
     return tuple(msgspec.structs.replace(found, name=name) for found, name in zip(columns, names))
 
 
-def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environment: Environment) -> BoundQuery:
+def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environment: Environment) -> tuple[BoundQuery, Recursion]:
     """Bind `start UNION [ALL] step`.  The start determines the types of the columns, to which the step refers by the query's name."""
     query, name = check_recursion(node), node.args["alias"].name
     refuse_clauses(query, "this", "expression", "distinct", "with_")
@@ -350,14 +344,12 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
     step = cast_query(state, step, [found.type for found in columns])
     if clauses_of(node):
         step = with_added_columns(state, node, step, names)
-    if query.args.get("distinct"):
+    is_distinct, keyed_type = bool(query.args.get("distinct")), None
+    if is_distinct:
         start, step = _canonical(state, start), _canonical(state, step)
-    tree = exp.Union(this=_operand(start.tree), expression=_operand(step.tree), distinct=query.args.get("distinct"))
-    if query.args.get("distinct"):
         # The row executor compares keys, but the engine only datums.
         spelled = [found.type for found in columns if not found.type.has_plain_equality]
-        tree.meta["needs_keys"] = next(
-            (each for each in spelled if canonical_value(column("v", each, nullable=True, ordinal=0)) is None), None
-        )
-    tree.meta["is_endless"] = is_endless(query, name) and not node.args.get("cycle")
-    return BoundQuery(tree=tree, columns=tuple(map(_of_both, start.columns, step.columns)))
+        keyed_type = next((each for each in spelled if canonical_value(column("v", each, nullable=True, ordinal=0)) is None), None)
+    tree = Compound(SetOperator.UNION, start.tree, step.tree, is_distinct)
+    recursion = Recursion(is_endless(query, name) and not node.args.get("cycle"), keyed_type)
+    return BoundQuery(tree=tree, columns=tuple(map(_of_both, start.columns, step.columns))), recursion

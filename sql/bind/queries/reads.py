@@ -5,10 +5,9 @@ Invariants:
   unless it has security_invoker.
 """
 
-from sqlglot import exp
-
 from dsdb.sql.bind.queries.scope import BoundQuery
 from dsdb.sql.bind.queries.state import QueryState
+from dsdb.sql.bind.rewriting import column_names
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
@@ -28,9 +27,7 @@ def check_catalog_table(table: TableDescriptor, access: Access | None) -> None:
 
 def used_columns(state: QueryState, bound: BoundQuery) -> set[str]:
     """Return the engine names of the columns of tables that a query uses."""
-    used = {node.name for node in bound.tree.find_all(exp.Column)}
-    used.update(node.name for source in state.sources for condition in source.filters for node in condition.find_all(exp.Column))
-    return used
+    return column_names([bound.tree, *[condition for source in state.sources for condition in source.filters]])
 
 
 def check_reads(state: QueryState, bound: BoundQuery) -> None:

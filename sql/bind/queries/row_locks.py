@@ -2,21 +2,21 @@
 
     SELECT n FROM (SELECT a + 1 AS n FROM t) q FOR UPDATE   ─▶   SELECT n FROM (SELECT a + 1 AS n, id AS k FROM t) q LOCK t (k)
 
-A bound SELECT has at most one Lock.  Its expressions are tuples of key columns, with table, way to wait and strength in `meta`.
-
 Invariants:
 - A sub-query with LIMIT or OFFSET locks its rows itself, as in PostgreSQL.  Other sub-queries and views pass their keys up.
 - The rows of functions, VALUES and queries of WITH are not locked.
 """
 
 from collections.abc import Iterator, Set
+from dataclasses import replace
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, column, conjunction, type_of
+from dsdb.sql.bind.bound import column, column_for, conjunction
 from dsdb.sql.bind.queries.scope import BaseSource, QueryScope, Relation
 from dsdb.sql.bind.queries.state import QueryState
-from dsdb.sql.bind.rewriting import from_items, own_nodes
+from dsdb.sql.bind.relational import AnyBlock, Derived, Expansion, JoinSide, Output, Query, RowLock, Select, TableInput
+from dsdb.sql.bind.rewriting import find_relations, has_window
 from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.catalog.policies import UPDATE
@@ -24,11 +24,9 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.errors import FeatureNotSupportedError, UndefinedTableError, WrongObjectTypeError
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import Marks
 from dsdb.sql.ports.transactions import LockStrength, RowWait
 from dsdb.sql.table.table_rows import rows_of
 
-_REFUSED = {"distinct": "DISTINCT clause", "group": "GROUP BY clause", "having": "HAVING clause"}
 _PRECEDENCE = (RowWait.WAIT, RowWait.SKIP, RowWait.NOWAIT)
 """Of several clauses that reach one table, the last in this order counts, as in PostgreSQL."""
 _STRENGTHS = {f"FOR {strength.name.replace('_', ' ')}": strength for strength in LockStrength}
@@ -41,7 +39,7 @@ def lock_words(lock: exp.Expr) -> str:
     return "FOR KEY SHARE" if lock.args.get("key") else "FOR SHARE"
 
 
-def bind_locks(state: QueryState, select: exp.Select, body: exp.Select, scope: QueryScope) -> None:
+def bind_locks(state: QueryState, select: exp.Select, body: Select, scope: QueryScope) -> Select:
     """Add the locking clauses of a parsed SELECT to its bound `body`.  Raises SqlErrors."""
     locks: list[exp.Expr] = select.args["locks"]
     if (state.is_definition or current_notes() is not None) and not state.is_body:
@@ -49,7 +47,8 @@ def bind_locks(state: QueryState, select: exp.Select, body: exp.Select, scope: Q
     for lock in locks:
         names = {found.engine_name for of in lock.expressions for found in _relation(of, lock_words(lock), scope).columns}
         wait = {None: RowWait.WAIT, False: RowWait.SKIP, True: RowWait.NOWAIT}[lock.args.get("wait")]
-        _Locking(state, lock_words(lock), wait, position_of(select)).lock(body, names if lock.expressions else None)
+        body = _Locking(state, lock_words(lock), wait, position_of(select)).lock(body, names if lock.expressions else None)
+    return body
 
 
 def _relation(of: exp.Expr, words: str, scope: QueryScope) -> Relation:
@@ -70,44 +69,45 @@ class _Locking:
         self._state, self._words, self._wait, self._position = state, words, wait, position
         self._sources = {source.input_name: source for source in state.sources}
 
-    def lock(self, body: exp.Select, names: Set[str] | None) -> None:
+    def lock(self, body: Select, names: Set[str] | None) -> Select:
         """Make a SELECT lock the rows of the items that have one of some columns; None: of all its items."""
-        keys = list(self._keys(body, names, is_nullable=False))
-        if keys:
-            earlier = [key for lock in body.args.get("locks") or () for key in lock.expressions]
-            by_precedence = sorted([*earlier, *keys], key=lambda key: _PRECEDENCE.index(key.meta["wait"]))
-            for key in by_precedence:
-                key.meta["strength"] = max(each.meta["strength"] for each in by_precedence if each.meta["input"] == key.meta["input"])
-            body.set("locks", [exp.Lock(expressions=list({key.meta["input"]: key for key in by_precedence}.values()))])
+        locks = list(body.locks)
+        body = self._of_block(self._checked(body), names, locks, is_nullable=False)
+        merged: dict[str, RowLock] = {}
+        for lock in sorted(locks, key=lambda each: _PRECEDENCE.index(each.wait)):
+            merged[lock.input_name] = lock._replace(strength=max(lock.strength, merged.get(lock.input_name, lock).strength))
+        return replace(body, locks=tuple(merged.values()))
 
-    def _keys(self, body: exp.Expr, names: Set[str] | None, *, is_nullable: bool) -> Iterator[exp.Tuple]:
-        self._check(body)
-        sides = ["", *(join.side for join in body.args.get("joins") or ())]
-        for at, item in enumerate(from_items(body)):
-            may_lack = is_nullable or sides[at] in ("LEFT", "FULL") or any(side in ("RIGHT", "FULL") for side in sides[at + 1 :])
-            source = self._sources.get(item.name) if isinstance(item, exp.Table) else None
-            if source is not None and (names is None or not names.isdisjoint(source.positions)):
-                yield from self._of_table(source, is_nullable=may_lack)
-            elif isinstance(item, exp.Subquery) and any(table.name in self._sources for table in item.find_all(exp.Table)):
-                yield from self._of_query(item.unnest(), names, is_nullable=may_lack)
+    def _of_block(self, block: AnyBlock, names: Set[str] | None, locks: list[RowLock], *, is_nullable: bool) -> AnyBlock:
+        """Add the locks for the items of a block to a list.  Return the block, whose items give the keys of these locks."""
+        sides, items = [JoinSide.INNER, *(join.side for join in block.joins)], block.items
+        for at, item in enumerate(items):
+            may_lack = is_nullable or sides[at].extends_right or any(side.extends_left for side in sides[at + 1 :])
+            if isinstance(item, TableInput) and (names is None or not names.isdisjoint(item.columns)):
+                locks += self._of_table(self._sources[item.name], is_nullable=may_lack)
+            elif isinstance(item, Expansion):
+                items[at] = self._of_block(item, names, locks, is_nullable=may_lack)
+            elif isinstance(item, Derived) and find_relations(item, TableInput):
+                items[at] = replace(item, query=self._of_query(item.query, names, locks, is_nullable=may_lack))
+        return block.with_items(items)
 
-    def _of_query(self, query: exp.Expr, names: Set[str] | None, *, is_nullable: bool) -> Iterator[exp.Tuple]:
-        assert isinstance(query, exp.Query), query
-        if query.is_star and isinstance(query, exp.Select):
+    def _of_query(self, query: Query, names: Set[str] | None, locks: list[RowLock], *, is_nullable: bool) -> Query:
+        if isinstance(query, Select) and query.is_star:
             # The binder has made it for a nested join.
-            yield from self._keys(query, names, is_nullable=is_nullable)
-        elif names is not None and names.isdisjoint(query.named_selects):
-            return
-        elif isinstance(query, exp.Select) and (query.args.get("limit") or query.args.get("offset")):
-            self.lock(query, None)
-        else:
-            for key in list(self._keys(query, None, is_nullable=is_nullable)):
-                outputs = [as_output(part.copy(), self._state.engine_name()) for part in key.expressions]
-                query.set("expressions", [*query.expressions, *outputs])
-                key.set("expressions", [column(each.alias, type_of(each.this), nullable=False, ordinal=0) for each in outputs])
-                yield key
+            return self._of_block(query, names, locks, is_nullable=is_nullable)
+        if names is not None and names.isdisjoint(query.columns):
+            return query
+        if isinstance(query, Select) and query.counts:
+            return self.lock(query, None)
+        inner: list[RowLock] = []
+        select = self._of_block(self._checked(query), None, inner, is_nullable=is_nullable)
+        for lock in inner:
+            outputs = [Output(self._state.engine_name(), part) for part in lock.key]
+            select = select.with_more(outputs)
+            locks.append(lock._replace(key=tuple([column_for(*output) for output in outputs])))
+        return select
 
-    def _of_table(self, source: BaseSource, *, is_nullable: bool) -> Iterator[exp.Tuple]:
+    def _of_table(self, source: BaseSource, *, is_nullable: bool) -> Iterator[RowLock]:
         table, access = source.table, source.access
         if is_virtual(table) or table.is_materialized:
             kind = "materialized view" if table.is_materialized else "relation"
@@ -121,22 +121,23 @@ class _Locking:
         policies = [source.policy, self._state.row_policy(source, (UPDATE,))]
         source.policy = conjunction([policy for policy in policies if policy is not None])
         found = [source.columns[position] for position in rows_of(table).key_positions]
-        key = exp.Tuple(expressions=[column(each.engine_name, each.type, nullable=False, ordinal=each.ordinal) for each in found])
-        key._meta = Marks(table=table, input=source.input_name, wait=self._wait, strength=_STRENGTHS[self._words])
-        yield key
+        key = tuple([column(each.engine_name, each.type, nullable=False, ordinal=each.ordinal) for each in found])
+        yield RowLock(table, source.input_name, key, self._wait, _STRENGTHS[self._words])
 
-    def _check(self, body: exp.Expr) -> None:
+    def _checked(self, body: Query) -> Select:
         """Refuse a query whose rows are not those of its tables."""
-        if not isinstance(body, exp.Select):
+        if not isinstance(body, Select):
             raise self._refusal("is not allowed with UNION/INTERSECT/EXCEPT")
-        for name, clause in _REFUSED.items():
-            if body.args.get(name):
-                raise self._refusal(f"is not allowed with {clause}")
-        computed = [*body.expressions, *([body.args["order"]] if body.args.get("order") else [])]
-        if any(isinstance(node, exp.Window) for part in computed for node in own_nodes(part)):
-            raise self._refusal("is not allowed with window functions")
-        if any(map(contains_aggregate, computed)):
-            raise self._refusal("is not allowed with aggregate functions")
+        refused = {
+            "DISTINCT clause": body.is_distinct,
+            "GROUP BY clause": body.group,
+            "HAVING clause": body.having,
+            "window functions": has_window(body.results),
+            "aggregate functions": any(map(contains_aggregate, body.results)),
+        }
+        for words in filter(refused.get, refused):
+            raise self._refusal(f"is not allowed with {words}")
+        return body
 
     def _refusal(self, reason: str) -> FeatureNotSupportedError:
         return FeatureNotSupportedError(f"{self._words} {reason}", position=self._position)

@@ -17,8 +17,9 @@ from typing import Any
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind import bound
 from dsdb.sql.bind.queries.row_security import guarded
-from dsdb.sql.bind.rewriting import from_items
+from dsdb.sql.bind.relational import Item, Join, Output, Query, Select, TableInput
 from dsdb.sql.bind.scalars.binder import ScopeColumn, WholeRow
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -70,6 +71,11 @@ class RelationColumn(msgspec.Struct, frozen=True, kw_only=True):
     def scope_column(self) -> ScopeColumn:
         """Return the column in the form that the scalar binder uses."""
         return ScopeColumn(engine_name=self.engine_name, type=self.declared_type, nullable=self.nullable, ordinal=self.ordinal)
+
+
+def outputs_for(columns: Iterable[RelationColumn], values: Iterable[exp.Expr]) -> tuple[Output, ...]:
+    """Return the outputs that give some columns their values."""
+    return tuple([Output(column.engine_name, value) for column, value in zip(columns, values)])
 
 
 class Relation(msgspec.Struct, frozen=True, kw_only=True):
@@ -140,6 +146,10 @@ class BaseSource:
         """Whether its rows lie in ranges, and not at the gateway."""
         return not is_virtual(self.table) and not is_given(self.table)
 
+    def item(self) -> TableInput:
+        """Return the item of FROM that reads it."""
+        return TableInput(self.input_name, tuple(self.positions))
+
     def conditions(self, more: Sequence[exp.Expr] = ()) -> list[exp.Expr]:
         """Return the policy, and behind it the filters and some more conditions."""
         return guarded(self.policy, [*self.filters, *more])
@@ -194,9 +204,13 @@ class BoundQuery(msgspec.Struct, kw_only=True):
     filterable: the tables to which conditions on the outputs can be pushed down.
     """
 
-    tree: exp.Query
+    tree: Query
     columns: tuple[RelationColumn, ...]
     filterable: tuple[BaseSource, ...] = ()
+
+    def values(self) -> list[exp.Expr]:
+        """Make the nodes by which an outer query reads its columns."""
+        return [bound.column(each.engine_name, each.type, nullable=each.nullable, ordinal=each.ordinal) for each in self.columns]
 
 
 class FromItem(msgspec.Struct, kw_only=True):
@@ -207,12 +221,12 @@ class FromItem(msgspec.Struct, kw_only=True):
     With True, a row for which there are none stays, with NULLs.
     """
 
-    tree: exp.Expr | None
-    joins: list[exp.Join]
+    tree: Item | None
+    joins: tuple[Join, ...] = ()
     relations: tuple[Relation, ...]
     visible: tuple[RelationColumn, ...]
     filterable: tuple[BaseSource, ...]
-    repetition: "Callable[[FromItem, bool], exp.Select] | None" = None
+    repetition: "Callable[[FromItem, bool], Select] | None" = None
 
 
 class QueryScope:
@@ -343,13 +357,3 @@ def _only(found: list[RelationColumn], name: str, position: int | None) -> Relat
     if len(found) > 1:
         raise AmbiguousColumnError(f'column reference "{name}" is ambiguous', position=position)
     return found[0] if found else None
-
-
-def column_names_of(node: exp.Expr, sources: Mapping[str, BaseSource]) -> list[str]:
-    """Return the engine names of the columns of a bound query, or of an item of FROM.  sources: by input name."""
-    if isinstance(node, exp.Select):
-        inner = [name for item in from_items(node) for name in column_names_of(item, sources)] if node.is_star else []
-        return [*inner, *(output.alias for output in node.expressions if isinstance(output, exp.Alias))]
-    if isinstance(node, exp.Table) and node.name in sources:
-        return list(sources[node.name].positions)
-    return column_names_of(node.this, sources) if isinstance(node, exp.Subquery | exp.SetOperation) else node.alias_column_names

@@ -10,34 +10,25 @@ Not here: set operations, VALUES, WITH (`query`).
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import (
-    as_output,
-    column,
-    conjunction,
-    conjuncts_of,
-    constant,
-    declared_type,
-    is_constant,
-    mark,
-    nullable_of,
-    type_of,
-)
+from dsdb.sql.bind.bound import column, conjunction, conjuncts_of, constant, declared_type, is_constant, mark, nullable_of, type_of
 from dsdb.sql.bind.queries.expansion import Expansions, has_set_calls, with_expansions
 from dsdb.sql.bind.queries.from_clause import bind_from, push_down, scope_of
 from dsdb.sql.bind.queries.group_by import Grouper, Grouping, GroupKey, distinct_sets, grouped_column, is_same
 from dsdb.sql.bind.queries.implied_conditions import derive_conditions
-from dsdb.sql.bind.queries.order_and_limit import ordered, set_limits
+from dsdb.sql.bind.queries.order_and_limit import ordered, with_limits
 from dsdb.sql.bind.queries.outer_aggregates import lift_above_groups
 from dsdb.sql.bind.queries.output_names import output_name
 from dsdb.sql.bind.queries.row_locks import bind_locks, lock_words
-from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, FromItem, PassedSource, QueryScope, RelationColumn
+from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, PassedSource, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
 from dsdb.sql.bind.queries.windows import inline_windows
-from dsdb.sql.bind.rewriting import column_names, has_unseen_spellings, is_volatile
+from dsdb.sql.bind.relational import GroupElement, GroupingKind, GroupingList, Item, Output, Select, SubQuery, filler, group_keys, own_nodes
+from dsdb.sql.bind.rewriting import column_names, has_unseen_spellings, has_volatile, has_window
 from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.scalars.coerce import refuse_equality
 from dsdb.sql.bind.scalars.operators import compare
@@ -50,12 +41,19 @@ from dsdb.sql.errors import (
     SqlSyntaxError,
 )
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.types.sql_type import BOOL, INT
+from dsdb.sql.types.sql_type import INT
 
 _CLAUSES = (
     *("with_", "expressions", "from_", "joins", "where", "group", "having", "windows", "distinct", "order", "limit", "offset"),
     *("kind", "operation_modifiers", "locks"),
 )
+
+_GROUPING_KINDS: dict[type[exp.Expr], GroupingKind] = {
+    exp.Tuple: GroupingKind.ALL,
+    exp.Rollup: GroupingKind.ROLLUP,
+    exp.Cube: GroupingKind.CUBE,
+    exp.GroupingSets: GroupingKind.SETS,
+}
 
 
 class _Item(msgspec.Struct, kw_only=True):
@@ -85,55 +83,43 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
     distinct_on = _distinct_on(state, select, scope, items, orders)
     having = select.args.get("having")
     having_bound = state.condition(having.this, scope, Clause.HAVING) if having else None
-    body = exp.Select()
-    set_source(body, item, conditions)
+    body = Select((), item.tree, item.joins, where=conjunction(conditions))
     expressions = [found.bound for found in items] + [order.this for order in orders] + distinct_on
     expressions += [having_bound] if having_bound is not None else []
     is_grouped = select.args.get("group") or having_bound is not None or scope.aggregates or any(map(contains_aggregate, expressions))
     if is_grouped:
         grouping = _grouping(state, select, scope, items)
         if grouping.computed:
-            body = exp.Select(from_=exp.From(this=_with_keys(state, grouping, item, conditions)))
+            body = Select(first=_with_keys(state, grouping, body))
         grouper = Grouper(grouping, scope, [source for source in state.sources if source.positions.keys() <= scope.engine_names])
         for found in items:
             found.bound = grouper.rewrite(found.bound)
         for order in orders:
             order.set("this", grouper.rewrite(order.this) if not _is_output(order.this, items) else order.this)
         distinct_on = [part if _is_output(part, items) else grouper.rewrite(part) for part in distinct_on]
-        if having_bound is not None:
-            body.set("having", exp.Having(this=grouper.rewrite(having_bound)))
+        having_bound = having_bound and grouper.rewrite(having_bound)
         scope.aggregates = {name: grouper.rewrite_aggregate(aggregate) for name, aggregate in scope.aggregates.items()}
-        if grouping.elements:
-            body.set("group", exp.Group(expressions=grouping.elements))
-    _set_outputs(state, body, select, items, orders, distinct_on)
-    has_sets = has_set_calls([*body.expressions, *orders, *distinct_on])
+        body = replace(body, group=tuple(grouping.elements), having=having_bound)
+    body = _with_outputs(state, body, select, items, orders, distinct_on)
+    has_sets = has_set_calls([*body.values, *orders, *distinct_on])
     if scope.aggregates or (is_grouped and (has_sets or _may_pass_spellings(body))):
         body = lift_above_groups(body, scope, state.engine_name, state.query_name())
     if has_sets:
         for lock in select.args.get("locks") or ():
             raise FeatureNotSupportedError(f"{lock_words(lock)} is not allowed with set-returning functions in the target list")
-        body = with_expansions(state, body, scope.engine_names)
-    set_limits(state, body, select, environment)
+        body = with_expansions(state, body)
+    body = with_limits(state, body, select, environment)
     if select.args.get("locks"):
-        bind_locks(state, select, body, scope)
-    passes = not has_sets and not scope.aggregates
-    passes = passes and not any(body.args.get(name) for name in ("group", "having", "distinct", "limit", "offset"))
-    passes = passes and not any(found.bound.find(exp.Window) or contains_aggregate(found.bound) for found in items)
+        body = bind_locks(state, select, body, scope)
+    passes = not (has_sets or is_grouped or body.is_distinct or body.counts or has_window(body.results))
     filterable = [_passed(source, items) for source in item.filterable] if passes else []
     return BoundQuery(tree=body, columns=tuple(found.column for found in items), filterable=tuple(filterable))
 
 
-def _may_pass_spellings(body: exp.Select) -> bool:
+def _may_pass_spellings(body: Select) -> bool:
     """Tell whether a sub-query uses a key of GROUP BY for which the engine needs a further column (`engine_rewrites.outer_spellings`)."""
-    keys = body.args["group"].find_all(exp.Column) if body.args.get("group") else ()
-    names = {key.name for key in keys if has_unseen_spellings(type_of(key))}
-    clauses = [*body.expressions, *filter(None, map(body.args.get, ("having", "order")))] if names else []
-    return not names.isdisjoint(column_names(query for clause in clauses for query in clause.find_all(exp.Query)))
-
-
-def filler(name: str) -> exp.Expr:
-    """Return the only output of a query without columns, because the engine needs one.  `BoundQuery.columns` does not have it."""
-    return as_output(constant(True, BOOL), name)
+    names = {key.name for key in group_keys(body.group) if has_unseen_spellings(type_of(key))}
+    return bool(names) and not names.isdisjoint(column_names(node for node in own_nodes(*body.results) if isinstance(node, SubQuery)))
 
 
 def _passed(source: BaseSource, items: Sequence[_Item]) -> BaseSource:
@@ -148,32 +134,20 @@ def _passed(source: BaseSource, items: Sequence[_Item]) -> BaseSource:
     )
 
 
-def _with_keys(state: QueryState, grouping: Grouping, item: FromItem, conditions: Sequence[exp.Expr]) -> exp.Expr:
+def _with_keys(state: QueryState, grouping: Grouping, rows: Select) -> Item:
     """Return the rows of FROM with the computed keys of GROUP BY.  Set-returning functions in these repeat the rows first."""
     expansions = Expansions(state)
-    rows = exp.Select(expressions=[exp.Star()] * (item.tree is not None))
-    set_source(rows, item, conditions)
+    rows = replace(rows, is_star=rows.first is not None)
     if grouping.volatile:
-        below = rows.select(*grouping.volatile, copy=False).subquery(state.query_name(), copy=False)
-        rows = exp.Select(expressions=[exp.Star()], from_=exp.From(this=below))
-    computed = list(map(expansions.without_calls, grouping.computed))
+        rows = Select(first=state.derived(rows.with_more(grouping.volatile)), is_star=True)
+    computed = [Output(name, expansions.without_calls(value)) for name, value in grouping.computed]
     if expansions.levels:
         for at, key in enumerate(grouping.keys):
             if key.representative is not None:
                 grouping.keys[at] = key._replace(representative=expansions.without_calls(key.representative))
-        rows.set("expressions", rows.expressions or [filler(state.engine_name())])
-        rows = exp.Select(expressions=[exp.Star()], from_=exp.From(this=expansions.over(rows.subquery(state.query_name(), copy=False))))
-    return rows.select(*computed, copy=False).subquery(state.query_name(), copy=False)
-
-
-def set_source(body: exp.Select, item: FromItem, conditions: Sequence[exp.Expr]) -> None:
-    """Set the FROM and WHERE of a bound SELECT."""
-    if item.tree is not None:
-        body.set("from_", exp.From(this=item.tree))
-        body.set("joins", item.joins)
-    where = conjunction(conditions)
-    if where is not None:
-        body.set("where", exp.Where(this=where))
+        rows = rows if rows.is_star else rows.with_more(filler(state.engine_name()))
+        rows = Select(first=expansions.over(state.derived(rows)), is_star=True)
+    return state.derived(rows.with_more(computed))
 
 
 def bind_outputs(state: QueryState, nodes: Sequence[exp.Expr], scope: QueryScope, clause: Clause) -> list[tuple[RelationColumn, exp.Expr]]:
@@ -310,11 +284,9 @@ def _grouping(state: QueryState, select: exp.Select, scope: QueryScope, items: S
     grouping.is_plain = not any(isinstance(raw, exp.GroupingSets | exp.Rollup | exp.Cube) for raw in group.expressions)
     owners: dict[str, _Item] = {}  # the first output that each key stands for
 
-    def element(raw: exp.Expr) -> exp.Expr:
-        if isinstance(raw, exp.GroupingSets | exp.Rollup | exp.Cube):
-            return type(raw)(expressions=[element(part) for part in raw.expressions])
-        if isinstance(raw, exp.Tuple):
-            return exp.Tuple(expressions=[element(part) for part in raw.expressions])
+    def element(raw: exp.Expr) -> GroupElement:
+        if type(raw) in _GROUPING_KINDS:
+            return GroupingList(_GROUPING_KINDS[type(raw)], tuple(map(element, raw.expressions)))
         if isinstance(raw, exp.Paren):
             return element(raw.this)
         item = _reference(raw, items, Clause.GROUP_BY)
@@ -347,19 +319,15 @@ def _add_key(state: QueryState, grouping: Grouping, bound: exp.Expr, *, is_compu
         key = GroupKey(bound.copy(), bound.copy())
     else:
         spelled = bound
-        if has_spellings and _is_volatile(bound) and not has_set_calls([bound]):
+        if has_spellings and has_volatile(bound) and not has_set_calls([bound]):
             spelled = grouped_column(state.engine_name(), bound)
-            grouping.volatile.append(as_output(bound.copy(), spelled.name))
+            grouping.volatile.append(Output(spelled.name, bound.copy()))
         value = equality_key(spelled.copy()) if has_spellings else bound.copy()
         grouped = grouped_column(state.engine_name(), value)
         key = GroupKey(bound.copy(), grouped, _representative(spelled, grouped, grouping) if has_spellings else None)
-        grouping.computed.append(as_output(value, key.column.name))
+        grouping.computed.append(Output(key.column.name, value))
     grouping.keys.append(key)
     return key
-
-
-def _is_volatile(value: exp.Expr) -> bool:
-    return any(map(is_volatile, value.walk()))
 
 
 def _representative(bound: exp.Expr, key: exp.Expr, grouping: Grouping) -> exp.Expr:
@@ -371,14 +339,14 @@ def _representative(bound: exp.Expr, key: exp.Expr, grouping: Grouping) -> exp.E
     return mark(exp.Case(ifs=[exp.If(this=is_grouped, true=value)], default=constant(None, type_of(value))), type_of(value))
 
 
-def _set_outputs(
+def _with_outputs(
     state: QueryState,
-    body: exp.Select,
+    body: Select,
     select: exp.Select,
     items: Sequence[_Item],
     orders: Sequence[exp.Ordered],
     distinct_on: Sequence[exp.Expr],
-) -> None:
+) -> Select:
     distinct = select.args.get("distinct")
     # PostgreSQL always sorts for DISTINCT ON, and applications count on that order.
     is_implied = not orders and not has_set_calls([*distinct_on, *(item.bound for item in items)])
@@ -387,15 +355,10 @@ def _set_outputs(
         refuse_equality(item.bound)
     if distinct is not None and not distinct_on and not all(item.column.type.has_plain_equality for item in items):
         # Equal DECIMALs can have different digits (1.5 and 1.50).  DISTINCT ON keeps the digits of one of them.
-        distinct_on = [_output(item) if _is_volatile(item.bound) else item.bound.copy() for item in items]
+        distinct_on = [_output(item) if has_volatile(item.bound) else item.bound.copy() for item in items]
     if distinct is not None and not items:
         raise SqlSyntaxError("SELECT DISTINCT must have at least one column", position=position_of(select))
-    outputs = [as_output(item.bound, item.column.engine_name) for item in items]
-    body.set("expressions", outputs or [filler(state.engine_name())])
-    if distinct is not None:
-        on = exp.Tuple(expressions=list(distinct_on)) if distinct_on else None
-        body.set("distinct", exp.Distinct(on=on))
+    outputs = tuple([Output(item.column.engine_name, item.bound) for item in items]) or filler(state.engine_name())
     # A constant does not affect the order, and the engine would take a number for a column's position.
-    kept = [order for order in orders or implied if not is_constant(order.this)]
-    if kept:
-        body.set("order", exp.Order(expressions=kept))
+    kept = tuple([order for order in orders or implied if not is_constant(order.this)])
+    return replace(body, outputs=outputs, is_distinct=distinct is not None, distinct_on=tuple(distinct_on), order=kept)

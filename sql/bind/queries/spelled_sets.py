@@ -11,13 +11,15 @@ Invariants:
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, balanced, column, constant, mark, type_of
+from dsdb.sql.bind.bound import column, conjunction, constant, mark, type_of
 from dsdb.sql.bind.queries.scope import BoundQuery
 from dsdb.sql.bind.queries.state import QueryState
+from dsdb.sql.bind.relational import Compound, Output, Query, Select, SetOperator
 from dsdb.sql.bind.scalars.operators import compare
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.types.sql_type import INT
@@ -25,9 +27,9 @@ from dsdb.sql.types.sql_type import INT
 
 def spelled_set_operation(state: QueryState, node: exp.SetOperation, left: BoundQuery, right: BoundQuery) -> BoundQuery:
     """Return INTERSECT or EXCEPT of two queries whose columns have the same types."""
-    ours, (*values, side) = _selected(state, [*_columns(left), constant(0, INT)], left.tree)
-    theirs, _ = _selected(state, [*_columns(right), constant(1, INT)], right.tree)
-    both = exp.Union(this=exp.Subquery(this=ours), expression=exp.Subquery(this=theirs), distinct=False)
+    ours, (*values, side) = _selected(state, [*left.values(), constant(0, INT)], left.tree)
+    theirs, _ = _selected(state, [*right.values(), constant(1, INT)], right.tree)
+    both = Compound(SetOperator.UNION, ours, theirs, is_distinct=False)
     windows = [_over(make_call("row_number", [], None), [*values, side]), _over(make_call("sum", [side.copy()], None), values)]
     numbered, (*values, side, place, others) = _selected(state, [*values, side, *windows], both)
     is_kept = exp.LTE if isinstance(node, exp.Intersect) else exp.GT
@@ -35,19 +37,14 @@ def spelled_set_operation(state: QueryState, node: exp.SetOperation, left: Bound
     if node.args.get("distinct"):
         conditions.append(compare(exp.EQ, place, constant(1, INT)))
     tree, outputs = _selected(state, values, numbered)
-    tree.set("where", exp.Where(this=balanced(exp.And, conditions)))
     columns = [msgspec.structs.replace(found, engine_name=output.name, nullable=True) for found, output in zip(left.columns, outputs)]
-    return BoundQuery(tree=tree, columns=tuple(columns))
+    return BoundQuery(tree=replace(tree, where=conjunction(conditions)), columns=tuple(columns))
 
 
-def _columns(query: BoundQuery) -> list[exp.Expr]:
-    return [column(found.engine_name, found.type, nullable=True, ordinal=0) for found in query.columns]
-
-
-def _selected(state: QueryState, values: Sequence[exp.Expr], source: exp.Query) -> tuple[exp.Select, list[exp.Expr]]:
+def _selected(state: QueryState, values: Sequence[exp.Expr], source: Query) -> tuple[Select, list[exp.Expr]]:
     """Return a SELECT of some values from a query, and the columns that refer to its outputs."""
     names = [state.engine_name() for _ in values]
-    tree = exp.Select(expressions=list(map(as_output, values, names)), from_=exp.From(this=source.subquery(state.query_name(), copy=False)))
+    tree = Select(tuple(map(Output, names, values)), state.derived(source))
     return tree, [column(name, type_of(value), nullable=True, ordinal=0) for name, value in zip(names, values)]
 
 

@@ -8,19 +8,21 @@ Invariants:
 import enum
 import itertools
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, conjunction, constant, mark, routine_of, type_of
+from dsdb.sql.bind.bound import conjunction, mark, routine_of, type_of
 from dsdb.sql.bind.facts import IS_IN_POLICY
 from dsdb.sql.bind.queries.computed_values import with_computed_values
 from dsdb.sql.bind.queries.outer_aggregates import move_outer_aggregates
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.queries.row_comparisons import expand_rows
 from dsdb.sql.bind.queries.row_security import policy_of
-from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, QueryScope, Relation, RelationColumn
+from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, QueryScope, Relation, RelationColumn, outputs_for
+from dsdb.sql.bind.relational import Derived, Query, Select, SubQuery, SubQueryKind, filler
 from dsdb.sql.bind.scalars.binder import BindContext, Scope
 from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.scalars.coerce import coerce_condition, common_type, unify
@@ -165,6 +167,14 @@ class QueryState:
         """Return a new name for a sub-query."""
         return f"q{next(self._numbers)}"
 
+    def derived(self, query: Query) -> Derived:
+        """Return a query as an item of FROM."""
+        return Derived(query, self.query_name())
+
+    def selecting(self, columns: Sequence[RelationColumn], values: Sequence[exp.Expr], query: Query) -> BoundQuery:
+        """Return a query that computes the values of some columns from the rows of another."""
+        return BoundQuery(tree=Select(outputs_for(columns, values), self.derived(query)), columns=tuple(columns))
+
     def input_name(self) -> str:
         """Return a new name for the input of a base table."""
         return f"t{next(self._inputs)}"
@@ -249,20 +259,16 @@ class QueryState:
         finally:
             scope.clause_without_aggregates = before
 
-    def _bind_subquery(self, node: exp.Expr, scope: Scope) -> exp.Expr:
+    def _bind_subquery(self, node: exp.Expr, scope: Scope) -> SubQuery:
         """Bind a sub-query in an expression: EXISTS, or one that returns a single column."""
         assert isinstance(scope, QueryScope), "scalars of a query are bound in its scope"
         environment = Environment(parent=scope, ctes=scope.ctes)
         if isinstance(node, exp.Exists):
-            if isinstance(node.this, exp.Select) and not node.this.expressions:
-                node = exp.Exists(this=node.this.copy().select("1", copy=False))
-            bound = self.bind_query(node.this, environment)
-            _drop_outputs(bound.tree)
-            return mark(exp.Exists(this=bound.tree), BOOL, nullable=False)
+            return SubQuery.of(SubQueryKind.EXISTS, _without_outputs(self.bind_query(node.this, environment).tree), BOOL)
         bound = self.bind_query(node, environment)
         if len(bound.columns) != 1:
             raise SqlSyntaxError("subquery must return only one column", position=position_of(node))
-        return mark(exp.Subquery(this=bound.tree), bound.columns[0].type, output=bound.columns[0].engine_name)
+        return SubQuery.of(SubQueryKind.VALUE, bound.tree, bound.columns[0].type)
 
     def condition(self, expr: exp.Expr, scope: QueryScope, clause: Clause) -> exp.Expr:
         """Bind a condition.  Raises DatatypeMismatchError if it is not a BOOL."""
@@ -290,12 +296,12 @@ class QueryState:
         return mark(exp.Coalesce(this=nodes[0], expressions=nodes[1:]), type_of(nodes[0]))
 
 
-def _drop_outputs(tree: exp.Query) -> None:
+def _without_outputs(tree: Query) -> Query:
     """Replace the SELECT list inside EXISTS by a constant, so that its columns are not read."""
-    if not isinstance(tree, exp.Select) or any(tree.args.get(name) for name in ("group", "having", "distinct", "order", "with_")):
-        return
-    if tree.args.get("from_") is not None and not any(contains_aggregate(output) for output in tree.expressions):
-        tree.set("expressions", [as_output(constant(True, BOOL), tree.expressions[0].alias)])
+    if not isinstance(tree, Select) or tree.group or tree.having or tree.is_distinct or tree.order or tree.ctes:
+        return tree
+    is_needed = tree.first is None or tree.is_star or any(map(contains_aggregate, tree.values))
+    return tree if is_needed else replace(tree, outputs=filler(tree.outputs[0].name))
 
 
 def _column(name: str) -> exp.Column:

@@ -14,12 +14,12 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, column, constant, mark, type_of
+from dsdb.sql.bind.bound import column, constant, mark, type_of
 from dsdb.sql.bind.queries.expansion import Expansions
 from dsdb.sql.bind.queries.inlined_functions import inlined_query
-from dsdb.sql.bind.queries.scope import BoundQuery, FromItem, QueryScope, Relation, RelationColumn, function_relation
+from dsdb.sql.bind.queries.scope import BoundQuery, FromItem, QueryScope, Relation, RelationColumn, function_relation, outputs_for
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
-from dsdb.sql.bind.rewriting import with_clauses
+from dsdb.sql.bind.relational import Select
 from dsdb.sql.bind.routines.arguments import call_in
 from dsdb.sql.bind.routines.calls import Resolved, call_node, resolve_function
 from dsdb.sql.bind.routines.inlining import bind_routine_call
@@ -112,8 +112,8 @@ def bind_table_function(state: QueryState, node: exp.Expr, environment: Environm
 
 def _inlined_item(state: QueryState, relation: Relation, query: BoundQuery) -> FromItem:
     columns = tuple([msgspec.structs.replace(found, name=named.name) for found, named in zip(query.columns, relation.columns)])
-    tree, relation = query.tree.subquery(state.query_name(), copy=False), msgspec.structs.replace(relation, columns=columns)
-    return FromItem(tree=tree, joins=[], relations=(relation,), visible=columns, filterable=query.filterable)
+    tree, relation = state.derived(query.tree), msgspec.structs.replace(relation, columns=columns)
+    return FromItem(tree=tree, relations=(relation,), visible=columns, filterable=query.filterable)
 
 
 def _calls(node: exp.Expr) -> list[exp.Expr]:
@@ -130,7 +130,9 @@ def _calls(node: exp.Expr) -> list[exp.Expr]:
         raise SqlSyntaxError(message, hint=hint, position=position_of(node))
     if _definitions(calls[0]):
         raise SqlSyntaxError("multiple column definition lists are not allowed for the same function", position=position_of(node))
-    return [with_clauses(calls[0], alias=node.args["alias"].copy())]
+    call = calls[0].copy()
+    call.set("alias", node.args["alias"].copy())
+    return [call]
 
 
 def _definitions(node: exp.Expr) -> list[exp.Expr]:
@@ -255,13 +257,11 @@ def _columns(state: QueryState, values: Columns, names: Sequence[str], relation:
 def _item(state: QueryState, relation: Relation, values: Sequence[exp.Expr]) -> FromItem:
     """Return the item of a function."""
     expansions = Expansions(state)
-    outputs = [as_output(expansions.without_calls(value), found.engine_name) for value, found in zip(values, relation.columns)]
+    outputs = outputs_for(relation.columns, map(expansions.without_calls, values))
 
-    def repeat(left: FromItem, is_outer: bool) -> exp.Select:
-        rows = expansions.over(left.tree, left.joins, is_outer=is_outer)
-        return exp.Select(expressions=[exp.Star(), *[output.copy() for output in outputs]], from_=exp.From(this=rows))
+    def repeat(left: FromItem, is_outer: bool) -> Select:
+        return Select(outputs, expansions.over(left.tree, left.joins, is_outer=is_outer), is_star=True)
 
-    source = expansions.over(None) if expansions.levels else None
-    tree = exp.Select(expressions=outputs, from_=None if source is None else exp.From(this=source)).subquery(state.query_name(), copy=False)
+    tree = state.derived(Select(outputs, expansions.over(None) if expansions.levels else None))
     repetition = repeat if expansions.levels else None
-    return FromItem(tree=tree, joins=[], relations=(relation,), visible=relation.columns, filterable=(), repetition=repetition)
+    return FromItem(tree=tree, relations=(relation,), visible=relation.columns, filterable=(), repetition=repetition)

@@ -13,13 +13,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, column
 from dsdb.sql.bind.queries.barriers import barrier
 from dsdb.sql.bind.queries.row_security import is_harmless
 from dsdb.sql.bind.queries.scope import BoundQuery, PassedSource, RelationColumn
 from dsdb.sql.bind.queries.state import Environment, QueryState
+from dsdb.sql.bind.relational import Output, Select
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.stored.reading import view_query
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -74,10 +73,9 @@ def _with_declared_times(state: QueryState, bound: BoundQuery, view: TableDescri
     if types == [found.type for found in bound.columns]:
         return bound
     columns = [msgspec.structs.replace(found, engine_name=state.engine_name(), type=type_) for found, type_ in zip(bound.columns, types)]
-    values = [column(found.engine_name, found.type, nullable=found.nullable, ordinal=0) for found in bound.columns]
-    outputs = [as_output(coerce(value, each.type, CastContext.ASSIGNMENT), each.engine_name) for value, each in zip(values, columns)]
-    source = exp.From(this=bound.tree.subquery(state.query_name(), copy=False))
-    return BoundQuery(tree=exp.Select(expressions=outputs, from_=source), columns=tuple(columns))
+    return state.selecting(
+        columns, [coerce(value, type_, CastContext.ASSIGNMENT) for value, type_ in zip(bound.values(), types)], bound.tree
+    )
 
 
 def _check_reader(state: QueryState, view: TableDescriptor, reader: Access) -> None:
@@ -91,9 +89,7 @@ def _check_reader(state: QueryState, view: TableDescriptor, reader: Access) -> N
 def _behind_barrier(state: QueryState, bound: BoundQuery) -> BoundQuery:
     """Keep the conditions of the outer query from the rows that a view hides, except those that cannot raise an error."""
     inner = {state.engine_name(): each for each in bound.columns}
-    outputs = [as_output(column(each.engine_name, each.type, nullable=each.nullable, ordinal=0), name) for name, each in inner.items()]
-    source = exp.From(this=bound.tree.subquery(state.query_name(), copy=False))
-    tree = exp.Select(expressions=outputs, from_=source, limit=barrier())
+    tree = Select(tuple(map(Output, inner, bound.values())), state.derived(bound.tree), limit=barrier())
     columns = [msgspec.structs.replace(each, engine_name=name) for name, each in inner.items()]
     filterable = [
         PassedSource(table, {name: each.engine_name for name, each in inner.items() if each.engine_name in table.positions}, is_harmless)

@@ -1,6 +1,7 @@
 """Binds the query of a statement, checks the rights that it needs, and gives all that the planner must know about it."""
 
 from collections.abc import Mapping
+from dataclasses import replace
 
 import msgspec
 from sqlglot import exp
@@ -8,13 +9,13 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import call_of, constant, routine_of
 from dsdb.sql.bind.facts import IS_CHECKED
 from dsdb.sql.bind.queries.barriers import lift_policy_queries
-from dsdb.sql.bind.queries.expansion import calls_of
 from dsdb.sql.bind.queries.output_names import result_column
 from dsdb.sql.bind.queries.query import bind_query, cast_query
 from dsdb.sql.bind.queries.reads import check_reads, used_columns
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery
 from dsdb.sql.bind.queries.state import Environment, QueryState, UserName
-from dsdb.sql.bind.rewriting import column_names, with_clauses
+from dsdb.sql.bind.relational import Modify, Query, Select
+from dsdb.sql.bind.rewriting import column_names, find_relations, nodes_in, with_children
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.bind.scalars.variables import KEEPS_OIDS
 from dsdb.sql.catalog.code.routines import RoutineCall
@@ -51,7 +52,7 @@ class Effects(msgspec.Struct, frozen=True, kw_only=True):
 class WholeQuery(msgspec.Struct, frozen=True, kw_only=True):
     """A bound query that is no part of another.  columns: of its result; sources: the base tables that it reads; names: for EXPLAIN."""
 
-    tree: exp.Query
+    tree: Query
     columns: tuple[ResultColumn, ...]
     sources: tuple[BaseSource, ...]
     names: Mapping[str, UserName] = {}
@@ -65,18 +66,19 @@ class WholeQuery(msgspec.Struct, frozen=True, kw_only=True):
     def only_value(self) -> exp.Expr | None:
         """The scalar of a query that is `SELECT expression`; None for any other."""
         tree = self.tree
-        is_bare = type(tree) is exp.Select and sum(map(bool, tree.args.values())) == 1
-        return tree.selects[0].unalias() if is_bare and len(tree.selects) == len(self.columns) == 1 else None
+        if not isinstance(tree, Select) or tree.first or tree.where or not tree.is_plain:
+            return None
+        return tree.outputs[0].value if len(self.columns) == 1 else None
+
+    @property
+    def modify(self) -> Modify | None:
+        """The write of an INSERT, UPDATE, DELETE or MERGE; None for a query, also with writes in its WITH."""
+        return self.tree.first if isinstance(self.tree, Select) and isinstance(self.tree.first, Modify) else None
 
     @property
     def locks_result(self) -> bool:
         """Whether its outermost SELECT has FOR UPDATE or a relative."""
-        return bool(self.tree.args.get("locks"))
-
-    @property
-    def engine_names(self) -> list[str]:
-        """The names of its outputs in the tree."""
-        return self.tree.named_selects
+        return isinstance(self.tree, Select) and bool(self.tree.locks)
 
 
 def bind_whole_query(tree: exp.Expr, catalog: CatalogSnapshot, database_id: int, context: BindContext) -> WholeQuery:
@@ -92,9 +94,9 @@ def bind_whole_query(tree: exp.Expr, catalog: CatalogSnapshot, database_id: int,
 def with_limit(query: WholeQuery, count: int) -> WholeQuery | None:
     """Return a query with a LIMIT; None if it cannot simply get one."""
     tree = query.tree
-    if type(tree) is not exp.Select or tree.args.get("limit") or calls_of(tree):
+    if not isinstance(tree, Select) or tree.limit:
         return None
-    return msgspec.structs.replace(query, tree=with_clauses(tree, limit=exp.Limit(expression=constant(count, BIGINT))))
+    return msgspec.structs.replace(query, tree=replace(tree, limit=constant(count, BIGINT)))
 
 
 def query_state(catalog: CatalogSnapshot, database_id: int, context: BindContext) -> QueryState:
@@ -105,12 +107,12 @@ def query_state(catalog: CatalogSnapshot, database_id: int, context: BindContext
 
 def whole_query(state: QueryState, bound: BoundQuery) -> WholeQuery:
     """Complete a bound query, and record the columns on which its plans depend."""
-    lift_policy_queries(state, bound.tree)
+    bound = BoundQuery(tree=with_children(bound.tree, lift_policy_queries(state)), columns=bound.columns)
     used = used_columns(state, bound) | column_names([source.policy for source in state.sources if source.policy is not None])
     for source in state.sources:
         record_columns(state.catalog, source.table, [position for name, position in source.positions.items() if name in used])
-    outputs = [output.unalias() for output in bound.tree.expressions] if isinstance(bound.tree, exp.Select) else []
-    is_plain = len(outputs) == len(bound.columns) and all("type" in output.meta for output in outputs)
+    outputs = bound.tree.values if isinstance(bound.tree, Select) else []
+    is_plain = len(outputs) == len(bound.columns)
     columns = tuple(
         _with_origin(state, result_column(found.name, outputs[place]), outputs[place]) if is_plain else ResultColumn(found.name, found.type)
         for place, found in enumerate(bound.columns)
@@ -130,17 +132,13 @@ def whole_query(state: QueryState, bound: BoundQuery) -> WholeQuery:
 
 
 def _effects(state: QueryState, bound: BoundQuery) -> Effects:
-    nodes = [
-        node
-        for tree in (bound.tree, *(state.computed or ()), *(each for source in state.sources for each in source.scalars()))
-        for node in tree.walk()
-    ]
+    scalars = [*(state.computed or ()), *(each for source in state.sources for each in source.scalars())]
+    nodes = [*nodes_in(bound.tree), *(node for scalar in scalars for node in nodes_in(scalar))]
     calls = [OVERLOADS[key] for key in map(call_of, nodes) if key is not None]
-    kinds = set(map(type, nodes))
     return Effects(
         reads=tuple([source.table for source in state.sources]),
-        writes=exp.Merge in kinds,
-        locks=exp.Lock in kinds,
+        writes=bool(find_relations(bound.tree, Modify)),
+        locks=any(select.locks for select in find_relations(bound.tree, Select)),
         calls=frozenset(call.name for call in calls),
         calls_with_effect=any(call.has_effect and call.volatility is Volatility.VOLATILE for call in calls),
         routines=tuple(filter(None, map(routine_of, nodes))),

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, case_of, column, constant, type_of
+from dsdb.sql.bind.bound import case_of, column, constant, type_of
 from dsdb.sql.bind.queries.recursion import references
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.state import Clause, QueryState
@@ -92,9 +92,7 @@ def with_added_columns(state: QueryState, cte: exp.CTE, bound: BoundQuery, names
         RelationColumn(name=name, engine_name=state.engine_name(), type=type_of(value), ordinal=at)
         for at, (name, value) in enumerate(zip([*names, *_added_names(cte)], values))
     ]
-    outputs = [as_output(value, each.engine_name) for value, each in zip(values, columns)]
-    source = exp.From(this=bound.tree.subquery(state.query_name(), copy=False))
-    return BoundQuery(tree=exp.Select(expressions=outputs, from_=source), columns=tuple(columns))
+    return state.selecting(columns, values, bound.tree)
 
 
 def _cycle_mark(state: QueryState, clause: exp.Expr, row: exp.Expr, path: exp.Expr | None) -> exp.Expr:

@@ -18,6 +18,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import balanced, call_of, case_of, constant, null_test, nullable_of, type_of
 from dsdb.sql.bind.facts import CALL, IS_FIXED, VARIABLE, VECTOR_FUNCTION
+from dsdb.sql.bind.relational import SubQuery
 from dsdb.sql.bind.rewriting import is_effect, is_volatile
 from dsdb.sql.bind.routines.arguments import standing_for
 from dsdb.sql.bind.routines.bodies import input_named, is_star_of_input, result_form
@@ -223,4 +224,4 @@ def _may_copy(argument: exp.Expr, uses: int) -> bool:
 
 def is_plain(argument: exp.Expr) -> bool:
     """Tell whether evaluating an argument again costs little, and gives the same value."""
-    return not any(isinstance(node, exp.Query) or is_effect(node) or is_volatile(node) for node in argument.walk())
+    return not any(isinstance(node, SubQuery) or is_effect(node) or is_volatile(node) for node in argument.walk())

@@ -8,9 +8,10 @@ from collections.abc import Callable, Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import arguments_of, call_of, constant, constant_of, is_constant, is_literal, mark, overload_of, type_of
+from dsdb.sql.bind.bound import arguments_of, call_of, constant, constant_of, is_constant, is_literal, overload_of, type_of
 from dsdb.sql.bind.facts import IS_EMPTY_ARRAY
 from dsdb.sql.bind.literal_parameters import of_literals, slot_of
+from dsdb.sql.bind.relational import SubQuery, SubQueryKind
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, without_fixed_length
 from dsdb.sql.bind.scalars.overloads import make_call
@@ -58,7 +59,8 @@ def array_of_items(items: list[exp.Expr], position: int | None, convert: Callabl
 
 def _array_of_query(query: exp.Expr, binder: Binder) -> exp.Expr:
     bound = binder.bind_subquery(query)
-    return mark(exp.Array(expressions=[bound]), array_of(type_of(bound).element or type_of(bound)), nullable=False)
+    kind = SubQueryKind.ARRAY_OF_ARRAYS if type_of(bound).is_array else SubQueryKind.ARRAY
+    return SubQuery.of(kind, bound.query, array_of(type_of(bound).element or type_of(bound)))
 
 
 @rule(exp.Bracket)
@@ -144,8 +146,9 @@ def is_flat(node: exp.Expr) -> bool:
         return value is None or (isinstance(value, tuple) and listed(value, True) is value)
     if isinstance(node, exp.Cast | exp.Paren | exp.Filter | exp.Window):
         return type_of(node.this).is_array and is_flat(node.this)
-    is_of_items = isinstance(node, exp.Array) or (call_of(node) is not None and node.name in _OF_ITEMS)
-    return is_of_items and not type_of(node.expressions[0]).is_array
+    if isinstance(node, SubQuery):
+        return node.kind is SubQueryKind.ARRAY
+    return call_of(node) is not None and node.name in _OF_ITEMS and not type_of(node.expressions[0]).is_array
 
 
 _OF_ITEMS = frozenset({"ARRAY", "array_agg", "string_to_array", "regexp_split_to_array", "regexp_match"})

@@ -15,6 +15,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import parameter
 from dsdb.sql.bind.facts import TYPE
+from dsdb.sql.bind.relational import SubQuery
 from dsdb.sql.bind.scalars.coerce import PARAMETER_TYPES, ParameterTypes, coerce, coerce_condition
 from dsdb.sql.bind.stored.notes import sighting_of
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
@@ -69,7 +70,7 @@ class Scope(Protocol):
         """Return the row of the table that a dotted name refers to; None if there is no such table."""
 
 
-SubqueryBinder: TypeAlias = Callable[[exp.Expr, Scope], exp.Expr]
+SubqueryBinder: TypeAlias = Callable[[exp.Expr, Scope], SubQuery]
 
 
 class BindContext(msgspec.Struct, kw_only=True, eq=False):
@@ -143,7 +144,7 @@ class Binder:
         """Bind a node that must be a BOOL.  Raises DatatypeMismatchError."""
         return coerce_condition(self.bind(node), clause)
 
-    def bind_subquery(self, node: exp.Expr) -> exp.Expr:
+    def bind_subquery(self, node: exp.Expr) -> SubQuery:
         """Bind a sub-query.  Its type is the type of its single column."""
         if self.context.bind_subquery is None:
             raise FeatureNotSupportedError(f"cannot use a sub-query in {self.context.clause}", position=position_of(node))

@@ -11,8 +11,10 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import call_of, case_of, constant, constant_of, declared_type, is_constant, mark, nullable_of, type_of
 from dsdb.sql.bind.call_clauses import bare_call, sort_keys_of
 from dsdb.sql.bind.facts import IS_DISTINCT
+from dsdb.sql.bind.relational import own_nodes
 from dsdb.sql.bind.rewrites.hstore_calls import constructed_hstore, populated_row
 from dsdb.sql.bind.rewrites.hypothetical_rows import as_counts, is_hypothetical
+from dsdb.sql.bind.rewriting import Tree, nodes_in
 from dsdb.sql.bind.routines.arguments import dotted_name
 from dsdb.sql.bind.routines.calls import Resolved, resolve_function
 from dsdb.sql.bind.routines.configured_calls import CONFIGURED_CALLS
@@ -97,13 +99,12 @@ def is_aggregate(node: exp.Expr) -> bool:
 
 def contains_aggregate(node: exp.Expr) -> bool:
     """Return whether a bound tree calls an aggregate without OVER.  Ignores sub-queries."""
-    nodes = node.walk(prune=lambda inner: isinstance(inner, exp.Query))
-    return any(is_aggregate(child) and not is_windowed(child) for child in nodes)
+    return any(is_aggregate(child) and not is_windowed(child) for child in own_nodes(node))
 
 
-def catalog_calls(node: exp.Expr) -> list[exp.Expr]:
+def catalog_calls(tree: Tree) -> list[exp.Expr]:
     """Return the calls in a bound tree that read the catalogue for each row, as format_type() may.  Only the gateway can compute them."""
-    calls = [child for child in node.walk() if (key := call_of(child)) in OVERLOADS and OVERLOADS[key].reads_catalog]
+    calls = [child for child in nodes_in(tree) if (key := call_of(child)) in OVERLOADS and OVERLOADS[key].reads_catalog]
     return [call for call in calls if not is_fixed(call)]
 
 

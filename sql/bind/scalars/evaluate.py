@@ -30,6 +30,7 @@ from dsdb.sql.bind.bound import (
     type_of,
 )
 from dsdb.sql.bind.facts import COMPUTE, IS_EXPLICIT_CAST, PARAMETER
+from dsdb.sql.bind.relational import SubQuery
 from dsdb.sql.bind.rewriting import is_volatile
 from dsdb.sql.bind.scalars.inlining import Evaluator, column, constant, parameter, row_maker, strict_one, strict_two
 from dsdb.sql.bind.volatile_values import with_draws_as_columns
@@ -65,9 +66,7 @@ def compile_row(scalars: Sequence[exp.Expr], columns: Mapping[str, int]) -> Call
 def is_evaluable(bound: exp.Expr) -> bool:
     """Return whether `compile_scalar` can compile an expression."""
     for node in bound.walk():
-        if isinstance(
-            node, exp.Query | exp.Subquery | exp.Exists | exp.Window | exp.Filter | exp.Any | exp.All | exp.Array
-        ) and not has_value(node):
+        if isinstance(node, SubQuery | exp.Window | exp.Filter) and not has_value(node):
             return False
         key = call_of(node)
         if (

@@ -10,7 +10,6 @@ from decimal import Decimal
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import (
-    as_output,
     balanced,
     column,
     conjunction,
@@ -26,6 +25,7 @@ from dsdb.sql.bind.bound import (
 )
 from dsdb.sql.bind.facts import PARAMETER
 from dsdb.sql.bind.literal_parameters import SLOT, converted
+from dsdb.sql.bind.relational import Derived, Output, Quantified, Select, SubQuery, SubQueryKind
 from dsdb.sql.bind.rewrites.quantified_operators import bind_quantified
 from dsdb.sql.bind.scalars.arrays import as_array, as_query, items_of
 from dsdb.sql.bind.scalars.binder import Binder, rule
@@ -310,22 +310,19 @@ def _bind_quantified(node: exp.Expr, binder: Binder) -> exp.Expr:
     inner = as_query(inner)
     if not isinstance(inner, exp.Query | exp.Subquery):
         return _compare_with_items(type(node), left, binder.bind(inner), position_of(node), every=isinstance(quantifier, exp.All))
-    left, query = _comparable_with_query(type(node), left, binder.bind_subquery(inner), position_of(node))
-    bound = mark(type(quantifier)(this=query), type_of(query))
-    return mark(type(node)(this=left, expression=bound), BOOL)
+    kind = SubQueryKind.ALL if isinstance(quantifier, exp.All) else SubQueryKind.ANY
+    return _compare_with_query(type(node), left, kind, binder.bind_subquery(inner), position_of(node))
 
 
-def _comparable_with_query(class_: type[exp.Expr], left: exp.Expr, query: exp.Expr, position: int | None) -> tuple[exp.Expr, exp.Expr]:
-    """Convert a bound value and the column of a bound sub-query, as a comparison of two values converts them."""
-    name = query.meta["output"]
-    value = column(name, type_of(query), nullable=True, ordinal=0)
+def _compare_with_query(class_: type[exp.Expr], left: exp.Expr, kind: SubQueryKind, rows: SubQuery, position: int | None) -> exp.Expr:
+    """Compare a bound value with the column of a bound sub-query.  Both are converted as in a comparison of two values."""
+    query, name = rows.query, rows.query.columns[0]
+    value = column(name, type_of(rows), nullable=True, ordinal=0)
     compared = compare(class_, left, value, position)
     left, right = compared.this, compared.expression
-    if right is value:
-        return left, query
-    source = exp.From(this=query.this.subquery(f"of_{name}", copy=False))
-    outer = exp.Select(expressions=[as_output(right, f"{name}_compared")], from_=source)
-    return left, mark(exp.Subquery(this=outer), type_of(right))
+    if right is not value:
+        query = Select((Output(f"{name}_compared", right),), Derived(query, f"of_{name}"))
+    return Quantified.of(left, class_, SubQuery.of(kind, query, type_of(right)))
 
 
 def _compare_with_items(class_: type[exp.Expr], left: exp.Expr, array: exp.Expr, position: int | None, *, every: bool) -> exp.Expr:
@@ -381,8 +378,7 @@ def _is_null(operand: exp.Expr) -> exp.Expr:
 def _bind_in(node: exp.Expr, binder: Binder) -> exp.Expr:
     query = node.args.get("query")
     if query is not None:
-        operand, bound = _comparable_with_query(exp.EQ, binder.bind(node.this), binder.bind_subquery(query), position_of(node))
-        return mark(exp.In(this=operand, query=bound), BOOL)
+        return _compare_with_query(exp.EQ, binder.bind(node.this), SubQueryKind.ANY, binder.bind_subquery(query), position_of(node))
     if node.args.get("unnest") is not None or node.args.get("field") is not None:
         raise FeatureNotSupportedError("IN takes a list or a sub-query", position=position_of(node))
     if all(row_of(each) is not None for each in (node.this, *node.expressions)):

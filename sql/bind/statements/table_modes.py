@@ -3,11 +3,11 @@
 from collections.abc import Iterable, Iterator
 from typing import TypeAlias
 
-from sqlglot import exp
-
 from dsdb.sql.bind.definitions.create_table import CreateTable
 from dsdb.sql.bind.definitions.indexes import CreateIndex
 from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.relational import Modify, Select
+from dsdb.sql.bind.rewriting import relations_in
 from dsdb.sql.bind.statements.bound_statement import BoundStatement, Declare, Explain
 from dsdb.sql.bind.writes.bound_write import write_of
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -80,9 +80,10 @@ def _stronger(bound: BoundStatement | None, names: Names) -> Iterator[TableMode]
 
 
 def _of_query(query: WholeQuery, names: Names) -> Iterator[TableMode]:
-    for node in query.tree.find_all(exp.Merge, exp.Lock) if query.effects.writes or query.effects.locks else ():
-        if isinstance(node, exp.Lock):
-            yield from [(key.meta["table"], LockMode.ROW_SHARE) for key in node.expressions]
+    for node in relations_in(query.tree):
+        if isinstance(node, Select):
+            yield from [(lock.table, LockMode.ROW_SHARE) for lock in node.locks]
+        if not isinstance(node, Modify):
             continue
         write = write_of(node)
         yield write.table, LockMode.ROW_EXCLUSIVE

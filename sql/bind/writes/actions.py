@@ -1,4 +1,4 @@
-"""Binds what all writes have: the values of their actions, the checks of rows, RETURNING, and the write node.
+"""Binds what all writes have: the values of their actions, the checks of rows, RETURNING, and the `Modify`.
 
 Invariants:
 - Stored expressions are bound with the statement, so an invalid one fails before any row is written.
@@ -11,11 +11,12 @@ from typing import Any
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, constant
+from dsdb.sql.bind.bound import constant
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.select import bind_outputs
 from dsdb.sql.bind.queries.state import Clause, QueryState, refuse_clauses
-from dsdb.sql.bind.rewriting import column_names
+from dsdb.sql.bind.relational import Modify, Output, Query, Select, ValuesList
+from dsdb.sql.bind.rewriting import column_names, with_scalars_rewritten
 from dsdb.sql.bind.writes.assignments import assigned, assignments, generated_always, is_default
 from dsdb.sql.bind.writes.bound_write import Action, Check, Numbered, Write
 from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target, bind_writer, check_default
@@ -28,7 +29,6 @@ from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.domain_defaults import with_domain_defaults
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import InsufficientPrivilegeError, SqlError
-from dsdb.sql.parse.trees import Marks
 
 _NO_COLUMNS = QueryScope((), ())
 
@@ -140,7 +140,9 @@ class WriteBinder:
 
     # ---- The result ----
 
-    def query(self, command: str, source: exp.Expr, actions: Sequence[Action], others: Sequence[str] = (), **more: Any) -> BoundQuery:
+    def query(
+        self, command: str, source: Query | ValuesList, actions: Sequence[Action], others: Sequence[str] = (), **more: Any
+    ) -> BoundQuery:
         """Return the query over the written rows.  others: the columns that follow the table's; more: further fields of `Write`."""
         names, conflict = tuple(self.relation.source.positions), more.get("conflict")
         performed = [*actions, *([conflict.update] if conflict is not None and conflict.update is not None else [])]
@@ -157,10 +159,8 @@ class WriteBinder:
             triggers=bind_triggers(self.table, self.binder, {action.command for action in performed}, positions),
             **more,
         )
-        alias = exp.TableAlias(columns=[exp.Identifier(this=name, quoted=False) for name in (*names, *others)])
-        node = exp.Merge(this=source, expressions=self.scalars, alias=alias)
-        node._meta = Marks(write=write)
-        outputs = [as_output(value, column.engine_name) for column, value in self.outputs]
-        tree = self.relation.expanded(exp.Select(expressions=outputs or [exp.Star()], from_=exp.From(this=node)))
-        assert isinstance(tree, exp.Query), tree
+        outputs = tuple([Output(column.engine_name, value) for column, value in self.outputs])
+        tree = Select(outputs, Modify(write, source, tuple(self.scalars), (*names, *others)), is_star=not outputs)
+        if self.relation.computed:
+            tree = with_scalars_rewritten(tree, self.relation.expanded)
         return BoundQuery(tree=tree, columns=tuple([column for column, _ in self.outputs]))

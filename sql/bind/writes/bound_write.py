@@ -2,11 +2,11 @@
 
     UPDATE t SET a = a + u.b FROM u WHERE t.id = u.id RETURNING a, u.b
 
-    SELECT a, b FROM ┬ write node     its meta has the `Write`; its rows: the new row of t, and b
+    SELECT a, b FROM ┬ Modify         has the `Write`; its rows: the new row of t, and b
                      ├ source         SELECT all columns of t, b FROM t, u WHERE t.id = u.id
-                     └ scalars        0: a + b, cast to the type of a
+                     └ values         0: a + b, cast to the type of a
 
-    command                  a row of the source                                  a row of the write node
+    command                  a row of the source                                  a row of `Modify`
     INSERT                   the given values                                     the new row
     UPDATE, DELETE, MERGE    the old row (NULLs if there is none), other columns  the new or deleted row, the same other columns
 
@@ -17,13 +17,12 @@ Invariants:
 - Every scalar that is stored has the type of its column.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import NamedTuple
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.rewriting import from_items, is_effect
+from dsdb.sql.bind.relational import Modify
 from dsdb.sql.bind.writes.target_table import RowRules, Target
 from dsdb.sql.bind.writes.triggers import BoundTriggers
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
@@ -112,22 +111,7 @@ class Write(msgspec.Struct, frozen=True, kw_only=True):
         return any(action.command == DELETE for action in self.actions)
 
 
-def write_of(node: exp.Expr) -> Write:
-    """Return what a write node does."""
-    write: Write = node.meta["write"]
-    return write
-
-
-def write_node_of(query: exp.Expr) -> exp.Expr | None:
-    """Return the write node of a bound INSERT, UPDATE, DELETE or MERGE; None for other queries."""
-    return next((item for item in from_items(query) if isinstance(item, exp.Merge)), None)
-
-
-def holder_of(query: exp.Expr, ctes: Sequence[exp.CTE]) -> exp.Expr:
-    """Return the part of a bound query that gets its WITH: of a write its source if possible, so that the engine can run both together."""
-    node = write_node_of(query)
-    if node is None or not isinstance(node.this, exp.Query) or node.this.args.get("with_"):
-        return query
-    names = {table.name for part in (*query.expressions, *node.expressions) for table in part.find_all(exp.Table)}
-    is_needed_above = any(cte.alias in names or any(map(is_effect, cte.walk())) for cte in ctes)
-    return query if is_needed_above else node.this
+def write_of(node: Modify) -> Write:
+    """Return all that a node's write does."""
+    assert isinstance(node.write, Write), node
+    return node.write

@@ -12,13 +12,13 @@ from collections.abc import Sequence
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, column, conjunction, conjuncts_of, constant, mark, nullable_of, type_of
+from dsdb.sql.bind.bound import column, column_for, conjunction, conjuncts_of, mark
 from dsdb.sql.bind.queries.from_clause import bind_joins, push_down, scope_of
 from dsdb.sql.bind.queries.implied_conditions import derive_conditions
 from dsdb.sql.bind.queries.scope import BoundQuery, FromItem, QueryScope
-from dsdb.sql.bind.queries.select import set_source
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
-from dsdb.sql.bind.rewriting import column_names, is_effect, rewritten
+from dsdb.sql.bind.relational import Output, Quantified, Select, SubQuery, filler
+from dsdb.sql.bind.rewriting import Tree, column_names, has_effects, has_query, rewritten
 from dsdb.sql.bind.writes.actions import WriteBinder
 from dsdb.sql.bind.writes.bound_write import MERGE, NOTHING, Action
 from dsdb.sql.bind.writes.current_row import current_row_conditions, named_cursor
@@ -63,41 +63,38 @@ def _joins(first: exp.Expr) -> list[exp.Join]:
     return [exp.Join(this=alone), *joins]
 
 
-def _conditions_of(write: WriteBinder, item: FromItem) -> list[exp.Expr]:
+def _conditions_of(write: WriteBinder, item: FromItem) -> list[Tree]:
     """Return all bound parts of a FROM that may name columns of the written table."""
-    return [*([item.tree] if item.tree is not None else []), *item.joins, *write.relation.source.filters]
+    return [Select((), item.tree, item.joins, is_star=True), *write.relation.source.filters]
 
 
-def _lift_queries(write: WriteBinder) -> list[exp.Expr]:
+def _lift_queries(write: WriteBinder) -> list[Output]:
     """Turn the sub-queries in SET into outputs of the source, where the engine can compute them for many rows at once."""
-    outputs: list[exp.Expr] = []
+    outputs: list[Output] = []
 
     def lifted(node: exp.Expr) -> exp.Expr | None:
-        if node.find(exp.Query) is None:
+        if not has_query(node):
             return node
         # CASE and the like decide whether their sub-queries run.
-        is_lazy = isinstance(node, exp.Case | exp.Coalesce | exp.Connector)
-        is_test = isinstance(node, exp.Exists | exp.In | exp.Array) or isinstance(node.args.get("expression"), exp.Any | exp.All)
-        if not (is_lazy or is_test or isinstance(node, exp.Query)):
+        if not isinstance(node, exp.Case | exp.Coalesce | exp.Connector | exp.In | Quantified | SubQuery):
             return None
-        if any(map(is_effect, node.walk())):
+        if has_effects(node):
             return node
-        outputs.append(as_output(node.copy(), write.state.engine_name()))
-        return column(outputs[-1].alias, type_of(node), nullable=nullable_of(node), ordinal=0)
+        outputs.append(Output(write.state.engine_name(), node))
+        return column_for(*outputs[-1])
 
     write.scalars = [rewritten(scalar, lifted) for scalar in write.scalars]
     return outputs
 
 
-def _source(write: WriteBinder, item: FromItem, conditions: Sequence[exp.Expr], more: Sequence[exp.Expr]) -> tuple[exp.Select, list[str]]:
+def _source(write: WriteBinder, item: FromItem, conditions: Sequence[exp.Expr], more: Sequence[Output]) -> tuple[Select, Sequence[str]]:
     """Return the query of the old rows with the other columns that the write uses and some more outputs, and the names after the row."""
     own, used = write.relation.source, write.used_names() - write.relation.computed.keys()
     known = {each.engine_name: each for each in (*item.visible, *(each for relation in item.relations for each in relation.columns))}
     others = [each for name, each in known.items() if name in used and name not in own.positions]
     columns = [column(each.engine_name, each.type, nullable=True, ordinal=each.ordinal) for each in (*own.columns, *others)]
-    select = exp.Select(expressions=[*(as_output(each, each.name) for each in columns), *more])
-    set_source(select, item, conditions)
-    return select, [output.alias for output in select.expressions[len(own.columns) :]]
+    select = Select((*[Output(each.name, each) for each in columns], *more), item.tree, item.joins, where=conjunction(conditions))
+    return select, select.columns[len(own.columns) :]
 
 
 # ---- MERGE ----
@@ -133,7 +130,7 @@ def bind_merge(state: QueryState, binder: TableBinder, node: exp.Expr, outer: En
             action = write.guarded(action, (action.command,), "target")
         whole = conjunction([*_match_tests(write, when, marker), *conjuncts_of(condition)])
         actions[at] = msgspec.structs.replace(action, condition=None if whole is None else write.add(whole))
-    source, names = _source(write, item, (), [] if marker is None else [as_output(marker.copy(), marker.name)])
+    source, names = _source(write, item, (), [] if marker is None else [Output(marker.name, marker)])
     return write.query(MERGE, source, actions, names, may_repeat_rows=True)
 
 
@@ -198,8 +195,7 @@ def _mark_source(state: QueryState, item: FromItem) -> exp.Expr:
     if not item.joins:
         raise FeatureNotSupportedError("WHEN NOT MATCHED BY SOURCE is not supported with a source that refers to the target")
     join, name = item.joins[-1], state.engine_name()
-    rows = exp.Select(expressions=[exp.Star(), as_output(constant(True, BOOL), name)], from_=exp.From(this=join.this))
-    join.set("this", rows.subquery(state.query_name(), copy=False))
+    item.joins = (*item.joins[:-1], join._replace(item=state.derived(Select(filler(name), join.item, is_star=True))))
     return column(name, BOOL, nullable=True, ordinal=0)
 
 

@@ -6,18 +6,19 @@ Not here: ON CONFLICT (`conflicts`).
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import column
-from dsdb.sql.bind.cells.shapes import CellColumn, add_table, parsed_rows
+from dsdb.sql.bind.cells.shapes import CellColumn, parameter_table, parsed_rows
 from dsdb.sql.bind.queries.query import cast_query
 from dsdb.sql.bind.queries.row_comparisons import EXACT_COLUMNS
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
-from dsdb.sql.bind.rewriting import own_nodes
+from dsdb.sql.bind.relational import Query, ValuesList, own_nodes
 from dsdb.sql.bind.routines.calls import may_return_set
 from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.bind.scalars.set_functions import is_set_returning
@@ -41,7 +42,7 @@ from dsdb.sql.types.sql_type import TEXT
 class _Source(NamedTuple):
     """The rows of an INSERT.  positions: in the table, of the columns that it names."""
 
-    tree: exp.Expr
+    tree: Query | ValuesList
     positions: Sequence[int]
     action: Action
 
@@ -145,14 +146,11 @@ class ColumnList:
         )
 
 
-def _rows(write: WriteBinder, rows: Sequence[Sequence[exp.Expr]], positions: Sequence[int]) -> tuple[exp.Expr, dict[int, exp.Expr]]:
+def _rows(write: WriteBinder, rows: Sequence[Sequence[exp.Expr]], positions: Sequence[int]) -> tuple[ValuesList, dict[int, exp.Expr]]:
     """Return bound VALUES for the columns at some positions, and its column for each of these."""
     columns = {at: column(write.state.engine_name(), write.table.columns[at].type, nullable=True, ordinal=0) for at in positions}
-    alias = exp.TableAlias(columns=[each.this.copy() for each in columns.values()])
-    values = exp.Values(expressions=[exp.Tuple(expressions=list(row)) for row in rows], alias=alias)
-    # A value that its column can hold needs no cast, so the rows may differ in their types.
-    values.meta["column_types"] = tuple([write.table.columns[at].type for at in positions])
-    return values, columns
+    names, types = tuple([each.name for each in columns.values()]), tuple([write.table.columns[at].type for at in positions])
+    return ValuesList(tuple(map(tuple, rows)), "inserted", names, types), columns
 
 
 def _of_values(listed: ColumnList, rows: Sequence[Sequence[exp.Expr]], outer: Environment) -> _Source:
@@ -190,7 +188,7 @@ def _of_cells(listed: ColumnList, cells: ValuesCells, outer: Environment) -> _So
 
     bound = {at: CellColumn(write.state, cells, index, partial(bind, at)) for index, at in enumerate(positions)}
     tree, given = _rows(write, [[each.value(columns[at].type) for at, each in bound.items()]], positions)
-    add_table(tree, bound.values(), cells)
+    tree = replace(tree, table=parameter_table(bound.values(), cells))
     defaults = {at: [row for node, rows in each.equal_cells if is_default(node) for row in rows] for at, each in bound.items()}
     numbered = [write.numbered(at, frozenset(rows)) for at, rows in defaults.items() if rows and columns[at].identity is not None]
     return _Source(tree, positions, write.insertion(given, numbered))
@@ -201,8 +199,7 @@ def _of_query(listed: ColumnList, node: exp.Expr, outer: Environment) -> _Source
     bound = state.bind_query(_typed(node, listed), outer)
     bound = cast_query(state, bound, [found.type.shown for found in bound.columns])
     positions = listed.positions(len(bound.columns))
-    values = [column(found.engine_name, found.type, nullable=found.nullable, ordinal=0) for found in bound.columns]
-    given = {at: assigned(value, None, listed.given(at)) for at, value in zip(positions, values)}
+    given = {at: assigned(value, None, listed.given(at)) for at, value in zip(positions, bound.values())}
     return _Source(bound.tree, positions, listed.write.insertion(given))
 
 

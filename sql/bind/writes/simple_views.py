@@ -3,7 +3,7 @@
 from sqlglot import exp
 
 from dsdb.sql.bind.queries.references import reference_of
-from dsdb.sql.bind.rewriting import own_nodes
+from dsdb.sql.bind.relational import own_nodes
 from dsdb.sql.bind.scalars.set_functions import is_set_returning
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
 from dsdb.sql.bind.stored.reading import marked_tree

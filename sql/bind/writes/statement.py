@@ -7,8 +7,8 @@ from dsdb.sql.bind.queries.reads import check_reads
 from dsdb.sql.bind.queries.scope import BoundQuery
 from dsdb.sql.bind.queries.state import Environment, QueryState
 from dsdb.sql.bind.queries.whole_query import WholeQuery, whole_query
-from dsdb.sql.bind.rewriting import from_items
-from dsdb.sql.bind.writes.bound_write import Write, write_node_of, write_of
+from dsdb.sql.bind.relational import Select, TableInput, ValuesList
+from dsdb.sql.bind.writes.bound_write import Write, write_of
 from dsdb.sql.bind.writes.changes import bind_change, bind_merge
 from dsdb.sql.bind.writes.insert import bind_insert
 from dsdb.sql.bind.writes.target_table import TableBinder
@@ -39,15 +39,13 @@ def bind_writing(statement: ParsedStatement, state: QueryState, binder: TableBin
 
 def plain_write(query: WholeQuery) -> tuple[Write, list[exp.Expr], list[exp.Expr]] | None:
     """Return a write with its scalars and those of RETURNING, if its source is one row of VALUES or a scan of its table; else None."""
-    node = write_node_of(query.tree)
-    if node is None or query.tree.args.get("with_") or query.computed:
+    tree, node = query.tree, query.modify
+    if node is None or not isinstance(tree, Select) or tree.ctes or query.computed or node.write.table.is_view:
         return None
-    write, source = write_of(node), node.this
-    if write.table.is_view:
-        return None
+    write, source = write_of(node), node.source
     if write.command == INSERT:
-        is_plain = isinstance(source, exp.Values) and not source.alias_column_names
+        is_plain = isinstance(source, ValuesList) and not source.columns
     else:
-        is_alone = len(query.sources) == 1 and len(source.expressions) <= len(write.names)
-        is_plain = is_alone and not source.args.get("where") and isinstance(from_items(source)[0], exp.Table)
-    return (write, node.expressions, [output.this for output in query.tree.expressions[: len(query.columns)]]) if is_plain else None
+        is_alone = len(query.sources) == 1 and len(source.columns) <= len(write.names)
+        is_plain = is_alone and isinstance(source, Select) and not source.where and isinstance(source.first, TableInput)
+    return (write, list(node.values), tree.values) if is_plain else None

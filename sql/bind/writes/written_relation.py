@@ -16,7 +16,7 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, column, conjunction, conjuncts_of, type_of
+from dsdb.sql.bind.bound import conjunction, conjuncts_of, type_of
 from dsdb.sql.bind.queries.from_clause import SHOWS_HIDDEN, base_source, rename_columns, with_hidden
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.queries.row_security import guarded
@@ -24,6 +24,7 @@ from dsdb.sql.bind.queries.scope import BaseSource, FromItem, PassedSource, Quer
 from dsdb.sql.bind.queries.select import bind_outputs
 from dsdb.sql.bind.queries.state import Clause, NamedTable, QueryState, refuse_clauses
 from dsdb.sql.bind.queries.views import as_referenced, bind_view, enter_view
+from dsdb.sql.bind.relational import Output, Select
 from dsdb.sql.bind.rewriting import column_names, with_columns
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.stored.reading import view_query
@@ -142,8 +143,7 @@ class WrittenRelation:
         if self.table.is_view:
             return self._view_item()
         self._state.sources.append(self.source)
-        tree = exp.Table(this=exp.to_identifier(self.source.input_name))
-        return FromItem(tree=tree, joins=[], relations=(self.relation,), visible=self.relation.columns, filterable=(self.source,))
+        return FromItem(tree=self.source.item(), relations=(self.relation,), visible=self.relation.columns, filterable=(self.source,))
 
     def _view_item(self) -> FromItem:
         """Return the rows of a view with INSTEAD OF triggers, under the engine names that the write has for them."""
@@ -152,14 +152,13 @@ class WrittenRelation:
         bound = bind_view(state, self.table)
         state.row_access = outside
         inner = dict(zip(self.source.positions, bound.columns))
-        outputs = [as_output(column(each.engine_name, each.type, nullable=True, ordinal=0), name) for name, each in inner.items()]
-        rows = exp.Select(expressions=outputs, from_=exp.From(this=bound.tree.subquery(state.query_name(), copy=False)))
+        rows = Select(tuple(map(Output, inner, bound.values())), state.derived(bound.tree))
         filterable = [
             PassedSource(table, {name: each.engine_name for name, each in inner.items() if each.engine_name in table.positions})
             for table in bound.filterable
         ]
-        tree = rows.subquery(state.query_name(), copy=False)
-        return FromItem(tree=tree, joins=[], relations=(self.relation,), visible=self.relation.columns, filterable=tuple(filterable))
+        tree = state.derived(rows)
+        return FromItem(tree=tree, relations=(self.relation,), visible=self.relation.columns, filterable=tuple(filterable))
 
     # ---- Columns ----
 

@@ -41,7 +41,7 @@ async def stream_leaf(
                 arrays = rows.columns
                 if stage.sql is None:
                     # The scan gives its columns in its own order, each once.
-                    arrays = [rows.column(output.this.name) for output in plan.leaves[0].outputs or ()]
+                    arrays = [rows.column(output.value.name) for output in plan.leaves[0].outputs or ()]
                 yield pa.RecordBatch.from_arrays(as_result(arrays, schema), schema=schema)
             if limit == 0:
                 return

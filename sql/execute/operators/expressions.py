@@ -25,6 +25,7 @@ from dsdb.sql.bind.bound import (
 )
 from dsdb.sql.bind.facts import IS_IN_POLICY, ORIGIN
 from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.relational import SubQueryKind
 from dsdb.sql.bind.rewriting import is_effect, rewritten, written_at
 from dsdb.sql.bind.scalars.evaluate import compile_branch_number, compile_scalar, is_evaluable, pair_key
 from dsdb.sql.bind.statements.binder import Compiled
@@ -35,7 +36,7 @@ from dsdb.sql.execute.operators.effects import effect_of
 from dsdb.sql.execute.operators.long_values import evaluate_long, long_values_test, note_long_values
 from dsdb.sql.execute.operators.run import ALL, Producer, Run, collect
 from dsdb.sql.functions.arrays.building import accumulated
-from dsdb.sql.plan.operators import Operator, Subplan, SubplanKind, subplan_of, subplans_in
+from dsdb.sql.plan.operators import Operator, Subplan, subplan_of, subplans_in
 from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate
 from dsdb.sql.python.vector_functions import VectorFunction
 from dsdb.sql.table.table_rows import Row, picker
@@ -47,7 +48,7 @@ Compile: TypeAlias = Callable[[Operator], Producer]
 
 ROUTINE_COST = 10
 """The least work of a call of a user's function, as `Meter` counts it."""
-_ROWS_NEEDED = {SubplanKind.EXISTS: 1, SubplanKind.VALUE: 2}
+_ROWS_NEEDED = {SubQueryKind.EXISTS: 1, SubQueryKind.VALUE: 2}
 _RESULTS = "results of calls"
 """A further column of the row, with a dict, for a scalar that has copies of a call or of a volatile sub-query."""
 
@@ -239,17 +240,17 @@ def _subplan(subplan: Subplan, operands: Sequence[Awaited], positions: Mapping[s
 def _result_of(subplan: Subplan) -> Callable[[Sequence[Row]], Any]:
     """Return the function from a sub-query's rows to its value; for ANY and ALL, to a function that tests a value."""
     match subplan.kind:
-        case SubplanKind.VALUE:
+        case SubQueryKind.VALUE:
             return _only_value
-        case SubplanKind.EXISTS:
+        case SubQueryKind.EXISTS:
             return bool
-        case SubplanKind.ARRAY:
+        case SubQueryKind.ARRAY:
             return lambda rows: tuple([row[0] for row in rows])
-        case SubplanKind.ARRAY_OF_ARRAYS:
+        case SubQueryKind.ARRAY_OF_ARRAYS:
             return lambda rows: accumulated([row[0] for row in rows])
-        case SubplanKind.ANY | SubplanKind.ALL:
+        case SubQueryKind.ANY | SubQueryKind.ALL:
             assert subplan.comparison is not None, "as planned"
-            return _quantified(subplan.comparison, decisive=subplan.kind is SubplanKind.ANY)
+            return _quantified(subplan.comparison, decisive=subplan.kind is SubQueryKind.ANY)
         case _:
             assert_never(subplan.kind)
 

@@ -38,7 +38,7 @@ async def open_with_effects(plan: QueryPlan, execution: Execution, *, with_keys:
         return FetchedRows(first, services) if first.rest else services.waiting(as_batches(first), first.columns), None
     query, tables = with_locked_keys(plan.query)
     first = await QueryPlan(query).first_part(execution, 0)
-    places = [[query.engine_names.index(name) for name in each.key] for each in tables]
+    places = [[query.tree.columns.index(name) for name in each.key] for each in tables]
     keys = RowKeys(tuple([each.table for each in tables]), [])
     if first.rest and cast(RowsOnDemand, first.rest).locks_rows:
         return FetchedRows(first, services, keys, places), keys

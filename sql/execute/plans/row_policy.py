@@ -4,6 +4,7 @@ from dsdb.sql.bind.bound import Scalar
 from dsdb.sql.bind.queries.barriers import lift_policy_queries
 from dsdb.sql.bind.queries.from_clause import base_source
 from dsdb.sql.bind.queries.whole_query import query_state
+from dsdb.sql.bind.rewriting import with_queries
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import INSERT
@@ -22,7 +23,7 @@ class RowPolicy:
         with binder.formats():
             condition = self._state.row_policy(source, (INSERT,), of_new_rows=True)
         assert condition is not None, "the caller has checked that the policies concern the user"
-        lift_policy_queries(self._state, condition)
+        condition = with_queries(condition, lift_policy_queries(self._state))
         self._condition, self.columns = condition, list(source.positions)
 
     def planned(self, execution: Execution) -> Scalar:

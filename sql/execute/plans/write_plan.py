@@ -5,7 +5,7 @@ from functools import cached_property
 import pyarrow as pa
 
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.writes.bound_write import write_node_of, write_of
+from dsdb.sql.bind.writes.bound_write import write_of
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.execute.connection.result import Result
 from dsdb.sql.execute.context.services import Execution
@@ -25,8 +25,7 @@ class WritePlan(QueryPlan):
     def __init__(self, query: WholeQuery) -> None:
         super().__init__(query)
         self.is_reading = True
-        node = write_node_of(query.tree)
-        self.write = None if node is None else write_of(node)
+        self.write = None if query.modify is None else write_of(query.modify)
         """What the statement itself does; None for a query."""
         self.command = "SELECT" if self.write is None else "INSERT 0" if self.write.command == INSERT else self.write.command.upper()
         """The command tag without its number."""

@@ -4,63 +4,67 @@ SELECT max(random()::numeric) FROM t    ─▶    SELECT arg_max(r1, numeric_key
 """
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, column, is_constant, type_of
+from dsdb.sql.bind.bound import column_for, is_constant, type_of
 from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate
-from dsdb.sql.bind.rewriting import is_draw, own_nodes
+from dsdb.sql.bind.relational import Derived, Output, Relational, Select, SubQuery, SubQueryKind, own_nodes
+from dsdb.sql.bind.rewriting import is_draw, nodes_in, rewritten, with_columns
 from dsdb.sql.bind.volatile_values import origin_of
-from dsdb.sql.plan.block_rows import written_out
 
 
-def draw_below(tree: exp.Expr, names: Iterator[str]) -> None:
-    """Rewrite the SELECTs of a bound query in place.  names: gives unused ones."""
-    if not any(map(is_draw, tree.walk())):
-        return
-    # From the inside out, because a sub-query is copied with its own rewrite.
-    for select in reversed(list(tree.find_all(exp.Select))):
-        outputs: dict[object, exp.Expr] = {}
-        for draw in _repeated_draws(select):
-            output = outputs.setdefault(origin_of(draw), as_output(draw.copy(), next(names)))
-            draw.replace(column(output.alias, type_of(draw), nullable=True, ordinal=0))
-        if outputs:
-            clauses = {name: select.args.pop(name, None) for name in ("from_", "joins", "where")}
-            rows = exp.Select(expressions=[*[exp.Star()] * bool(clauses["from_"]), *outputs.values()], **clauses)
-            select.set("from_", exp.From(this=rows.subquery(next(names), copy=False)))
+def draw_below(select: Relational, names: Iterator[str]) -> Relational:
+    """Rewrite a node if it is a SELECT with such draws.  names: gives unused ones."""
+    if not isinstance(select, Select) or not any(map(_is_drawn, select.scalar_nodes)):
+        return select
+    repeated = {id(node) for node in own_nodes(*_repeating(select)) if _is_drawn(node)}
+    outputs: dict[object, Output] = {}
+
+    def drawn(node: exp.Expr) -> exp.Expr | None:
+        if id(node) not in repeated:
+            return node if isinstance(node, SubQuery) else None
+        return column_for(*outputs.setdefault(origin_of(node), Output(next(names), node)))
+
+    above = select.with_results(lambda value: rewritten(value, drawn))
+    return above.reading(Derived(replace(select.only_rows(outputs.values()), is_star=True), next(names))) if outputs else select
 
 
-def _repeated_draws(select: exp.Select) -> list[exp.Expr]:
-    clauses = [*select.expressions, *filter(None, map(select.args.get, ("having", "order", "distinct")))]
-    nodes = [node for clause in clauses for node in own_nodes(clause)]
-    holders = list(filter(is_group_aggregate, nodes))
-    if not holders and not select.args.get("group"):
-        holders = clauses if _keyed_values(select) else [node for node in nodes if isinstance(node, exp.Window)]
-    return list({id(node): node for holder in holders for node in own_nodes(holder) if _is_drawn(node)}.values())
+def _repeating(select: Select) -> list[exp.Expr]:
+    """Return the scalars of a SELECT whose SQL may repeat their operands."""
+    nodes = own_nodes(*select.results)
+    aggregates = list(filter(is_group_aggregate, nodes))
+    if aggregates or select.group:
+        return aggregates
+    return select.results if _keyed_values(select) else [node for node in nodes if isinstance(node, exp.Window)]
 
 
 def _is_drawn(node: exp.Expr) -> bool:
     """Tell whether a node is a draw, or the value of a sub-query that has one."""
-    is_value = isinstance(node, exp.Subquery) and node.arg_key != "query" and not isinstance(node.parent, exp.Any | exp.All | exp.Array)
-    return is_draw(node) or (is_value and any(map(is_draw, node.walk())))
+    return is_draw(node) or (isinstance(node, SubQuery) and node.kind is SubQueryKind.VALUE and any(map(is_draw, nodes_in(node))))
 
 
-def write_out_keys(tree: exp.Expr) -> None:
-    """Replace the names of outputs in sort keys by their expressions.
+def write_out_keys(select: Relational) -> Relational:
+    """Replace the names of outputs in the sort keys of a SELECT by their expressions.
 
     The engine refuses such a name within an expression if the output may call error(), which it takes to be volatile.
     """
-    for select in list(tree.find_all(exp.Select)):
-        for key in _keyed_values(select):
-            value = written_out(key, select)
-            is_repeatable = not any(is_draw(node) or isinstance(node, exp.Query) for node in value.walk())
-            if is_repeatable and not isinstance(value, exp.Column) and not is_constant(value):
-                key.replace(value)
+    if not isinstance(select, Select) or not (keys := set(map(id, _keyed_values(select)))):
+        return select
+    outputs = dict(select.outputs)
+
+    def written(key: exp.Expr) -> exp.Expr | None:
+        if id(key) not in keys:
+            return None if isinstance(key, exp.Ordered) else key
+        value = with_columns(key, outputs)
+        is_repeatable = not any(is_draw(node) or isinstance(node, SubQuery) for node in own_nodes(value))
+        return value if is_repeatable and not isinstance(value, exp.Column) and not is_constant(value) else key
+
+    return select.with_results(lambda value: rewritten(value, written))
 
 
-def _keyed_values(select: exp.Select) -> list[exp.Expr]:
+def _keyed_values(select: Select) -> list[exp.Expr]:
     """Return the values of ORDER BY and DISTINCT ON that the engine compares by a key."""
-    order, distinct = select.args.get("order"), select.args.get("distinct")
-    values = [each.this for each in order.expressions] if order else []
-    values += distinct.args["on"].expressions if distinct and distinct.args.get("on") else []
+    values = [*[element.this for element in select.order], *select.distinct_on]
     return [value for value in values if type_of(value).has_spellings or type_of(value).is_array]

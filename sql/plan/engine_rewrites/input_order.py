@@ -10,21 +10,40 @@ These depend on it, unless they have an ORDER BY: aggregates that collect values
 and the result of a statement with joins or sub-queries.  The order passes through conditions, outputs, joins, WITH and UNION ALL.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, column, constant, type_of
+from dsdb.sql.bind.bound import column_for, constant, type_of
 from dsdb.sql.bind.queries.barriers import is_barrier
-from dsdb.sql.bind.queries.expansion import calls_of
-from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate
-from dsdb.sql.bind.rewriting import clause_of, from_items, own_nodes
+from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate, is_grouped
+from dsdb.sql.bind.relational import (
+    AnyBlock,
+    Block,
+    CommonTable,
+    Compound,
+    CteReference,
+    Derived,
+    Expansion,
+    Item,
+    Output,
+    Query,
+    Relational,
+    Select,
+    SetOperator,
+    SubQuery,
+    SubQueryKind,
+    own_nodes,
+)
+from dsdb.sql.bind.rewriting import find_relations, nodes_in, rewritten, sorted_by, with_children
 from dsdb.sql.bind.scalars.json_building import JSON_AGGREGATES
 from dsdb.sql.bind.scalars.set_functions import ordinality
 from dsdb.sql.types.sql_type import INT
 
 _COLLECTING = frozenset({"array_agg", "string_agg", *JSON_AGGREGATES})
+_ARRAYS = (SubQueryKind.ARRAY, SubQueryKind.ARRAY_OF_ARRAYS)
 _COUNTING = frozenset({"row_number", "lag", "lead", "ntile"})
 """Window functions that ignore the frame, which an ORDER BY would change."""
 
@@ -32,26 +51,46 @@ Keys: TypeAlias = list[exp.Expr]
 """The elements of an ORDER BY."""
 
 
-def keep_input_order(tree: exp.Expr, names: Iterator[str]) -> None:
-    """Rewrite a bound query in place.  names: gives unused ones."""
-    selects = list(tree.find_all(exp.Select))
-    if not any(select.args.get("order") for select in selects if select is not tree):
-        return
-    orders = _Orders({cte.alias: cte.this for cte in tree.find_all(exp.CTE)}, names)
-    for select in selects:
-        users = list(filter(_needs_order, _nodes_of(select)))
-        if _is_grouped(select):
-            users = list(filter(is_group_aggregate, users))
-        elif _passes_order(select) and _shows_order(select, tree):
-            users.append(select)
-        keys = orders.of_rows(select) if users else []
-        for user in users if keys else ():
-            user.set("order", exp.Order(expressions=[key.copy() for key in keys]))
+def keep_input_order(tree: Query, names: Iterator[str]) -> Query:
+    """Rewrite a bound query.  names: gives unused ones."""
+    if not any(select.order for select in find_relations(tree, Select) if select is not tree):
+        return tree
+    arrays = {node.query for node in nodes_in(tree) if isinstance(node, SubQuery) and node.kind in _ARRAYS}
+    orders = _Orders(names)
+
+    def visit(old: Relational) -> Relational:
+        node = with_children(old, visit)
+        if isinstance(node, CommonTable) and node.recursion is None:
+            orders.ctes[node.name] = node.query
+        if not isinstance(node, Select):
+            return node
+        is_cut = bool(node.offset or (node.limit and not is_barrier(node.limit)))
+        return _with_order(node, orders, is_seen=is_cut or old in arrays)
+
+    result = with_children(tree, visit)
+    if isinstance(result, Select):
+        result = _with_order(result, orders, is_seen=_has_join(tree))
+    return with_children(result, orders.with_sorted_ctes)
 
 
-def _nodes_of(select: exp.Expr) -> Iterator[exp.Expr]:
-    for clause in [*select.expressions, *filter(None, map(select.args.get, ("having", "order")))]:
-        yield from own_nodes(clause)
+def _with_order(select: Select, orders: "_Orders", *, is_seen: bool) -> Select:
+    """Sort the calls of a SELECT that depend on the order of its rows.  is_seen: sort the SELECT too."""
+    has_groups = is_grouped(select)
+    users = {id(node) for node in own_nodes(*select.results) if _needs_order(node) and (not has_groups or is_group_aggregate(node))}
+    is_sorted = is_seen and _passes_order(select)
+    rows, keys = orders.of_rows(select) if users or is_sorted else (select, [])
+
+    def ordered(node: exp.Expr) -> exp.Expr | None:
+        if id(node) not in users:
+            return node if isinstance(node, SubQuery) else None
+        call = node.copy()
+        call.set("order", exp.Order(expressions=[key.copy() for key in keys]))
+        return call
+
+    if not keys:
+        return select
+    rows = rows.with_results(lambda value: rewritten(value, ordered))
+    return replace(rows, order=tuple(keys)) if is_sorted else rows
 
 
 def _needs_order(node: exp.Expr) -> bool:
@@ -65,115 +104,105 @@ def _needs_order(node: exp.Expr) -> bool:
     return not node.meta.get("distinct") and len(node.expressions) <= 2
 
 
-def _is_grouped(select: exp.Expr) -> bool:
-    return bool(select.args.get("group") or select.args.get("having")) or any(map(is_group_aggregate, _nodes_of(select)))
-
-
-def _passes_order(select: exp.Expr) -> bool:
+def _passes_order(select: Select) -> bool:
     """Tell whether a SELECT gives its rows in the order in which it gets them."""
-    windows = [node for node in _nodes_of(select) if isinstance(node, exp.Window)]
-    is_sorted = select.args.get("order") or any(window.args.get("partition_by") for window in windows)
-    return not (is_sorted or select.args.get("distinct") or _is_grouped(select))
+    has_partitions = any(isinstance(node, exp.Window) and node.args.get("partition_by") for node in select.scalar_nodes)
+    return not (select.order or has_partitions or select.is_distinct or is_grouped(select))
 
 
-def _shows_order(select: exp.Expr, tree: exp.Expr) -> bool:
-    """Tell whether the order of a SELECT's rows is seen, and the engine may lose it."""
-    if select is tree:
-        # A sub-query in an expression runs as a join too.  Those below the sort do no harm.
-        nodes = tree.walk(prune=lambda node: isinstance(node, exp.Select) and bool(node.args.get("order")))
-        return any(isinstance(node, exp.Join | exp.Exists) or (isinstance(node, exp.Subquery) and "type" in node.meta) for node in nodes)
-    is_cut = select.args.get("offset") or (select.args.get("limit") and not is_barrier(clause_of(select, "limit")))
-    return bool(is_cut) or (select.parent is not None and isinstance(select.parent.parent, exp.Array))
+def _has_join(node: Relational) -> bool:
+    """Tell whether a join may lose the order.  A sub-query in an expression runs as one too.  Those below the sort do no harm."""
+    if isinstance(node, Select) and node.order:
+        return False
+    return bool(node.sub_queries or (isinstance(node, Block) and node.joins)) or any(map(_has_join, node.inputs()))
 
 
 class _Orders:
-    """Finds the order of queries, and adds their sort keys to their outputs."""
+    """Finds the order of nodes.  Each method returns its node with further outputs for the sort keys, and these keys."""
 
-    def __init__(self, ctes: dict[str, exp.Expr], names: Iterator[str]) -> None:
-        self._ctes = {name: query for name, query in ctes.items() if all(table.name != name for table in query.find_all(exp.Table))}
+    def __init__(self, names: Iterator[str]) -> None:
+        self.ctes: dict[str, Query] = {}
         """The queries of WITH that are not recursive."""
+        self._sorted_ctes: dict[str, tuple[Query, Keys]] = {}
+        """Those of them whose order a reader has asked for."""
         self._names = names
-        self._known: dict[int, Keys] = {}
-        """By the id of a query."""
 
-    def of_rows(self, select: exp.Expr) -> Keys:
-        """Return the order of a SELECT's FROM.  A later item orders the rows for one row of those before it."""
-        if any(join.side in ("RIGHT", "FULL") for join in select.args.get("joins") or ()):
-            return []
-        keys: Keys = []
-        for item in from_items(select):
-            keys += self._of_item(item)
-            if not keys and not select.args.get("group"):
+    def with_sorted_ctes(self, node: Relational) -> Relational:
+        """Return a tree whose queries of WITH give the sort keys that their readers need."""
+        if isinstance(node, CommonTable) and node.name in self._sorted_ctes:
+            node = replace(node, query=self._sorted_ctes[node.name][0])
+        return with_children(node, self.with_sorted_ctes)
+
+    def of_rows(self, block: AnyBlock) -> tuple[AnyBlock, Keys]:
+        """Find the order of a FROM.  A later item orders the rows for one row of those before it."""
+        if any(join.side.extends_left for join in block.joins):
+            return block, []
+        items, keys = block.items, Keys()
+        for at, item in enumerate(items):
+            items[at], own = self._of_item(item)
+            keys += own
+            if not keys and not (isinstance(block, Select) and block.group):
                 break
-        return keys
+        return block.with_items(items), keys
 
-    def _of_item(self, item: exp.Expr) -> Keys:
-        if isinstance(item, exp.Subquery):
-            return self._of_query(item.unnest())
-        if not isinstance(item, exp.Table) or item.name not in self._ctes or not (keys := self._of_query(self._ctes[item.name])):
-            return []
-        outputs = _output_names(self._ctes[item.name])
-        for _ in outputs[len(item.alias_column_names) :]:
-            item.args["alias"].append("columns", exp.to_identifier(next(self._names)))
-        return [_by(key, item.alias_column_names[outputs.index(key.this.name)]) for key in keys]
+    def _of_item(self, item: Item) -> tuple[Item, Keys]:
+        if isinstance(item, Derived):
+            query, keys = self._of_query(item.query)
+            return replace(item, query=query), keys
+        if isinstance(item, Expansion):
+            item, keys = self.of_rows(item)
+            item, numbers = self._giving(item, [exp.Ordered(this=ordinality())] if keys else [])
+            return item, keys + numbers
+        if not isinstance(item, CteReference) or item.target not in self.ctes:
+            return item, []
+        if item.target not in self._sorted_ctes:
+            self._sorted_ctes[item.target] = self._of_query(self.ctes[item.target])
+        query, keys = self._sorted_ctes[item.target]
+        columns = (*item.columns, *[next(self._names) for _ in query.columns[len(item.columns) :]])
+        return replace(item, columns=columns), [_by(key, columns[query.columns.index(key.this.name)]) for key in keys]
 
-    def _of_query(self, query: exp.Expr) -> Keys:
-        if id(query) not in self._known:
-            is_appended = isinstance(query, exp.Union) and not query.args.get("distinct")
-            self._known[id(query)] = self._of_union(query) if is_appended else self._of_select(query) if type(query) is exp.Select else []
-        return self._known[id(query)]
+    def _of_query(self, query: Query) -> tuple[Query, Keys]:
+        if isinstance(query, Compound):
+            return self._of_union(query)
+        if query.order:
+            query, keys = self._giving(query, query.order, query.columns)
+            return replace(query, order=tuple(keys)), keys
+        query, keys = self.of_rows(query) if _passes_order(query) else (query, [])
+        return (query, keys) if query.is_star else self._giving(query, keys)
 
-    def _of_select(self, select: exp.Expr) -> Keys:
-        if order := select.args.get("order"):
-            for key in order.expressions:
-                if not isinstance(key.this, exp.Column) or key.this.name not in _output_names(select):
-                    key.set("this", self._output(select, key.this.copy()))
-            return list(order.expressions)
-        keys = self.of_rows(select) if _passes_order(select) else []
-        if keys and calls_of(select):
-            return [*keys, exp.Ordered(this=self._output(select, ordinality()))]
-        return keys if select.is_star else [_by(key, self._output(select, key.this.copy()).name) for key in keys]
-
-    def _of_union(self, union: exp.Expr) -> Keys:
+    def _of_union(self, union: Compound) -> tuple[Query, Keys]:
         """Order the rows of UNION ALL by their side, and then as that side does, if one of them is sorted."""
-        sides, waiting = [], [union]
-        while waiting:
-            side = waiting.pop().unnest()
-            if isinstance(side, exp.Union) and not side.args.get("distinct"):
-                waiting += [side.expression, side.this]
-            else:
-                sides.append(side)
-        if any(type(side) is not exp.Select or side.is_star for side in sides):
-            return []
-        # The keys of one side are further outputs, which all sides need.  So a SELECT above each side leaves them out.
-        outputs = [[column(each.alias, type_of(each.this), nullable=True, ordinal=0) for each in side.expressions] for side in sides]
-        orders = list(map(self._of_query, sides))
-        if not any(orders):
-            return []
-        found: Keys = []
+        appended = _appended(union)
+        sides = [side for side in appended if isinstance(side, Select) and not side.is_star]
+        orders = list(map(self._of_query, sides)) if len(sides) == len(appended) else []
+        if not any(keys for _, keys in orders):
+            return union, []
+        above: dict[Relational, tuple[Select, Keys]] = {}
         for number, side in enumerate(sides):
-            keys: list[tuple[exp.Expr, bool]] = [(exp.Ordered(this=constant(number, INT)), True)]
-            keys += [(key, at == number) for at, order in enumerate(orders) for key in order]
-            above = exp.Select(expressions=[as_output(each, each.name) for each in outputs[number]])
-            added = [self._output(above, key.this.copy() if is_own else constant(None, type_of(key.this))) for key, is_own in keys]
-            found = found or [_by(key, output.name) for (key, _), output in zip(keys, added)]
-            side.replace(above)
-            above.set("from_", exp.From(this=exp.Subquery(this=side, alias=exp.TableAlias(this=exp.to_identifier(next(self._names))))))
-        return found
+            # The keys of one side are further outputs, which all sides need.  So a SELECT above each side gives them all.
+            keys: Keys = [exp.Ordered(this=constant(number, INT))]
+            for at, (_, own) in enumerate(orders):
+                keys += own if at == number else [sorted_by(key, constant(None, type_of(key.this))) for key in own]
+            outputs = tuple([Output(name, column_for(name, value)) for name, value in side.outputs])
+            above[side] = self._giving(Select(outputs, Derived(orders[number][0], next(self._names))), keys)
 
-    def _output(self, select: exp.Expr, value: exp.Expr) -> exp.Expr:
-        """Add an output to a SELECT, and return its column."""
-        select.append("expressions", as_output(value, name := next(self._names)))
-        return column(name, type_of(value), nullable=True, ordinal=0)
+        def with_sides(node: Relational) -> Relational:
+            return above[node][0] if node in above else with_children(node, with_sides)
+
+        return with_children(union, with_sides), above[sides[0]][1]
+
+    def _giving(self, block: AnyBlock, keys: Sequence[exp.Expr], given: Sequence[str] = ()) -> tuple[AnyBlock, Keys]:
+        """Add outputs for sort keys, except for some columns that the block gives."""
+        names = [key.this.name if isinstance(key.this, exp.Column) and key.this.name in given else next(self._names) for key in keys]
+        return block.with_more(Output(name, key.this) for name, key in zip(names, keys) if name not in given), list(map(_by, keys, names))
 
 
-def _output_names(query: exp.Expr) -> list[str]:
-    assert isinstance(query, exp.Query), query
-    return query.named_selects
+def _appended(query: Query) -> list[Query]:
+    """Return the sides of a chain of UNION ALL."""
+    if isinstance(query, Compound) and query.operator is SetOperator.UNION and not query.is_distinct:
+        return _appended(query.left) + _appended(query.right)
+    return [query]
 
 
 def _by(key: exp.Expr, name: str) -> exp.Expr:
-    """Copy an element of ORDER BY for another column."""
-    copied = key.copy()
-    copied.set("this", column(name, type_of(key.this), nullable=True, ordinal=0))
-    return copied
+    return sorted_by(key, column_for(name, key.this))

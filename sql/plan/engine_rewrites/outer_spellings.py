@@ -16,33 +16,46 @@ from collections.abc import Iterator, Mapping
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, column, constant, mark, type_of
-from dsdb.sql.bind.queries.scope import BaseSource, column_names_of
-from dsdb.sql.bind.rewriting import from_items, has_unseen_spellings
+from dsdb.sql.bind.bound import column_for, constant, mark, type_of
+from dsdb.sql.bind.relational import Block, Derived, Item, Output, Quantified, Query, Relational, Select, SubQuery
+from dsdb.sql.bind.rewriting import Node, has_unseen_spellings, relations_in, rewritten, with_children, with_own_scalars
 from dsdb.sql.types.sql_type import BOOL, TEXT
 
-_COMPARISONS = (exp.EQ, exp.NEQ, exp.LT, exp.LTE, exp.GT, exp.GTE, exp.NullSafeEQ, exp.NullSafeNEQ, exp.Is, exp.In)
+_COMPARISONS = (exp.EQ, exp.NEQ, exp.LT, exp.LTE, exp.GT, exp.GTE, exp.NullSafeEQ, exp.NullSafeNEQ, exp.Is, exp.In, Quantified)
 _ARITHMETIC = (exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Neg)
 
 
-def pass_spellings(tree: exp.Expr, sources: Mapping[str, BaseSource], names: Iterator[str]) -> None:
-    """Rewrite a bound query in place.  names: gives unused ones."""
-    texts: dict[tuple[int, str], str] = {}
-    for node in list(tree.find_all(exp.Column)):
-        if node.parent_select is tree or "type" not in node.meta or not has_unseen_spellings(type_of(node)) or _is_only_compared(node):
-            continue
-        item = _outer_item(node, sources)
-        if item is None:
-            continue
-        key = id(item.parent_select), node.name
-        if key not in texts:
-            texts[key] = next(names)
-            text = mark(exp.TryCast(this=node.copy(), to=exp.DataType.build("varchar")), TEXT)
-            rows = exp.Select(expressions=[exp.Star(), as_output(text, texts[key])])
-            item.replace(rows.subquery(next(names), copy=False))
-            rows.set("from_", exp.From(this=item))
-        is_null = mark(exp.Is(this=column(texts[key], TEXT, nullable=True, ordinal=0), expression=exp.Null()), BOOL)
-        node.replace(mark(exp.Case(ifs=[exp.If(this=is_null, true=constant(None, type_of(node)))], default=node.copy()), type_of(node)))
+def pass_spellings(tree: Query, names: Iterator[str]) -> Query:
+    """Rewrite a bound query.  names: gives unused ones."""
+    has_any = any(_needs_text(node) for relation in relations_in(tree)[1:] for node in relation.scalar_nodes)
+    return _passing(tree, {}, names) if has_any else tree
+
+
+def _passing(node: Node, outer: Mapping[str, dict[str, Output]], names: Iterator[str]) -> Node:
+    """Rewrite a tree.  outer: for each column of the blocks around it, the texts that its block must compute, by column."""
+    texts: dict[str, Output] = {}
+    read = node.item_columns if isinstance(node, Block) else []
+    own, inside = {*read, *node.columns}, {**outer, **dict.fromkeys(read, texts)}
+
+    def with_text(part: exp.Expr) -> exp.Expr | None:
+        if not _needs_text(part) or part.name in own or part.name not in outer:
+            return part if isinstance(part, SubQuery) else None
+        wanted = outer[part.name]
+        if part.name not in wanted:
+            wanted[part.name] = Output(next(names), mark(exp.TryCast(this=part.copy()), TEXT))
+        is_null = mark(exp.Is(this=column_for(*wanted[part.name]), expression=exp.Null()), BOOL)
+        return mark(exp.Case(ifs=[exp.If(this=is_null, true=constant(None, type_of(part)))], default=part.copy()), type_of(part))
+
+    def giving_texts(child: Relational) -> Relational:
+        outputs = tuple([texts[name] for name in child.columns if name in texts])
+        return Derived(Select(outputs, child, is_star=True), next(names)) if outputs and isinstance(child, Item) else child
+
+    node = with_children(node, lambda child: _passing(child, inside, names))
+    return with_children(with_own_scalars(node, lambda scalar: rewritten(scalar, with_text)), giving_texts)
+
+
+def _needs_text(node: exp.Expr) -> bool:
+    return isinstance(node, exp.Column) and has_unseen_spellings(type_of(node)) and not _is_only_compared(node)
 
 
 def _is_only_compared(node: exp.Expr) -> bool:
@@ -50,16 +63,3 @@ def _is_only_compared(node: exp.Expr) -> bool:
     while isinstance(node.parent, _ARITHMETIC) and type_of(node).is_float:
         node = node.parent
     return isinstance(node.parent, _COMPARISONS)
-
-
-def _outer_item(node: exp.Expr, sources: Mapping[str, BaseSource]) -> exp.Expr | None:
-    """Return the item of FROM that has a column, if it belongs to an outer query."""
-    own = select = node.parent_select
-    while select is not None:
-        for item in from_items(select):
-            if node.name in column_names_of(item, sources):
-                return None if select is own else item
-        if select is own and node.name in select.named_selects:
-            return None
-        select = select.parent_select
-    return None

@@ -9,10 +9,11 @@ from typing import TypeAlias
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import arguments_of, call_of, constant_of, is_constant, routine_of, type_of
+from dsdb.sql.bind.relational import SubQueryKind
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.bind.stored.expression_printer import ExpressionPrinter, Level, Printed, Style
 from dsdb.sql.functions import OVERLOADS
-from dsdb.sql.plan.operators import Subplan, SubplanKind, subplan_of, subplans_in
+from dsdb.sql.plan.operators import Subplan, subplan_of, subplans_in
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
@@ -90,7 +91,7 @@ class ScalarPrinter(ExpressionPrinter):
         name = self.name_subplan(subplan)
         if subplan.comparison is not None:
             return f"({self.listed(operands)} {_SYMBOLS[type(subplan.comparison)]} {subplan.kind.name} ({name}))"
-        return f"({name})" if subplan.kind is SubplanKind.VALUE else f"{subplan.kind.name}({name})"
+        return f"({name})" if subplan.kind is SubQueryKind.VALUE else f"{subplan.kind.name}({name})"
 
     def _bound_call(self, node: exp.Expr, name: str, *, reads_session: bool) -> str:
         arguments = list(map(self.text, arguments_of(node)[: -1 if reads_session else None]))

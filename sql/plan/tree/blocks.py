@@ -11,7 +11,7 @@ Invariants:
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from functools import partial
+from dataclasses import replace
 
 import msgspec
 from sqlglot import exp
@@ -19,9 +19,18 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import conjuncts_of, constant, constant_of, is_constant, mark, type_of
 from dsdb.sql.bind.queries.barriers import is_barrier
 from dsdb.sql.bind.queries.group_by import is_same
-from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate, is_key_aggregate
+from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate, is_grouped, is_key_aggregate
 from dsdb.sql.bind.queries.row_security import is_harmless
-from dsdb.sql.bind.rewriting import clause_of, column_names, from_items, is_volatile, own_nodes, rewritten, with_columns
+from dsdb.sql.bind.relational import Select
+from dsdb.sql.bind.rewriting import (
+    column_names,
+    has_query,
+    has_volatile,
+    has_window,
+    rewritten_by_level,
+    with_columns,
+    written_order,
+)
 from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.plan.nearest_paths import as_approximate
 from dsdb.sql.plan.operators import Append, Distinct, Estimate, Limit, Operator, Scan, Sort, walk
@@ -35,99 +44,73 @@ LIMIT_DEFAULT = 20
 """Rows of a LIMIT whose value the planner cannot know."""
 
 
-class Clauses:
-    """The clauses of a SELECT that follow its rows or groups.  outputs: by name, without those of `*`."""
-
-    def __init__(self, select: exp.Expr) -> None:
-        self.outputs: dict[str, exp.Expr] = {each.alias: each.this for each in select.expressions if isinstance(each, exp.Alias)}
-        self.is_star = select.is_star
-        self.having = conjuncts_of(clause_of(select, "having"))
-        self.order: list[exp.Expr] = list(select.args["order"].expressions) if select.args.get("order") else []
-        distinct = select.args.get("distinct")
-        self.is_distinct = distinct is not None
-        self.distinct_on: list[exp.Expr] = list(distinct.args["on"].expressions) if distinct and distinct.args.get("on") else []
-        self.limit, self.offset = clause_of(select, "limit"), clause_of(select, "offset")
-        self.is_barrier = is_barrier(self.limit)
-        """Whether conditions that may raise errors must stay outside."""
-        self.limit = None if self.is_barrier else self.limit
-        self.is_grouped = bool(select.args.get("group") or self.having) or any(map(contains_aggregate, self.scalars()))
-
-    def scalars(self) -> list[exp.Expr]:
-        """Return the expressions that are evaluated over the rows or groups."""
-        return [*self.outputs.values(), *self.having, *self.order, *self.distinct_on]
-
-    def written_order(self) -> tuple[exp.Expr, ...]:
-        """Return ORDER BY with expressions in place of the names of outputs."""
-        return tuple([with_columns(element, self.outputs) for element in self.order])
-
-
-def plan_block(select: exp.Expr, scope: Scope, request: Request) -> Operator:
+def plan_block(select: Select, scope: Scope, request: Request) -> Operator:
     """Plan a SELECT without WITH and locks.  Raises EngineOnlyError, NoOrderError."""
-    clauses = Clauses(select)
-    if request.is_derived and not clauses.is_distinct:
-        used = scope.planning.used
-        clauses.outputs = {name: value for name, value in clauses.outputs.items() if name in used or any(map(is_volatile, value.walk()))}
-    has_windows = any(isinstance(node, exp.Window) for scalar in clauses.scalars() for node in own_nodes(scalar))
-    pushed = [each for each in request.conditions if not has_windows and _may_push(each, select, clauses)]
+    has_groups = is_grouped(select)
+    if request.is_derived and not select.is_distinct:
+        select = replace(
+            select, outputs=tuple([each for each in select.outputs if each.name in scope.planning.used or has_volatile(each.value)])
+        )
+    outputs, has_windows = dict(select.outputs), has_window(select.results)
+    has_plain_keys = bool(select.group) and all(isinstance(element, exp.Column) for element in select.group)
+    pushed = [each for each in request.conditions if not has_windows and (has_plain_keys or not has_groups) and _may_push(each, select)]
     kept = [each for each in request.conditions if not any(each is other for other in pushed)]
-    conditions = (*conjuncts_of(clause_of(select, "where")), *(with_columns(each, clauses.outputs) for each in pushed))
+    conditions = (*conjuncts_of(select.where), *(with_columns(each, outputs) for each in pushed))
+    select = replace(select, limit=None) if is_barrier(select.limit) else select
     if request.order:
-        if has_windows or clauses.is_grouped or clauses.is_distinct or clauses.order or clauses.limit or clauses.offset:
+        if has_windows or has_groups or select.is_distinct or select.order or select.counts:
             raise NoOrderError
-        order = tuple([with_columns(element, clauses.outputs) for element in request.order])
-        plan = finished(plan_from(select, scope, Request(conditions, order)), clauses, scope)
-    elif clauses.is_grouped or has_windows:
-        plan = _grouped(select, clauses, conditions, scope) if clauses.is_grouped else plan_from(select, scope, Request(conditions))
-        plan = windowed(plan, _take(_is_own_window, clauses, scope), scope) if has_windows else plan
-        plan = finished(plan, clauses, scope)
+        order = tuple([with_columns(element, outputs) for element in request.order])
+        plan = finished(plan_from(select, scope, Request(conditions, order)), select, scope)
+    elif has_groups or has_windows:
+        select, plan = _grouped(select, conditions, scope) if has_groups else (select, plan_from(select, scope, Request(conditions)))
+        if has_windows:
+            select, windows = _take(_is_own_window, select, scope)
+            plan = windowed(plan, windows, scope)
+        plan = finished(plan, select, scope)
     else:
-        plan = _ungrouped(select, clauses, conditions, scope, request.rows)
+        plan = _ungrouped(select, conditions, scope, request.rows)
     return filtered(plan, kept, scope)
 
 
-def _may_push(condition: exp.Expr, select: exp.Expr, clauses: Clauses) -> bool:
+def _may_push(condition: exp.Expr, select: Select) -> bool:
     """Tell whether a condition on the outputs can be tested on the rows of FROM instead."""
-    group = select.args.get("group")
-    has_plain_keys = group is not None and all(isinstance(element, exp.Column) for element in group.expressions)
-    if clauses.limit or clauses.offset or clauses.distinct_on or (clauses.is_grouped and not has_plain_keys):
+    outputs = dict(select.outputs)
+    if select.offset or select.distinct_on or any(map(has_volatile, select.values)):
         return False
-    if any(is_volatile(node) for value in clauses.outputs.values() for node in value.walk()):
+    if select.limit and not (is_barrier(select.limit) and is_harmless(with_columns(condition, outputs))):
         return False
-    if clauses.is_barrier and not is_harmless(with_columns(condition, clauses.outputs)):
-        return False
-    values = [clauses.outputs[name] for name in sorted(column_names([condition])) if name in clauses.outputs]
-    return not any(contains_aggregate(value) or value.find(exp.Query) for value in values)
+    return not any(contains_aggregate(outputs[name]) or has_query(outputs[name]) for name in column_names([condition]) if name in outputs)
 
 
-def _ungrouped(select: exp.Expr, clauses: Clauses, conditions: tuple[exp.Expr, ...], scope: Scope, wanted: float) -> Operator:
+def _ungrouped(select: Select, conditions: tuple[exp.Expr, ...], scope: Scope, wanted: float) -> Operator:
     """Plan a SELECT with a sort, or with an index that has its order, whichever costs less."""
-    rows = min(_rows_of(clauses.limit, scope, ALL_ROWS), wanted) + _rows_of(clauses.offset, scope, 0)
-    source = plan_from(select, scope, Request(conditions, rows=ALL_ROWS if clauses.order else rows))
-    plans = [finished(source, clauses, scope)]
-    if clauses.order and not source.estimate.is_single:
+    rows = min(_rows_of(select.limit, scope, ALL_ROWS), wanted) + _rows_of(select.offset, scope, 0)
+    source = plan_from(select, scope, Request(conditions, rows=ALL_ROWS if select.order else rows))
+    plans = [finished(source, select, scope)]
+    if select.order and not source.estimate.is_single:
         with suppress(NoOrderError):
-            plans.append(_by_index(select, clauses, Request(conditions, clauses.written_order(), rows), scope))
+            plans.append(_by_index(select, Request(conditions, written_order(select), rows), scope))
     return min(plans, key=lambda plan: plan.estimate.cost_of_first(wanted))
 
 
-def _by_index(select: exp.Expr, clauses: Clauses, request: Request, scope: Scope) -> Operator:
+def _by_index(select: Select, request: Request, scope: Scope) -> Operator:
     """Plan a SELECT whose rows come from an index in the order of a request.  Raises NoOrderError."""
-    counts = [count for count in (clauses.limit, clauses.offset) if count is not None]
-    has_fixed_limit = clauses.limit is not None and not any(is_volatile(node) for count in counts for node in count.walk())
-    if not (scope.planning.options.may_approximate and has_fixed_limit and len(request.order) == 1 and not clauses.is_distinct):
-        return finished(plan_from(select, scope, request), clauses, scope, is_sorted=True)
+    has_fixed_limit = select.limit is not None and not any(map(has_volatile, select.counts))
+    if not (scope.planning.options.may_approximate and has_fixed_limit and len(request.order) == 1 and not select.is_distinct):
+        return finished(plan_from(select, scope, request), select, scope, is_sorted=True)
     source = plan_from(select, scope, request._replace(order=(as_approximate(request.order[0]),)))
     if not any(isinstance(each, Scan) and each.nearest is not None for each in walk(source)):
-        return finished(source, clauses, scope, is_sorted=True)
-    first = limited(source, clauses.limit, clauses.offset, scope)
-    return finished(msgspec.structs.replace(first, gives_skipped=True, estimate=first.estimate._replace(is_single=False)), clauses, scope)
+        return finished(source, select, scope, is_sorted=True)
+    first = limited(source, select.limit, select.offset, scope)
+    return finished(msgspec.structs.replace(first, gives_skipped=True, estimate=first.estimate._replace(is_single=False)), select, scope)
 
 
-def finished(source: Operator, clauses: Clauses, scope: Scope, *, is_sorted: bool = False) -> Operator:
+def finished(source: Operator, select: Select, scope: Scope, *, is_sorted: bool = False) -> Operator:
     """Add ORDER BY, DISTINCT, LIMIT and the outputs to the rows or groups of a SELECT."""
-    planning, outputs = scope.planning, clauses.outputs
-    keys = clauses.distinct_on or ([planning.column(name) for name in outputs] if clauses.is_distinct else [])
-    order = [] if is_sorted or source.estimate.is_single else clauses.order
+    planning, outputs = scope.planning, dict(select.outputs)
+    keys = select.distinct_on or ([planning.column(name) for name in outputs] if select.is_distinct else [])
+    order = () if is_sorted or source.estimate.is_single else select.order
     named = column_names([*keys, *order])
     early = [(name, value) for name, value in outputs.items() if name in named and not isinstance(value, exp.Column)]
     plan = projected(source, early, scope, keeps_source=True)
@@ -138,9 +121,9 @@ def finished(source: Operator, clauses: Clauses, scope: Scope, *, is_sorted: boo
         plan = Sort(columns=plan.columns, estimate=blocking(with_scalars(plan.estimate, planned)), source=plan, order=planned)
     if keys:
         plan = distinct(plan, [with_columns(key, renamed) for key in keys], scope)
-    if clauses.limit is not None or clauses.offset is not None:
-        plan = limited(plan, clauses.limit, clauses.offset, scope)
-    return projected(plan, list(outputs.items()), scope, keeps_source=clauses.is_star)
+    if select.counts:
+        plan = limited(plan, select.limit, select.offset, scope)
+    return projected(plan, list(outputs.items()), scope, keeps_source=select.is_star)
 
 
 def distinct(source: Operator, keys: Sequence[exp.Expr], scope: Scope) -> Operator:
@@ -170,53 +153,48 @@ def _rows_of(count: exp.Expr | None, scope: Scope, absent: float) -> float:
     return max(value, 0) if isinstance(value, int) else absent
 
 
-def _grouped(select: exp.Expr, clauses: Clauses, conditions: tuple[exp.Expr, ...], scope: Scope) -> Operator:
-    """Plan the groups that satisfy HAVING, and replace the aggregates in the clauses by their columns."""
-    own = {name for item in from_items(select) for name in scope.planning.names_of(item)}
+def _grouped(select: Select, conditions: tuple[exp.Expr, ...], scope: Scope) -> tuple[Select, Operator]:
+    """Return a SELECT with columns in place of its aggregates, and the plan of the groups that satisfy HAVING."""
+    own = set(select.item_columns)
 
     def is_ours(node: exp.Expr, is_nested: bool) -> bool:
         return is_key_aggregate(node, own) if is_nested else is_group_aggregate(node)
 
-    group, aggregates = select.args.get("group"), _take(is_ours, clauses, scope)
+    above, aggregates = _take(is_ours, select, scope)
     source = plan_from(select, scope, Request(conditions))
-    if group is None and not source.estimate.is_single:
+    if not select.group and not source.estimate.is_single:
         with suppress(NoOrderError):
             firsts = _first_rows(select, list(aggregates.values()), conditions, scope)
             source = min(source, firsts, key=lambda plan: plan.estimate.cost)
-    return filtered(aggregated(source, group, aggregates, scope), clauses.having, scope)
+    return above, filtered(aggregated(source, select.group, aggregates, scope), conjuncts_of(above.having), scope)
 
 
 def _is_own_window(node: exp.Expr, is_nested: bool) -> bool:
     return isinstance(node, exp.Window) and not is_nested
 
 
-def _take(is_taken: Callable[[exp.Expr, bool], bool], clauses: Clauses, scope: Scope) -> dict[str, exp.Expr]:
-    """Replace the aggregates or window functions in the clauses by new columns.  Return them by the names of these.
+def _take(is_taken: Callable[[exp.Expr, bool], bool], select: Select, scope: Scope) -> tuple[Select, dict[str, exp.Expr]]:
+    """Replace the aggregates or window functions of a SELECT by new columns.  Also return them, by the names of these.
 
     is_taken: gets a node, and whether it stands in a sub-query.
     """
     calls: dict[str, exp.Expr] = {}
 
-    def replace(node: exp.Expr, is_nested: bool = False) -> exp.Expr | None:
-        if isinstance(node, exp.Query) and not is_nested:
-            return rewritten(node, partial(replace, is_nested=True))
+    def taken(node: exp.Expr, is_nested: bool) -> exp.Expr | None:
         if not is_taken(node, is_nested):
             return None
-        is_shared = not any(map(is_volatile, node.walk()))
+        is_shared = not has_volatile(node)
         name = next((name for name, known in calls.items() if is_shared and is_same(known, node)), None)
         name = name or scope.planning.new_column(type_of(node)).name
         calls[name] = node
         return scope.planning.column(name)
 
-    clauses.outputs = {name: rewritten(value, replace) for name, value in clauses.outputs.items()}
-    for nodes in (clauses.having, clauses.order, clauses.distinct_on):
-        nodes[:] = [rewritten(node, replace) for node in nodes]
-    return calls
+    return select.with_results(lambda value: rewritten_by_level(value, taken)), calls
 
 
-def _first_rows(select: exp.Expr, aggregates: Sequence[exp.Expr], conditions: tuple[exp.Expr, ...], scope: Scope) -> Operator:
+def _first_rows(select: Select, aggregates: Sequence[exp.Expr], conditions: tuple[exp.Expr, ...], scope: Scope) -> Operator:
     """Plan the few rows of a table among which all its minimums and maximums are.  Raises NoOrderError."""
-    if len(from_items(select)) != 1 or not aggregates or any(is_volatile(node) for node in select.walk()):
+    if len(select.items) != 1 or not aggregates or has_volatile(select):
         raise NoOrderError
     if not all(call.name in ("min", "max") and isinstance(call.expressions[0], exp.Column) for call in aggregates):
         raise NoOrderError

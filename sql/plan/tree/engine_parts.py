@@ -5,16 +5,17 @@ Invariants:
 """
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from functools import cache, partial
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, call_of, conjunction, conjuncts_of, constant, type_of
+from dsdb.sql.bind.bound import call_of, conjunction, conjuncts_of, constant, type_of
 from dsdb.sql.bind.queries.from_clause import push_down
 from dsdb.sql.bind.queries.scope import BaseSource
-from dsdb.sql.bind.queries.select import filler
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.rewriting import clause_of, column_names, from_items, rewritten
+from dsdb.sql.bind.relational import GroupElement, Item, Output, Query, Select, TableInput, filler, outputs_of
+from dsdb.sql.bind.rewriting import column_names, find_relations, rewritten, with_scalars_rewritten
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, EngineStep, Estimate, Operator, ProjectSet, RecursiveUnion, Scan, Window, walk
 from dsdb.sql.plan.select import SelectPlan, plan_select
@@ -38,31 +39,25 @@ UNKNOWN = Estimate(1_000.0, 5.0 * ENGINE_COST, 5.0 * ENGINE_COST)
 """Of a query that only the engine can run."""
 
 
-def as_query(node: exp.Expr, scope: Scope, request: Request) -> exp.Expr:
+def as_query(node: Query | Item, scope: Scope, request: Request) -> Query:
     """Return a query for an item of FROM with the conditions and order of a request; any other query as it is."""
-    if not request.is_derived:
-        return node.unnest() if isinstance(node, exp.Subquery) else node
+    if isinstance(node, Query):
+        return node
     planning = scope.planning
-    names = [name for name in planning.names_of(node) if name in planning.used and name in planning.types]
-    where = conjunction([condition.copy() for condition in request.conditions])
-    return exp.Select(
-        expressions=[as_output(planning.column(name), name) for name in names] or [filler("nothing")],
-        from_=exp.From(this=node.copy()),
-        where=None if where is None else exp.Where(this=where),
-        order=exp.Order(expressions=[element.copy() for element in request.order]) if request.order else None,
-    )
+    outputs = [Output(name, planning.column(name)) for name in node.columns if name in planning.used and name in planning.types]
+    return Select(tuple(outputs) or filler("nothing"), node, where=conjunction(request.conditions), order=request.order)
 
 
-def engine_query(query: exp.Expr, scope: Scope, estimate: Estimate, columns: Sequence[ResultColumn] | None = None) -> EngineQuery:
+def engine_query(query: Query, scope: Scope, estimate: Estimate, columns: Sequence[ResultColumn] | None = None) -> EngineQuery:
     """Make the operator that runs a query in the engine.  columns: of the statement's result, if it is that query."""
-    names = scope.planning.names_of(query)
+    names = query.columns
     if columns is None:
         columns = [ResultColumn(name, scope.planning.types.get(name, BOOL)) for name in names]
     stages, is_correlated = cache(partial(_stages, query, scope, tuple(columns))), scope.count > scope.planning.parameter_count
-    return EngineQuery(columns=tuple(names), estimate=estimate, results=tuple(columns), stages=stages, is_correlated=is_correlated)
+    return EngineQuery(columns=names, estimate=estimate, results=tuple(columns), stages=stages, is_correlated=is_correlated)
 
 
-def engine_step(source: Operator, outputs: Mapping[str, exp.Expr], scope: Scope, group: exp.Expr | None = None) -> EngineStep:
+def engine_step(source: Operator, outputs: Mapping[str, exp.Expr], scope: Scope, group: tuple[GroupElement, ...] = ()) -> EngineStep:
     """Make the operator that computes aggregates or window functions in the engine, over the rows of a plan.
 
     Raises EngineOnlyError in a trial, because the engine can then run the plan too.
@@ -80,38 +75,31 @@ def engine_step(source: Operator, outputs: Mapping[str, exp.Expr], scope: Scope,
         operands[value.name] = node
         return value
 
-    values = [as_output(rewritten(value, awaited).copy(), name) for name, value in outputs.items()]
-    read = {name: planning.column(name) for name in sorted(column_names(values).intersection(source.columns))} | operands
+    values = {name: rewritten(value, awaited) for name, value in outputs.items()}
+    read = {name: planning.column(name) for name in sorted(column_names(values.values()).intersection(source.columns))} | operands
     # Counting rows needs some column.
     rows = projected(source, list(read.items()) or [(planning.new_column(BOOL).name, constant(True, BOOL))], scope)
     inputs, name = tuple([ResultColumn(each, planning.types[each]) for each in rows.columns]), f"rows_{len(planning.sources)}"
     table = given_descriptor(0, name, tuple([(each.name, each.type) for each in inputs]))
     planning.sources[name] = BaseSource(name, table, {each: at for at, each in enumerate(rows.columns)})
-    query = exp.Select(expressions=values, from_=exp.From(this=exp.table_(name)), group=group and group.copy())
+    query = Select(outputs_of(values), planning.sources[name].item(), group=group)
     cost = rows.estimate.cost + ENGINE_COST
     step = engine_query(query, scope, Estimate(rows.estimate.rows, cost, cost))
     return EngineStep(columns=step.columns, estimate=step.estimate, source=rows, inputs=inputs, stages=step.stages)
 
 
-def _stages(query: exp.Expr, scope: Scope, columns: tuple[ResultColumn, ...]) -> SelectPlan:
-    def replace(node: exp.Expr) -> exp.Expr | None:
+def _stages(query: Query, scope: Scope, columns: tuple[ResultColumn, ...]) -> SelectPlan:
+    def passed(node: exp.Expr) -> exp.Expr | None:
         return parameter(scope.outer[node.name], type_of(node)) if isinstance(node, exp.Column) and node.name in scope.outer else None
 
-    tree = (rewritten(query, replace) if scope.outer else query).copy()
-    assert isinstance(tree, exp.Query), tree
-    named = {table.name for table in tree.find_all(exp.Table)}
+    tree = with_scalars_rewritten(query, passed) if scope.outer else query
+    named = {table.name for table in find_relations(tree, TableInput)}
     sources = [source.copy() for name, source in scope.planning.sources.items() if name in named]
-    _push_to_table(tree, sources)
+    if isinstance(tree, Select) and isinstance(tree.first, TableInput) and not tree.joins and tree.where:
+        # Conditions that an outer plan has added can narrow the spans of the only table.
+        table = [source for source in sources if source.input_name == tree.first.name and source.is_stored]
+        tree = replace(tree, where=conjunction(push_down(conjuncts_of(tree.where), table)))
     return plan_select(WholeQuery(tree=tree, columns=columns, sources=tuple(sources)))
-
-
-def _push_to_table(tree: exp.Query, sources: Sequence[BaseSource]) -> None:
-    """Move conditions that an outer plan has added to the only table of a SELECT, where they can narrow its spans."""
-    items = from_items(tree)
-    if len(items) == 1 and isinstance(items[0], exp.Table) and tree.args.get("where"):
-        table = [source for source in sources if source.input_name == items[0].name and source.is_stored]
-        kept = conjunction(push_down(conjuncts_of(clause_of(tree, "where")), table))
-        tree.set("where", None if kept is None else exp.Where(this=kept))
 
 
 def adaptive(by_rows: Operator, in_engine: EngineQuery, scope: Scope) -> Operator:

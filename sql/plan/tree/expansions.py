@@ -5,8 +5,8 @@ The estimate does not depend on the arguments.  A run sees how many values they 
 
 from sqlglot import exp
 
-from dsdb.sql.bind.queries.expansion import calls_of, is_outer
-from dsdb.sql.bind.rewriting import column_names, is_volatile, rewritten
+from dsdb.sql.bind.relational import Expansion
+from dsdb.sql.bind.rewriting import column_names, has_volatile, rewritten
 from dsdb.sql.plan.operators import Estimate, Operator, ProjectSet
 from dsdb.sql.plan.tree.joins import plan_from
 from dsdb.sql.plan.tree.scalars import filtered, plan_scalar, with_scalars
@@ -16,14 +16,14 @@ VALUES_EXPECTED = 10
 """Values that a call is expected to give."""
 
 
-def plan_expansion(select: exp.Expr, scope: Scope, request: Request) -> Operator:
+def plan_expansion(expansion: Expansion, scope: Scope, request: Request) -> Operator:
     """Plan an expansion.  Conditions and an order that do not concern its calls go to its FROM.  Raises EngineOnlyError, NoOrderError."""
-    calls = calls_of(select)
+    calls = dict(expansion.outputs)
     if not column_names(request.order).isdisjoint(calls):
         raise NoOrderError
-    may_push = not any(is_volatile(node) for call in calls.values() for node in call.walk())
+    may_push = not any(map(has_volatile, expansion.values))
     pushed = [each for each in request.conditions if may_push and scope.names_in(each).isdisjoint(calls)]
-    source = plan_from(select, scope, Request(tuple(pushed), request.order, request.rows))
+    source = plan_from(expansion, scope, Request(tuple(pushed), request.order, request.rows))
 
     def planned(call: exp.Expr) -> exp.Expr:
         return rewritten(call, lambda part: None if part is call else plan_scalar(part, source.columns, scope))
@@ -36,6 +36,6 @@ def plan_expansion(select: exp.Expr, scope: Scope, request: Request) -> Operator
         estimate=Estimate(rows, before.cost + rows, before.startup),
         source=source,
         calls=planned_calls,
-        is_outer=is_outer(calls.values()),
+        is_outer=expansion.is_outer,
     )
     return filtered(plan, [each for each in request.conditions if not any(each is other for other in pushed)], scope)

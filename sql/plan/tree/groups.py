@@ -11,7 +11,8 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of
 from dsdb.sql.bind.queries.group_by import GROUPING, grouping_sets, is_same
-from dsdb.sql.bind.rewriting import is_volatile, rewritten
+from dsdb.sql.bind.relational import GroupElement, group_keys
+from dsdb.sql.bind.rewriting import columns_in, has_volatile, rewritten
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.plan.operators import Aggregate, Estimate, Operator, Window
 from dsdb.sql.plan.tree.engine_parts import engine_step
@@ -28,12 +29,12 @@ def blocking(source: Estimate) -> Estimate:
     return Estimate(source.rows, cost, cost, source.is_single)
 
 
-def aggregated(source: Operator, group: exp.Expr | None, aggregates: Mapping[str, exp.Expr], scope: Scope) -> Operator:
+def aggregated(source: Operator, group: tuple[GroupElement, ...], aggregates: Mapping[str, exp.Expr], scope: Scope) -> Operator:
     """Plan the keys of a GROUP BY, and aggregates by the names of their columns.  Raises EngineOnlyError."""
-    keys = {} if group is None else {key.name: key for key in group.find_all(exp.Column, bfs=False)}
-    sets = tuple([frozenset(key.name for key in each) for each in grouping_sets([] if group is None else group.expressions)])
+    keys = columns_in(group_keys(group))
+    sets = tuple([frozenset(key.name for key in each) for each in grouping_sets(group)])
     # Each grouping set evaluates the arguments again.
-    is_repeated = len(sets) > 1 and any(is_volatile(node) for call in aggregates.values() for node in call.walk())
+    is_repeated = len(sets) > 1 and any(map(has_volatile, aggregates.values()))
     if is_repeated or not all(map(_is_by_rows, aggregates.values())):
         return engine_step(source, {**keys, **aggregates}, scope, group)
     calls = tuple([_planned(call, source.columns, scope) for call in aggregates.values()])
@@ -100,5 +101,5 @@ def _suits_rows(window: exp.Expr, scope: Scope) -> bool:
 def _planned(node: exp.Expr, columns: Sequence[str], scope: Scope) -> exp.Expr:
     """Plan the arguments and clauses of an aggregate or a window function."""
     call = _call_in(node)
-    own = (node, call, call.parent) if call is not node else (node,)
+    own = (node, node.this, call) if call is not node else (node,)
     return rewritten(node, lambda part: None if any(part is each for each in own) else plan_scalar(part, columns, scope))

@@ -18,8 +18,9 @@ from typing import NamedTuple
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, conjuncts_of, mark, type_of
-from dsdb.sql.bind.rewriting import column_names, from_items, is_volatile, own_nodes, with_clauses
+from dsdb.sql.bind.bound import call_of, conjuncts_of, mark, type_of
+from dsdb.sql.bind.relational import Block, Derived, Item, JoinSide, Output, Quantified, Select, own_nodes
+from dsdb.sql.bind.rewriting import column_names, has_query, has_volatile, is_volatile
 from dsdb.sql.plan.operators import Estimate, HashJoin, JoinKind, NestedLoop, Operator, Values
 from dsdb.sql.plan.tree.scalars import CONDITION_SHARE, RUN_COST, filtered, plan_scalar, with_scalars
 from dsdb.sql.plan.tree.scope import ALL_ROWS, EngineOnlyError, NoOrderError, Request, Scope
@@ -46,7 +47,7 @@ class _Item(NamedTuple):
     needs: the columns of other items that it names.  on: the conditions of its outer join.  may_repeat: it may run for each outer row.
     """
 
-    node: exp.Expr
+    node: Item
     names: frozenset[str]
     needs: frozenset[str]
     kind: JoinKind
@@ -63,72 +64,65 @@ class _Joined(NamedTuple):
     conditions: tuple[_Condition, ...]
 
 
-def plan_from(select: exp.Expr, scope: Scope, request: Request) -> Operator:
+def plan_from(block: Block, scope: Scope, request: Request) -> Operator:
     """Plan the rows of a SELECT's FROM that satisfy a request, which has those of WHERE.  Raises EngineOnlyError, NoOrderError."""
-    operands = _operands(select)
+    operands = _operands(block)
     if not operands:
         return filtered(_ONE_ROW, request.conditions, scope)
     conditions = [*(part for _, kind, on in operands if kind is JoinKind.INNER for part in on), *request.conditions]
-    names = frozenset(name for node, _, _ in operands for name in scope.planning.names_of(node))
+    names = frozenset(block.item_columns)
     joined, last = list[exp.Expr](), list[exp.Expr]()
     for condition in conditions:
         extra = _as_join(condition, names, scope)
         if extra is not None:
             operands.append((extra[0], JoinKind.INNER, []))
             condition = extra[1]
-        is_last = any(map(is_volatile, condition.walk())) or any(cte.has_effects for cte in scope.ctes_in(condition))
+        is_last = has_volatile(condition) or any(cte.has_effects for cte in scope.ctes_in(condition))
         (last if is_last else joined).append(condition)
     if len(operands) == 1:
         return filtered(scope.plan(operands[0][0], Request(tuple(joined), request.order, request.rows, is_derived=True)), last, scope)
     return filtered(_JoinSearch(operands, joined, scope).best(request), last, scope)
 
 
-def _operands(select: exp.Expr) -> list[tuple[exp.Expr, JoinKind, list[exp.Expr]]]:
+def _operands(block: Block) -> list[tuple[Item, JoinKind, list[exp.Expr]]]:
     """Return the items of FROM, each with its kind of join and its ON.  All items before a right or full join become one."""
-    joins: list[exp.Join] = select.args.get("joins") or []
-    found: list[tuple[exp.Expr, JoinKind, list[exp.Expr]]] = [(item, JoinKind.INNER, []) for item in from_items(select)[:1]]
-    for at, join in enumerate(joins):
-        on = [part for part in conjuncts_of(join.args.get("on")) if "type" in part.meta]  # ON TRUE has no type
-        if join.side in ("RIGHT", "FULL") and at:
-            before = exp.Select(expressions=[exp.Star()], from_=select.args["from_"].copy(), joins=[each.copy() for each in joins[:at]])
-            found = [(before.subquery(f"before_{min(column_names([join]), default='')}", copy=False), JoinKind.INNER, [])]
-        if join.side == "RIGHT":
-            found = [(join.this, JoinKind.INNER, []), (found[0][0], JoinKind.LEFT, on)]
+    found: list[tuple[Item, JoinKind, list[exp.Expr]]] = [(item, JoinKind.INNER, []) for item in block.items[:1]]
+    for at, (item, side, on) in enumerate(block.joins):
+        if side.extends_left and at:
+            found = [(Derived(Select((), block.first, block.joins[:at], is_star=True), f"before_{at}"), JoinKind.INNER, [])]
+        if side is JoinSide.RIGHT:
+            found = [(item, JoinKind.INNER, []), (found[0][0], JoinKind.LEFT, conjuncts_of(on))]
         else:
-            found.append((join.this, JoinKind[join.side or "INNER"], on))
+            found.append((item, JoinKind[side.name], conjuncts_of(on)))
     return found
 
 
-def _as_join(condition: exp.Expr, names: frozenset[str], scope: Scope) -> tuple[exp.Expr, exp.Expr] | None:
+def _as_join(condition: exp.Expr, names: frozenset[str], scope: Scope) -> tuple[Item, exp.Expr] | None:
     """Turn the comparison of a column with an uncorrelated sub-query into an item and a join condition, so that it can pin a key."""
-    right = condition.args.get("expression")
-    is_any = isinstance(condition, exp.EQ) and isinstance(right, exp.Any)
-    query = right.this if is_any and right is not None else condition.args.get("query") if isinstance(condition, exp.In) else None
-    other = query or (right if isinstance(condition, _COMPARISONS) and not isinstance(right, exp.Any | exp.All) else None)
-    if other is None or other.find(exp.Query) is None or not names.isdisjoint(scope.names_in(other)):
+    among = condition.rows if isinstance(condition, Quantified) and condition.is_in else None
+    other = among or (condition.expression if isinstance(condition, _COMPARISONS) else None)
+    if other is None or not has_query(other) or not names.isdisjoint(scope.names_in(other)):
         return None
-    if names.isdisjoint(column_names([condition.this])) or any(map(is_volatile, own_nodes(other))):
+    if names.isdisjoint(column_names([condition.this])) or any(call_of(node) and is_volatile(node) for node in own_nodes(other)):
         return None
     value = scope.planning.new_column(type_of(other))
-    if query is None:
-        rows = exp.Select(expressions=[as_output(other.copy(), value.name)])
+    if among is None:
+        rows = Select((Output(value.name, other.copy()),))
     else:
-        name = scope.planning.names_of(query)[0]
-        scope.planning.used.add(name)
-        output = as_output(scope.planning.column(name), value.name)
-        source = exp.From(this=query.this.subquery(f"in_{value.name}"))
-        keys = exp.Tuple(expressions=[output.this.copy()]) if type_of(value).has_spellings else None
-        rows = exp.Select(expressions=[output], from_=source, distinct=exp.Distinct(on=keys))
-    comparison = type(condition) if query is None else exp.EQ
-    return rows.subquery(f"of_{value.name}", copy=False), mark(comparison(this=condition.this.copy(), expression=value), BOOL)
+        found = scope.planning.column(among.query.columns[0])
+        scope.planning.used.add(found.name)
+        keys = (found,) if type_of(value).has_spellings else ()
+        rows = Select((Output(value.name, found),), Derived(among.query, f"in_{value.name}"), is_distinct=True, distinct_on=keys)
+    comparison = type(condition) if among is None else exp.EQ
+    return Derived(rows, f"of_{value.name}"), mark(comparison(this=condition.this.copy(), expression=value), BOOL)
 
 
 class _JoinSearch:
     """The search for the cheapest order of several items."""
 
-    def __init__(self, operands: Sequence[tuple[exp.Expr, JoinKind, list[exp.Expr]]], conditions: Sequence[exp.Expr], scope: Scope) -> None:
+    def __init__(self, operands: Sequence[tuple[Item, JoinKind, list[exp.Expr]]], conditions: Sequence[exp.Expr], scope: Scope) -> None:
         self._scope = scope
-        own = [frozenset(scope.planning.names_of(node)) for node, _, _ in operands]
+        own = [frozenset(node.columns) for node, _, _ in operands]
         self._names = frozenset[str]().union(*own)
         self._conditions = tuple(map(self._condition, conditions))
         self._items = [self._item(node, names, kind, on) for (node, kind, on), names in zip(operands, own)]
@@ -140,14 +134,14 @@ class _JoinSearch:
     def _condition(self, node: exp.Expr) -> _Condition:
         return _Condition(node, self._names & self._scope.names_in(node))
 
-    def _item(self, node: exp.Expr, names: frozenset[str], kind: JoinKind, on: Sequence[exp.Expr]) -> _Item:
+    def _item(self, node: Item, names: frozenset[str], kind: JoinKind, on: Sequence[exp.Expr]) -> _Item:
         if kind is JoinKind.LEFT and any(_rejects_nulls(condition.node, names) for condition in self._conditions):
             self._conditions += tuple(map(self._condition, on))
             kind = JoinKind.INNER
         # The ON of an inner join is among the conditions, and does not constrain the order.
         on = () if kind is JoinKind.INNER else on
         needs = (self._names - names) & self._scope.names_in(node)
-        may_repeat = kind is not JoinKind.FULL and not any(map(is_volatile, node.walk()))
+        may_repeat = kind is not JoinKind.FULL and not has_volatile(node)
         return _Item(node, names, needs, kind, tuple(map(self._condition, on)), may_repeat)
 
     def best(self, request: Request) -> Operator:
@@ -239,7 +233,7 @@ class _JoinSearch:
             inner=inner,
             arguments=arguments,
             kind=item.kind,
-            has_effects=any(map(scope.has_effects, [item.node, *_nodes(on)])),
+            has_effects=scope.has_effects(item.node) or any(map(scope.has_effects, _nodes(on))),
         )
 
     def _hash_join(self, outer: Operator, at: int, on: Sequence[_Condition]) -> Operator:
@@ -270,7 +264,7 @@ class _JoinSearch:
 
     def _sides(self, condition: exp.Expr, item: _Item) -> tuple[exp.Expr, exp.Expr] | None:
         """Return the operands of an equality between earlier items and an item, in this order."""
-        if not isinstance(condition, exp.EQ) or condition.find(exp.Query) is not None or any(map(is_volatile, condition.walk())):
+        if not isinstance(condition, exp.EQ) or has_query(condition) or has_volatile(condition):
             return None
         for outer, inner in ((condition.this, condition.expression), (condition.expression, condition.this)):
             if item.names.isdisjoint(column_names([outer])) and self._names & column_names([inner]) <= item.names:
@@ -290,12 +284,6 @@ def _nodes(conditions: Iterable[_Condition]) -> tuple[exp.Expr, ...]:
 
 def _rejects_nulls(condition: exp.Expr, names: frozenset[str]) -> bool:
     """Tell whether a condition is never true for a row in which some columns are NULL, which makes their outer join an inner one."""
-    if not isinstance(condition, _COMPARISONS) or isinstance(condition.expression, exp.Any | exp.All):
+    if not isinstance(condition, _COMPARISONS):
         return False
     return any(isinstance(side, exp.Column) and side.name in names for side in (condition.this, condition.expression))
-
-
-def only_rows(select: exp.Expr, outputs: Sequence[exp.Expr], **clauses: exp.Expr | None) -> exp.Expr:
-    """Copy the FROM and WHERE of a SELECT, with other outputs and clauses."""
-    removed = dict.fromkeys(("with_", "group", "having", "distinct", "order", "limit", "offset", "locks"))
-    return with_clauses(select, expressions=list(outputs), **{**removed, **clauses})

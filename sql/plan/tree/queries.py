@@ -6,17 +6,33 @@ it.  If the row executor can run such a part too, both plans stand below an `Ada
 
 from collections import Counter
 from collections.abc import Callable
-from typing import NamedTuple
+from dataclasses import replace
+from typing import NamedTuple, assert_never
 
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, type_of
-from dsdb.sql.bind.cells.parameter_table import parameter_table_of
+from dsdb.sql.bind.bound import column_for
 from dsdb.sql.bind.guards import has_guarded_query
-from dsdb.sql.bind.queries.expansion import calls_of
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.rewriting import is_volatile, with_clauses, with_columns
+from dsdb.sql.bind.relational import (
+    Compound,
+    CteReference,
+    Derived,
+    EngineRows,
+    Expansion,
+    Item,
+    Modify,
+    Quantified,
+    Query,
+    Select,
+    SetOperator,
+    SubQuery,
+    SubQueryKind,
+    TableInput,
+    ValuesList,
+)
+from dsdb.sql.bind.rewriting import find_relations, has_volatile, nodes_in, with_columns
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.plan.operators import (
     Append,
@@ -58,12 +74,12 @@ class Tree(NamedTuple):
 def plan_tree(query: WholeQuery, options: Options) -> Tree:
     """Plan the query of a statement.  Raises FeatureNotSupportedError."""
     planning = Planning([query.tree], query.sources, options, plan_query)
-    planning.types.update({name: column.type for name, column in zip(planning.names_of(query.tree), query.columns)} | planning.types)
+    planning.types.update({name: column.type for name, column in zip(query.tree.columns, query.columns)} | planning.types)
     root = plan_query(query.tree, planning.scope(), Request(), query.columns)
     return Tree(with_snapshot(root, query) if planning.write_count or query.effects.routines else root, tuple(planning.statistics.values()))
 
 
-def plan_query(node: exp.Expr, scope: Scope, request: Request, columns: tuple[ResultColumn, ...] | None = None) -> Operator:
+def plan_query(node: Query | Item, scope: Scope, request: Request, columns: tuple[ResultColumn, ...] | None = None) -> Operator:
     """Plan a query or an item of FROM.  columns: of the result, if it is the whole statement.  Raises EngineOnlyError, NoOrderError."""
     if set(scope.read_present(node)) == {True}:
         source = msgspec.structs.replace(scope, reads_past=False).plan(node, request)
@@ -71,7 +87,7 @@ def plan_query(node: exp.Expr, scope: Scope, request: Request, columns: tuple[Re
     if scope.is_trial or not scope.suits_engine(node):
         return _by_rows(node, scope, request)
     kept = [condition for condition in request.conditions if not scope.suits_engine(condition)]
-    if isinstance(node, exp.Table) and any(may_match_index(condition, scope) for condition in kept):
+    if isinstance(node, TableInput) and any(may_match_index(condition, scope) for condition in kept):
         plan = _by_rows(node, scope, request)
         if any(isinstance(each, Scan) and each.index is not None and each.index.awaits for each in walk(plan)):
             return plan
@@ -79,7 +95,7 @@ def plan_query(node: exp.Expr, scope: Scope, request: Request, columns: tuple[Re
     query = as_query(node, scope, request)
 
     def as_in_engine(plan: Operator) -> Operator:
-        return projected(plan, [(output.alias, output.this) for output in query.expressions], scope) if request.is_derived else plan
+        return projected(plan, query.outputs, scope) if query is not node and isinstance(query, Select) else plan
 
     def in_engine(estimate: Estimate, by_rows: Callable[[], Operator]) -> EngineQuery:
         made = engine_query(query, scope, estimate, columns)
@@ -95,112 +111,112 @@ def plan_query(node: exp.Expr, scope: Scope, request: Request, columns: tuple[Re
     return filtered(adaptive(by_rows, in_engine(trial.estimate, lambda: by_rows), scope), kept, scope)
 
 
-def _by_rows(node: exp.Expr, scope: Scope, request: Request) -> Operator:
+def _by_rows(node: Query | Item, scope: Scope, request: Request) -> Operator:
     """Plan the outermost step of a query for the row executor."""
-    if isinstance(node, exp.Subquery):
-        return _by_rows(node.this, scope, request)
-    if isinstance(node, exp.Table) and node.name in scope.planning.sources:
-        return plan_scan(scope.planning.sources[node.name], scope, request)
-    if isinstance(node, exp.Table) and node.name in scope.ctes:
-        return _plan_reference(node, scope, request)
-    if isinstance(node, exp.Select) and calls_of(node):
-        return plan_expansion(node, scope, request)
-    if isinstance(node, exp.Select) and not scope.is_trial and (plan := _plan_effects(node, scope, request)) is not None:
-        return plan
-    if node.args.get("with_"):
-        return _plan_with(node, scope, request)
-    if isinstance(node, exp.Select):
-        return plan_block(node, scope, request)
-    if request.order:
-        raise NoOrderError
-    if isinstance(node, exp.Merge):
-        # The evaluator computes the values of VALUES, because they are stored.
-        source = _by_rows(node.this, scope, Request()) if isinstance(node.this, exp.Values) else scope.plan(node.this)
-        return plan_write(node, source, scope)
-    if isinstance(node, exp.SetOperation):
-        return _plan_set_operation(node, scope, request)
-    return _plan_values(node, scope, request)
+    assert not isinstance(node, EngineRows), "only stages have it"
+    match node:
+        case Derived():
+            return _by_rows(node.query, scope, request)
+        case TableInput():
+            return plan_scan(scope.planning.sources[node.name], scope, request)
+        case CteReference():
+            return _plan_reference(node, scope, request)
+        case Expansion():
+            return plan_expansion(node, scope, request)
+        case Select() if not scope.is_trial and (plan := _plan_effects(node, scope, request)) is not None:
+            return plan
+        case Select() | Compound() if node.ctes:
+            return _plan_with(node, scope, request)
+        case Select():
+            return plan_block(node, scope, request)
+        case _ if request.order:
+            raise NoOrderError
+        case Modify(source=source):
+            # The evaluator computes the values of VALUES, because they are stored.
+            return plan_write(node, _plan_values(source, scope) if isinstance(source, ValuesList) else scope.plan(source), scope)
+        case Compound():
+            return _plan_set_operation(node, scope, request)
+        case ValuesList():
+            return filtered(_plan_values(node, scope), request.conditions, scope)
+        case _:
+            assert_never(node)
 
 
-def _plan_values(node: exp.Expr, scope: Scope, request: Request) -> Operator:
-    assert isinstance(node, exp.Values), node
-    if (table := parameter_table_of(node)) is not None:
+def _plan_values(node: ValuesList, scope: Scope) -> Operator:
+    if (table := node.table) is not None:
         source = Values(columns=table.columns, estimate=Estimate(len(table.rows), len(table.rows) / 10), rows=(), table=table.rows)
         # A projection of columns costs nothing.
-        row = [
-            column(each.name, type_of(each), nullable=True, ordinal=0) if isinstance(each, exp.Var) else each
-            for each in node.expressions[0].expressions
-        ]
-        outputs = list(zip(node.alias_column_names, row))
-        return filtered(projected(source, outputs, scope), request.conditions, scope)
-    rows = tuple([tuple([plan_scalar(value, (), scope) for value in row.expressions]) for row in node.expressions])
+        row = [column_for(each.name, each) if isinstance(each, exp.Var) else each for each in node.rows[0]]
+        return projected(source, list(zip(node.columns, row)), scope)
+    rows = tuple([tuple([plan_scalar(value, (), scope) for value in row]) for row in node.rows])
     estimate = with_scalars(Estimate(1.0, len(rows) / 10), [value for row in rows for value in row])._replace(rows=len(rows))
-    return filtered(Values(columns=tuple(node.alias_column_names), estimate=estimate, rows=rows), request.conditions, scope)
+    return Values(columns=node.columns, estimate=estimate, rows=rows)
 
 
-def _plan_effects(select: exp.Select, scope: Scope, request: Request) -> Operator | None:
+def _plan_effects(select: Select, scope: Scope, request: Request) -> Operator | None:
     """Plan a SELECT with locks, or with effects in its outputs; None for others."""
-    ctes = [cte.alias for cte in select.ctes]
-    if any(table.name in ctes for output in select.expressions for table in output.find_all(exp.Table)):
+    ctes = [cte.name for cte in select.ctes]
+    if ctes and any(each.target in ctes for value in select.values for each in find_relations(value, CteReference)):
         return None
     plan = plan_calls_last(select, scope)
-    if plan is None and select.args.get("locks") and not ctes:
+    if plan is None and select.locks and not ctes:
         plan = plan_locking(select, scope)
     if plan is not None and request.order:
         raise NoOrderError
     return None if plan is None else filtered(plan, request.conditions, scope)
 
 
-def _renamed(plan: Operator, names: list[str], scope: Scope) -> Operator:
+def _renamed(plan: Operator, names: tuple[str, ...], scope: Scope) -> Operator:
     """Give the columns of a query other names."""
     values = tuple([scope.planning.column(name) for name in plan.columns])
-    return Project(columns=tuple(names), estimate=plan.estimate, source=plan, values=values)
+    return Project(columns=names, estimate=plan.estimate, source=plan, values=values)
 
 
-def _with_names(request: Request, names: list[str], query: exp.Expr, scope: Scope) -> Request:
+def _with_names(request: Request, names: tuple[str, ...], query: Query, scope: Scope) -> Request:
     """Translate a request on some columns to the outputs of a query, which correspond to them by position."""
-    outputs = {name: scope.planning.column(own) for name, own in zip(names, scope.planning.names_of(query))}
+    outputs = {name: scope.planning.column(own) for name, own in zip(names, query.columns)}
     conditions, order = (tuple([with_columns(node, outputs) for node in nodes]) for nodes in (request.conditions, request.order))
     return Request(conditions, order, request.rows)
 
 
-def _plan_set_operation(node: exp.SetOperation, scope: Scope, request: Request) -> Operator:
-    names = scope.planning.names_of(node)
-    is_distinct = bool(node.args.get("distinct"))
+def _plan_set_operation(node: Compound, scope: Scope, request: Request) -> Operator:
+    names, is_distinct = node.columns, node.is_distinct
     # Only in a trial can both sides test conditions: the engine's operator takes them for items of FROM alone.
-    pushed = Request(request.conditions if scope.is_trial and not node.find(exp.Exists, exp.In) else ())
-    left, right = (scope.plan(side, _with_names(pushed, names, side, scope)) for side in (node.this, node.expression))
+    pushed = Request(request.conditions if request.conditions and scope.is_trial and not any(map(_is_search, nodes_in(node))) else ())
+    left, right = (scope.plan(side, _with_names(pushed, names, side, scope)) for side in (node.left, node.right))
     estimate = Estimate(left.estimate.rows + right.estimate.rows, left.estimate.cost + right.estimate.cost, left.estimate.startup)
     plan: Operator
-    if isinstance(node, exp.Union):
+    if node.operator is SetOperator.UNION:
         plan = Append(columns=left.columns, estimate=estimate, sources=(left, right))
         plan = distinct(plan, [scope.planning.column(name) for name in names], scope) if is_distinct else plan
     else:
         types = tuple([scope.planning.types[name] for name in names])
-        is_except = isinstance(node, exp.Except)
+        is_except = node.operator is SetOperator.EXCEPT
         plan = SetOperation(
             columns=left.columns, estimate=estimate, source=left, other=right, types=types, is_except=is_except, is_all=not is_distinct
         )
     return plan if pushed.conditions else filtered(plan, request.conditions, scope)
 
 
-def _plan_with(node: exp.Expr, scope: Scope, request: Request) -> Operator:
+def _is_search(node: exp.Expr) -> bool:
+    return isinstance(node, exp.In | Quantified) or (isinstance(node, SubQuery) and node.kind is SubQueryKind.EXISTS)
+
+
+def _plan_with(node: Query, scope: Scope, request: Request) -> Operator:
     """Plan a query with WITH.  A query that is used once is planned where it is used, so that conditions reach its tables."""
-    uses = Counter(table.name for table in node.find_all(exp.Table))
+    uses = Counter(each.target for each in find_relations(node, CteReference))
     queries: list[tuple[str, Operator]] = []
-    writes = tuple([cte.alias for cte in node.args["with_"].expressions if cte.this.find(exp.Merge)])
-    for cte in node.args["with_"].expressions:
-        name, query = cte.alias, cte.this
-        is_recursive = any(table.name == name for table in query.find_all(exp.Table))
+    writes = tuple([cte.name for cte in node.ctes if find_relations(cte, Modify)])
+    for cte in node.ctes:
+        name, query = cte.name, cte.query
         has_effects = scope.has_effects(query)
-        is_pure = not has_effects and not any(map(is_volatile, query.walk()))
-        if uses[name] <= 1 and is_pure and not (is_recursive or cte.args.get("materialized")):
+        if uses[name] <= 1 and not (has_effects or has_volatile(query) or cte.recursion or cte.is_materialized):
             scope = scope.with_cte(name, WithQuery(query))
         elif uses[name] or name in writes:
-            plan = _plan_recursive(name, query, scope) if is_recursive else scope.plan(query)
+            plan = _plan_recursive(name, query, scope) if cte.recursion else scope.plan(query)
             queries.append((name, plan))
             scope = scope.with_cte(name, WithQuery(None, plan.estimate.rows, has_effects))
-    source = _by_rows(with_clauses(node, with_=None), scope, request)
+    source = _by_rows(replace(node, ctes=()), scope, request)
     if not queries:
         return source
     cost = sum(plan.estimate.cost for _, plan in queries)
@@ -208,9 +224,10 @@ def _plan_with(node: exp.Expr, scope: Scope, request: Request) -> Operator:
     return With(columns=source.columns, estimate=estimate, source=source, queries=tuple(queries), writes=writes)
 
 
-def _plan_recursive(name: str, union: exp.Expr, scope: Scope) -> Operator:
-    start = scope.plan(union.this)
-    step = scope.with_cte(name, WithQuery(None, start.estimate.rows)).plan(union.expression)
+def _plan_recursive(name: str, union: Query, scope: Scope) -> Operator:
+    assert isinstance(union, Compound), union
+    start = scope.plan(union.left)
+    step = scope.with_cte(name, WithQuery(None, start.estimate.rows)).plan(union.right)
     ours, theirs = start.estimate, step.estimate
     return RecursiveUnion(
         columns=start.columns,
@@ -219,17 +236,17 @@ def _plan_recursive(name: str, union: exp.Expr, scope: Scope) -> Operator:
         name=name,
         step=step,
         types=tuple([scope.planning.types[column] for column in start.columns]),
-        is_distinct=bool(union.args.get("distinct")),
+        is_distinct=union.is_distinct,
     )
 
 
-def _plan_reference(node: exp.Table, scope: Scope, request: Request) -> Operator:
-    cte, names = scope.ctes[node.name], node.alias_column_names
+def _plan_reference(node: CteReference, scope: Scope, request: Request) -> Operator:
+    cte, names = scope.ctes[node.target], node.columns
     if cte.inlined is not None and scope.is_trial:
         return _renamed(scope.plan(cte.inlined, _with_names(request, names, cte.inlined, scope)), names, scope)
     if request.order:
         raise NoOrderError
     if cte.inlined is not None:
         return filtered(_renamed(scope.plan(cte.inlined), names, scope), request.conditions, scope)
-    scan = CteScan(columns=tuple(names), estimate=Estimate(cte.rows, cte.rows / 10), name=node.name)
+    scan = CteScan(columns=names, estimate=Estimate(cte.rows, cte.rows / 10), name=node.target)
     return filtered(scan, request.conditions, scope)

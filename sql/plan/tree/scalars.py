@@ -9,11 +9,12 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, column, is_constant, mark, type_of
 from dsdb.sql.bind.facts import ORIGIN
+from dsdb.sql.bind.relational import Quantified, SubQuery, SubQueryKind, own_nodes
 from dsdb.sql.bind.rewriting import is_awaited, is_effect, rewritten, written_at
 from dsdb.sql.bind.scalars.evaluate import is_fixed
 from dsdb.sql.bind.volatile_values import origin_of
 from dsdb.sql.functions import OVERLOADS, FunctionKind
-from dsdb.sql.plan.operators import Estimate, Filter, NextValues, Operator, Project, Subplan, SubplanKind, subplan_of, subplans_in
+from dsdb.sql.plan.operators import Estimate, Filter, NextValues, Operator, Project, Subplan, subplan_of, subplans_in
 from dsdb.sql.plan.tree.scope import ALL_ROWS, EngineOnlyError, Request, Scope, parameter
 from dsdb.sql.types.sql_type import BIGINT, BOOL
 
@@ -21,7 +22,7 @@ RUN_COST = 3.0
 """Cost of starting an inner plan."""
 CONDITION_SHARE = 0.5
 """Share of the rows that pass a condition of which nothing is known."""
-_LAZY = (exp.Case, exp.Coalesce, exp.And, exp.Or, exp.Query)
+_LAZY = (exp.Case, exp.Coalesce, exp.And, exp.Or, SubQuery)
 """Nodes that may not evaluate all their parts."""
 
 
@@ -45,32 +46,23 @@ def plan_scalar(node: exp.Expr, columns: Collection[str], scope: Scope) -> exp.E
 
 def _of_subquery(node: exp.Expr, columns: Collection[str], scope: Scope) -> exp.Expr | None:
     """Return the node for an expression that takes the rows of a sub-query; None for other expressions."""
-    right = node.args.get("expression")
-    comparison: type[exp.Expr] | None = None
-    if isinstance(node, exp.In) and node.args.get("query") is not None:
-        kind, query, comparison = SubplanKind.ANY, node.args["query"], exp.EQ
-    elif isinstance(right, exp.Any | exp.All):
-        kind, query, comparison = SubplanKind.ANY if isinstance(right, exp.Any) else SubplanKind.ALL, right.this, type(node)
-    elif isinstance(node, exp.Array):
-        query = node.expressions[0]
-        kind = SubplanKind.ARRAY_OF_ARRAYS if type_of(query).is_array else SubplanKind.ARRAY
-    elif isinstance(node, exp.Exists | exp.Subquery):
-        kind, query = SubplanKind.EXISTS if isinstance(node, exp.Exists) else SubplanKind.VALUE, node.this
-    else:
+    rows, comparison = (node.rows, node.comparison) if isinstance(node, Quantified) else (node, None)
+    if not isinstance(rows, SubQuery):
         return None
+    kind, query = rows.kind, rows.query
     names = scope.names_in(query)
     inner, arguments = scope.with_arguments(names.intersection(columns))
     subplan = Subplan(
         kind=kind,
-        plan=inner.plan(query, Request(rows=1 if kind is SubplanKind.EXISTS else ALL_ROWS)),
+        plan=inner.plan(query, Request(rows=1 if kind is SubQueryKind.EXISTS else ALL_ROWS)),
         arguments=arguments,
         is_constant=names.isdisjoint(inner.outer) and not scope.ctes_in(query),
         has_effects=scope.has_effects(query),
-        comparison=None if comparison is None else mark(comparison(this=_side("left", node.this), expression=_side("right", query)), BOOL),
+        comparison=None if comparison is None else mark(comparison(this=_side("left", node.this), expression=_side("right", rows)), BOOL),
     )
     operands = [] if comparison is None else [plan_scalar(node.this, columns, scope).copy()]
     planned = mark(exp.Anonymous(this="SubPlan", expressions=operands), type_of(node), subplan=subplan)
-    if (origin := origin_of(query)) is not None:
+    if (origin := origin_of(rows)) is not None:
         ORIGIN.set(planned, origin)
     return planned
 
@@ -81,14 +73,14 @@ def _side(name: str, value: exp.Expr) -> exp.Expr:
 
 def is_immediate(node: exp.Expr) -> bool:
     """Tell whether a scalar has its value without waiting: it has no sub-query, planned or not, and no call that must be awaited."""
-    return not any(isinstance(part, exp.Query) or subplan_of(part) is not None or is_awaited(part) for part in node.walk())
+    return not any(isinstance(part, SubQuery) or subplan_of(part) is not None or is_awaited(part) for part in own_nodes(node))
 
 
 def with_scalars(source: Estimate, scalars: Sequence[exp.Expr], share: float = 1.0) -> Estimate:
     """Add the cost of evaluating planned scalars for each row.  share: of the rows that remain."""
     once = each = 0.0
     for subplan in [subplan for node in scalars for subplan in subplans_in(node)]:
-        cost = RUN_COST + subplan.plan.estimate.cost_of_first(1 if subplan.kind is SubplanKind.EXISTS else ALL_ROWS)
+        cost = RUN_COST + subplan.plan.estimate.cost_of_first(1 if subplan.kind is SubQueryKind.EXISTS else ALL_ROWS)
         once, each = (once, each + cost) if subplan.arguments.columns else (once + cost, each)
     return Estimate(max(source.rows * share, 1.0), source.cost + once + source.rows * each, source.startup + once, source.is_single)
 

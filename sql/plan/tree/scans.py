@@ -16,7 +16,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import routine_of
 from dsdb.sql.bind.queries.scope import BaseSource
-from dsdb.sql.bind.rewriting import column_names, is_effect
+from dsdb.sql.bind.rewriting import column_names, has_query, is_effect
 from dsdb.sql.plan.estimate import ROWS_DEFAULT
 from dsdb.sql.plan.index_paths import IndexPath, index_paths
 from dsdb.sql.plan.inverted_paths import InvertedPath, inverted_path
@@ -112,7 +112,7 @@ def _by_distance(source: BaseSource, access: KeyAccess, order: NearestOrder, sta
 def may_match_index(condition: exp.Expr, scope: Scope) -> bool:
     """Tell whether a condition awaits only immutable functions, on the columns of a table that has indexes with such functions."""
     tables = [source for source in scope.planning.sources.values() if source.names is not None]
-    if not tables or condition.find(exp.Query) is not None:
+    if not tables or has_query(condition):
         return False
     awaited = [routine_of(node) for node in condition.walk() if is_effect(node)]
     names = column_names([condition]).difference(scope.outer)

@@ -16,10 +16,9 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, column, mark, type_of
-from dsdb.sql.bind.cells.parameter_table import parameter_table_of
-from dsdb.sql.bind.queries.scope import BaseSource, column_names_of
-from dsdb.sql.bind.rewriting import column_names, is_effect, reads_session
-from dsdb.sql.bind.writes.bound_write import write_of
+from dsdb.sql.bind.queries.scope import BaseSource
+from dsdb.sql.bind.relational import Block, CommonTable, CteReference, Item, Modify, Query, Relational, TableInput, ValuesList
+from dsdb.sql.bind.rewriting import Tree, column_names, find_relations, has_effects, is_effect, nodes_in, reads_session, relations_in
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.sessions.effects import NEXT_VALUE
@@ -97,10 +96,10 @@ class Planning:
 
     def __init__(
         self,
-        trees: Iterable[exp.Expr],
+        trees: Iterable[Tree],
         sources: Sequence[BaseSource],
         options: Options,
-        plan_query: "Callable[[exp.Expr, Scope, Request], Operator]",
+        plan_query: "Callable[[Query | Item, Scope, Request], Operator]",
     ) -> None:
         self.options = options
         self.plan_query = plan_query
@@ -124,31 +123,34 @@ class Planning:
         self.lazy_recursions: set[str] = set()
         """The names of the recursive queries that only the row executor may run."""
         self._numbers = itertools.count(1)
-        for node in itertools.chain.from_iterable(tree.walk() for tree in trees):
-            self._note(node)
-        for condition in [condition for source in sources for condition in source.conditions()]:
-            for node in condition.find_all(exp.Parameter):
+        for tree in trees:
+            for node in nodes_in(tree):
                 self._note(node)
+            for relation in relations_in(tree):
+                self._note_relation(relation)
+        for node in [node for source in sources for condition in source.conditions() for node in nodes_in(condition)]:
+            if isinstance(node, exp.Parameter):
+                self._note(node)
+
+    def _note_relation(self, node: Relational) -> None:
+        if isinstance(node, Query):
+            self.lazy_recursions.update(cte.name for cte in node.ctes if needs_lazy_steps(cte, node))
+        if isinstance(node, Block):
+            self.types.update({name: type_of(value) for name, value in node.outputs})
+        elif isinstance(node, Modify):
+            self.write_count += 1
+            self.written_tables.append(node.write.table.table_id)
+        elif isinstance(node, ValuesList):
+            self.types.update(zip(node.columns, node.types))
+            if node.table is not None:
+                self.parameter_count = max(self.parameter_count, node.table.parameter_count)
 
     def _note(self, node: exp.Expr) -> None:
         if isinstance(node, exp.Column):
-            self.used.add(node.name)
-            if "type" in node.meta:
-                self.types.setdefault(node.name, type_of(node))
+            self.used.add(name := node.name)
+            self.types.setdefault(name, type_of(node))
         elif isinstance(node, exp.Parameter):
             self.parameter_count = max(self.parameter_count, node.meta.get("parameter", 0))
-        elif isinstance(node, exp.Alias) and "type" in node.this.meta:
-            self.types[node.alias] = type_of(node.this)
-        elif isinstance(node, exp.CTE) and needs_lazy_steps(node):
-            self.lazy_recursions.add(node.alias)
-        elif isinstance(node, exp.Merge):
-            self.write_count += 1
-            self.written_tables.append(write_of(node).table.table_id)
-        elif isinstance(node, exp.Values):
-            types = node.meta.get("column_types") or map(type_of, node.expressions[0].expressions)
-            self.types.update(zip(node.alias_column_names, types))
-            if (table := parameter_table_of(node)) is not None:
-                self.parameter_count = max(self.parameter_count, table.parameter_count)
         elif reads_session(node) or (call_of(node) is not None and is_effect(node) and node.name != NEXT_VALUE):
             self.only_numbers = False
 
@@ -171,15 +173,11 @@ class Planning:
         self.used.add(name)
         return self.column(name)
 
-    def names_of(self, node: exp.Expr) -> list[str]:
-        """Return the engine names of the columns of a query, or of an item of FROM."""
-        return column_names_of(node, self.sources)
-
 
 class WithQuery(NamedTuple):
     """A query of WITH.  inlined: its tree, if it is planned where it is used; else it runs once, and has so many `rows`."""
 
-    inlined: exp.Expr | None
+    inlined: Query | None
     rows: float = 1.0
     has_effects: bool = False
 
@@ -199,7 +197,7 @@ class Scope(msgspec.Struct, frozen=True, kw_only=True):
     is_trial: bool = False
     reads_past: bool = False
 
-    def plan(self, query: exp.Expr, request: Request = WHOLE) -> Operator:
+    def plan(self, query: Query | Item, request: Request = WHOLE) -> Operator:
         """Plan a query here.  Raises EngineOnlyError, NoOrderError."""
         return self.planning.plan_query(query, self, request)
 
@@ -219,29 +217,29 @@ class Scope(msgspec.Struct, frozen=True, kw_only=True):
         """Return the scope in which a query of WITH is known."""
         return msgspec.structs.replace(self, ctes={**self.ctes, name: query})
 
-    def ctes_in(self, node: exp.Expr) -> list[WithQuery]:
+    def ctes_in(self, node: Tree) -> list[WithQuery]:
         """Return the outer queries of WITH that a tree reads."""
-        return [self.ctes[table.name] for table in node.find_all(exp.Table) if table.name in self.ctes] if self.ctes else []
+        return [self.ctes[each.target] for each in find_relations(node, CteReference) if each.target in self.ctes] if self.ctes else []
 
-    def names_in(self, node: exp.Expr) -> set[str]:
+    def names_in(self, node: Tree) -> set[str]:
         """Return the columns that a tree names, also through the queries of WITH that are planned in it."""
         return column_names([node]).union(*(self.names_in(cte.inlined) for cte in self.ctes_in(node) if cte.inlined is not None))
 
-    def has_effects(self, node: exp.Expr) -> bool:
+    def has_effects(self, node: Tree) -> bool:
         """Tell whether a tree locks rows or makes calls with effects, also through queries of WITH."""
-        return any(map(is_effect, node.walk())) or any(cte.has_effects for cte in self.ctes_in(node))
+        return has_effects(node) or any(cte.has_effects for cte in self.ctes_in(node))
 
-    def suits_engine(self, node: exp.Expr) -> bool:
+    def suits_engine(self, node: Tree) -> bool:
         """Tell whether the engine can run a query on its own."""
         lazy = self.planning.lazy_recursions
-        if lazy and any(cte.alias in lazy for cte in node.find_all(exp.CTE)):
+        if lazy and any(cte.name in lazy for cte in find_relations(node, CommonTable)):
             return False
-        return not self.ctes_in(node) and not any(map(is_effect, node.walk())) and not any(self.read_present(node))
+        return not self.ctes_in(node) and not has_effects(node) and not any(self.read_present(node))
 
-    def read_present(self, node: exp.Expr) -> list[bool]:
+    def read_present(self, node: Tree) -> list[bool]:
         """Tell for each table of a tree whether it is read at another time than this scope's; [] if all are read at one."""
         sources = self.planning.sources
-        return [sources[table.name].is_in_policy for table in node.find_all(exp.Table) if table.name in sources] if self.reads_past else []
+        return [sources[table.name].is_in_policy for table in find_relations(node, TableInput)] if self.reads_past else []
 
 
 def parameter(number: int, type_: SqlType, name: str | None = None) -> exp.Expr:

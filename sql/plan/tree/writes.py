@@ -1,9 +1,9 @@
 """Plans a write over the plan of its source, and chooses how it locks the rows that it finds."""
 
-from sqlglot import exp
-
 from dsdb.sql.bind.bound import routine_of
 from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.relational import Compound, Derived, Expansion, Modify, Relational, TableInput, ValuesList
+from dsdb.sql.bind.rewriting import find_relations, nodes_in, relations_in
 from dsdb.sql.bind.writes.bound_write import write_of
 from dsdb.sql.catalog.code.triggers import AFTER
 from dsdb.sql.catalog.policies import INSERT
@@ -16,21 +16,21 @@ from dsdb.sql.python.vector_functions import VECTOR_LANGUAGE
 from dsdb.sql.types.sql_type import BOOL
 
 
-def plan_write(node: exp.Expr, source: Operator, scope: Scope) -> Operator:
-    """Plan a write node.  Raises EngineOnlyError."""
+def plan_write(node: Modify, source: Operator, scope: Scope) -> Operator:
+    """Plan a write.  Raises EngineOnlyError."""
     write, locking = write_of(node), Locking.NONE
     if write.command != INSERT and not write.table.is_view:
         # A sub-query in the engine's place may cost much.  Any other plan of whole keys is best run by rows.
-        by_rows = source.by_rows if isinstance(source, Adaptive) and node.this.find(exp.Subquery, exp.Exists) is None else source
+        by_rows = source.by_rows if isinstance(source, Adaptive) and not any(map(_has_inner_query, relations_in(node.source))) else source
         strength = LockStrength.UPDATE if write.deletes else LockStrength.NO_KEY_UPDATE
         keyed = None if write.may_repeat_rows else locking_scan(by_rows, RowWait.WAIT, strength, is_for_write=True)
         if keyed is None:
-            locking = Locking.AFTER_EFFECTS if scope.has_effects(node.this) else Locking.BEFORE_RECORDING
+            locking = Locking.AFTER_EFFECTS if scope.has_effects(node.source) else Locking.BEFORE_RECORDING
         source = keyed or source
     known = {*write.names, *source.columns, *(write.conflict.excluded if write.conflict else ())}
-    scalars = tuple([plan_scalar(scalar, known, scope) for scalar in node.expressions])
+    scalars = tuple([plan_scalar(scalar, known, scope) for scalar in node.values])
     return Mutate(
-        columns=tuple(node.alias_column_names),
+        columns=node.columns,
         estimate=with_scalars(source.estimate, scalars),
         source=source,
         source_types=tuple([scope.planning.types.get(name, BOOL) for name in source.columns]),
@@ -40,13 +40,17 @@ def plan_write(node: exp.Expr, source: Operator, scope: Scope) -> Operator:
         has_siblings=scope.planning.write_count > 1,
         shares_table=scope.planning.written_tables.count(write.table.table_id) > 1,
         calls_volatile=_calls_volatile(node),
-        is_listed=isinstance(node.this, exp.Values),
-        is_streamed=write.command == INSERT and _calls_volatile(node.this),
+        is_listed=isinstance(node.source, ValuesList),
+        is_streamed=write.command == INSERT and _calls_volatile(node.source),
     )
 
 
-def _calls_volatile(tree: exp.Expr) -> bool:
-    return any(called is not None and called.routine.volatility == "v" for called in map(routine_of, tree.walk()))
+def _has_inner_query(node: Relational) -> bool:
+    return isinstance(node, Derived | Expansion | Compound) or bool(node.sub_queries)
+
+
+def _calls_volatile(tree: Relational) -> bool:
+    return any(called is not None and called.routine.volatility == "v" for called in map(routine_of, nodes_in(tree)))
 
 
 def with_snapshot(root: Operator, query: WholeQuery) -> Operator:
@@ -56,26 +60,26 @@ def with_snapshot(root: Operator, query: WholeQuery) -> Operator:
     """
     ids = {source.input_name: source.table.table_id for source in query.sources}
 
-    def reads(tree: exp.Expr, table_id: int) -> int:
-        return sum(ids.get(table.name) == table_id for table in tree.find_all(exp.Table))
+    def reads(tree: Relational, table_id: int) -> int:
+        return sum(ids.get(table.name) == table_id for table in find_relations(tree, TableInput))
 
-    def all_reads(tree: exp.Expr) -> int:
-        return sum(table.name in ids for table in tree.find_all(exp.Table))
+    def all_reads(tree: Relational) -> int:
+        return len(find_relations(tree, TableInput))
 
-    def is_safe(node: exp.Expr) -> bool:
+    def is_safe(node: Modify) -> bool:
         write = write_of(node)
         early = [each.descriptor for each in write.triggers.triggers if each.descriptor.timing != AFTER] if write.triggers else []
         if early:
             # They may write to any table: those for the statement before the source is read, the others after it.
-            return all_reads(query.tree) == (all_reads(node.this) if all(each.is_row for each in early) else 0)
+            return all_reads(query.tree) == (all_reads(node.source) if all(each.is_row for each in early) else 0)
         # All rows of VALUES are computed before the first is written, unless they call volatile functions.
-        before, table_id = node if isinstance(node.this, exp.Values) else node.this, write.table.table_id
+        before, table_id = node if isinstance(node.source, ValuesList) else node.source, write.table.table_id
         return reads(query.tree, table_id) == reads(before, table_id)
 
     effects = query.effects
     volatilities = {call.routine.volatility for call in effects.routines if call.routine.language != VECTOR_LANGUAGE}
     has_reads = "s" in volatilities or "i" in volatilities
     meets_routines = (has_reads and effects.writes) or ("v" in volatilities and (has_reads or bool(effects.reads)))
-    if not meets_routines and all(map(is_safe, query.tree.find_all(exp.Merge))):
+    if not meets_routines and all(map(is_safe, find_relations(query.tree, Modify))):
         return root
     return Snapshot(columns=root.columns, estimate=root.estimate, source=root)
