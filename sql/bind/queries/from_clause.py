@@ -24,7 +24,7 @@ from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.queries.row_comparisons import EXACT_COLUMNS
 from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn, check_aliases
 from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState, refuse_clauses
-from dsdb.sql.bind.queries.table_functions import as_table, bind_table_function, named_table
+from dsdb.sql.bind.queries.table_functions import bind_table_function, named_table
 from dsdb.sql.bind.queries.views import as_referenced, bind_view
 from dsdb.sql.bind.relational import CteReference, Item, Join, JoinSide, Output, Select, SubQuery, own_nodes
 from dsdb.sql.bind.rewriting import column_names, is_effect
@@ -32,7 +32,7 @@ from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.bind.scalars.coerce import coerce, common_type
 from dsdb.sql.bind.scalars.operators import compare
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.bind.stored.notes import JoinedColumn, UsingPair, sighting_of
+from dsdb.sql.bind.stored.notes import JoinedColumn, UsingPair, note_since, sighting_of
 from dsdb.sql.catalog.dependencies import whole_database
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import SELECT
@@ -149,9 +149,7 @@ def _bind_operand(state: QueryState, node: exp.Expr, before: FromItem, environme
             inner = node.this
             if isinstance(inner, exp.Subquery):
                 return _with_alias(_bind_derived(state, inner, lateral), node)
-            return bind_table_function(state, as_table(inner, node) if isinstance(inner, exp.Unnest) else node, lateral)
-        case exp.Unnest():
-            return bind_table_function(state, as_table(node), environment.inside(scope_of(before, environment)))
+            return bind_table_function(state, node, lateral)
         case exp.Table() if is_change_function(node):
             item = bind_changes(state, node)
         case exp.Table() if isinstance(node.this, exp.Func) and (named := named_table(node)) is not None:
@@ -349,7 +347,7 @@ _SIDES = ("", "LEFT", "RIGHT", "FULL")
 
 
 def _join(state: QueryState, before: FromItem, left: FromItem, join: exp.Join, environment: Environment) -> FromItem:
-    refuse_clauses(join, "this", "on", "side", "kind", "method", "using")
+    refuse_clauses(join, "this", "on", "side", "kind", "method", "using", "alias")
     side, kind, method = (str(join.args.get(name) or "") for name in ("side", "kind", "method"))
     if side not in _SIDES or kind not in ("", "INNER", "OUTER", "CROSS") or method not in ("", "NATURAL"):
         raise FeatureNotSupportedError(f"a {' '.join(word for word in (method, side, kind) if word)} JOIN is not supported")
@@ -380,6 +378,11 @@ def _join(state: QueryState, before: FromItem, left: FromItem, join: exp.Join, e
     item = _with_visible(state, item, left, right, side, pairs)
     if (sighting := sighting_of(join)) is not None:
         sighting.using = [_using_pair(pair, merged, relations, side) for pair, merged in zip(pairs, item.visible)]
+    if join.alias:
+        # USING (…) AS alias names the merged columns, and hides nothing.
+        note_since(4)
+        columns = tuple([msgspec.structs.replace(each, row_name=None) for each in item.visible[: len(pairs)]])
+        item.relations += (Relation(alias=join.alias, columns=columns, is_join=True),)
     return item
 
 

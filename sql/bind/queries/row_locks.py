@@ -56,6 +56,8 @@ def _relation(of: exp.Expr, words: str, scope: QueryScope) -> Relation:
     relation = next((each for each in scope.relations if each.alias == of.name), None)
     if relation is None:
         raise UndefinedTableError(f'relation "{of.name}" in {words} clause not found in FROM clause', position=position_of(of))
+    if relation.is_join:
+        raise FeatureNotSupportedError(f"{words} cannot be applied to a join", position=position_of(of))
     if relation.is_cte:
         hint = "Put the locking clause into the query that reads the table."
         raise FeatureNotSupportedError(f"{words} cannot be applied to a WITH query", hint=hint, position=position_of(of))

@@ -90,6 +90,8 @@ class Relation(msgspec.Struct, frozen=True, kw_only=True):
     """Whether it is a function with one column.  Then its own name stands for that column too."""
     is_cte: bool = False
     """Whether it is a query of WITH."""
+    is_join: bool = False
+    """Whether it has the merged columns of a join with USING."""
     row_type: SqlType | TableDescriptor | None = None
     """The named type of its rows, or the table or view that has it."""
 

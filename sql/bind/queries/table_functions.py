@@ -50,16 +50,6 @@ def named_table(node: exp.Expr) -> exp.Table | None:
     return exp.Table(this=exp.to_identifier(call.name), db=exp.to_identifier(PG_CATALOG), alias=node.args.get("alias"))
 
 
-def as_table(node: exp.Unnest, lateral: exp.Expr | None = None) -> exp.Table:
-    """Return the node for unnest() in FROM as that of any other function.  lateral: the LATERAL around it, which has the alias."""
-    alias, offset = (lateral or node).args.get("alias"), node.args.get("offset")
-    if alias is not None and isinstance(offset, exp.Identifier) and alias.columns:
-        alias = alias.copy()
-        alias.append("columns", offset.copy())
-    call = exp.Anonymous(this=UNNEST, expressions=node.expressions)
-    return exp.Table(this=call, alias=alias, ordinality=bool(offset))
-
-
 class _Function(NamedTuple):
     """A bound call in FROM.
 
@@ -118,7 +108,7 @@ def _inlined_item(state: QueryState, relation: Relation, query: BoundQuery) -> F
 
 def _calls(node: exp.Expr) -> list[exp.Expr]:
     """Return an item for each function, whose alias has its column definitions.  Raises SqlSyntaxError."""
-    calls = [as_table(each) if isinstance(each, exp.Unnest) else each for each in node.args.get("rows_from") or ()]
+    calls: list[exp.Expr] = node.args.get("rows_from") or []
     if _definitions(node) and node.args.get("ordinality"):
         hint = "Put the column definition list inside ROWS FROM()."
         raise SqlSyntaxError("WITH ORDINALITY cannot be used with a column definition list", hint=hint, position=position_of(node))

@@ -220,7 +220,7 @@ def _put_join_conditions(root: exp.Expr, needs_schema: Callable[[exp.Expr], bool
             by_query.setdefault(id(join.parent_select), []).append((join, sighting.using))
     for joins in by_query.values():
         # An alias of a join needs each name only once.
-        if any(_has_alias(join) for join, _ in joins):
+        if any(join.alias or _has_alias(join) for join, _ in joins):
             continue
         pairs = {pair.merged: pair for _, using in joins for pair in using if pair.merged}
         conditions = [_joined(exp.And, [_compared(exp.EQ, *_sides(pair, pairs)) for pair in using]) for _, using in joins]
