@@ -18,7 +18,7 @@ from typing import TypeAlias, TypeVar
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.commands import SimpleStatement, parse_command
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.dialect.tokenizer import split_statements, tokenize
@@ -130,6 +130,14 @@ def parse_stored(sql: str) -> ParsedStatement:
     """Parse the stored text of a statement, such as the query of a view.  Raises as `parse_statements` does."""
     check_text(sql)
     return parse_general(with_stored_escapes(sql), is_stored=True)[0]
+
+
+def parse_body(sql: str) -> list[ParsedStatement]:
+    """Parse SQL in the body of a stored routine.  A released version may have stored one that CREATE would refuse now."""
+    try:
+        return parse_general(sql)
+    except SqlSyntaxError:
+        return parse_general(sql, is_stored=True)
 
 
 def parse_expression(sql: str) -> exp.Expr:

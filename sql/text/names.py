@@ -5,19 +5,12 @@ import re
 from collections.abc import Iterable
 from itertools import islice
 
-_KEYWORDS_TEXT = """
-all analyse analyze and any array as asc asymmetric authorization between bigint binary bit boolean both case cast char character check
-coalesce collate collation column concurrently constraint create cross current_catalog current_date current_role current_schema
-current_time current_timestamp current_user dec decimal default deferrable desc distinct do else end except exists extract false fetch
-float for foreign freeze from full grant greatest group grouping having ilike in initially inner inout int integer intersect interval
-into is isnull join lateral leading least left like limit localtime localtimestamp national natural nchar none normalize not notnull
-null nullif numeric offset on only or order out outer overlaps overlay placing position precision primary real references returning
-right row select session_user setof similar smallint some substring symmetric table tablesample then time timestamp to trailing treat
-trim true union unique user using values varchar variadic verbose when where window with alter drop glob insert qualify regexp revoke
-rlike rollback uncache xor
-"""
-"""PostgreSQL's keywords that need quotes somewhere, and from `alter` on keywords of sqlglot's other dialects."""
-KEYWORDS = frozenset(_KEYWORDS_TEXT.split())
+from dsdb.sql.text.keywords import COLUMN_NAMES, FUNCTION_NAMES, RESERVED, word_set
+
+_ONCE_RESERVED = word_set("ALTER DROP GLOB INSERT QUALIFY REGEXP REVOKE RLIKE ROLLBACK UNCACHE XOR")
+"""Nodes of released versions need quotes around these in a stored text."""
+KEYWORDS = frozenset({word.lower() for word in RESERVED | FUNCTION_NAMES | COLUMN_NAMES | _ONCE_RESERVED})
+"""The names that need quotes somewhere."""
 _COMPARED_MAX = 2_000
 """Names compared for a hint, which costs about ten microseconds each."""
 

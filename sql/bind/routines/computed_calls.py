@@ -22,7 +22,7 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.indexed_routines import fixed_names
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions import BY_NAME, Volatility
-from dsdb.sql.parse.parser import parse_general
+from dsdb.sql.parse.parser import parse_body
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.parse.plpgsql.statements import parse_program
 
@@ -112,7 +112,7 @@ def _trees(routine: RoutineDescriptor) -> Iterator[object]:
     """Yield the parsed statements of a body, with a query for each expression; None for what has no such tree."""
     for text in [routine.body] if routine.language == "sql" else _texts(parse_program(routine.body)):
         try:
-            yield from [None] if text is None else [statement.tree for statement in parse_general(text)]
+            yield from [None] if text is None else [statement.tree for statement in parse_body(text)]
         except SqlError:
             continue  # a call that reaches it gets the error
 

@@ -17,7 +17,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.scalars.variables import assignment_query, keeping_oids, mark_variables
 from dsdb.sql.bind.statements.binder import Compiled
-from dsdb.sql.parse.parser import ParsedStatement, parse_general
+from dsdb.sql.parse.parser import ParsedStatement, parse_body, parse_general
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
 
@@ -60,12 +60,15 @@ class NestedStatement(msgspec.Struct, eq=False):
         return isinstance(self.parsed.tree, exp.Query | exp.Values)
 
 
-def nested_statements(text: str, *, is_variable: Callable[[VariableName], bool], conflict: str = "error") -> tuple[NestedStatement, ...]:
+def nested_statements(
+    text: str, *, is_variable: Callable[[VariableName], bool], conflict: str = "error", is_stored: bool = False
+) -> tuple[NestedStatement, ...]:
     """Parse the statements of a text.  Raises as `parse_statements` does, and UndefinedParameterError.
 
     conflict: the meaning of a name that is both a variable and a column: `error`, `use_variable` or `use_column`.
+    is_stored: the text is a part of a stored routine.
     """
-    return tuple([nested_statement(parsed, is_variable, conflict) for parsed in parse_general(text)])
+    return tuple([nested_statement(parsed, is_variable, conflict) for parsed in (parse_body if is_stored else parse_general)(text)])
 
 
 def nested_statement(parsed: ParsedStatement, is_variable: Callable[[VariableName], bool], conflict: str = "error") -> NestedStatement:

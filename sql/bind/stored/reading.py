@@ -22,7 +22,7 @@ from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.texts import StoredText, Use, ids_in
-from dsdb.sql.parse.parser import ParsedStatement, parse_expression, parse_general
+from dsdb.sql.parse.parser import ParsedStatement, parse_body, parse_expression, parse_general
 from dsdb.sql.parse.stored_escapes import with_stored_escapes
 from dsdb.sql.parse.trees import START
 from dsdb.sql.types.enum_labels import EnumLabels
@@ -54,7 +54,7 @@ def default_tree(text: str, names: Names) -> exp.Expr:
 def body_statements(body: str, references: Sequence[ViewReference] | None) -> list[ParsedStatement]:
     """Parse the body of a routine in SQL.  references: of a standard body, whose trees then need `with_present_types`; else None."""
     if references is None:
-        return parse_general(body)
+        return parse_body(body)
     statements, left = parse_general(with_stored_escapes(body), is_stored=True), iter(references)
     trees = [statement.tree for statement in statements if isinstance(statement.tree, exp.Expr)]
     _mark_selections(body, trees)

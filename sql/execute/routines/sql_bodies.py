@@ -22,6 +22,7 @@ from dsdb.sql.execute.connection.result import Parameter, Result
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.functions.casts import cast_function
+from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.parse.session.transactions import TransactionStatement
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import RECORD, TRIGGER, VOID, SqlType, row_of
@@ -136,6 +137,7 @@ async def check_sql(routine: RoutineDescriptor, execution: Execution) -> None:
             raise InvalidFunctionDefinitionError(f"SQL functions cannot have arguments of type {argument.type}")
     call = RoutineCall(routine, tuple([argument.type for argument in routine.arguments]), routine.result)
     try:
+        parse_statements(routine.body)  # `_steps` also reads the looser grammar of released versions
         steps, columns = _steps(call), None
         if any(map(is_polymorphic, call.types)):
             return

@@ -63,7 +63,7 @@ class CallGrammar(TypeGrammar):
             node = exp.Anonymous(this=name, expressions=[] if word == "ROW" and self.peek() == ")" else self.listed(self.scalar))
         else:
             node = (CatalogCall if is_in_catalog else exp.Anonymous)(this=name, expressions=self._arguments())
-        self.expect(")")
+        self.expect_unless_stored(")")
         return self.dotted([*schema, self.located(node, at) if isinstance(node, exp.Anonymous | exp.Explode) else node])
 
     def _arguments(self) -> list[exp.Expr]:
@@ -138,7 +138,8 @@ class CallGrammar(TypeGrammar):
         if word == "SIMILAR":
             self.expect("ESCAPE")
             return exp.Substring(this=text, start=start, length=self.scalar())
-        return exp.Substring(this=text, start=start, length=self._scalar_after("FOR" if word == "FROM" else ","))
+        has_length = self.take("FOR" if word == "FROM" else ",") or (self.is_stored and self.take_one("FOR", ","))
+        return exp.Substring(this=text, start=start, length=self.scalar() if has_length else None)
 
     def _trim(self) -> exp.Expr:
         side = self.take_one("BOTH", "LEADING", "TRAILING") or None
@@ -183,6 +184,8 @@ class CallGrammar(TypeGrammar):
         node = self._with_null_treatment(node)
         if not self.take("OVER"):
             return node
+        if self.is_stored and self.peek() in (",", "FROM", "AS"):
+            return exp.Window(this=node, partition_by=[], over="OVER")
         return self._window(node, "OVER") if self.peek() == "(" else exp.Window(this=node, alias=self.identifier(), over="OVER")
 
     def _window(self, owner: exp.Expr, over: str | None) -> exp.Window:
@@ -192,7 +195,7 @@ class CallGrammar(TypeGrammar):
         partition = []
         if self.take("PARTITION"):
             self.expect("BY")
-            partition = self.listed(self.scalar)
+            partition = [] if self.is_after_stored_list() else self.listed(self.scalar)
         order = exp.Order(expressions=self._sort_keys()) if self.take("ORDER") else None
         frame = self._frame(unit) if (unit := self.take_one(*_FRAME_UNITS)) else None
         self.expect(")")

@@ -188,6 +188,8 @@ class Cursor(sqlglot.Parser):
 
     def listed(self, item: Callable[[], T]) -> list[T]:
         """Take one or more items with commas between them."""
+        if self.is_stored:
+            self.take(",")
         items = [item()]
         while self.words[self.index] == ",":
             self.index += 1
@@ -197,7 +199,9 @@ class Cursor(sqlglot.Parser):
         return items
 
     def is_after_stored_list(self) -> bool:
-        """Tell whether a list in a stored text has ended although a comma came last."""
+        """Tell whether a list in a stored text has ended although a comma came last.  Step over further commas."""
+        while self.is_stored and self.peek() == ",":
+            self.index += 1
         word = self.peek()
         return self.is_stored and (
             not word or word in _AFTER_LIST or self.after(1) == "BY" or (word in ("LIMIT", "OFFSET") and self.after(1).isdigit())

@@ -158,7 +158,7 @@ class ExpressionGrammar(OperandGrammar):
     def _word_level(self, *, is_restricted: bool, is_output: bool) -> int:
         """Return the level of the operator that the next word begins; 0 if it begins none here."""
         word, following = self.peek(), self.after(1)
-        if word in _SECOND_WORDS and following not in _SECOND_WORDS[word]:
+        if word in _SECOND_WORDS and following not in _SECOND_WORDS[word] and not (self.is_stored and self.is_at("NOT", "IS")):
             return 0
         # Lenient: a restricted expression of PostgreSQL has no AT TIME ZONE, and IS only before DISTINCT.
         if is_restricted and word not in ("OPERATOR", "IS", "AT"):
@@ -203,6 +203,8 @@ class ExpressionGrammar(OperandGrammar):
                 return exp.Overlaps(this=left, expression=self.primary())
             case "NOT" if self.take("NULL"):  # Lenient
                 return exp.Not(this=exp.Is(this=left, expression=exp.Null()))
+            case "NOT" if self.take("IS"):
+                return exp.Not(this=self._test(left, is_restricted=is_restricted))
             case "NOT":
                 return self._predicate(left, self.expect_one(*_NEGATABLE), is_negated=True)
         return self._predicate(left, word, is_negated=False)

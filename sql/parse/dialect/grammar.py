@@ -20,6 +20,8 @@ class Parser(QueryGrammar):
             node = {"INSERT": self._insert, "UPDATE": self._update, "DELETE": self._delete, "MERGE": self._merge}[verb]()
             if self.take("RETURNING"):
                 node.set("returning", exp.Returning(expressions=self.listed(self._output)))
+                if self.is_stored and verb == "UPDATE" and not node.args.get("where"):
+                    self._with_filter(node)
             self._take_as_of()
             if self.as_of is not None:
                 raise FeatureNotSupportedError("AS OF SYSTEM TIME is only supported in queries", position=position)
@@ -76,8 +78,10 @@ class Parser(QueryGrammar):
             return rows.this if isinstance(rows, exp.Subquery) and isinstance(rows.this, exp.Values) and len(rows.args) == 1 else rows
         if self.peek() != "(":  # Lenient: rows of one value without parentheses
             return exp.Values(expressions=[exp.Tuple(expressions=[each]) for each in self.listed(self.scalar)])
-        # Lenient: an empty row
-        return self.query(exp.Values(expressions=self.listed(lambda: exp.Tuple(expressions=[]) if self.take("(", ")") else self._row())))
+        return self.query(exp.Values(expressions=self.listed(self._inserted_row)))
+
+    def _inserted_row(self) -> exp.Tuple:
+        return exp.Tuple(expressions=[]) if self.take("(", ")") else self._row()  # Lenient: an empty row
 
     def _conflict(self) -> exp.OnConflict:
         self.expect("CONFLICT")
@@ -196,5 +200,5 @@ class Parser(QueryGrammar):
         node = self._insert_node()
         self.expect("VALUES")
         node.set("this", columns)
-        node.set("expression", self._row())
+        node.set("expression", self._inserted_row())
         return node

@@ -63,7 +63,7 @@ class QueryGrammar(SourceGrammar):
             return exp.Subquery(this=self.wrapped(self.query))
         if word == "VALUES":
             rows = self.values()
-            return self._with_alias(rows) if self.peek() == "AS" else rows  # Lenient: the alias
+            return self._with_alias(rows) if self.peek() == "AS" or self.is_stored else rows  # Lenient: the alias
         if self.take("TABLE"):
             return _all_of(self._relation())
         if word == "WITH" and self.is_stored:

@@ -49,6 +49,8 @@ class SourceGrammar(ExpressionGrammar):
 
     as_of: str | None = None
     """The text after AS OF SYSTEM TIME, which applies to all tables and which the tree lacks."""
+    _open_joins = 0
+    """The joins at this depth of parentheses whose ON is still to come."""
 
     def _from_list(self) -> tuple[exp.Expr, list[exp.Join]]:
         first, joins = self._source(), self._joins()
@@ -89,9 +91,6 @@ class SourceGrammar(ExpressionGrammar):
             raise self.error()
         return [exp.Join(this=item), *nested]  # Lenient: JOIN without a condition
 
-    _open_joins = 0
-    """The joins at this depth of parentheses whose ON is still to come."""
-
     def _using_name(self) -> exp.Identifier:
         name = self.identifier()
         return self._using_name() if self.is_stored and self.take(".") else name
@@ -119,7 +118,7 @@ class SourceGrammar(ExpressionGrammar):
                 node.set("sample", self._sample())
             return node
         self._with_alias(node, has_types=isinstance(node, exp.Table | exp.Lateral) and not isinstance(node.this, exp.Subquery))
-        if self.is_stored and self.take("WITH", "ORDINALITY"):
+        if self.is_stored and (self.take("WITH", "ORDINALITY") or self.take("WITH", "OFFSET")):
             node.set("ordinality", True)
         return node
 
@@ -238,6 +237,10 @@ class SourceGrammar(ExpressionGrammar):
 
     def _column_name(self) -> exp.Expr:
         """Lenient: any word is a name in a list of columns."""
+        if self.is_stored and self.kind() in (TokenType.NUMBER, TokenType.STRING):
+            # A row of VALUES without the comma before it was read as the names of the columns.
+            self.index += 1
+            return exp.to_identifier(self.tokens[self.index - 1].text, quoted=True)
         return self.identifier(())
 
     def _column_definition(self) -> exp.Expr:

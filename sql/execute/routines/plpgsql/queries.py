@@ -126,9 +126,9 @@ class Query(Source):
         found = self._scope.find(parts)
         return found is not None and len(found.fields) <= 1
 
-    def _parse(self) -> NestedStatement:
+    def _parse(self, *, is_stored: bool = True) -> NestedStatement:
         scope = self._scope
-        (statement,) = nested_statements(self._text, is_variable=self._is_variable, conflict=scope.unit.conflict)
+        (statement,) = nested_statements(self._text, is_variable=self._is_variable, conflict=scope.unit.conflict, is_stored=is_stored)
         statement = statement if self._is_cursor else for_variables(statement)
         self._readers = [reader_of(scope.reference(syntax.Name(parts, 0))) for parts in statement.variables]
         self._names = [parts[-1] for parts in statement.variables]
@@ -137,7 +137,7 @@ class Query(Source):
 
     def _check_syntax(self) -> None:
         try:
-            self._parse()
+            self._parse(is_stored=False)
         except SqlError as error:
             # Other errors, such as a missing feature, count only if the statement runs.
             if isinstance(error, SqlSyntaxError):
