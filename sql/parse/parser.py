@@ -18,7 +18,7 @@ from typing import TypeAlias, TypeVar
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
+from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError, StatementTooComplexError
 from dsdb.sql.parse.commands import SimpleStatement, parse_command
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.dialect.tokenizer import split_statements, tokenize
@@ -174,7 +174,10 @@ def parse_general(sql: str, *, is_stored: bool = False) -> list[ParsedStatement]
 
 def _statement(parser: Parser, production: Callable[[Parser], exp.Expr | OwnStatement]) -> ParsedStatement:
     """Parse all remaining tokens as a statement."""
-    begin, tree = parser.index, production(parser)
+    try:
+        begin, tree = parser.index, production(parser)
+    except RecursionError:
+        raise StatementTooComplexError("the statement is nested too deeply", position=parser.position()) from None
     parser.end()
     text = parser.text_from(begin)
     if isinstance(tree, exp.Expr | DeclareStatement):

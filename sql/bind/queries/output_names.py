@@ -29,14 +29,13 @@ _NODE_NAMES: tuple[tuple[type[exp.Expr], str], ...] = (
     (exp.CurrentTime, "current_time"),
     (exp.CurrentTimestamp, "current_timestamp"),
     (exp.Boolean, "bool"),
-    (exp.Interval, "interval"),
     (exp.AtTimeZone, "timezone"),
     (exp.StrPosition, "position"),
     (exp.Overlaps, "overlaps"),
 )
 
 
-_WEAK = (exp.Boolean, exp.Interval, exp.Case)
+_WEAK = (exp.Boolean, exp.Case)
 """Typed literals and CASE: a cast or CASE around them determines the name instead."""
 
 
@@ -75,7 +74,7 @@ def _name(node: exp.Expr, type_name: TypeName | None) -> str | None:
         case exp.Paren() | exp.Collate() | exp.Bracket():
             return _name(node.this, type_name)
         case exp.Cast():
-            # sqlglot parses a typed literal (DATE '…') as a cast.
+            # A typed literal (DATE '…') is a cast too.
             return _strong_name(node.this) or _array_name(node.to) or _type_name(node.to, type_name)
         case exp.Window() | exp.Filter() | exp.WithinGroup():
             return _name(node.this, None)

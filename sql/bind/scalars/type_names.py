@@ -64,8 +64,8 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
     kind = node.this
     qualified = node.args.get("kind")
     if isinstance(qualified, exp.Dot) and qualified.this.name == "pg_catalog":
-        own = qualified.expression
-        return type_from(_quoted(own.name) if own.quoted else exp.DataType.build(own.sql(dialect="postgres"), dialect="postgres", udt=True))
+        modifiers = [argument.copy() for argument in node.expressions]
+        return type_from(exp.DataType(this=kind, kind=qualified.expression.copy(), expressions=modifiers))
     if kind in (exp.DType.FLOAT, exp.DType.DOUBLE) and len(arguments) == 1:
         if not 1 <= arguments[0] <= 53:
             raise InvalidParameterError("precision for type float must be between 1 and 53", position=position)
@@ -91,7 +91,7 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
     if isinstance(qualified, exp.Identifier) and qualified.quoted and qualified.name[:1] == "_":
         return array_of(type_from(_quoted(qualified.name[1:]), find_type))
     if kind is exp.DType.USERDEFINED and name[:1] == "_":
-        return array_of(type_from(exp.DataType.build(name[1:], dialect="postgres", udt=name[1:] not in _INTERNAL), find_type))
+        return array_of(type_from(parse_type(name[1:]) if node.expressions else _quoted(name[1:]), find_type))
     if kind is exp.DType.USERDEFINED and name.split("(")[0] not in _KNOWN_ELSEWHERE:
         shown = ".".join(part.name for part in qualified.find_all(exp.Identifier, bfs=False)) if '"' in name and qualified else name
         raise UndefinedObjectError(f'type "{shown}" does not exist', position=position)
@@ -126,7 +126,7 @@ def _built_in(name: str, node: exp.DataType) -> exp.DataType | None:
 def type_of_function(name: str, find_type: Callable[[Sequence[str]], SqlType | None]) -> SqlType | None:
     """Return the type to which a function of its name casts, as date(x) does; None if no type has the name."""
     if name in _INTERNAL or name == "name":
-        return type_from(exp.DataType.build(name, dialect="postgres"))
+        return type_from(parse_type(name))
     definition = _BY_WORD.get(name)
     return find_type([name]) if definition is None or definition.is_pseudo or name == "bit" else definition.with_arguments([])
 
@@ -136,10 +136,8 @@ def type_node(type_: SqlType) -> exp.DataType:
     named = named_type(type_)
     if type_.element is not None and type_ == array_of(type_.element):
         return exp.DataType(this=exp.DType.ARRAY, expressions=[type_node(type_.element)], nested=True)
-    if named is None and type_.modifier is not None:
-        return parse_type(str(type_))
     if named is None:
-        return exp.DataType.build("varbit" if type_.is_bits else str(type_), dialect="postgres", udt=True)
+        return parse_type("varbit" if type_.is_bits and type_.modifier is None else str(type_))
     node = _quoted(named.name)
     KNOWN_TYPE.set(node, type_)  # whatever the search_path is
     return node
@@ -156,5 +154,4 @@ def _shown(node: exp.Expr) -> str:
 
 def built_in_type(name: str) -> SqlType:
     """Return the type that a text names.  Raises SqlErrors, ValueError."""
-    node = exp.DataType.build(name, dialect="postgres", udt=True)
-    return type_from(node if node.find(exp.Interval) is None else parse_type(name))
+    return type_from(parse_type(name))

@@ -168,7 +168,7 @@ class ExpressionPrinter:
         return printed.text if printed.level >= level else f"({printed.text})"
 
     def name(self, node: exp.Expr) -> str:
-        """Print an identifier.  The plain style keeps its quotes, because sqlglot has more keywords than PostgreSQL."""
+        """Print an identifier.  The plain style keeps its quotes, because released versions have more keywords than PostgreSQL."""
         if self.style is Style.PLAIN and node.args.get("quoted"):
             return '"' + node.name.replace('"', '""') + '"'
         return "*" if isinstance(node, exp.Star) else quoted_name(node.name)

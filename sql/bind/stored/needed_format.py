@@ -72,9 +72,23 @@ def _of_domain(domain: DomainDescriptor, binder: StatementBinder) -> Iterator[tu
 
 
 def _since(node: exp.Expr) -> int:
-    """Return the first version with the type or collation that a parsed node names."""
+    """Return the first version with the type or collation that a parsed node names, or with its syntax."""
+    if _is_new_syntax(node):
+        return 4
     if isinstance(node, exp.DataType) and (type_ := type_of_name(node)) is not None:
         return type_.name.since
     if isinstance(node, exp.Anonymous) and node.name in TYPE_CODES:
         return TYPE_CODES[node.name].since
     return FORMAT_OF_COLLATIONS if isinstance(node, exp.Collate) and node.expression.name not in _FIRST_COLLATIONS else 1
+
+
+def _is_new_syntax(node: exp.Expr) -> bool:
+    """Tell whether the parser of version 3 refuses the stored text of a node."""
+    match node:
+        case exp.WindowSpec():
+            return isinstance(node.args.get("start"), exp.Cast) or isinstance(node.args.get("end"), exp.Cast)
+        case exp.RegexpLike() | exp.RegexpILike():
+            return isinstance(node.expression, exp.All)
+        case exp.Column():
+            return node.name == "if" and not node.table and not node.this.quoted
+    return False

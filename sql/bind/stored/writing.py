@@ -212,5 +212,5 @@ def _put_fields(node: exp.Expr, names: Sequence[str]) -> None:
 
 
 def identifier(name: str, *, is_free: bool = False) -> exp.Identifier:
-    """Make an identifier, in quotes if sqlglot has it as a keyword.  is_free: it follows a dot, where keywords are names."""
+    """Make an identifier, in quotes if it is a keyword to released versions.  is_free: it follows a dot, where keywords are names."""
     return exp.Identifier(this=name, quoted=not is_free and name.upper() in _KEYWORDS)

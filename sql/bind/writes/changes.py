@@ -135,17 +135,12 @@ def bind_merge(state: QueryState, binder: TableBinder, node: exp.Expr, outer: En
 
 
 def _check_syntax(node: exp.Expr, whens: Sequence[exp.Expr]) -> None:
-    """Refuse what sqlglot's grammar allows beyond PostgreSQL's."""
-    if not whens or not node.args.get("on") or not node.args.get("using"):
-        raise SqlSyntaxError("MERGE takes USING, ON and at least one WHEN", position=position_of(node))
+    """Refuse recursion, and a WHEN that no row can reach."""
     if node.args.get("with_") and node.args["with_"].args.get("recursive"):
         raise SqlSyntaxError("WITH RECURSIVE is not supported for MERGE statement")
     ended: set[tuple[bool, bool]] = set()
     for when in whens:
-        then, kind = when.args.get("then"), (bool(when.args.get("matched")), bool(when.args.get("source")))
-        allowed = (INSERT, NOTHING) if kind == (False, False) else () if all(kind) else (UPDATE, DELETE, NOTHING)
-        if then is None or _command_of(then) not in allowed or then.args.get("where"):
-            raise SqlSyntaxError("syntax error in a WHEN clause of MERGE", position=position_of(when))
+        kind = (bool(when.args.get("matched")), bool(when.args.get("source")))
         if kind in ended:
             raise SqlSyntaxError("unreachable WHEN clause specified after unconditional WHEN clause")
         if not when.args.get("condition"):

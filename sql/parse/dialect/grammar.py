@@ -78,10 +78,13 @@ class Parser(QueryGrammar):
             return rows.this if isinstance(rows, exp.Subquery) and isinstance(rows.this, exp.Values) and len(rows.args) == 1 else rows
         if self.peek() != "(":  # Lenient: rows of one value without parentheses
             return exp.Values(expressions=[exp.Tuple(expressions=[each]) for each in self.listed(self.scalar)])
-        return self.query(exp.Values(expressions=self.listed(self._inserted_row)))
+        # An empty row is valid only among others of its kind.
+        return self.query(exp.Values(expressions=self.listed(self._empty_row if self.is_at("(", ")") else self._row)))
 
-    def _inserted_row(self) -> exp.Tuple:
-        return exp.Tuple(expressions=[]) if self.take("(", ")") else self._row()  # Lenient: an empty row
+    def _empty_row(self) -> exp.Tuple:
+        """Lenient: take a row of defaults."""
+        self.expect("(", ")")
+        return exp.Tuple(expressions=[])
 
     def _conflict(self) -> exp.OnConflict:
         self.expect("CONFLICT")
@@ -200,5 +203,5 @@ class Parser(QueryGrammar):
         node = self._insert_node()
         self.expect("VALUES")
         node.set("this", columns)
-        node.set("expression", self._inserted_row())
+        node.set("expression", self._empty_row() if self.is_at("(", ")") else self._row())
         return node

@@ -205,7 +205,9 @@ class SourceGrammar(ExpressionGrammar):
     def _with_alias(self, node: exp.Expr, *, has_types: bool = False) -> exp.Expr:
         """Take the alias of an item, if it has one.  has_types: its columns may have types."""
         self._take_as_of()
-        has_columns_only = (has_types and self.is_at("AS", "(") and self.take("AS")) or (self.is_stored and self.peek() == "(")
+        has_columns_only = (
+            has_types and self.is_at("AS", "(") and (self.is_stored or self.after(3) not in (",", ")")) and self.take("AS")
+        ) or (self.is_stored and self.peek() == "(")
         name = None if has_columns_only else self._alias_name()
         if name is not None or has_columns_only:
             column = self._column_definition if has_types else self._column_name

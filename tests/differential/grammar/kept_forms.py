@@ -10,6 +10,22 @@ _FORMS = (
     (r"\bIN \( \)", "IN (NULL)"),
     (r"(?<!ARRAY )\[", "ARRAY ["),
     (r"\?", "$1"),
+    (r"\bIN \[([^]]*)\]", r"IN (\1)"),
+    (r"\bARRAY \(", "ROW ("),
+    (r"\bANY (?!\()", ""),
+    (r"(?<=[])]) (\[[^]]*\]|\. \S+)", ""),
+    (r"(?<!IS )\bNOT NULL\b", "NOTNULL"),
+    (r"\bAS '[^']*'", "AS a"),
+    (r"(?<!AS )\b(YEAR|MONTH|DAY|HOUR|MINUTE|SECOND|FILTER|OVER|WITHIN|WITHOUT|PRECISION|VARYING|CHAR|CHARACTER)\b", r"AS \1"),
+    (r"\bFILTER \(", "FILTER ( WHERE"),
+    (r"\bJOIN\b", "CROSS JOIN"),
+    (r"\bCROSS JOIN\b", "JOIN"),
+    (r"\)(?= (?:[,)]|WHERE|GROUP|ORDER|LIMIT|JOIN|ON)|$)", ") AS a"),
+    (r"(\(|\)|\bAS|\bFOR|\bUNION|\bALL|\bINTERSECT|\bEXCEPT|\bINTO \S+) FROM\b", r"\1 SELECT * FROM"),
+    (r"\bFETCH( FIRST| NEXT)?( \d+)?( ROWS?)?( ONLY| WITH TIES)?", "LIMIT 1"),
+    (r"\bINSERT (?!INTO)", "INSERT INTO "),
+    (r"\bVALUES ([^( ]+|\( \))", "VALUES ( 1 )"),
+    (r"\( \) (VALUES|SELECT)\b", r"\1"),
 )
 """Patterns over tokens with single blanks between them, and their replacements."""
 
