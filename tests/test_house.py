@@ -104,7 +104,7 @@ PLANTED: tuple[tuple[Rule, str, str, int], ...] = (
     (execution_reads_no_parse_tree, "sql/execute/a.py", "from sqlglot import exp as e", 2),
     (execution_reads_no_parse_tree, "sql/execute/a.py", "from sqlglot.expressions import Create", 2),
     (execution_reads_no_parse_tree, "sql/execute/a.py", "from dsdb.sql.parse.parser import parse_expression", 2),
-    (execution_reads_no_parse_tree, "sql/execute/a.py", "from dsdb.sql.parse.writes.parts import WRITES", 2),
+    (execution_reads_no_parse_tree, "sql/execute/a.py", "from dsdb.sql.parse.writes import WRITES", 2),
     (execution_reads_no_parse_tree, "sql/execute/schema/a.py", "isinstance(node, exp.Null)", 2),
     (execution_reads_no_parse_tree, "sql/execute/schema/a.py", "statement.tree.args['kind']", 2),
     (execution_reads_no_parse_tree, "sql/execute/operators/a.py", "isinstance(node, exp.Select)", 2),

@@ -139,7 +139,7 @@ def _tables_in(sql: str) -> list[str]:
 
     from dsdb.sql.errors import SqlError
     from dsdb.sql.parse.parser import ExplainStatement, parse_general
-    from dsdb.sql.parse.writes.parts import writes_in
+    from dsdb.sql.parse.writes import writes_in
 
     try:
         statements = parse_general(sql)

@@ -13,7 +13,7 @@ from dsdb.sql.bind.rewriting import is_effect, is_volatile
 from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, is_unknown, without_fixed_length
 from dsdb.sql.bind.scalars.collations import has_collation
 from dsdb.sql.bind.scalars.evaluate import is_evaluable
-from dsdb.sql.parse.queries.values_cells import ValuesCells
+from dsdb.sql.parse.values_cells import ValuesCells
 from dsdb.sql.types.sql_type import SqlType
 
 

@@ -32,8 +32,8 @@ from dsdb.sql.bind.relational import ParameterTable
 from dsdb.sql.bind.rewriting import has_query, is_volatile, rewritten
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import parse_general
-from dsdb.sql.parse.queries.values_cells import ValuesCells
 from dsdb.sql.parse.text_limits import check_token_count
+from dsdb.sql.parse.values_cells import ValuesCells
 from dsdb.sql.text.fingerprint import joined
 from dsdb.sql.text.scanner import unquoted
 from dsdb.sql.types.sql_type import BOOL, INT, SqlType

@@ -11,7 +11,7 @@ from dsdb.sql.bind.stored.writing import identifier
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.parse.writes.parts import target_of
+from dsdb.sql.parse.writes import target_of
 
 Target = tuple[int, str]
 """The id of a table, and the name of its constraint."""

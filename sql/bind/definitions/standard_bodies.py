@@ -35,7 +35,7 @@ from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.parse.parser import ParsedStatement, parse_general, position_of
 from dsdb.sql.parse.stored_escapes import with_stored_escapes
-from dsdb.sql.parse.writes.parts import WRITES, target_of, writes_in
+from dsdb.sql.parse.writes import WRITES, target_of, writes_in
 from dsdb.sql.types.sql_type import REGCLASS
 
 _SEQUENCE_CALLS = ("nextval", "setval", "currval")

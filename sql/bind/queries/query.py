@@ -53,8 +53,8 @@ from dsdb.sql.errors import (
     SqlSyntaxError,
 )
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.queries.values_cells import CELLS
-from dsdb.sql.parse.writes.parts import WRITES
+from dsdb.sql.parse.values_cells import CELLS
+from dsdb.sql.parse.writes import WRITES
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType, TypeName
 
 

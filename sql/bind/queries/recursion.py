@@ -14,7 +14,7 @@ from dsdb.sql.bind.scalars.calls import is_windowed
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions import is_aggregate_name
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.writes.parts import writes_in
+from dsdb.sql.parse.writes import writes_in
 
 
 class InvalidRecursionError(SqlError):

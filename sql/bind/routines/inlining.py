@@ -41,7 +41,7 @@ from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.python.sources import vector_function
 from dsdb.sql.functions.sessions.routines import VECTOR_KEY
 from dsdb.sql.parse.trees import without_positions
-from dsdb.sql.parse.writes.parts import writes_in
+from dsdb.sql.parse.writes import writes_in
 from dsdb.sql.python.vector_functions import VECTOR_LANGUAGE
 from dsdb.sql.types.sql_type import TEXT, VOID, SqlType
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS

@@ -38,7 +38,7 @@ from dsdb.sql.parse.session.calls import CallStatement, ExecuteStatement
 from dsdb.sql.parse.session.cursors import CursorOptions
 from dsdb.sql.parse.session.explain_options import ExplainOptions
 from dsdb.sql.parse.session.transactions import TransactionStatement
-from dsdb.sql.parse.writes.parts import WRITES, writes_in
+from dsdb.sql.parse.writes import WRITES, writes_in
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType
 

@@ -28,7 +28,7 @@ from dsdb.sql.parse.session.transactions import LockStatement
 from dsdb.sql.parse.transfer.backups import BackupStatement, ChangeScheduleStatement, CreateScheduleStatement, RestoreStatement, RestoreStep
 from dsdb.sql.parse.transfer.changefeeds import AlterFeedStatement, CreateFeedStatement, DropFeedStatement
 from dsdb.sql.parse.transfer.loads import CopyStatement, ImportStatement
-from dsdb.sql.parse.writes.parts import WRITES, target_of, writes_in
+from dsdb.sql.parse.writes import WRITES, target_of, writes_in
 
 ROW_STATEMENTS = frozenset({exp.Select, exp.Insert, exp.Update, exp.Delete, exp.Merge})
 """The most frequent kinds of statements.  One look-up in this set spares them the checks for all others."""

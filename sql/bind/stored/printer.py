@@ -17,7 +17,7 @@ from dsdb.sql.bind.stored.expression_printer import ExpressionPrinter, Level, St
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.dialect.nodes import CYCLE, OverridingInsert
 from dsdb.sql.parse.parser import parse_expression, parse_stored
-from dsdb.sql.parse.writes.parts import target_of
+from dsdb.sql.parse.writes import target_of
 
 _QUANTIFIERS = {None: "", True: "ALL ", False: "DISTINCT "}
 """The word after GROUP BY, by sqlglot's value for it."""

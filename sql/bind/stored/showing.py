@@ -68,7 +68,7 @@ from dsdb.sql.functions.time_zones import moment_in_zone, text_in_zone
 from dsdb.sql.parse.dialect.nodes import PrefixOperator
 from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.parser import parse_expression
-from dsdb.sql.parse.writes.parts import WRITES
+from dsdb.sql.parse.writes import WRITES
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import DEFINITIONS, TEXT, TIMESTAMPTZ, SqlType
 from dsdb.sql.types.time_fields import clock_word

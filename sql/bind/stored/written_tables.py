@@ -13,7 +13,7 @@ from dsdb.sql.bind.facts import REFERENCE
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.stored.writing import identifier
 from dsdb.sql.catalog.search_path import Names
-from dsdb.sql.parse.writes.parts import target_of, writes_in
+from dsdb.sql.parse.writes import target_of, writes_in
 
 
 def put_written_names(tree: exp.Expr, names: Names) -> None:

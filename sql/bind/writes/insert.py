@@ -35,7 +35,7 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.parse.dialect.nodes import OverridingInsert
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.queries.values_cells import CELLS, ValuesCells
+from dsdb.sql.parse.values_cells import CELLS, ValuesCells
 from dsdb.sql.types.sql_type import TEXT
 
 

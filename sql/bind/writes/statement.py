@@ -15,7 +15,7 @@ from dsdb.sql.bind.writes.target_table import TableBinder
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.parser import ParsedStatement, position_of
-from dsdb.sql.parse.writes.parts import writes_in
+from dsdb.sql.parse.writes import writes_in
 
 
 def bind_writing(statement: ParsedStatement, state: QueryState, binder: TableBinder) -> WholeQuery:

@@ -3,8 +3,6 @@
 from sqlglot import exp
 
 WRITES = (exp.Insert, exp.Update, exp.Delete, exp.Merge)
-IS_OVERRIDING = "is_overriding"
-"""Mark of an INSERT with OVERRIDING SYSTEM VALUE."""
 
 
 def writes_in(tree: object) -> list[exp.Expr]:

@@ -19,7 +19,7 @@ from typing import NamedTuple
 from sqlglot import exp
 
 from dsdb.sql.errors import SqlSyntaxError
-from dsdb.sql.parse.writes.parts import WRITES
+from dsdb.sql.parse.writes import WRITES
 from dsdb.sql.resources.limits import PARAMETERS_MAX
 from dsdb.sql.text.fingerprint import LITERALS_MAX, SCANNED_CHARS_MAX, scan
 from dsdb.sql.text.scanner import after_comments, find_unquoted, masked

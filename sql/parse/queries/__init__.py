@@ -1,1 +1,0 @@
-"""Syntax of queries that sqlglot does not know."""

@@ -1,1 +1,0 @@
-"""The syntax of INSERT, UPDATE, DELETE and MERGE."""
