@@ -152,7 +152,7 @@ MERGE INTO t USING s ON t.id = s.id WHEN THEN DELETE;
 
 MERGE INTO t USING s ON t.id = s.id WHEN MATCHED AND CASE WHEN true THEN true END DELETE;
 ---
-42601 syntax error at end of input
+42601 syntax error at or near "DELETE"
 
 MERGE INTO t USING s ON t.id = s.id WHEN MATCHED THEN UPDATE *;
 ---
