@@ -22,7 +22,7 @@ Not here: printing a tree for the engine (`dsdb.sql.bind.render`), evaluating it
 
 from collections.abc import Callable, Iterable, Sequence
 from decimal import Decimal
-from typing import Any, TypeAlias
+from typing import TypeAlias
 
 from sqlglot import exp
 
@@ -66,6 +66,24 @@ vector_function_of = VECTOR_FUNCTION.get
 domain_test = DOMAIN_TEST.get
 
 
+class EngineText(exp.Expression):
+    """SQL that is printed for the engine unchanged.  Its `name` is the text."""
+
+
+class CellValue(exp.Expression):
+    """A column of the table that has the literals of a long VALUES (`cells.shapes`).  Its `name` is the engine name."""
+
+
+class ChosenParameter(exp.Expression):
+    """The parameter whose number a row of a long VALUES has."""
+
+    @property
+    def number(self) -> CellValue:
+        """The column with the number."""
+        number: CellValue = self.this
+        return number
+
+
 def declared_type(node: exp.Expr) -> SqlType:
     """Return the type of a bound node, with the domain or the modifier that it is known to have."""
     declared = DECLARED_TYPE.get(node)
@@ -95,6 +113,11 @@ def column_of(node: exp.Expr) -> str | None:
     return node.name if isinstance(node, exp.Column) else None
 
 
+def cast_operand(node: exp.Expr) -> exp.Expr | None:
+    """Return the value that a cast converts; None for other nodes."""
+    return node.this if isinstance(node, exp.Cast) else None
+
+
 def overload_of(node: exp.Expr) -> Overload:
     """Return the overload of a call."""
     return OVERLOADS[CALL.of(node)]
@@ -121,7 +144,7 @@ def results_of(case: exp.Expr) -> list[exp.Expr]:
     return [*[value for _, value in branches_of(case)], else_of(case)]
 
 
-def mark(node: exp.Expr, type_: SqlType, *, nullable: bool = True, **meta: Any) -> exp.Expr:
+def mark(node: exp.Expr, type_: SqlType, *, nullable: bool = True) -> exp.Expr:
     """Set the type of a node in place.  Return the node."""
     item = type_.element or type_
     if type_.domain is not None or item.domain is not None or item.modifier is not None:
@@ -131,8 +154,7 @@ def mark(node: exp.Expr, type_: SqlType, *, nullable: bool = True, **meta: Any) 
         IS_NOT_NULL.remove(node)
     else:
         IS_NOT_NULL.put(node)
-    TYPE.set(node, type_).meta.update(meta)
-    return node
+    return TYPE.set(node, type_)
 
 
 def constant(value: Datum, type_: SqlType, *, position: int | None = None) -> exp.Expr:
@@ -148,7 +170,7 @@ def constant(value: Datum, type_: SqlType, *, position: int | None = None) -> ex
     return at_position(DATUM.set(mark(node, type_, nullable=value is None), value), position)
 
 
-def column(engine_name: str, type_: SqlType, *, nullable: bool, ordinal: int = 0, position: int | None = None) -> exp.Expr:
+def column(engine_name: str, type_: SqlType, *, nullable: bool, position: int | None = None) -> exp.Expr:
     """Make a column node, which is a bare engine name."""
     return at_position(mark(exp.Column(this=exp.Identifier(this=engine_name, quoted=False)), type_, nullable=nullable), position)
 
@@ -171,12 +193,12 @@ def null_test(operand: exp.Expr) -> exp.Expr:
 
 def column_for(engine_name: str, value: exp.Expr) -> exp.Expr:
     """Make the column that stands for a value, which an inner query gives under a name."""
-    return column(engine_name, type_of(value), nullable=nullable_of(value), ordinal=0)
+    return column(engine_name, type_of(value), nullable=nullable_of(value))
 
 
-def call(node: exp.Expr, key: str, type_: SqlType, *, nullable: bool, **meta: Any) -> exp.Expr:
+def call(node: exp.Expr, key: str, type_: SqlType, *, nullable: bool) -> exp.Expr:
     """Mark a node as a call of an overload."""
-    return CALL.set(mark(node, type_, nullable=nullable, **meta), key)
+    return CALL.set(mark(node, type_, nullable=nullable), key)
 
 
 def call_by_key(key: str, arguments: Sequence[exp.Expr], type_: SqlType, *, nullable: bool) -> exp.Expr:
@@ -195,7 +217,7 @@ TESTED = "tested"
 
 def engine_text(text: str, type_: SqlType) -> exp.Expr:
     """Make a node from SQL that is printed for the engine unchanged."""
-    return mark(exp.Var(this=text), type_)
+    return mark(EngineText(this=text), type_)
 
 
 def conjuncts_of(condition: exp.Expr | None) -> list[exp.Expr]:
@@ -204,9 +226,7 @@ def conjuncts_of(condition: exp.Expr | None) -> list[exp.Expr]:
     pending = [condition] if condition is not None else []
     while pending:
         part = pending.pop()
-        if isinstance(part, exp.Paren):
-            pending.append(part.this)
-        elif isinstance(part, exp.And):
+        if isinstance(part, exp.And):
             pending += (part.expression, part.this)
         else:
             parts.append(part)

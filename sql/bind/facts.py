@@ -57,6 +57,8 @@ LITERAL = Fact[Pinnable]("literal")
 """The literal that a parameter stands for."""
 OUTER_COLUMN = Fact[str]("column")
 """The engine name of the outer query's column that a planned parameter stands for."""
+COMPUTED_VALUE = Fact[exp.Expr]("computed value")
+"""The scalar that is computed before the statement runs, and that the parameter stands for."""
 OF_ROUTINE = Flag("of routine")
 """The parameter stands for a variable, and not for a client's value."""
 
@@ -95,6 +97,14 @@ FIELD_PLACE = Fact[int]("field place")
 """The place of a field that `*` stands for, because another field may have the same name."""
 KNOWN_TYPE = Fact[SqlType]("known type")
 """The user's type that a name means, whatever the search_path is."""
+KEEPS_OIDS = Flag("keeps oids")
+"""No client gets the rows of the query, so its columns of regclass and the like keep their types."""
+SHOWS_HIDDEN = Flag("shows hidden")
+"""The query may name the hidden columns of the table (`hidden_name`)."""
+EXACT_COLUMNS = Flag("exact columns")
+"""The alias must name all columns of its query."""
+CHECKS_INSERTED_ONLY = Flag("checks inserted only")
+"""For a clause ON CONFLICT: see `Conflict`."""
 
 # ---- Parsed nodes of stored texts ----
 

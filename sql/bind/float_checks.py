@@ -36,8 +36,6 @@ def engine_checked(node: exp.Expr, render: Render) -> str:
 
 def _render_unchecked(node: exp.Expr, operands: dict[str, None], render: Render) -> str:
     """Print float arithmetic without a check.  Add the operands that are not arithmetic themselves to `operands`."""
-    if isinstance(node, exp.Paren):
-        return _render_unchecked(node.this, operands, render)
     if not may_overflow(node):
         text = render(node)
         if not is_constant(node) or not _is_finite(constant_of(node)):

@@ -17,6 +17,7 @@ from dsdb.sql.bind.call_clauses import bare_call, filter_of, sort_keys_of
 from dsdb.sql.bind.queries.row_security import is_harmless
 from dsdb.sql.bind.relational import Query, Select, SubQuery
 from dsdb.sql.bind.rewriting import find_relations, has_query, is_volatile, relations_in
+from dsdb.sql.parse.trees import copy_of, find, walk
 
 GUARD_CHARS_MAX = 20_000
 """Longest guard, in characters of SQL.  A guard is printed twice, so nested ones would grow exponentially."""
@@ -64,11 +65,11 @@ def _guards(operands: Sequence[exp.Expr], texts: Sequence[str]) -> Sequence[str]
 def filtered_call(node: exp.Expr) -> exp.Expr:
     """Return a bare call, with the condition of its FILTER around each value that is computed from a row."""
     call, condition = bare_call(node), filter_of(node)
-    if condition is None or not any(map(_is_computed, _values(call))) or any(map(_may_differ, condition.walk())):
+    if condition is None or not any(map(_is_computed, _values(call))) or any(map(_may_differ, walk(condition))):
         return call
-    call = call.copy()
+    call = copy_of(call)
     for value in filter(_is_computed, _values(call)):
-        value.replace(case_of([(condition.copy(), value.copy())], constant(None, type_of(value)), type_of(value)))
+        value.replace(case_of([(copy_of(condition), copy_of(value))], constant(None, type_of(value)), type_of(value)))
     return call
 
 
@@ -77,7 +78,7 @@ def _values(call: exp.Expr) -> list[exp.Expr]:
 
 
 def _is_computed(value: exp.Expr) -> bool:
-    return not isinstance(value, exp.Column) and value.find(exp.Column) is not None
+    return not isinstance(value, exp.Column) and find(value, exp.Column) is not None
 
 
 def _may_differ(node: exp.Expr) -> bool:

@@ -23,7 +23,7 @@ from dsdb.sql.bind.rewriting import is_volatile, rewritten
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.scalars.overloads import is_null_with
 from dsdb.sql.errors import SqlError
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.parse.trees import copy_of, find_all, walk
 from dsdb.sql.types.sql_type import BOOL, SqlType
 from dsdb.storage.datum import Datum, Kind
 
@@ -88,14 +88,14 @@ def _passes(known: _Comparison, condition: exp.Expr) -> bool:
             return False
         if known.operator is not _INCLUSIVE[known.operator]:
             # x > 5 has x > 5, but 5 itself does not pass.
-            condition = _INCLUSIVE[type(condition)](**condition.copy().args)
-    subject = column("x", type_of(known.subject), nullable=True, ordinal=0)
-    tested = copy_of(rewritten(condition, lambda node: subject.copy() if is_same(node, known.subject) else None))
-    for found in tested.find_all(exp.Column):
+            condition = _INCLUSIVE[type(condition)](**copy_of(condition).args)
+    subject = column("x", type_of(known.subject), nullable=True)
+    tested = copy_of(rewritten(condition, lambda node: copy_of(subject) if is_same(node, known.subject) else None))
+    for found in find_all(tested, exp.Column):
         if found.name != "x" or not (found.parent is None or isinstance(found.parent, _COMPARED)):
             return False
     # The answer must hold for every run and every row.
-    if not is_evaluable(tested) or any(isinstance(node, exp.Parameter) or is_volatile(node) for node in tested.walk()):
+    if not is_evaluable(tested) or any(isinstance(node, exp.Parameter) or is_volatile(node) for node in walk(tested)):
         return False
     try:
         test = compile_scalar(tested, {"x": 0})

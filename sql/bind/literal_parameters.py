@@ -25,8 +25,8 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import constant, constant_of, datum_type, decimal_type, has_value, is_literal, parameter
 from dsdb.sql.bind.facts import LITERAL, PARAMETER
 from dsdb.sql.errors import SqlError
-from dsdb.sql.parse.trees import Fact
-from dsdb.sql.text.fingerprint import string_value
+from dsdb.sql.parse.trees import END, START, Fact, find_all
+from dsdb.sql.text.fingerprint import offsets_of, scan, string_value
 from dsdb.sql.types.sql_type import NUMERIC, SqlType
 from dsdb.storage.datum import INT64_MAX, Datum
 
@@ -219,3 +219,15 @@ def of_literals(operands: Sequence[exp.Expr], type_: SqlType, make: Callable[...
     if not literals or len(literals) + sum(map(has_value, operands)) < len(operands):
         return None
     return slot_of(literals[0]).computed(operands, type_, make)
+
+
+def literal_nodes(tree: exp.Expr, source: str) -> list[tuple[int, exp.Literal]]:
+    """Return the nodes of a parsed statement that stand for literals of its whole text, each with the literal's place."""
+    texts = scan(source)[1]
+    places = {(start, start + len(text) - 1): at for at, (start, text) in enumerate(zip(offsets_of(source), texts))}
+    found = []
+    for node in find_all(tree, exp.Literal):
+        at = places.get((START.of(node), END.of(node))) if END.is_on(node) else None
+        if at is not None and node.this == (string_value(texts[at]) if node.is_string else texts[at]):
+            found.append((at, node))
+    return found

@@ -19,6 +19,8 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import (
     TESTED,
+    CellValue,
+    EngineText,
     Render,
     arguments_of,
     branches_of,
@@ -256,8 +258,6 @@ def _render_ordered_set(node: exp.Expr, clause: str) -> str:
 
 def _with_fixed_scale(node: exp.Expr) -> exp.Expr | None:
     """Return a plain CASE as a DECIMAL(p, s), if only a NULL has made it plain.  The engine sums these some thirty times as fast."""
-    while isinstance(node, exp.Paren):
-        node = node.this
     if not isinstance(node, exp.Case) or is_constant(node):
         return None
     values = results_of(node)
@@ -421,7 +421,7 @@ def _render_in_array(operand: exp.Expr, array: exp.Expr, *, is_negated: bool) ->
     The engine looks a value up in the list or sub-query of IN, but searches an array item by item.
     """
     given = array
-    while isinstance(given, exp.Cast | exp.Paren) and not is_constant(given):
+    while isinstance(given, exp.Cast) and not is_constant(given):
         given = given.this
     if not is_constant(given) or not type_of(given).is_array or (items := constant_of(given)) is None:
         return None
@@ -451,7 +451,7 @@ def _render_cast(node: exp.Expr) -> str:
 
 
 _RENDERERS: dict[type[exp.Expr], Callable[[Any], str]] = {
-    exp.Column: lambda node: node.name,
+    **dict.fromkeys((exp.Column, CellValue, EngineText), lambda node: node.name),
     exp.Parameter: _render_parameter,
     exp.And: lambda node: engine_connector(node, render),
     exp.Or: lambda node: engine_connector(node, render),
@@ -467,6 +467,4 @@ _RENDERERS: dict[type[exp.Expr], Callable[[Any], str]] = {
     SubQuery: _render_sub_query,
     Quantified: _render_quantified,
     exp.TryCast: lambda node: f"(TRY_CAST({render(node.this)} AS TEXT))",
-    exp.Paren: lambda node: render(node.this),
-    exp.Var: lambda node: node.name,
 }

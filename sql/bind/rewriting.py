@@ -15,11 +15,11 @@ from typing import Any, TypeAlias, TypeVar, cast
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, has_value, mark, type_of, vector_function_of
-from dsdb.sql.bind.facts import ORIGIN, PARAMETER
+from dsdb.sql.bind.facts import DATUM, PARAMETER
 from dsdb.sql.bind.relational import ChangeInput, ChangeScalar, Modify, Query, Relational, Select, SubQuery, ValuesList, own_nodes
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.registry import Volatility
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.parse.trees import copy_of, with_facts_of
 from dsdb.sql.types.sql_type import INTERVAL, SqlType
 from dsdb.storage.datum import Datum
 
@@ -110,11 +110,9 @@ def rewritten(node: exp.Expr, replace: Replace) -> exp.Expr:
     def part_of(value: Any) -> Any:
         if isinstance(value, list):
             return list(map(part_of, value))
-        return value if not isinstance(value, exp.Expr) else changed[id(value)] if id(value) in changed else value.copy()
+        return value if not isinstance(value, exp.Expr) else changed[id(value)] if id(value) in changed else copy_of(value)
 
-    made = type(node)(**{name: part_of(value) for name, value in node.args.items()})
-    made._meta = node._meta
-    return made
+    return with_facts_of(node, type(node)(**{name: part_of(value) for name, value in node.args.items()}))
 
 
 def rewritten_by_level(node: exp.Expr, replace: Callable[[exp.Expr, bool], exp.Expr | None]) -> exp.Expr:
@@ -131,7 +129,7 @@ def rewritten_by_level(node: exp.Expr, replace: Callable[[exp.Expr, bool], exp.E
 
 def with_columns(node: exp.Expr, values: Mapping[str, exp.Expr]) -> exp.Expr:
     """Return a tree with expressions in place of some columns, by engine name."""
-    return rewritten(node, lambda part: values[part.name].copy() if isinstance(part, exp.Column) and part.name in values else None)
+    return rewritten(node, lambda part: copy_of(values[part.name]) if isinstance(part, exp.Column) and part.name in values else None)
 
 
 def written_order(select: Select) -> tuple[exp.Expr, ...]:
@@ -169,7 +167,7 @@ def _with_values(scalar: exp.Expr, parameters: Sequence[Datum]) -> exp.Expr:
     for node in own_nodes(copied):
         if isinstance(node, exp.Parameter):
             value = parameters[PARAMETER.of(node) - 1]
-            mark(node, type_of(node), nullable=value is None, constant=True, datum=value)
+            DATUM.set(mark(node, type_of(node), nullable=value is None), value)
     return copied
 
 
@@ -218,11 +216,6 @@ def is_effect(node: exp.Expr) -> bool:
 def is_awaited(node: exp.Expr) -> bool:
     """Tell whether the row executor must wait for a node: it has an effect, or calls a function of plpyarrow."""
     return is_effect(node) or vector_function_of(node) is not None
-
-
-def written_at(call: exp.Expr) -> object:
-    """Return a value that the copies of a volatile call share.  `CASE f() WHEN …` has one for each branch, but calls f() once."""
-    return ORIGIN.of(call)
 
 
 def reads_session(node: exp.Expr) -> bool:

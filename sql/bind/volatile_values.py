@@ -12,18 +12,20 @@ aggregates and in sort keys (`plan.engine_rewrites.draws`).
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import Render, call_of, column, engine_text, has_value, is_typed, type_of
+from dsdb.sql.bind.bound import CellValue, EngineText, Render, call_of, column, engine_text, has_value, is_typed, type_of
+from dsdb.sql.bind.facts import ORIGIN
 from dsdb.sql.bind.large_values import large_values_in_text
 from dsdb.sql.bind.relational import Quantified, SubQuery
-from dsdb.sql.bind.rewriting import is_draw, is_volatile, rewritten, written_at
+from dsdb.sql.bind.rewriting import is_draw, is_volatile, rewritten
 from dsdb.sql.functions import OVERLOADS, FunctionKind
+from dsdb.sql.parse.trees import walk
 
 
 def with_draws_as_columns(node: exp.Expr) -> tuple[exp.Expr, dict[str, exp.Expr]]:
     """Replace the draws of which a scalar has several copies by columns.  Return the scalar, and the draw for each column."""
     if has_value(node) or isinstance(node, exp.Column | exp.Parameter):
         return node, {}
-    origins = [written_at(part) for part in node.walk() if is_draw(part)]
+    origins = [ORIGIN.of(part) for part in walk(node) if is_draw(part)]
     if len(set(origins)) == len(origins):
         return node, {}
     names = {origin: f"draw {number}" for number, origin in enumerate(origins)}
@@ -32,15 +34,15 @@ def with_draws_as_columns(node: exp.Expr) -> tuple[exp.Expr, dict[str, exp.Expr]
     def replace(part: exp.Expr) -> exp.Expr | None:
         if not is_draw(part):
             return None
-        draws[name := names[written_at(part)]] = part
-        return column(name, type_of(part), nullable=True, ordinal=0)
+        draws[name := names[ORIGIN.of(part)]] = part
+        return column(name, type_of(part), nullable=True)
 
     return rewritten(node, replace), draws
 
 
 def origin_of(node: exp.Expr) -> object | None:
     """Return a value that the copies of a volatile call or sub-query share; None if it is not volatile."""
-    return next(((node.key, written_at(part)) for part in node.walk() if call_of(part) is not None and is_volatile(part)), None)
+    return next(((node.key, ORIGIN.of(part)) for part in walk(node) if call_of(part) is not None and is_volatile(part)), None)
 
 
 def engine_with_draws(node: exp.Expr, render: Render) -> str | None:
@@ -48,7 +50,7 @@ def engine_with_draws(node: exp.Expr, render: Render) -> str | None:
 
     A lambda cannot contain sub-queries, aggregates or windows, so these are passed in as well.
     """
-    if _is_passed(node) or not any(map(_is_drawn, node.walk(prune=_is_passed))):
+    if _is_passed(node) or not any(map(_is_drawn, walk(node, prune=_is_passed))):
         return None
     fields: dict[object, tuple[str, str]] = {}
 
@@ -65,11 +67,11 @@ def engine_with_draws(node: exp.Expr, render: Render) -> str | None:
 
 
 def _is_drawn(node: exp.Expr) -> bool:
-    return is_draw(node) or (isinstance(node, SubQuery | Quantified) and any(map(is_draw, node.walk())))
+    return is_draw(node) or (isinstance(node, SubQuery | Quantified) and any(map(is_draw, walk(node))))
 
 
 def _is_passed(node: exp.Expr) -> bool:
     """Tell whether a node is evaluated outside the lambda."""
     if (key := call_of(node)) is not None:
         return is_draw(node) or OVERLOADS[key].kind is not FunctionKind.SCALAR
-    return isinstance(node, exp.Column | exp.Var | exp.Filter | exp.Window | SubQuery | Quantified)
+    return isinstance(node, exp.Column | CellValue | EngineText | exp.Filter | exp.Window | SubQuery | Quantified)

@@ -35,6 +35,7 @@ from dsdb.sql.parse.session.cursors import (
 from dsdb.sql.parse.session.explain_options import ExplainOptions, take_explain_options
 from dsdb.sql.parse.stored_escapes import with_stored_escapes
 from dsdb.sql.parse.text_limits import check_text
+from dsdb.sql.parse.trees import START, walk
 from dsdb.sql.parse.values_cells import attach_cells, read_cells, without_rows
 from dsdb.sql.text.fingerprint import Literals
 from dsdb.sql.text.keywords import word_set
@@ -107,7 +108,7 @@ def position_of(node: exp.Expr | None) -> int | None:
         first = first.this
     if first is not node and (position := position_of(first)) is not None:
         return position
-    starts = [int(child.meta["start"]) for child in node.walk() if child._meta and "start" in child.meta]
+    starts = [start for start in map(START.get, walk(node)) if start is not None]
     return min(starts) + 1 if starts else None
 
 

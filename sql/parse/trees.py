@@ -11,21 +11,23 @@ Not here: the facts that the binder declares (`dsdb.sql.bind.facts`).
 
 import sys
 from collections.abc import Callable, Iterator
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, TypeAlias, TypeVar
 
 from sqlglot.expressions import Expr
 
+ParseTree: TypeAlias = Expr
+"""A parsed expression or query, for modules that pass it on unread."""
 T = TypeVar("T")
 Node = TypeVar("Node", bound=Expr)
 
 
 class Marks(dict[str, Any]):
-    """The facts of one node.  sqlglot would copy the values of a plain dict too."""
+    """The facts of a node and of its copies.  It never changes once a node has it, so sqlglot need not copy it."""
 
     __slots__ = ()
 
     def __deepcopy__(self, memo: object) -> "Marks":
-        return Marks(self)
+        return self
 
 
 _NO_FACTS = Marks()
@@ -55,7 +57,6 @@ class Fact(Generic[T]):
 
     def set(self, node: Node, value: T) -> Node:
         """Give a node the fact, and return the node."""
-        # Other nodes may share the old dict.
         marks = node._meta = Marks(node._meta or ())
         marks[self._name] = value
         return node
@@ -77,6 +78,8 @@ class Flag(Fact[bool]):
 
 START = Fact[int]("start")
 """The offset of a node's token in its text, from 0."""
+END = Fact[int]("end")
+"""The offset of the token's last character."""
 
 
 def own_position(node: Expr) -> int | None:
@@ -105,7 +108,7 @@ def without_positions(tree: Node) -> Node:
 
 def with_facts_of(source: Expr, node: Node) -> Node:
     """Replace the facts of a node by those of another, and return the node."""
-    node._meta = Marks(source._meta) if source._meta else None
+    node._meta = source._meta
     return node
 
 
@@ -132,9 +135,9 @@ def walk(tree: Expr, prune: Callable[[Expr], object] | None = None) -> Iterator[
                     nodes += part.trees()
 
 
-def find_all(tree: Expr, *classes: type[Node]) -> list[Node]:
-    """Return the nodes of some classes, in the order of `walk`."""
-    return [node for node in walk(tree) if isinstance(node, classes)]
+def find_all(tree: Expr, *classes: type[Node]) -> Iterator[Node]:
+    """Yield the nodes of some classes, in the order of `walk`."""
+    return (node for node in walk(tree) if isinstance(node, classes))
 
 
 def find(tree: Expr, *classes: type[Node]) -> Node | None:
@@ -171,5 +174,5 @@ def _copy_node(node: Node, parent: Expr | None, name: str | None, index: int | N
     made.args = node.args.copy()
     made.parent, made.arg_key, made.index = parent, name, index
     made.comments = made._type = made._hash = None
-    made._meta = Marks(node._meta) if node._meta else None
+    made._meta = node._meta
     return made

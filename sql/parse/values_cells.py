@@ -19,13 +19,12 @@ from typing import NamedTuple
 from sqlglot import exp
 
 from dsdb.sql.errors import SqlSyntaxError
+from dsdb.sql.parse.trees import START, Fact
 from dsdb.sql.parse.writes import WRITES
 from dsdb.sql.resources.limits import PARAMETERS_MAX
 from dsdb.sql.text.fingerprint import LITERALS_MAX, SCANNED_CHARS_MAX, scan
 from dsdb.sql.text.scanner import after_comments, find_unquoted, masked
 
-CELLS = "cells"
-"""Key in the meta of a parsed VALUES whose only row stands for `ValuesCells`."""
 TEXT_CHARS_MIN = 1_000
 """The parser reads shorter texts as fast."""
 ROWS_MIN = 16
@@ -68,6 +67,10 @@ class ValuesCells(NamedTuple):
         return len(self.texts) // self.width
 
 
+CELLS = Fact[ValuesCells]("cells")
+"""The rows of a parsed VALUES, for which its only row stands."""
+
+
 def read_cells(sql: str) -> list[ValuesCells]:
     """Return the cells of each long VALUES in the first statement of a text.  Raises SqlSyntaxError."""
     verb = _VERB.match(sql, after_comments(sql)) if len(sql) > TEXT_CHARS_MIN else None
@@ -105,12 +108,12 @@ def attach_cells(tree: object, lists: Sequence[ValuesCells]) -> bool:
     left = {cells.start + 1: cells for cells in lists}
     for values in tree.find_all(exp.Values):
         first = values.expressions[0].find(exp.Literal) if len(values.expressions) == 1 else None
-        if first is not None and (cells := left.pop(first.meta.get("start", -1), None)) is not None:
+        if first is not None and (cells := left.pop(START.get(first) or -1, None)) is not None:
             is_inserted = isinstance(values.parent, exp.Insert)
             has_clauses = any(values.args.get(name) for name in ("with_", "order", "limit", "offset"))
             if has_clauses if is_inserted else cells.row_count == 1:
                 return False  # other rules decide the types of their literals
-            values.meta[CELLS] = cells
+            CELLS.set(values, cells)
     return not left
 
 

@@ -28,6 +28,7 @@ from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
+from dsdb.sql.parse.trees import find, find_all
 from dsdb.sql.plan.index_statistics import index_statistics
 from dsdb.sql.plan.sampled import SampledRows, UnclearError, constant_value
 from dsdb.sql.plan.select import LeafPlan
@@ -245,8 +246,6 @@ class LeafEstimate:
     def _guessed(self, node: exp.Expr) -> float:
         """Guess a selectivity without a sample: by the kind of condition, and for an equality by the number of distinct values."""
         match node:
-            case exp.Paren():
-                return self._guessed(node.this)
             case exp.And():
                 return self._guessed(node.this) * self._guessed(node.expression)
             case exp.Or():
@@ -273,7 +272,7 @@ class LeafEstimate:
             return self.rows
         if tail.is_distinct:
             return self._groups([exp.column(name) for name in leaf.shipped])
-        window = None if tail.first is None else tail.first.find(exp.Window)
+        window = None if tail.first is None else find(tail.first, exp.Window)
         if window is not None:
             return self._groups(window.args.get("partition_by") or ())
         try:
@@ -285,7 +284,7 @@ class LeafEstimate:
     def _groups(self, expressions: Sequence[exp.Expr]) -> float:
         groups = 1.0
         for expression in expressions:
-            for column in sorted({column.name for column in expression.find_all(exp.Column)}):
+            for column in sorted({column.name for column in find_all(expression, exp.Column)}):
                 known = self._known(self._names.get(column))
                 # NULL is one more group.
                 groups *= (self.distinct(column) or self.rows * EQUAL_SHARE) + (known is not None and known.null_share > 0)

@@ -19,10 +19,12 @@ from collections.abc import Iterator, Sequence
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, conjuncts_of, constant, is_constant, mark
+from dsdb.sql.bind.facts import PARAMETER
 from dsdb.sql.bind.relational import CommonTable, CteReference, Derived, Item, Query, Select
 from dsdb.sql.bind.rewriting import find_relations, has_query, has_window, with_columns, written_order
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.functions import OVERLOADS
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.sql_type import BIGINT, BOOL
 
 _RANKS = frozenset({"row_number", "rank", "dense_rank"})
@@ -43,10 +45,10 @@ def _first_of_each(block: Select) -> exp.Expr | None:
     """Read DISTINCT ON."""
     if not block.distinct_on or has_window(block.results):
         return None
-    groups = [with_columns(key, dict(block.outputs)).copy() for key in block.distinct_on]
+    groups = [copy_of(with_columns(key, dict(block.outputs))) for key in block.distinct_on]
     number = exp.Window(this=make_call("row_number", [], None), partition_by=groups)
     if block.order:
-        number.set("order", exp.Order(expressions=[element.copy() for element in written_order(block)]))
+        number.set("order", exp.Order(expressions=[copy_of(element) for element in written_order(block)]))
     return mark(exp.LTE(this=mark(number, BIGINT), expression=constant(1, BIGINT)), BOOL)
 
 
@@ -63,7 +65,7 @@ def _numbered(block: Select, tree: Query) -> exp.Expr | None:
     for condition in conjuncts_of(user.where):
         for kind, numbered, bound in _sides(condition):
             if kind in _KEPT and isinstance(numbered, exp.Column) and numbered.name in numbers:
-                return mark(_KEPT[kind](this=numbers[numbered.name].copy(), expression=bound.copy()), BOOL)
+                return mark(_KEPT[kind](this=copy_of(numbers[numbered.name]), expression=copy_of(bound)), BOOL)
     return None
 
 
@@ -81,9 +83,9 @@ def _sides(condition: exp.Expr) -> Iterator[tuple[type[exp.Expr], exp.Expr, exp.
     if not isinstance(condition, exp.LT | exp.LTE | exp.EQ | exp.GT | exp.GTE):
         return
     left, right = condition.this, condition.expression
-    if is_constant(right) or "parameter" in right.meta:
+    if is_constant(right) or PARAMETER.is_on(right):
         yield type(condition), left, right
-    elif (is_constant(left) or "parameter" in left.meta) and type(condition) in _TURNED:
+    elif (is_constant(left) or PARAMETER.is_on(left)) and type(condition) in _TURNED:
         yield _TURNED[type(condition)], right, left
 
 

@@ -19,12 +19,13 @@ from collections.abc import Mapping, Sequence
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import arguments_of, call_of, column, mark, type_of
+from dsdb.sql.bind.bound import arguments_of, call_of, case_of, column, mark, type_of
 from dsdb.sql.bind.relational import Output, Query, Select, group_keys
 from dsdb.sql.bind.rewriting import column_names, find_relations, rewritten, with_scalars_rewritten
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import OVERLOADS, TYPE_CODES, Overload
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.plan.estimate import StatisticsOf, estimate_leaf
 from dsdb.sql.plan.partial import LeafTail
 from dsdb.sql.plan.select import LeafPlan, SelectPlan
@@ -136,11 +137,11 @@ class _Hoister:
         is_certain = _all_fit(values, type_of(source))
         new = ColumnCall(f"{source.name}_{len(self.calls) + 1}", key, source.name, values, is_certain)
         name = self.calls.setdefault((key, source.name, values), new).name
-        result = column(name, type_of(node), nullable=True, ordinal=0)
+        result = column(name, type_of(node), nullable=True)
         if is_certain:
             return result
         is_missing = mark(exp.And(this=_is_null(result), expression=mark(exp.Not(this=_is_null(source)), BOOL)), BOOL)
-        return mark(exp.Case(ifs=[exp.If(this=is_missing, true=node.copy())], default=result), type_of(node))
+        return case_of([(is_missing, copy_of(node))], result, type_of(node))
 
 
 def _all_fit(values: Sequence[Datum], type_: SqlType) -> bool:
@@ -153,4 +154,4 @@ def _all_fit(values: Sequence[Datum], type_: SqlType) -> bool:
 
 
 def _is_null(node: exp.Expr) -> exp.Expr:
-    return mark(exp.Is(this=node.copy(), expression=exp.Null()), BOOL)
+    return mark(exp.Is(this=copy_of(node), expression=exp.Null()), BOOL)

@@ -38,6 +38,7 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.collation_versions import has_other_version
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import UndefinedObjectError
+from dsdb.sql.parse.trees import copy_of, walk
 from dsdb.sql.plan.spans import KeyAccess, key_access
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
@@ -134,9 +135,7 @@ def _path(
     }
     columns |= {_name(found): ids[found.column_id] for found in index.expressions}
     conditions = [condition for condition in conjuncts if not follows(condition, implied)] if implied else conjuncts
-    expressions = tuple(
-        [(key, column(_name(found), found.type, nullable=True, ordinal=0)) for key, found in zip(bound.keys, index.expressions)]
-    )
+    expressions = tuple([(key, column(_name(found), found.type, nullable=True)) for key, found in zip(bound.keys, index.expressions)])
     access = key_access(
         entries, [_with_columns(condition, expressions) for condition in conditions] if expressions else conditions, columns
     )
@@ -158,14 +157,14 @@ def _path(
 
 
 def _is_immediate(node: exp.Expr) -> bool:
-    return not any(map(is_effect, node.walk()))
+    return not any(map(is_effect, walk(node)))
 
 
 def _with_columns(node: exp.Expr, expressions: Sequence[tuple[exp.Expr, exp.Expr]]) -> exp.Expr:
     """Return a bound condition with columns in place of expressions.  expressions: each with its column."""
 
     def replace(current: exp.Expr) -> exp.Expr | None:
-        return next((found.copy() for expression, found in expressions if is_same(expression, current)), None)
+        return next((copy_of(found) for expression, found in expressions if is_same(expression, current)), None)
 
     return rewritten(node, replace)
 

@@ -15,6 +15,7 @@ from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
+from dsdb.sql.parse.trees import find_all
 from dsdb.sql.plan.index_paths import IndexPath
 from dsdb.sql.statistics.distinct import DistinctValues
 from dsdb.sql.statistics.table import ColumnStatistics, TableStatistics, common_values, serialize_table
@@ -49,7 +50,7 @@ def _computed(table: TableStatistics, path: IndexPath) -> TableStatistics:
         # The sample is in key order: take rows at equal distances.
         sample = sample.take(pa.array([number * sample.num_rows // ROWS_MAX for number in range(ROWS_MAX)])).combine_chunks()
     nodes = [*path.predicate, *(expression for expression, _ in path.expressions)]
-    names = sorted({column.name for node in nodes for column in node.find_all(exp.Column)})
+    names = sorted({column.name for node in nodes for column in find_all(node, exp.Column)})
     rows = list(zip(*[_datums(sample, path.inputs[name]) for name in names])) if names else [()] * sample.num_rows
     places = {name: at for at, name in enumerate(names)}
     tests = [compile_scalar(condition, places) for condition in path.predicate]

@@ -25,6 +25,7 @@ from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.python_udfs import UDF_CALLS
+from dsdb.sql.parse.trees import walk
 from dsdb.sql.plan.index_paths import bound_index
 from dsdb.sql.plan.spans import is_value, keeps_order
 from dsdb.sql.table.index_table import index_table, is_inverted
@@ -52,7 +53,7 @@ class InvertedPath(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_slow_in_engine(self) -> bool:
         """Whether the engine calls Python for each row to test the conditions."""
-        engines = [OVERLOADS[key].engine for each in self.conditions for key in map(call_of, each.walk()) if key in OVERLOADS]
+        engines = [OVERLOADS[key].engine for each in self.conditions for key in map(call_of, walk(each)) if key in OVERLOADS]
         return any(isinstance(engine, str) and UDF_CALLS.match(engine) for engine in engines)
 
 
@@ -138,7 +139,7 @@ def _search(condition: exp.Expr, values: Sequence[_IndexedValue]) -> _Search | N
 def _of_operator(name: str, operands: Sequence[exp.Expr], values: Sequence[_IndexedValue]) -> _Search | None:
     for place, operand in enumerate(operands):
         others = [*operands[:place], *operands[place + 1 :]]
-        if not all(is_value(other) and not any(map(is_volatile, other.walk())) for other in others):
+        if not all(is_value(other) and not any(map(is_volatile, walk(other))) for other in others):
             continue
         if name in _COMPARISONS.values() and not compare_alike(type_of(operand), type_of(others[0])):
             continue

@@ -14,6 +14,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of
 from dsdb.sql.functions.registry import OVERLOADS, Volatility
+from dsdb.sql.parse.trees import find_all, walk
 from dsdb.sql.plan.estimate import StatisticsOf, estimate_leaf
 from dsdb.sql.plan.select import LeafPlan
 from dsdb.sql.plan.semi_joins import looked_up_max
@@ -53,7 +54,7 @@ def plan_keys_first(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: 
 
 def _keys_of(leaf: LeafPlan) -> LeafPlan | None:
     """Return the leaf that reads the keys of the same rows; None if that spares nothing, or could give other rows."""
-    tested = {column.name for condition in leaf.filters for column in condition.find_all(exp.Column)}
+    tested = {column.name for condition in leaf.filters for column in find_all(condition, exp.Column)}
     key = rows_of(leaf.table).key_positions
     names = {position: name for name, position in leaf.columns}
     shipped = tuple(names.get(position, f"key{position}") for position in key)
@@ -67,5 +68,5 @@ def _keys_of(leaf: LeafPlan) -> LeafPlan | None:
 
 def _is_volatile(condition: exp.Expr) -> bool:
     """Return whether a condition may be true of a row in the first step, and false in the second."""
-    calls = [OVERLOADS.get(key) for node in condition.walk() if (key := call_of(node)) is not None]
+    calls = [OVERLOADS.get(key) for node in walk(condition) if (key := call_of(node)) is not None]
     return any(called is not None and called.volatility is Volatility.VOLATILE for called in calls)

@@ -12,6 +12,7 @@ from typing import Any
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.parse.trees import find_all
 from dsdb.sql.plan.estimate import StatisticsOf
 from dsdb.sql.plan.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.spans import Items, values_for
@@ -57,7 +58,7 @@ def _scanning(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: Statis
         scanned = min(scanned, most - least + 1)
     if scanned > len(keys) * SCANNED_ROWS:
         return leaf
-    read = {found.name for found in items.condition.find_all(exp.Column)} - dict(leaf.columns).keys()
+    read = {found.name for found in find_all(items.condition, exp.Column)} - dict(leaf.columns).keys()
     return msgspec.structs.replace(
         leaf,
         access=access.between(least, most, items.condition),

@@ -19,6 +19,7 @@ from dsdb.sql.bind.rewriting import column_names, is_volatile
 from dsdb.sql.catalog.descriptors import IndexDescriptor
 from dsdb.sql.catalog.options.operator_classes import key_types
 from dsdb.sql.catalog.options.vector_indexes import finds_nearest, holds_vectors, metric_of
+from dsdb.sql.parse.trees import copy_of, walk
 from dsdb.sql.plan.index_paths import bound_index
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.storage.columnar.nearest.request import Metric
@@ -46,7 +47,7 @@ class _Approximate(exp.Ordered):
 
 def as_approximate(element: exp.Expr) -> exp.Expr:
     """Allow a vector index to give an element of ORDER BY."""
-    return _Approximate(**element.copy().args)
+    return _Approximate(**copy_of(element).args)
 
 
 def nearest_order(
@@ -70,7 +71,7 @@ def nearest_order(
         bound = bound_index(table, index, conditions, source.positions, source.names)
         for indexed, query in () if bound is None else (arguments_of(distance), arguments_of(distance)[::-1]):
             position, names = _position(indexed, source), column_names([query])
-            if bound is None or position is None or not names.isdisjoint(source.positions) or any(map(is_volatile, query.walk())):
+            if bound is None or position is None or not names.isdisjoint(source.positions) or any(map(is_volatile, walk(query))):
                 continue
             is_column = isinstance(indexed, exp.Column) and table.columns[position].column_id == index.columns[0].column_id
             if (is_same(bound.keys[0], indexed) if bound.keys else is_column) and vector_type(type_of(query)):
@@ -88,7 +89,7 @@ def nearest_order(
 
 def _position(node: exp.Expr, source: BaseSource) -> int | None:
     """Return the position of the column that an operand is, or casts; None for other operands."""
-    while isinstance(node, exp.Cast | exp.Paren):
+    while isinstance(node, exp.Cast):
         node = node.this
     position = source.positions.get(node.name) if isinstance(node, exp.Column) else None
     return position if position is not None and holds_vectors(source.table.columns[position].type) else None

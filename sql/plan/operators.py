@@ -18,7 +18,7 @@ Not here: how a tree is chosen (`tree`), and how it runs (`dsdb.sql.execute.oper
 
 import enum
 from collections.abc import Callable, Iterator
-from typing import NamedTuple
+from typing import ClassVar, NamedTuple
 
 import msgspec
 from sqlglot import exp
@@ -26,6 +26,7 @@ from sqlglot import exp
 from dsdb.sql.bind.relational import SubQueryKind
 from dsdb.sql.bind.writes.bound_write import Write
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.parse.trees import Fact, find_all
 from dsdb.sql.plan.index_paths import IndexPath
 from dsdb.sql.plan.inverted_paths import InvertedPath
 from dsdb.sql.plan.nearest_paths import NearestOrder
@@ -381,15 +382,19 @@ class RecursiveUnion(Unary, frozen=True, kw_only=True, eq=False):
     is_distinct: bool
 
 
-def subplan_of(node: exp.Expr) -> Subplan | None:
-    """Return the plan of a node that stands for a sub-query."""
-    found: Subplan | None = node.meta.get("subplan") if node._meta else None
-    return found
+class PlannedQuery(exp.Expression):
+    """A sub-query in a planned scalar, with its `SUBPLAN`.  Its argument, if any, is the value that ANY or ALL compares."""
+
+    arg_types: ClassVar = {"expressions": False}
+
+
+SUBPLAN = Fact[Subplan]("subplan")
+subplan_of = SUBPLAN.get
 
 
 def subplans_in(node: exp.Expr) -> list[Subplan]:
     """Return the plans of the sub-queries in a scalar."""
-    return [found for part in node.find_all(exp.Anonymous) if (found := subplan_of(part)) is not None]
+    return list(map(SUBPLAN.of, find_all(node, PlannedQuery)))
 
 
 def parts_of(operator: Operator) -> Iterator[Operator | Subplan]:
@@ -405,8 +410,8 @@ def parts_of(operator: Operator) -> Iterator[Operator | Subplan]:
             waiting += reversed(part)
 
 
-def walk(operator: Operator) -> Iterator[Operator]:
+def walk_plan(operator: Operator) -> Iterator[Operator]:
     """Yield an operator and all below it."""
     yield operator
     for part in parts_of(operator):
-        yield from walk(part.plan if isinstance(part, Subplan) else part)
+        yield from walk_plan(part.plan if isinstance(part, Subplan) else part)

@@ -36,7 +36,7 @@ from dataclasses import replace
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import arguments_of, call_of, column, engine_text, mark, type_of
+from dsdb.sql.bind.bound import arguments_of, call_of, column, engine_text, is_distinct, mark, type_of
 from dsdb.sql.bind.engine_casts import engine_type
 from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate
 from dsdb.sql.bind.queries.scope import BaseSource
@@ -58,6 +58,7 @@ from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.functions import OVERLOADS, decimals
 from dsdb.sql.functions.aggregates.statistics import SPREADS, engine_exact_spread
 from dsdb.sql.functions.sort_keys import engine_extreme
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.plan.block_rows import BlockRows, block_rows, read_once
 from dsdb.sql.plan.first_rows import first_rows
 from dsdb.sql.plan.join_keys import KeyEdge
@@ -250,7 +251,7 @@ class _Splitter:
         name, arguments, result = OVERLOADS[key].name, arguments_of(called), type_of(called)
         if has_query(node) or called.args.get("order"):
             raise _UnsplittableError
-        if called.meta.get("distinct") and name not in ("min", "max", "bool_and", "bool_or", "every"):
+        if is_distinct(called) and name not in ("min", "max", "bool_and", "bool_or", "every"):
             return self._of_distinct(node, called, arguments)
         condition = node.args["expression"] if isinstance(node, exp.Filter) else None
         if name in _SAME_AGAIN and not (result.is_bits and name.startswith("bit_")):
@@ -263,7 +264,7 @@ class _Splitter:
         if name in ("sum", "avg"):
             return self._of_sum(name, arguments[0], condition, result)
         if name.startswith("EXACT_"):
-            moments = self._part(make_call("MOMENTS", [arguments[0].copy()], None), condition)
+            moments = self._part(make_call("MOMENTS", [copy_of(arguments[0])], None), condition)
             return engine_text(engine_exact_spread(name.removeprefix("EXACT_").lower(), f"string_agg({moments}, '')"), result)
         if name in SPREADS:
             return self._of_spread(name, arguments[0], condition, result)
@@ -274,30 +275,30 @@ class _Splitter:
         if not type_.is_numeric:
             raise _UnsplittableError
         if type_.is_float:
-            argument = coerce(argument.copy(), DOUBLE)
-        part = make_call("sum", [argument.copy()], None)
+            argument = coerce(copy_of(argument), DOUBLE)
+        part = make_call("sum", [copy_of(argument)], None)
         total = self._part(part, condition)
         if name == "sum" and type_of(part) != NUMERIC:
             return engine_text(f"CAST(sum({total}) AS {engine_type(result)})", result)
         if name == "sum":
             return engine_text(decimals.engine_sum(total, NUMERIC), result)
-        count = self._part(make_call("count", [argument.copy()], None), condition)
+        count = self._part(make_call("count", [copy_of(argument)], None), condition)
         if type_.is_float:
             return engine_text(f"(sum({total}) / CAST(nullif(sum({count}), 0) AS DOUBLE))", result)
         sums = decimals.engine_sum(total, NUMERIC) if type_of(part) == NUMERIC else f"CAST(sum({total}) AS VARCHAR)"
         return engine_text(decimals.engine_quotient(sums, f"sum({count})"), result)
 
     def _of_spread(self, name: str, argument: exp.Expr, condition: exp.Expr | None, result: SqlType) -> exp.Expr:
-        parts = {kind: self._part(make_call(kind, [argument.copy()], None), condition) for kind in ("count", "avg", "var_pop")}
+        parts = {kind: self._part(make_call(kind, [copy_of(argument)], None), condition) for kind in ("count", "avg", "var_pop")}
         merged = _MERGED_SPREAD.format(count=parts["count"], mean=parts["avg"], variance=parts["var_pop"])
         freedom = f"{merged}[1]" if name.endswith("_pop") else f"nullif({merged}[1] - 1, 0)"
         return engine_text(f"{'sqrt' if name.startswith('stddev') else ''}({merged}[3] / {freedom})", result)
 
     def _part(self, called: exp.Expr, condition: exp.Expr | None) -> str:
         """Return the name of a partial aggregate; equal ones share it."""
-        node = called.copy()
+        node = copy_of(called)
         if condition is not None:
-            node = mark(exp.Filter(this=node, expression=condition.copy()), type_of(called))
+            node = mark(exp.Filter(this=node, expression=copy_of(condition)), type_of(called))
         text = render(node)
         if text not in self._known:
             self._known[text] = self._named(node)
@@ -311,10 +312,10 @@ class _Splitter:
         if text not in self._known:
             if self._distinct is not None:
                 raise _UnsplittableError
-            self._known[text] = self._named(arguments[0].copy())
-            self._distinct = arguments[0].copy()
-        copied = called.copy()
-        value = column(self._known[text], type_of(arguments[0]), nullable=True, ordinal=0)
+            self._known[text] = self._named(copy_of(arguments[0]))
+            self._distinct = copy_of(arguments[0])
+        copied = copy_of(called)
+        value = column(self._known[text], type_of(arguments[0]), nullable=True)
         if isinstance(copied, exp.Anonymous):
             copied.set("expressions", [value])
         else:

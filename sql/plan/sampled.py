@@ -16,6 +16,7 @@ from dsdb.sql.bind.bound import arguments_of, call_of, constant_of, is_constant,
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
+from dsdb.sql.parse.trees import find, find_all
 from dsdb.sql.types.sql_type import NUMERIC, SqlType, TypeName
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import array_to_datums, arrow_type, datums_to_arrow
@@ -73,8 +74,6 @@ class SampledRows:
 
     def _truth(self, node: exp.Expr) -> pa.Array:
         match node:
-            case exp.Paren():
-                return self._truth(node.this)
             case exp.And():
                 return pc.and_kleene(self._truth(node.this), self._truth(node.expression))
             case exp.Or():
@@ -98,13 +97,11 @@ class SampledRows:
         raise UnclearError(node.key)
 
     def _values(self, node: exp.Expr) -> pa.Array | pa.Scalar:
-        while isinstance(node, exp.Paren):
-            node = node.this
         if type_of(node).has_key_bytes:
             raise UnclearError(node.key)
         if isinstance(node, exp.Column):
             return self.column(node.name)
-        if node.find(exp.Column) is None:
+        if find(node, exp.Column) is None:
             value, layout = constant_value(node, self._parameters), layout_column(0, type_of(node))
             return pa.scalar(value) if layout.is_unbounded else datums_to_arrow(layout, [value])[0]
         if isinstance(node, exp.Cast):
@@ -121,7 +118,7 @@ class SampledRows:
         """Evaluate a condition on some rows; return the share that passes.  Raises UnclearError."""
         if not is_evaluable(condition) or not self.row_count:
             raise UnclearError(condition.key)
-        names = sorted({column.name for column in condition.find_all(exp.Column)})
+        names = sorted({column.name for column in find_all(condition, exp.Column)})
         rows = min(FEW_ROWS, self.row_count)
         # The sample is in key order: take rows at equal distances.
         places = pa.array([number * self.row_count // rows for number in range(rows)])
@@ -138,7 +135,7 @@ def constant_value(node: exp.Expr, parameters: Sequence[Datum]) -> Datum:
     """Compute a bound expression without columns.  Raises UnclearError, SqlError."""
     if is_constant(node):
         return constant_of(node)
-    if node.find(exp.Column) is not None or not is_evaluable(node):
+    if find(node, exp.Column) is not None or not is_evaluable(node):
         raise UnclearError(node.key)
     return compile_scalar(node, {})((), parameters)
 

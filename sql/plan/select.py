@@ -34,6 +34,7 @@ from dsdb.sql.bind.rewriting import column_names, has_window, is_volatile, writt
 from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.system_tables import is_virtual
+from dsdb.sql.parse.trees import walk
 from dsdb.sql.plan.engine_rewrites.passes import rewrite_for_engine
 from dsdb.sql.plan.index_paths import IndexPath, index_paths
 from dsdb.sql.plan.join_keys import KeyEdge, edges_to, key_edges
@@ -79,7 +80,7 @@ class LeafPlan(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def has_volatile_filter(self) -> bool:
         """Whether its conditions may choose other rows each time."""
-        return any(is_volatile(node) for condition in self.filters for node in condition.walk())
+        return any(is_volatile(node) for condition in self.filters for node in walk(condition))
 
     def is_numeric(self, position: int) -> bool:
         """Return whether a column is a DECIMAL without precision, which is stored as text."""

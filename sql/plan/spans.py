@@ -19,11 +19,12 @@ from typing import TypeAlias
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import has_value, type_of
+from dsdb.sql.bind.bound import call_of, has_value, type_of
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.scalars.inlining import row_maker
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import NumericOutOfRangeError
+from dsdb.sql.parse.trees import find
 from dsdb.sql.ports.table_scan import ColumnBound
 from dsdb.sql.table.table_rows import TableRows, rows_of
 from dsdb.sql.types.key_forms import compare_alike, keeps_keys
@@ -337,9 +338,7 @@ def _parts(node: exp.Expr, kind: type[exp.Connector]) -> Iterator[exp.Expr]:
     waiting = [node]
     while waiting:
         node = waiting.pop()
-        if isinstance(node, exp.Paren):
-            waiting.append(node.this)
-        elif isinstance(node, kind):
+        if isinstance(node, kind):
             waiting += (node.expression, node.this)
         else:
             yield node
@@ -352,8 +351,6 @@ _MIRRORED = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
 
 
 def _condition(conjunct: exp.Expr, table: TableDescriptor, columns: Mapping[str, int]) -> _Condition | None:
-    if isinstance(conjunct, exp.Paren):
-        return _condition(conjunct.this, table, columns)
     operator = _OPERATORS.get(type(conjunct))
     if operator is not None:
         sides = ((conjunct.this, operator, conjunct.expression), (conjunct.expression, _MIRRORED[operator], conjunct.this))
@@ -368,7 +365,7 @@ def _condition(conjunct: exp.Expr, table: TableDescriptor, columns: Mapping[str,
         if position is not None and all(_is_comparable(value, table.columns[position].type) for value in values):
             return _Condition(position, "=", tuple(compile_scalar(value, {}) for value in values))
         return None
-    if (conjunct.meta.get("call") if conjunct._meta else None) == "=ANY(any,anyarray)":
+    if (call_of(conjunct)) == "=ANY(any,anyarray)":
         column, array = conjunct.expressions
         position, element = _column_position(column, columns), type_of(array).element
         if (
@@ -394,7 +391,7 @@ def _condition(conjunct: exp.Expr, table: TableDescriptor, columns: Mapping[str,
 
 def _column_position(node: exp.Expr, columns: Mapping[str, int]) -> int | None:
     """Return the position of the column that a side of a comparison is, through casts that keep value and order."""
-    while isinstance(node, exp.Paren) or (isinstance(node, exp.Cast) and keeps_order(type_of(node.this), type_of(node))):
+    while isinstance(node, exp.Cast) and keeps_order(type_of(node.this), type_of(node)):
         node = node.this
     return columns.get(node.name) if isinstance(node, exp.Column) else None
 
@@ -420,7 +417,7 @@ def _is_comparable(value: exp.Expr, column_type: SqlType, operator: str = "=") -
 
 def is_value(node: exp.Expr) -> bool:
     """Return whether our evaluator can compute a scalar without a row."""
-    return has_value(node) or (node.find(exp.Column) is None and is_evaluable(node))
+    return has_value(node) or (find(node, exp.Column) is None and is_evaluable(node))
 
 
 def _boundable(value: Datum, column_type: SqlType) -> Datum:

@@ -16,7 +16,7 @@ import msgspec
 import pyarrow as pa
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import conjunction, engine_text, type_of
+from dsdb.sql.bind.bound import ChosenParameter, conjunction, engine_text, type_of
 from dsdb.sql.bind.large_values import large_values_as_tables
 from dsdb.sql.bind.relational import EngineRows, Output, Query, Relational, Select, TableInput
 from dsdb.sql.bind.render import ENGINE, engine_output, engine_sql
@@ -145,7 +145,7 @@ def view_sql(leaf: LeafPlan, parameters: Sequence[Datum], *, selected: str | Non
 
 
 def _has_parameters(trees: Iterable[Tree]) -> bool:
-    return any(isinstance(node, exp.Parameter | exp.Placeholder) for tree in trees for node in nodes_in(tree))
+    return any(isinstance(node, exp.Parameter | ChosenParameter) for tree in trees for node in nodes_in(tree))
 
 
 def _needs_query(leaf: LeafPlan) -> bool:

@@ -17,6 +17,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.relational import GroupElement, Select
 from dsdb.sql.bind.rewriting import nodes_in
+from dsdb.sql.parse.trees import find_all
 from dsdb.sql.plan.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.stages import scan_name
 from dsdb.sql.types.sql_type import TypeName
@@ -100,7 +101,7 @@ def _names(nodes: Iterable[GroupElement]) -> list[str]:
 
 
 def _is_filtered(leaf: LeafPlan, name: str) -> bool:
-    return any(node.name == name for condition in leaf.filters for node in condition.find_all(exp.Column))
+    return any(node.name == name for condition in leaf.filters for node in find_all(condition, exp.Column))
 
 
 def _numbers(column: pa.ChunkedArray) -> tuple[pa.ChunkedArray, pa.Array] | None:

@@ -20,6 +20,7 @@ from dsdb.sql.bind.bound import arguments_of, call_of, type_of
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.parse.trees import find
 from dsdb.sql.plan.join_keys import KeyEdge
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.storage.datum import Datum
@@ -121,7 +122,7 @@ def _keeps_values(source: SqlType, target: SqlType) -> bool:
 
 
 def _is_value(node: exp.Expr) -> bool:
-    return node.find(exp.Column) is None and is_evaluable(node)
+    return find(node, exp.Column) is None and is_evaluable(node)
 
 
 def _value(node: exp.Expr, parameters: Sequence[Datum]) -> Datum:

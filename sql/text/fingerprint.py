@@ -18,7 +18,6 @@ from itertools import accumulate, chain
 from typing import NamedTuple
 
 import msgspec
-from sqlglot import exp
 
 SCANNED_CHARS_MAX = 16_384
 """Longest text whose literals are split off."""
@@ -95,15 +94,3 @@ def offsets_of(source: str) -> list[int]:
 def string_value(text: str) -> str:
     """Return the characters that a string stands for."""
     return text[1:-1].replace("''", "'")
-
-
-def literal_nodes(tree: exp.Expr, source: str) -> list[tuple[int, exp.Literal]]:
-    """Return the nodes of a parsed statement that stand for literals of its whole text, each with the literal's place."""
-    texts = scan(source)[1]
-    places = {(start, start + len(text) - 1): at for at, (start, text) in enumerate(zip(offsets_of(source), texts))}
-    found = []
-    for node in tree.find_all(exp.Literal):
-        at = places.get((node.meta.get("start", -1), node.meta.get("end", -1)))
-        if at is not None and node.this == (string_value(texts[at]) if node.is_string else texts[at]):
-            found.append((at, node))
-    return found

@@ -72,7 +72,7 @@ class _Columns:
 
     def resolve(self, parts: tuple[str, ...], position: int | None) -> ScopeColumn:
         name = parts[-1]
-        return ScopeColumn(engine_name=name, type=column_type(name), nullable=True, ordinal=self._names.index(name))
+        return ScopeColumn(engine_name=name, type=column_type(name), nullable=True)
 
 
 class Tables:

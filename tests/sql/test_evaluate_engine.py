@@ -263,7 +263,7 @@ def run_engine(engine: duckdb.DuckDBPyConnection, text: str, values: list[Any], 
 
 def check(engine: duckdb.DuckDBPyConnection, overload: Overload, values: list[Any], types: list[SqlType]) -> None:
     nodes = [
-        constant(value, type_) if (overload.name, index) in CONSTANT else column(f"c{index}", type_, nullable=True, ordinal=index)
+        constant(value, type_) if (overload.name, index) in CONSTANT else column(f"c{index}", type_, nullable=True)
         for index, (value, type_) in enumerate(zip(values, types))
     ]
     try:

@@ -28,7 +28,7 @@ CODES = {"a": "int4", "b": "int8", "d": "numeric", "f": "float8", "t": "text", "
 
 class Columns:
     def resolve(self, parts: tuple[str, ...], position: int | None) -> ScopeColumn:
-        return ScopeColumn(engine_name=parts[-1], type=COLUMNS[parts[-1]], nullable=True, ordinal=list(COLUMNS).index(parts[-1]))
+        return ScopeColumn(engine_name=parts[-1], type=COLUMNS[parts[-1]], nullable=True)
 
 
 @pytest.fixture(scope="module")

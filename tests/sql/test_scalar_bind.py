@@ -50,7 +50,7 @@ class Columns:
         name = parts[-1]
         if name not in COLUMNS:
             raise UndefinedColumnError(f'column "{name}" does not exist', position=position)
-        return ScopeColumn(engine_name=name, type=COLUMNS[name], nullable=True, ordinal=list(COLUMNS).index(name))
+        return ScopeColumn(engine_name=name, type=COLUMNS[name], nullable=True)
 
     def row_of(self, parts: tuple[str, ...]) -> None:
         return None

@@ -17,7 +17,8 @@ from typing import NamedTuple
 import trio
 from sqlglot import exp
 
-from dsdb.sql.bind.queries.from_clause import SHOWS_HIDDEN, hidden_name
+from dsdb.sql.bind.facts import SHOWS_HIDDEN
+from dsdb.sql.bind.queries.from_clause import hidden_name
 from dsdb.sql.bind.stored.showing import display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
@@ -199,7 +200,7 @@ class _Walk:
         [statement] = parse_statements(sql)
         if self._target.has_hidden_key and isinstance(statement.tree, exp.Expr):
             for table in statement.tree.find_all(exp.Table):
-                table.meta[SHOWS_HIDDEN] = True
+                SHOWS_HIDDEN.put(table)
         return await self._executor.run(self._session, statement, [Parameter(UNKNOWN, bound.value) for bound in bounds])
 
 

@@ -13,6 +13,7 @@ from dsdb.sql.bind.rewriting import is_effect, is_volatile
 from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, is_unknown, without_fixed_length
 from dsdb.sql.bind.scalars.collations import has_collation
 from dsdb.sql.bind.scalars.evaluate import is_evaluable
+from dsdb.sql.parse.trees import find, walk
 from dsdb.sql.parse.values_cells import ValuesCells
 from dsdb.sql.types.sql_type import SqlType
 
@@ -26,12 +27,12 @@ def bind_cells(state: QueryState, cells: ValuesCells, scope: QueryScope) -> Boun
 
     def bind(node: exp.Expr) -> exp.Expr:
         # Binding a sub-query a second time would read its tables twice.
-        if node.find(exp.Query, exp.Values):
+        if find(node, exp.Query, exp.Values):
             raise _UnfitCellError
         bound = state.scalar(node, scope, Clause.VALUES)
         # The rows of the engine are evaluated before its query runs.
-        is_computed = is_evaluable(bound) or any(is_effect(part) and is_volatile(part) for part in bound.walk())
-        if not is_computed or bound.find(exp.Column, SubQuery) or has_collation([bound]) or type_of(bound).is_row:
+        is_computed = is_evaluable(bound) or any(is_effect(part) and is_volatile(part) for part in walk(bound))
+        if not is_computed or find(bound, exp.Column, SubQuery) or has_collation([bound]) or type_of(bound).is_row:
             raise _UnfitCellError
         return bound
 

@@ -25,7 +25,21 @@ from typing import Any, NamedTuple
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import constant, constant_of, decimal_type, declared_type, has_value, mark, nullable_of, type_of
+from dsdb.sql.bind.bound import (
+    CellValue,
+    ChosenParameter,
+    case_of,
+    constant,
+    constant_of,
+    decimal_type,
+    declared_type,
+    has_value,
+    mark,
+    nullable_of,
+    parameter_of,
+    type_of,
+)
+from dsdb.sql.bind.facts import LITERAL, PARAMETER
 from dsdb.sql.bind.literal_parameters import DIGITS, KIND, SLOT, STAND_IN, VALUE, LiteralParameters, Step, UnfitLiteralError, take_steps
 from dsdb.sql.bind.queries.state import QueryState
 from dsdb.sql.bind.relational import ParameterTable
@@ -33,6 +47,7 @@ from dsdb.sql.bind.rewriting import has_query, is_volatile, rewritten
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import parse_general
 from dsdb.sql.parse.text_limits import check_token_count
+from dsdb.sql.parse.trees import START, copy_of, find_all, walk
 from dsdb.sql.parse.values_cells import ValuesCells
 from dsdb.sql.text.fingerprint import joined
 from dsdb.sql.text.scanner import unquoted
@@ -94,7 +109,7 @@ class CellColumn:
         while waiting:
             count = len(self.bound)
             waiting += reversed(self._bind_cells(waiting.pop()))
-            state.cell_nodes += sum(1 for bound in self.bound[count:] for _ in bound.walk())
+            state.cell_nodes += sum(1 for bound in self.bound[count:] for _ in walk(bound))
             check_token_count(state.cell_nodes)
 
     @property
@@ -111,12 +126,12 @@ class CellColumn:
             return ready
         name = self._state.engine_name()
         self.table[name] = self._variant_of_row
-        variant = mark(exp.Var(this=name), INT, nullable=False)
+        variant = mark(CellValue(this=name), INT, nullable=False)
         branches = [
-            exp.If(this=mark(exp.EQ(this=variant.copy(), expression=constant(number, INT)), BOOL), true=value)
+            (mark(exp.EQ(this=copy_of(variant), expression=constant(number, INT)), BOOL), value)
             for number, value in enumerate(self._variants, start=1)
         ]
-        return mark(exp.Case(ifs=branches, default=ready), type_)
+        return case_of(branches, ready, type_)
 
     def _bind_cells(self, cells: _Cells) -> list[_Cells]:
         """Bind cells of one shape.  Return the groups of them that must be bound apart."""
@@ -157,7 +172,7 @@ class CellColumn:
             with _positions_from(self._starts[row]):
                 bound = self._bind(node := _parsed(self._texts[row]))
             # A plan runs a sub-query once, so a volatile one cannot serve several rows.
-            served = [row] if has_query(bound) and any(map(is_volatile, bound.walk())) else rows[at:]
+            served = [row] if has_query(bound) and any(map(is_volatile, walk(bound))) else rows[at:]
             self.bound.append(bound)
             self.equal_cells.append((node, served))
             if has_value(bound):
@@ -174,7 +189,7 @@ class CellColumn:
         node = _with_slots(cells, varying, firsts, literals)
         with closing(literals):
             bound = self._bind(node)
-        named = {int(each.name) for each in node.find_all(exp.Parameter)}
+        named = {int(each.name) for each in find_all(node, exp.Parameter)}
         needs = [
             (KIND if first in named else VALUE) if type(first) is _Parameter else slot.need for first, slot in zip(firsts, literals.slots)
         ]
@@ -197,18 +212,18 @@ class CellColumn:
 
     def _add_over_table(self, bound: exp.Expr, count: int, rows: Sequence[int], results: Sequence[Sequence[Any]]) -> None:
         """Add a bound cell for some rows.  results: their values for each of the literals' parameters, which follow `count` others."""
-        if "literal" in bound.meta:
-            self._fill(0, rows, results[bound.meta["parameter"] - count - 1])
+        if LITERAL.is_on(bound):
+            self._fill(0, rows, results[PARAMETER.of(bound) - count - 1])
             return
-        of_client = {each[0]: at for at, each in enumerate(results) if type(each[0]) is _Parameter}
+        of_client: dict[int, int] = {each[0]: at for at, each in enumerate(results) if type(each[0]) is _Parameter}
         places: dict[int, int] = {}
 
         def replace(node: exp.Expr) -> exp.Expr | None:
-            number = node.meta.get("parameter", 0)
-            if "literal" in node.meta:
+            number = parameter_of(node) or 0
+            if LITERAL.is_on(node):
                 return self._column(places.setdefault(number - count - 1, len(places)), declared_type(node))
             if number in of_client:
-                return mark(exp.Placeholder(this=self._column(places.setdefault(of_client[number], len(places)), INT)), type_of(node))
+                return mark(ChosenParameter(this=self._column(places.setdefault(of_client[number], len(places)), INT)), type_of(node))
             return None
 
         self._add_variant(rewritten(bound, replace), rows)
@@ -227,7 +242,7 @@ class CellColumn:
         return self._names[place]
 
     def _column(self, place: int, type_: SqlType) -> exp.Expr:
-        return mark(exp.Var(this=self._name(place)), type_)
+        return mark(CellValue(this=self._name(place)), type_)
 
     def _fill(self, place: int, rows: Sequence[int], values: Sequence[Datum]) -> None:
         stored = self.table[self._name(place)]
@@ -251,11 +266,11 @@ def parsed_rows(cells: ValuesCells) -> list[list[exp.Expr]]:
     nodes, count = [], 0
     for text, start in zip(cells.texts, cells.starts):
         with _positions_from(start):
-            nodes.append(_parsed(text).copy())
-        for node in nodes[-1].walk():
+            nodes.append(copy_of(_parsed(text)))
+        for node in walk(nodes[-1]):
             count += 1
-            if node._meta and "start" in node.meta:
-                node.meta["start"] += start - len(_OPENING)
+            if START.is_on(node):
+                START.set(node, START.of(node) + start - len(_OPENING))
         check_token_count(count)
     return [nodes[at : at + cells.width] for at in range(0, len(nodes), cells.width)]
 
@@ -328,10 +343,10 @@ def _with_slots(cells: _Cells, varying: Sequence[int], firsts: Sequence[Any], li
             slots[str(STAND_IN + at)] = slot
             texts[at] = f"'{STAND_IN + at}'" if isinstance(first, str) else str(STAND_IN + at)
     text = joined(cells.pieces, tuple(texts))
-    node = _parsed(text).copy()
-    for literal in node.find_all(exp.Literal):
+    node = copy_of(_parsed(text))
+    for literal in find_all(node, exp.Literal):
         # The parser has passed the literal on unread if its token is just the stand-in, without a prefix.
-        start = literal.meta.get("start", -1) - len(_OPENING) + literal.is_string
+        start = (START.get(literal) or -1) - len(_OPENING) + literal.is_string
         if literal.this in slots and start >= 0 and text.startswith(literal.this, start):
             SLOT.set(literal, slots[literal.this])
     return node

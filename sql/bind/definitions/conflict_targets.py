@@ -11,6 +11,7 @@ from dsdb.sql.bind.stored.writing import identifier
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.parse.trees import find_all
 from dsdb.sql.parse.writes import target_of
 
 Target = tuple[int, str]
@@ -31,7 +32,7 @@ def conflict_targets(routine: RoutineDescriptor) -> list[Target]:
 
 
 def _clauses(trees: Sequence[exp.Expr]) -> Iterator[exp.OnConflict]:
-    return (clause for tree in trees for clause in tree.find_all(exp.OnConflict) if clause.args.get("constraint"))
+    return (clause for tree in trees for clause in find_all(tree, exp.OnConflict) if clause.args.get("constraint"))
 
 
 def follow_constraint(table: TableDescriptor, old: str, new: str, editor: CatalogEditor) -> None:

@@ -55,6 +55,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.schema.constraints import Check, Constraint, Exclusion, ForeignKey, Unique
 from dsdb.sql.parse.schema.indexes import ColumnName
+from dsdb.sql.parse.trees import find_all
 from dsdb.sql.types.sql_type import SqlType, TypeName
 
 
@@ -173,7 +174,7 @@ def _ready_for_key(table: TableDescriptor, name: str, columns: Sequence[int]) ->
 
 
 def _with_check(table: TableDescriptor, new: Check, catalog: Catalog, binder: StatementBinder) -> TableDescriptor:
-    named = sorted({part.name for part in new.condition.find_all(exp.Column)})
+    named = sorted({part.name for part in find_all(new.condition, exp.Column)})
     name = new.name or _row_constraint_name(table, named if len(named) == 1 else [], "check", catalog)
     check = CheckDescriptor(name=name, expression=stored_expression(new.condition, Use.CHECK, table, binder))
     return msgspec.structs.replace(table, checks=(*table.checks, check))

@@ -27,6 +27,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, InvalidObjectDefinitionErr
 from dsdb.sql.functions.registry import BY_NAME, OVERLOADS, Volatility
 from dsdb.sql.functions.sessions.effects import NEXT_VALUE
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import find, find_all, walk
 from dsdb.sql.types.sql_type import TEXT, SqlType
 from dsdb.storage.formats import FORMAT_OF_TYPE_IDS
 
@@ -54,9 +55,9 @@ def text_to_store(
 
     has_effects: it may call nextval().  keeps_qualifiers: as for `resolved`.
     """
-    if (parameter := tree.find(exp.Parameter)) is not None:
+    if (parameter := find(tree, exp.Parameter)) is not None:
         raise UndefinedParameterError(f"there is no parameter ${parameter.name}", position=position_of(parameter))
-    for call in () if has_effects else tree.find_all(exp.Anonymous):
+    for call in () if has_effects else find_all(tree, exp.Anonymous):
         if call.name in _OF_STATEMENTS or any(overload.has_effect for overload in BY_NAME.get(call.name, ())):
             hint = "A whole DEFAULT can be nextval(...)." if call.name == NEXT_VALUE else None
             message = f"{call.name}() is not supported in a stored expression or query"
@@ -103,7 +104,7 @@ def check_immutable(stored: StoredText, table: TableDescriptor, binder: Statemen
         return
     bound = _bound(stored, table, binder.in_zone("UTC"))
     # The values of now() and its relatives are parameters of a statement.
-    if _volatilities(bound) - {Volatility.IMMUTABLE} or bound.find(exp.Parameter) is not None:
+    if _volatilities(bound) - {Volatility.IMMUTABLE} or find(bound, exp.Parameter) is not None:
         raise InvalidObjectDefinitionError(_NOT_IMMUTABLE[stored.use])
     if binder.session.settings["check_immutability"] == "on":
         if _depends_on_zone(stored, table, binder):
@@ -136,10 +137,10 @@ def enums_by_label(stored: StoredText, table: TableDescriptor, binder: Statement
     """Return the ids of the enum types whose labels decide the value of an expression, as in `m::text`.  ALTER TYPE changes these."""
     scope = Target(table, binder.database.name).stored_scope
     bound = _bound(stored, table, binder)
-    pairs = [(type_of(cast.this), type_of(cast)) for cast in bound.find_all(exp.Cast)]
-    pairs += [(type_of(call), TEXT) for call in bound.find_all(exp.Anonymous) if call.name.startswith("enum_")]
+    pairs = [(type_of(cast.this), type_of(cast)) for cast in find_all(bound, exp.Cast)]
+    pairs += [(type_of(call), TEXT) for call in find_all(bound, exp.Anonymous) if call.name.startswith("enum_")]
     # The binder has folded the casts of constants.
-    for cast in stored_tree(stored.text, stored.use, table, binder.names).find_all(exp.Cast):
+    for cast in find_all(stored_tree(stored.text, stored.use, table, binder.names), exp.Cast):
         if not cast.this.is_string and not isinstance(cast.this, exp.Null | exp.Array):
             pairs.append((type_of(binder.bind_scalar(cast.this, scope, stored.use.value)), binder.type_named(cast.to)))
     labels = [[(each.element or each).labels for each in pair] for pair in pairs]
@@ -159,7 +160,7 @@ def _bound(stored: StoredText, table: TableDescriptor, binder: StatementBinder, 
 
 def _depends_on_zone(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> bool:
     tree = stored_tree(stored.text, stored.use, table, binder.names)
-    for call in [each for each in tree.find_all(exp.Anonymous) if each.name == "age" and len(each.expressions) == 2]:
+    for call in [each for each in find_all(tree, exp.Anonymous) if each.name == "age" and len(each.expressions) == 2]:
         # PostgreSQL takes age(a, b) for immutable, although its months depend on the zone.
         scope = Target(table, binder.database.name).stored_scope
         if all(type_of(binder.bind_scalar(each, scope, "age")).definition.is_utc for each in call.expressions):
@@ -183,5 +184,5 @@ def _depends_on_user(stored: StoredText, table: TableDescriptor, binder: Stateme
 
 
 def _volatilities(bound: exp.Expr) -> set[Volatility]:
-    calls = [OVERLOADS.get(key) for node in bound.walk() if (key := call_of(node)) is not None]
+    calls = [OVERLOADS.get(key) for node in walk(bound) if (key := call_of(node)) is not None]
     return {called.volatility for called in calls if called is not None}

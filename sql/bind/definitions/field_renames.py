@@ -31,6 +31,7 @@ from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.stored.texts import Use, texts_of, with_texts
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import parse_expression
+from dsdb.sql.parse.trees import find_all
 
 Binding = tuple[str, Callable[[], object]]
 """A stored text, and the function that binds it."""
@@ -107,7 +108,7 @@ class _Renaming:
         """Rename the fields in the trees of a text.  Outputs of queries keep their names.  Return whether there were any."""
         selections = enumerate(field_selections(trees))
         found = [node for number, node in selections if (text, number) in self._taken and node.name in self._renames]
-        items = [item for tree in trees for query in tree.find_all(exp.Select, exp.Returning) for item in query.expressions]
+        items = [item for tree in trees for query in find_all(tree, exp.Select, exp.Returning) for item in query.expressions]
         names = [output_name(item, None) for item in items]
         for node in found:
             node.set("expression", identifier(self._renames[node.name], is_free=True))

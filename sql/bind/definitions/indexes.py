@@ -35,6 +35,7 @@ from dsdb.sql.parse.dialect.cursor import TableName
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.schema.indexes import ColumnName, CreateIndexStatement, IndexKey
 from dsdb.sql.parse.schema.storage import StorageParameter
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.table.key_buckets import BUCKETS_MAX
 from dsdb.sql.types.key_forms import compare_alike
 
@@ -203,7 +204,7 @@ def _without_own_collation(node: exp.Expr, table: TableDescriptor, binder: State
     if not isinstance(node, exp.Collate):
         return node
     scope = Target(table, binder.database.name, schema=binder.names.schema_of(table)).scope
-    types = [type_of(binder.bind_for(each.copy(), Use.INDEX_KEY, scope)) for each in (node, node.this)]
+    types = [type_of(binder.bind_for(copy_of(each), Use.INDEX_KEY, scope)) for each in (node, node.this)]
     return _bare(node.this) if compare_alike(*types) else node
 
 

@@ -35,6 +35,7 @@ from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.stored.texts import LABEL_SCHEMA, TYPE_SCHEMA, StoredText, Use, texts_of, with_texts
 from dsdb.sql.errors import DependentObjectsError, ObjectInUseError
 from dsdb.sql.parse.parser import parse_expression
+from dsdb.sql.parse.trees import find_all
 from dsdb.sql.types.enum_labels import EnumLabels
 
 _replace = msgspec.structs.replace
@@ -53,10 +54,10 @@ def _may_name(stored: StoredText, words: Sequence[str]) -> bool:
     if not any(part in stored.text.lower() for part in parts):
         return False
     tree = _parsed(stored.text, stored.use)
-    kinds = [kind for node in tree.find_all(exp.DataType) if isinstance(kind := node.args.get("kind"), exp.Expr)]
+    kinds = [kind for node in find_all(tree, exp.DataType) if isinstance(kind := node.args.get("kind"), exp.Expr)]
     if any(not isinstance(kind, exp.Dot) or kind.this.name not in (TYPE_SCHEMA, LABEL_SCHEMA) for kind in kinds):
         return True
-    untyped = [node.name.lower() for node in tree.find_all(exp.Literal) if node.is_string and not isinstance(node.parent, exp.Cast)]
+    untyped = [node.name.lower() for node in find_all(tree, exp.Literal) if node.is_string and not isinstance(node.parent, exp.Cast)]
     return any(part in text for text in untyped for part in parts)
 
 

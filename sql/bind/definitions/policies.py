@@ -21,6 +21,7 @@ from dsdb.sql.bind.rewriting import nodes_in
 from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.errors import FeatureNotSupportedError, UndefinedColumnError, UndefinedTableError
+from dsdb.sql.parse.trees import copy_of, find
 
 _REWRITTEN = frozenset({"kind", "expressions", "from_", "joins", "where", "distinct"})
 """Clauses of sub-queries that can do without columns of the policy's table."""
@@ -71,7 +72,7 @@ def _bind(query: exp.Expr, binder: StatementBinder, environment: Environment) ->
     context = binder.context.within("this clause")
     context.access = None
     state = query_state(binder.catalog, binder.database.database_id, context)
-    return bind_query(state, query.copy(), environment).tree
+    return bind_query(state, copy_of(query), environment).tree
 
 
 def _is_bound(query: exp.Expr, binder: StatementBinder) -> bool:
@@ -99,8 +100,8 @@ def _independent(place: exp.Expr, scope: QueryScope, binder: StatementBinder) ->
         raise _refused()
 
     def selecting(*outputs: exp.Expr) -> exp.Select:
-        rows = query.copy()
-        for name, clause in (("where", None), ("distinct", None), ("expressions", [output.copy() for output in outputs])):
+        rows = copy_of(query)
+        for name, clause in (("where", None), ("distinct", None), ("expressions", [copy_of(output) for output in outputs])):
             rows.set(name, clause)
         return rows
 
@@ -118,7 +119,7 @@ def _independent(place: exp.Expr, scope: QueryScope, binder: StatementBinder) ->
     if isinstance(place, exp.Exists) and any(map(contains_aggregate, outputs.values)):
         return exp.true()  # an aggregate without GROUP BY returns a row, whatever the condition is
     has_keys = "distinct" in clauses and query.args["distinct"].args.get("on") is not None
-    if isinstance(place, exp.In) and (has_keys or any(each.find(exp.Window) or contains_aggregate(each) for each in outputs.values)):
+    if isinstance(place, exp.In) and (has_keys or any(find(each, exp.Window) or contains_aggregate(each) for each in outputs.values)):
         raise _refused()
     own, ties = list[exp.Expr](), list[exp.Expr]()
     for condition in _conjuncts(query.args["where"].this):
@@ -132,14 +133,14 @@ def _independent(place: exp.Expr, scope: QueryScope, binder: StatementBinder) ->
         raise _refused()
     is_exact = not _is_below_connectors(place)
     if is_exact:
-        own.append(exp.Is(this=inner.copy(), expression=exp.Null(), negate=True))
+        own.append(exp.Is(this=copy_of(inner), expression=exp.Null(), negate=True))
     if isinstance(place, exp.In):
-        if is_exact or place.this.find(exp.Column) is not None:
+        if is_exact or find(place.this, exp.Column) is not None:
             raise _refused()
-        own.append(exp.EQ(this=query.expressions[0].unalias().copy(), expression=place.this.copy()))
+        own.append(exp.EQ(this=copy_of(query.expressions[0].unalias()), expression=copy_of(place.this)))
     values = selecting(inner)
     values.set("where", exp.Where(this=exp.and_(*own)) if own else None)
-    found = exp.In(this=outer.copy(), query=exp.Subquery(this=values))
+    found = exp.In(this=copy_of(outer), query=exp.Subquery(this=values))
     return exp.Anonymous(this="coalesce", expressions=[found, exp.false()]) if is_exact else found
 
 

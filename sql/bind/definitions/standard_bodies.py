@@ -35,6 +35,7 @@ from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.parse.parser import ParsedStatement, parse_general, position_of
 from dsdb.sql.parse.stored_escapes import with_stored_escapes
+from dsdb.sql.parse.trees import copy_of, find_all
 from dsdb.sql.parse.writes import WRITES, target_of, writes_in
 from dsdb.sql.types.sql_type import REGCLASS
 
@@ -76,9 +77,9 @@ def with_changed_body(routine: RoutineDescriptor, change: Callable[[list[exp.Exp
 
 def with_sequence_ids(tree: exp.Expr) -> exp.Expr:
     """Make the names in nextval() and its relatives constants of type regclass, in place, so that they are stored as ids."""
-    for call in tree.find_all(exp.Anonymous):
+    for call in find_all(tree, exp.Anonymous):
         if call.name in _SEQUENCE_CALLS and call.expressions and (name := call.expressions[0]).is_string:
-            name.replace(exp.Cast(this=name.copy(), to=type_node(REGCLASS)))
+            name.replace(exp.Cast(this=copy_of(name), to=type_node(REGCLASS)))
     return tree
 
 
@@ -102,9 +103,9 @@ class _Body:
             raise FeatureNotSupportedError(f"{words} is not yet supported in unquoted SQL function body")
         tree = with_sequence_ids(tree)
         tree = resolved(self._with_parameters(tree), self._named_tables, names, self._binder.session.now, is_query=True)
-        for conflict in tree.find_all(exp.OnConflict):
+        for conflict in find_all(tree, exp.OnConflict):
             for part in filter(None, [*(conflict.args.get("conflict_keys") or ()), conflict.args.get("index_predicate")]):
-                for column in part.find_all(exp.Column):
+                for column in find_all(part, exp.Column):
                     column.set("table", None)
         text = stored_text(tree, names, has_ids=True, is_query=True)
         tree = parse_query(text)
@@ -141,13 +142,13 @@ class _Body:
         """Replace the names that stand for arguments by `$1` and its like."""
         with noting() as notes:
             self.bind(tree)
-        for node in list(tree.find_all(exp.Column)):
+        for node in list(find_all(tree, exp.Column)):
             found = input_named(self._call, [part.name for part in node.parts])
             if found is None or not (position_of(node) in notes.variables or is_star_of_input(node)):
                 continue
             value: exp.Expr = exp.Parameter(this=exp.Literal.number(found.place + 1))
             if found.field is not None or node.is_star:
-                value = exp.Dot(this=exp.Paren(this=value), expression=node.this.copy())
+                value = exp.Dot(this=exp.Paren(this=value), expression=copy_of(node.this))
             is_output = isinstance(node.parent, exp.Select | exp.Returning) and node.arg_key == "expressions" and not node.is_star
             node.replace(exp.Alias(this=value, alias=identifier(node.name)) if is_output else value)
         return tree
@@ -158,8 +159,8 @@ def _written_columns(tree: exp.Expr, state: QueryState) -> set[str]:
     found: set[str] = set()
     for write in writes_in(tree):
         table, ids = msgspec.structs.astuple(state.named[position_of(target_of(write)) or 0])
-        names = {each.name for each in write.find_all(exp.Identifier)}
-        takes_all = any(not isinstance(each.this, exp.Schema | exp.Tuple) for each in write.find_all(exp.Insert))
+        names = {each.name for each in find_all(write, exp.Identifier)}
+        takes_all = any(not isinstance(each.this, exp.Schema | exp.Tuple) for each in find_all(write, exp.Insert))
         columns = {name: table.column_by_id(number) for name, number in ids.items()}
         found.update(name for name, column in columns.items() if not column.hidden and (takes_all or column.name in names))
     return found

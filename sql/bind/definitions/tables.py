@@ -46,6 +46,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.parse.schema.constraints import Constraint, ForeignKey, Unique
 from dsdb.sql.parse.schema.sequences import SequenceOptions
 from dsdb.sql.parse.schema.tables import ColumnDefinition, Default, Generated, Identity, Nullable, TableElement
+from dsdb.sql.parse.trees import find_all
 from dsdb.sql.resources.limits import COLUMNS_MAX
 from dsdb.sql.types.collation import INDETERMINATE, IndeterminateCollationError
 from dsdb.sql.types.sql_type import BIGINT, INT, SMALLINT, SqlType
@@ -284,7 +285,7 @@ class _Reader:
 
 def _check_generated(node: exp.Expr, table: TableDescriptor) -> None:
     """Check that a generated column depends on ordinary columns only."""
-    for name in sorted({part.name for part in node.find_all(exp.Column)}):
+    for name in sorted({part.name for part in find_all(node, exp.Column)}):
         other = table.column(name)
         if other is not None and other.generated is not None:
             raise InvalidObjectDefinitionError(

@@ -30,6 +30,7 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.parse.schema.triggers import CreateTriggerStatement
+from dsdb.sql.parse.trees import find
 from dsdb.sql.types.sql_type import TypeName
 
 
@@ -114,7 +115,7 @@ def _condition(
 ) -> tuple[str, tuple[tuple[int, str], ...]]:
     """Check WHEN.  Return its stored text, and the id and name of each column that it names."""
     tree, scope = exp.paren(condition), condition_scope(table)
-    if tree.find(exp.Query) is not None:
+    if find(tree, exp.Query) is not None:
         raise FeatureNotSupportedError("cannot use subquery in trigger WHEN condition")
 
     def bind(each: exp.Expr) -> None:

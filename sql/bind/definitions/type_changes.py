@@ -4,7 +4,8 @@ from collections.abc import Mapping, Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.queries.from_clause import SHOWS_HIDDEN, hidden_name
+from dsdb.sql.bind.facts import SHOWS_HIDDEN
+from dsdb.sql.bind.queries.from_clause import hidden_name
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target
@@ -13,6 +14,7 @@ from dsdb.sql.errors import DatatypeMismatchError
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.schema.alter_actions import SetType
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.collation import order_of
 from dsdb.sql.types.sql_type import CLOCK_TYPES, SqlType, TypeName
 
@@ -64,11 +66,11 @@ def bind_old_rows(
 ) -> WholeQuery:
     """Bind the query that gives some columns of an altered table from its old rows.  values: their expressions by id, if they have any."""
     outputs = [
-        column_value(hidden_name(old.column_by_id(each))) if each not in values else exp.alias_(values[each].copy(), f"c{each}")
+        column_value(hidden_name(old.column_by_id(each))) if each not in values else exp.alias_(copy_of(values[each]), f"c{each}")
         for each in [column.column_id for column in columns]
     ]
     table = exp.table_(exp.to_identifier(old.name, quoted=True), db=exp.to_identifier(schema, quoted=True))
-    table.meta[SHOWS_HIDDEN] = True
+    SHOWS_HIDDEN.put(table)
     return binder.bind_query(exp.Select(expressions=outputs, from_=exp.From(this=table)))
 
 

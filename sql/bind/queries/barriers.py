@@ -15,6 +15,7 @@ from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.state import QueryState
 from dsdb.sql.bind.relational import ChangeInput, Relational, Select, SubQuery, TableInput
 from dsdb.sql.bind.rewriting import is_effect, with_children, with_queries
+from dsdb.sql.parse.trees import walk
 from dsdb.sql.types.sql_type import BIGINT
 
 _ALL_ROWS = 2**61
@@ -62,4 +63,4 @@ def _take_conditions(source: BaseSource) -> tuple[exp.Expr | None, exp.Expr | No
 
 
 def _needs_gateway(condition: exp.Expr) -> bool:
-    return any(isinstance(node, SubQuery) or is_effect(node) for node in condition.walk())
+    return any(isinstance(node, SubQuery) or is_effect(node) for node in walk(condition))

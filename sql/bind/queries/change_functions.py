@@ -28,6 +28,7 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.types.sql_type import BIGINT, TEXT, UNKNOWN
 
@@ -97,7 +98,7 @@ def bind_changes(state: QueryState, node: exp.Expr) -> FromItem:
 
 
 def _table(state: QueryState, name: exp.Column) -> TableDescriptor:
-    parts = [part.copy() for part in name.parts]
+    parts = [copy_of(part) for part in name.parts]
     node = exp.Table(**dict(zip(("this", "db", "catalog"), reversed(parts))))
     table = state.table(node)
     if state.row_access is not None and state.row_access.is_filtered(table):

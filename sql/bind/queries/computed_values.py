@@ -14,11 +14,13 @@ from functools import partial
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, conjuncts_of, mark, routine_of, type_of
+from dsdb.sql.bind.bound import call_of, conjuncts_of, parameter, routine_of, type_of
+from dsdb.sql.bind.facts import COMPUTED_VALUE
 from dsdb.sql.bind.relational import Quantified, SubQuery
 from dsdb.sql.bind.rewriting import is_volatile, rewritten
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.functions import OVERLOADS, FunctionKind
+from dsdb.sql.parse.trees import copy_of, find, walk
 
 _COMPARISONS = (exp.EQ, exp.NEQ, exp.LT, exp.LTE, exp.GT, exp.GTE, exp.In, Quantified, exp.NullSafeEQ, exp.NullSafeNEQ)
 _CONNECTORS = (exp.And, exp.Or, exp.Not)
@@ -29,7 +31,7 @@ def with_computed_values(condition: exp.Expr, computed: list[exp.Expr], *, is_po
 
     They stand before the statement values, the first one last.  is_policy: also take those under OR and NOT, and calls without arguments.
     """
-    if not is_policy and any(part.find(exp.Column) is None for part in conjuncts_of(condition)):
+    if not is_policy and any(find(part, exp.Column) is None for part in conjuncts_of(condition)):
         return condition
 
     parameter = partial(computed_parameter, computed=computed)
@@ -39,7 +41,7 @@ def with_computed_values(condition: exp.Expr, computed: list[exp.Expr], *, is_po
             return None
         if routine_of(node) is not None:
             return parameter(node) if is_policy and not node.expressions and _can_be_computed(node) else node
-        if node.find(exp.Column) is None or not (isinstance(node, _COMPARISONS) or call_of(node) is not None):
+        if find(node, exp.Column) is None or not (isinstance(node, _COMPARISONS) or call_of(node) is not None):
             return node
         return rewritten(node, lambda part: None if part is node else parameter(part) if _can_be_computed(part) else part)
 
@@ -48,13 +50,13 @@ def with_computed_values(condition: exp.Expr, computed: list[exp.Expr], *, is_po
 
 def computed_parameter(value: exp.Expr, computed: list[exp.Expr]) -> exp.Expr:
     """Add a bound value to those that are computed first, and return the parameter that stands for it."""
-    computed.append(value.copy())
+    computed.append(copy_of(value))
     number = 1 - len(STATEMENT_VALUES) - len(computed)
-    return mark(exp.Parameter(this=exp.Literal.number(number)), type_of(value), parameter=number, computed=computed[-1])
+    return COMPUTED_VALUE.set(parameter(number, type_of(value)), computed[-1])
 
 
 def _can_be_computed(value: exp.Expr) -> bool:
-    nodes = list(value.walk())
+    nodes = list(walk(value))
     routines = [called.routine for called in map(routine_of, nodes) if called is not None]
     if not routines or any(isinstance(node, exp.Column | SubQuery) or is_volatile(node) for node in nodes):
         return False

@@ -24,6 +24,7 @@ from dsdb.sql.bind.queries.state import QueryState
 from dsdb.sql.bind.relational import Expansion, Item, Join, Output, Select, SubQuery, filler, outputs_of, own_nodes
 from dsdb.sql.bind.rewriting import column_names, rewritten, rewritten_by_level
 from dsdb.sql.functions import OVERLOADS, FunctionKind
+from dsdb.sql.parse.trees import copy_of
 
 
 def is_set_call(node: exp.Expr) -> bool:
@@ -50,7 +51,7 @@ class Expansions:
         return rewritten(node, lambda part: self._column(part) if is_set_call(part) else part if isinstance(part, SubQuery) else None)
 
     def _column(self, node: exp.Expr) -> exp.Expr:
-        call = node.copy()
+        call = copy_of(node)
         call.set("expressions", list(map(self.without_calls, call.expressions)))
         needed = column_names([call])
         depth = max((at + 1 for at, level in enumerate(self.levels) if not needed.isdisjoint(level)), default=0)
@@ -58,7 +59,7 @@ class Expansions:
             self.levels.append({})
         name = next((name for name, known in self.levels[depth].items() if is_same(known, call)), None) or self._state.engine_name()
         self.levels[depth][name] = call
-        return column(name, type_of(call), nullable=True, ordinal=0)
+        return column(name, type_of(call), nullable=True)
 
     def over(self, item: Item | None, joins: tuple[Join, ...] = (), *, is_outer: bool = False) -> Item:
         """Return the expansions of an item of FROM and its joins, or of one empty row."""
@@ -81,10 +82,10 @@ def with_expansions(state: QueryState, body: Select) -> Select:
 
     def lifted(node: exp.Expr, is_nested: bool) -> exp.Expr | None:
         if isinstance(node, exp.Column) and node.name in names:
-            inner[node.name] = node.copy()
+            inner[node.name] = copy_of(node)
         if not isinstance(node, exp.Window) or is_nested:
             return None
-        inner[name := state.engine_name()] = node.copy()
+        inner[name := state.engine_name()] = copy_of(node)
         return column_for(name, node)
 
     expansions = Expansions(state)

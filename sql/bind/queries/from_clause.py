@@ -18,10 +18,10 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import conjunction, conjuncts_of, constant, constant_of, is_constant
+from dsdb.sql.bind.facts import EXACT_COLUMNS, SHOWS_HIDDEN
 from dsdb.sql.bind.queries.change_functions import bind_changes, is_change_function
 from dsdb.sql.bind.queries.reads import check_catalog_table
 from dsdb.sql.bind.queries.references import reference_of
-from dsdb.sql.bind.queries.row_comparisons import EXACT_COLUMNS
 from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn, check_aliases
 from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState, refuse_clauses
 from dsdb.sql.bind.queries.table_functions import bind_table_function, named_table
@@ -53,13 +53,12 @@ from dsdb.sql.errors import (
     UndefinedTableError,
 )
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.types.sql_type import DOUBLE
 
 NO_FROM = FromItem(tree=None, relations=(), visible=(), filterable=())
 """The item of a query without FROM."""
-SHOWS_HIDDEN = "shows_hidden"
-"""Mark of a parsed table whose hidden columns the query may name (`hidden_name`)."""
 
 
 def bind_from(state: QueryState, first: exp.Expr | None, joins: Sequence[exp.Join], environment: Environment) -> FromItem:
@@ -208,7 +207,7 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
     if node.args.get("sample") is not None:
         source.add_filter(_in_sample(state, node.args["sample"]))
     columns = source.columns
-    if node.meta.get(SHOWS_HIDDEN):
+    if SHOWS_HIDDEN.is_on(node):
         columns = with_hidden(columns, table)
     relation = _named_relation(state, node, table, columns, reference)
     # The gateway has all rows of tables from the client, so there is no stage to push a condition down to.
@@ -312,7 +311,7 @@ def _bind_derived(state: QueryState, node: exp.Subquery, environment: Environmen
 def _derived(state: QueryState, node: exp.Expr, environment: Environment) -> FromItem:
     alias = node.args.get("alias")
     if node.args.get("joins"):
-        node = node.copy()
+        node = copy_of(node)
         node.set("joins", None)
     bound = state.bind_query(node, environment)
     name = alias.name if alias else ""
@@ -333,7 +332,7 @@ def rename_columns(columns: Sequence[RelationColumn], alias: exp.TableAlias | No
     """Apply the list of columns in the alias of a relation, if there is one."""
     names = [column.name for column in alias.columns] if alias is not None else []
     shown = [column for column in columns if not column.hidden]
-    if alias is not None and alias.meta.get(EXACT_COLUMNS) and len(names) != len(shown):
+    if alias is not None and EXACT_COLUMNS.is_on(alias) and len(names) != len(shown):
         raise SqlSyntaxError(f"subquery has too {'few' if len(names) > len(shown) else 'many'} columns")
     if len(names) > len(shown):
         raise InvalidColumnReferenceError(

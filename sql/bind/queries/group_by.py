@@ -16,8 +16,21 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, column, constant, constant_of, has_value, is_constant, is_literal, mark, nullable_of, type_of
-from dsdb.sql.bind.facts import IS_DIRECT
+from dsdb.sql.bind.bound import (
+    call_of,
+    column,
+    constant,
+    constant_of,
+    has_value,
+    is_constant,
+    is_distinct,
+    is_literal,
+    mark,
+    nullable_of,
+    type_of,
+)
+from dsdb.sql.bind.facts import IS_DIRECT, TYPE
+from dsdb.sql.bind.literal_parameters import slot_of
 from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate
 from dsdb.sql.bind.queries.scope import BaseSource, QueryScope
 from dsdb.sql.bind.relational import GroupElement, GroupingKind, GroupingList, Output, SubQuery
@@ -26,6 +39,7 @@ from dsdb.sql.bind.scalars.operators import compare
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.errors import GroupingError, StatementTooComplexError
+from dsdb.sql.parse.trees import copy_of, own_position, walk
 from dsdb.sql.types.sql_type import INT
 
 SETS_MAX = 4_096
@@ -41,13 +55,13 @@ def is_same(left: exp.Expr, right: exp.Expr, *, may_miss: bool = False) -> bool:
     if left != right:
         _pin_if_alike(left, right, may_miss)
         return False
-    return [_identity(node) for node in left.walk()] == [_identity(node) for node in right.walk()]
+    return [_identity(node) for node in walk(left)] == [_identity(node) for node in walk(right)]
 
 
 def _pin_if_alike(left: exp.Expr, right: exp.Expr, may_miss: bool) -> None:
     """Pin the literals of two expressions that other values could make equal."""
     values: list[exp.Expr] = []
-    for pair in zip(left.walk(prune=_is_value), right.walk(prune=_is_value)):
+    for pair in zip(walk(left, prune=_is_value), walk(right, prune=_is_value)):
         if all(map(_is_value, pair)) and not (may_miss and _present(pair[0]) != _present(pair[1])):
             values += pair
         elif any(map(_is_value, pair)) or type(pair[0]) is not type(pair[1]) or (isinstance(pair[0], exp.Column) and pair[0] != pair[1]):
@@ -57,16 +71,15 @@ def _pin_if_alike(left: exp.Expr, right: exp.Expr, may_miss: bool) -> None:
 
 
 def _present(node: exp.Expr) -> object:
-    return node.meta["literal"].present_value(node) if is_literal(node) else constant_of(node)
+    return slot_of(node).present_value(node) if is_literal(node) else constant_of(node)
 
 
 def _is_value(node: exp.Expr) -> bool:
-    return bool(node._meta) and (has_value(node) or is_literal(node))
+    return has_value(node) or is_literal(node)
 
 
 def _identity(node: exp.Expr) -> tuple[object, ...]:
-    meta = node.meta if node._meta else {}
-    return meta.get("type"), meta.get("call"), bool(meta.get("distinct"))
+    return TYPE.get(node), call_of(node), is_distinct(node)
 
 
 class GroupKey(NamedTuple):
@@ -134,7 +147,7 @@ class Grouper:
         self._grouping = grouping
         self._scope = scope
         self._grouped = {node.name for key in grouping.keys for node in (key.column, key.bound) if isinstance(node, exp.Column)}
-        self._representatives = [node for key in grouping.keys if key.representative is not None for node in key.representative.walk()]
+        self._representatives = [node for key in grouping.keys if key.representative is not None for node in walk(key.representative)]
         self._dependent = self._dependent_columns(sources)
         """Columns that functionally depend on the grouped ones: those of tables whose whole primary key is in all grouping sets."""
 
@@ -173,7 +186,7 @@ class Grouper:
         key = self._grouping.key_of(node)
         if key is None or (aggregate is not None and type_of(node).has_spellings):
             return None
-        return (key.representative or key.column).copy()
+        return copy_of(key.representative or key.column)
 
     def _for_each_set(self, aggregate: exp.Expr) -> exp.Expr:
         """Give the direct arguments in an aggregate (`hypothetical_rows`) NULL for the keys that a grouping set lacks.
@@ -190,25 +203,25 @@ class Grouper:
                 name = name_of(part)
                 return None if name is None else constant(None, type_of(part)) if name in missing else part
 
-            return rewritten(aggregate, replace).copy()
+            return copy_of(rewritten(aggregate, replace))
 
-        names = set() if self._grouping.is_plain else set(map(name_of, aggregate.walk()))
+        names = set() if self._grouping.is_plain else set(map(name_of, walk(aggregate)))
         keys = {key.column.name: key.column for key in self._grouping.keys if key.column.name in names}
         sets = [{key.name for key in each} for each in grouping_sets(self._grouping.elements)] if keys else []
         branches = []
         for missing in sorted({tuple([name for name in keys if name not in each]) for each in sets} - {()}):
             bits = sum([(name in missing) << place for place, name in enumerate(reversed(keys))])
-            is_set = compare(exp.EQ, make_call("grouping", [key.copy() for key in keys.values()], None), constant(bits, INT))
+            is_set = compare(exp.EQ, make_call("grouping", [copy_of(key) for key in keys.values()], None), constant(bits, INT))
             branches.append(exp.If(this=is_set, true=without(missing)))
-        return mark(exp.Case(ifs=branches, default=aggregate.copy()), type_of(aggregate)) if branches else aggregate
+        return mark(exp.Case(ifs=branches, default=copy_of(aggregate)), type_of(aggregate)) if branches else aggregate
 
     def _replace_arguments(self, node: exp.Expr) -> exp.Expr:
         """Return a call of GROUPING with the columns of its keys."""
         keys = [self._grouping.key_of(argument) for argument in node.expressions]
         if None in keys:
             raise GroupingError("arguments to GROUPING must be grouping expressions of the associated query level")
-        replaced = node.copy()
-        replaced.set("expressions", [key.column.copy() for key in keys if key is not None])
+        replaced = copy_of(node)
+        replaced.set("expressions", [copy_of(key.column) for key in keys if key is not None])
         return replaced
 
     def _check(self, node: exp.Expr) -> None:
@@ -224,14 +237,13 @@ class Grouper:
     def _add_dependent(self, node: exp.Column) -> None:
         if node.name in self._dependent:
             self._grouped.add(node.name)
-            self._grouping.elements.append(node.copy())
+            self._grouping.elements.append(copy_of(node))
             if (notes := current_notes()) is not None:
                 notes.grouped_tables.add(self._dependent[node.name])
             return
-        start = node.meta.get("start")
         raise GroupingError(
             f'column "{self._display_name(node.name)}" must appear in the GROUP BY clause or be used in an aggregate function',
-            position=None if start is None else int(start) + 1,
+            position=own_position(node),
         )
 
     def _display_name(self, engine_name: str) -> str:
@@ -244,5 +256,4 @@ class Grouper:
 
 def grouped_column(engine_name: str, node: exp.Expr) -> exp.Expr:
     """Make the column that replaces a grouped expression."""
-    start = node.meta.get("start")
-    return column(engine_name, type_of(node), nullable=nullable_of(node), ordinal=0, position=None if start is None else int(start) + 1)
+    return column(engine_name, type_of(node), nullable=nullable_of(node), position=own_position(node))

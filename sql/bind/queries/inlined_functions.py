@@ -23,6 +23,7 @@ from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.sql_type import VOID
 
 
@@ -52,7 +53,7 @@ def _with_result_types(state: QueryState, bound: BoundQuery, resolved: Resolved)
     values = bound.values()
     values = [of_type(coerce(value, type_, CastContext.ASSIGNMENT), type_) for value, type_ in zip(values, form.types)]
     if fields is not None and not form.is_row:
-        values = [field_of(values[0].copy(), at) for at in range(len(fields.names))]
+        values = [field_of(copy_of(values[0]), at) for at in range(len(fields.names))]
     outputs = {state.engine_name(): value for value in values}
     tree = Select(outputs_of(outputs), state.derived(bound.tree))
     passed = {name: value.name for name, value in outputs.items() if isinstance(value, exp.Column)}

@@ -16,6 +16,7 @@ from dsdb.sql.bind.scalars.collations import refuse_conflict
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidColumnReferenceError, UndefinedColumnError, UndefinedTableError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import find_all, walk
 from dsdb.sql.types.sql_type import BIGINT
 
 _NO_LIMIT = ("ALL", "all")
@@ -58,9 +59,9 @@ def _count(state: QueryState, raw: exp.Expr, environment: Environment, clause: s
     try:
         bound = state.scalar(raw, scope, Clause.LIMIT)
     except (UndefinedColumnError, UndefinedTableError) as error:
-        if any(isinstance(node, exp.Column) for node in raw.walk(prune=lambda node: isinstance(node, exp.Query))):
+        if any(isinstance(node, exp.Column) for node in walk(raw, prune=lambda node: isinstance(node, exp.Query))):
             raise InvalidColumnReferenceError(f"argument of {clause} must not contain variables", position=error.position) from error
         raise
-    if any(node.name in outer.engine_names for node in bound.find_all(exp.Column) for outer in scope.outwards()):
+    if any(node.name in outer.engine_names for node in find_all(bound, exp.Column) for outer in scope.outwards()):
         raise FeatureNotSupportedError(f"a column of an outer query in {clause} is not supported", position=position_of(raw))
     return coerce(bound, BIGINT, CastContext.ASSIGNMENT)

@@ -53,6 +53,7 @@ from dsdb.sql.errors import (
     SqlSyntaxError,
 )
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.parse.values_cells import CELLS
 from dsdb.sql.parse.writes import WRITES
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType, TypeName
@@ -109,12 +110,12 @@ def _with_outer_clauses(node: exp.Subquery) -> exp.Expr:
     query: exp.Expr = node.this
     if not clauses:
         return query
-    query = query.copy()
+    query = copy_of(query)
     for name, clause in clauses.items():
         if query.args.get(name):
             words = "ORDER BY" if name == "order" else name.upper()
             raise SqlSyntaxError(f"multiple {words} clauses not allowed", position=position_of(clause))
-        query.set(name, clause.copy())
+        query.set(name, copy_of(clause))
     return query
 
 
@@ -174,7 +175,7 @@ def _order_key(state: QueryState, raw: exp.Expr, columns: Sequence[RelationColum
         if not 1 <= number <= len(columns):
             raise InvalidColumnReferenceError(f"ORDER BY position {number} is not in select list", position=position_of(raw))
         found = columns[number - 1]
-        return column(found.engine_name, found.type, nullable=found.nullable, ordinal=0)
+        return column(found.engine_name, found.type, nullable=found.nullable)
     if not isinstance(raw, exp.Column):
         raise FeatureNotSupportedError(
             "an expression in ORDER BY after a set operation or VALUES is not supported",
@@ -211,7 +212,7 @@ def _combined(state: QueryState, node: exp.SetOperation, left: BoundQuery, right
     left, right = cast_query(state, left, types), cast_query(state, right, types)
     if node.args.get("distinct") or not isinstance(node, exp.Union):
         for found in left.columns:
-            refuse_equality(column(found.engine_name, found.type, nullable=True, ordinal=0))
+            refuse_equality(column(found.engine_name, found.type, nullable=True))
     is_spelled = isinstance(node, exp.Union) and node.args.get("distinct") and not all(type_.has_plain_equality for type_ in types)
     if not isinstance(node, exp.Union) and not all(type_.has_plain_equality for type_ in types):
         return spelled_set_operation(state, node, left, right)
@@ -241,7 +242,7 @@ def _canonical(state: QueryState, bound: BoundQuery) -> BoundQuery:
 
 def _bind_values(state: QueryState, node: exp.Values, environment: Environment) -> BoundQuery:
     scope = QueryScope((), (), environment.parent, environment.ctes)
-    cells = node.meta.get(CELLS)
+    cells = CELLS.get(node)
     if cells is not None and (found_query := bind_cells(state, cells, scope)) is not None:
         return found_query
     parsed = parsed_rows(cells) if cells else [row.expressions if isinstance(row, exp.Tuple) else [row] for row in node.expressions]
@@ -349,7 +350,7 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
         start, step = _canonical(state, start), _canonical(state, step)
         # The row executor compares keys, but the engine only datums.
         spelled = [found.type for found in columns if not found.type.has_plain_equality]
-        keyed_type = next((each for each in spelled if canonical_value(column("v", each, nullable=True, ordinal=0)) is None), None)
+        keyed_type = next((each for each in spelled if canonical_value(column("v", each, nullable=True)) is None), None)
     tree = Compound(SetOperator.UNION, start.tree, step.tree, is_distinct)
     recursion = Recursion(is_endless(query, name) and not node.args.get("cycle"), keyed_type)
     return BoundQuery(tree=tree, columns=tuple(map(_of_both, start.columns, step.columns))), recursion

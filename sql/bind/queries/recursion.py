@@ -14,6 +14,7 @@ from dsdb.sql.bind.scalars.calls import is_windowed
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions import is_aggregate_name
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import find_all, walk
 from dsdb.sql.parse.writes import writes_in
 
 
@@ -25,7 +26,7 @@ class InvalidRecursionError(SqlError):
 
 def references(query: exp.Expr, name: str) -> list[exp.Table]:
     """Return the tables in a query that refer to a common table expression around it."""
-    return [table for table in query.find_all(exp.Table) if table.name == name and not table.db and not _is_shadowed(table, query)]
+    return [table for table in find_all(query, exp.Table) if table.name == name and not table.db and not _is_shadowed(table, query)]
 
 
 def _is_shadowed(table: exp.Table, query: exp.Expr) -> bool:
@@ -116,7 +117,7 @@ def _is_null_extended(node: exp.Expr) -> bool:
 
 def _has_aggregate(select: exp.Select | None) -> bool:
     parts = [] if select is None else [*select.expressions, *filter(None, [select.args.get("having")])]
-    nodes = (node for part in parts for node in part.walk(prune=lambda inner: isinstance(inner, exp.Query)))
+    nodes = (node for part in parts for node in walk(part, prune=lambda inner: isinstance(inner, exp.Query)))
     return any(isinstance(node, exp.Anonymous) and is_aggregate_name(node.name) and not is_windowed(node) for node in nodes)
 
 

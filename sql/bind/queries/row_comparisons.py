@@ -13,22 +13,22 @@ from collections.abc import Sequence
 
 from sqlglot import exp
 
+from dsdb.sql.bind.facts import EXACT_COLUMNS
 from dsdb.sql.bind.scalars.operators import row_of
+from dsdb.sql.parse.trees import copy_of, walk
 
 _COMPARISONS = (exp.EQ, exp.NEQ, exp.LT, exp.LTE, exp.GT, exp.GTE)
-EXACT_COLUMNS = "exact columns"
-"""Key in the meta of an alias: the alias must name all columns of its query."""
 
 
 def expand_rows(expr: exp.Expr) -> exp.Expr:
     """Rewrite the comparisons of rows with sub-queries in an unbound expression.  Those inside its sub-queries are rewritten later."""
     if not any(_expansion(node) is not None for node in _own_nodes(expr)):
         return expr
-    return _expanded(expr.copy())
+    return _expanded(copy_of(expr))
 
 
 def _own_nodes(expr: exp.Expr) -> Sequence[exp.Expr]:
-    return list(expr.walk(prune=lambda node: isinstance(node, exp.Query) and node is not expr))
+    return list(walk(expr, prune=lambda node: isinstance(node, exp.Query) and node is not expr))
 
 
 def _expanded(expr: exp.Expr) -> exp.Expr:
@@ -46,12 +46,12 @@ def _expansion(node: exp.Expr) -> exp.Expr | None:
     if isinstance(node, exp.In):
         query = node.args.get("query")
         if query is None and len(node.expressions) == 1 and isinstance(node.expressions[0], exp.Values):
-            query = exp.Subquery(this=node.expressions[0].copy())
+            query = exp.Subquery(this=copy_of(node.expressions[0]))
         if query is None:
             return None
         if (row := row_of(node.this)) is not None:
             return _quantified(exp.EQ, row, query, is_any=True)
-        return None if node.args.get("query") is not None else exp.In(this=node.this.copy(), query=query)
+        return None if node.args.get("query") is not None else exp.In(this=copy_of(node.this), query=query)
     if isinstance(node, _COMPARISONS) and (row := row_of(node.this)) is not None:
         right = node.expression
         if isinstance(right, exp.Any | exp.All) and isinstance(right.this, exp.Query):
@@ -68,13 +68,13 @@ def _names(row: Sequence[exp.Expr]) -> list[str]:
 def _compared(class_: type[exp.Expr], row: Sequence[exp.Expr]) -> exp.Expr:
     """Compare a row with the columns of the sub-query."""
     columns = [exp.column(exp.to_identifier(name, quoted=True)) for name in _names(row)]
-    return exp.Paren(this=class_(this=exp.Tuple(expressions=[value.copy() for value in row]), expression=exp.Tuple(expressions=columns)))
+    return exp.Paren(this=class_(this=exp.Tuple(expressions=[copy_of(value) for value in row]), expression=exp.Tuple(expressions=columns)))
 
 
 def _quantified(class_: type[exp.Expr], row: Sequence[exp.Expr], query: exp.Expr, *, is_any: bool) -> exp.Expr:
     comparison = _compared(class_, row)
-    unknown = exp.Is(this=comparison.copy(), expression=exp.Null())
-    decisive = comparison.copy() if is_any else exp.Not(this=comparison.copy())
+    unknown = exp.Is(this=copy_of(comparison), expression=exp.Null())
+    decisive = copy_of(comparison) if is_any else exp.Not(this=copy_of(comparison))
     answer = exp.Case(
         ifs=[
             exp.If(this=exp.Anonymous(this="bool_or", expressions=[decisive]), true=exp.Boolean(this=is_any)),
@@ -88,7 +88,7 @@ def _quantified(class_: type[exp.Expr], row: Sequence[exp.Expr], query: exp.Expr
 def _over(answer: exp.Expr, query: exp.Expr, names: Sequence[str]) -> exp.Expr:
     columns = [exp.to_identifier(name, quoted=True) for name in names]
     alias = exp.TableAlias(this=exp.to_identifier("the query", quoted=True), columns=columns)
-    alias.meta[EXACT_COLUMNS] = True
+    EXACT_COLUMNS.put(alias)
     inner = query.this if isinstance(query, exp.Subquery) and not query.args.get("alias") else query
-    source = exp.Subquery(this=inner.copy(), alias=alias)
+    source = exp.Subquery(this=copy_of(inner), alias=alias)
     return exp.Subquery(this=exp.Select(expressions=[answer], from_=exp.From(this=source)))

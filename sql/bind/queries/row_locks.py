@@ -123,7 +123,7 @@ class _Locking:
         policies = [source.policy, self._state.row_policy(source, (UPDATE,))]
         source.policy = conjunction([policy for policy in policies if policy is not None])
         found = [source.columns[position] for position in rows_of(table).key_positions]
-        key = tuple([column(each.engine_name, each.type, nullable=False, ordinal=each.ordinal) for each in found])
+        key = tuple([column(each.engine_name, each.type, nullable=False) for each in found])
         yield RowLock(table, source.input_name, key, self._wait, _STRENGTHS[self._words])
 
     def _checked(self, body: Query) -> Select:

@@ -12,13 +12,14 @@ from collections.abc import Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, conjuncts_of, constant, is_constant, mark
+from dsdb.sql.bind.bound import call_of, case_of, conjuncts_of, constant, is_constant
 from dsdb.sql.bind.stored.reading import policy_condition
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor, conditions_for
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import InsufficientPrivilegeError
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.sql_type import BOOL
 
 _HARMLESS = (exp.EQ, exp.NEQ, exp.GT, exp.GTE, exp.LT, exp.LTE, exp.Is, exp.In, exp.Not, exp.And, exp.Or, exp.Paren, exp.Column)
@@ -76,4 +77,4 @@ def is_harmless(condition: exp.Expr) -> bool:
 
 
 def _behind(policy: exp.Expr, condition: exp.Expr) -> exp.Expr:
-    return mark(exp.Case(ifs=[exp.If(this=policy.copy(), true=condition)], default=constant(False, BOOL)), BOOL)
+    return case_of([(copy_of(policy), condition)], constant(False, BOOL), BOOL)

@@ -35,6 +35,7 @@ from dsdb.sql.errors import (
     UndefinedColumnError,
     UndefinedTableError,
 )
+from dsdb.sql.parse.trees import copy_of, find_all
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.text.names import hint_of_like
 from dsdb.sql.types.sql_type import SqlType
@@ -70,7 +71,7 @@ class RelationColumn(msgspec.Struct, frozen=True, kw_only=True):
 
     def scope_column(self) -> ScopeColumn:
         """Return the column in the form that the scalar binder uses."""
-        return ScopeColumn(engine_name=self.engine_name, type=self.declared_type, nullable=self.nullable, ordinal=self.ordinal)
+        return ScopeColumn(engine_name=self.engine_name, type=self.declared_type, nullable=self.nullable)
 
 
 def outputs_for(columns: Iterable[RelationColumn], values: Iterable[exp.Expr]) -> tuple[Output, ...]:
@@ -194,8 +195,8 @@ class PassedSource(BaseSource):
 
     def add_filter(self, condition: exp.Expr) -> None:
         """Add a condition on outputs as one on the table's columns."""
-        renamed = condition.copy()
-        for node in renamed.find_all(exp.Column):
+        renamed = copy_of(condition)
+        for node in find_all(renamed, exp.Column):
             node.this.set("this", self._names[node.name])
         self._inner.add_filter(renamed)
 
@@ -212,7 +213,7 @@ class BoundQuery(msgspec.Struct, kw_only=True):
 
     def values(self) -> list[exp.Expr]:
         """Make the nodes by which an outer query reads its columns."""
-        return [bound.column(each.engine_name, each.type, nullable=each.nullable, ordinal=each.ordinal) for each in self.columns]
+        return [bound.column(each.engine_name, each.type, nullable=each.nullable) for each in self.columns]
 
 
 class FromItem(msgspec.Struct, kw_only=True):

@@ -15,7 +15,7 @@ from dataclasses import replace
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, conjunction, conjuncts_of, constant, declared_type, is_constant, mark, nullable_of, type_of
+from dsdb.sql.bind.bound import case_of, column, conjunction, conjuncts_of, constant, declared_type, is_constant, nullable_of, type_of
 from dsdb.sql.bind.queries.expansion import Expansions, has_set_calls, with_expansions
 from dsdb.sql.bind.queries.from_clause import bind_from, push_down, scope_of
 from dsdb.sql.bind.queries.group_by import Grouper, Grouping, GroupKey, distinct_sets, grouped_column, is_same
@@ -41,6 +41,7 @@ from dsdb.sql.errors import (
     SqlSyntaxError,
 )
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of, find
 from dsdb.sql.types.sql_type import INT
 
 _CLAUSES = (
@@ -163,9 +164,7 @@ def _items(state: QueryState, nodes: Sequence[exp.Expr], scope: QueryScope, clau
             if not scope.relations:
                 raise SqlSyntaxError("SELECT * with no tables specified is not valid", position=position_of(raw))
             for found in scope.expand_star(star, position_of(raw)):
-                node = column(
-                    found.engine_name, found.declared_type, nullable=found.nullable, ordinal=found.ordinal, position=position_of(raw)
-                )
+                node = column(found.engine_name, found.declared_type, nullable=found.nullable, position=position_of(raw))
                 items.append(_item(state, None, node, found.name))
             continue
         bound = state.scalar(raw.this if isinstance(raw, exp.Alias) else raw, scope, clause)
@@ -235,7 +234,7 @@ def _orders(state: QueryState, select: exp.Select, scope: QueryScope, items: Seq
 
 def _output(item: _Item) -> exp.Expr:
     found = item.column
-    return column(found.engine_name, found.type, nullable=found.nullable, ordinal=0)
+    return column(found.engine_name, found.type, nullable=found.nullable)
 
 
 def _matched(node: exp.Expr, items: Sequence[_Item]) -> exp.Expr:
@@ -292,7 +291,7 @@ def _grouping(state: QueryState, select: exp.Select, scope: QueryScope, items: S
         item = _reference(raw, items, Clause.GROUP_BY)
         if item is None and isinstance(raw, exp.Column) and len(raw.parts) == 1 and not scope.has(raw.name):
             item = _named_output(raw, items, Clause.GROUP_BY)
-        if item is None and raw.find(exp.Query):
+        if item is None and find(raw, exp.Query):
             # Each binding of a sub-query gives it other engine names, so only the unbound expressions can be equal.
             item = next((each for each in items if each.raw is not None and each.raw.unalias().unnest() == raw.unnest()), None)
         if item is not None and contains_aggregate(item.bound):
@@ -303,9 +302,9 @@ def _grouping(state: QueryState, select: exp.Select, scope: QueryScope, items: S
         if item is not None and owners.setdefault(key.column.name, item) is not item and not grouping.is_plain:
             # Two outputs with one expression are two keys: a grouping set can have one without the other.
             key = _add_key(state, grouping, bound, is_computed=True)
-            item.bound, owners[key.column.name] = (key.representative or key.column).copy(), item
+            item.bound, owners[key.column.name] = copy_of(key.representative or key.column), item
             grouping.keys.append(GroupKey(key.column, key.column))
-        return key.column.copy()
+        return copy_of(key.column)
 
     grouping.elements = [element(raw) for raw in group.expressions]
     if group.args.get("all") is False and not grouping.is_plain:
@@ -316,15 +315,15 @@ def _grouping(state: QueryState, select: exp.Select, scope: QueryScope, items: S
 def _add_key(state: QueryState, grouping: Grouping, bound: exp.Expr, *, is_computed: bool = False) -> GroupKey:
     has_spellings = not type_of(bound).has_plain_equality
     if isinstance(bound, exp.Column) and not has_spellings and not is_computed:
-        key = GroupKey(bound.copy(), bound.copy())
+        key = GroupKey(copy_of(bound), copy_of(bound))
     else:
         spelled = bound
         if has_spellings and has_volatile(bound) and not has_set_calls([bound]):
             spelled = grouped_column(state.engine_name(), bound)
-            grouping.volatile.append(Output(spelled.name, bound.copy()))
-        value = equality_key(spelled.copy()) if has_spellings else bound.copy()
+            grouping.volatile.append(Output(spelled.name, copy_of(bound)))
+        value = equality_key(copy_of(spelled)) if has_spellings else copy_of(bound)
         grouped = grouped_column(state.engine_name(), value)
-        key = GroupKey(bound.copy(), grouped, _representative(spelled, grouped, grouping) if has_spellings else None)
+        key = GroupKey(copy_of(bound), grouped, _representative(spelled, grouped, grouping) if has_spellings else None)
         grouping.computed.append(Output(key.column.name, value))
     grouping.keys.append(key)
     return key
@@ -332,11 +331,11 @@ def _add_key(state: QueryState, grouping: Grouping, bound: exp.Expr, *, is_compu
 
 def _representative(bound: exp.Expr, key: exp.Expr, grouping: Grouping) -> exp.Expr:
     """Return one of the equal values of a group, or NULL in a grouping set without the key."""
-    value = make_call("any_value", [bound.copy()], None)
+    value = make_call("any_value", [copy_of(bound)], None)
     if grouping.is_plain:
         return value
-    is_grouped = compare(exp.EQ, make_call("grouping", [key.copy()], None), constant(0, INT))
-    return mark(exp.Case(ifs=[exp.If(this=is_grouped, true=value)], default=constant(None, type_of(value))), type_of(value))
+    is_grouped = compare(exp.EQ, make_call("grouping", [copy_of(key)], None), constant(0, INT))
+    return case_of([(is_grouped, value)], constant(None, type_of(value)), type_of(value))
 
 
 def _with_outputs(
@@ -350,12 +349,12 @@ def _with_outputs(
     distinct = select.args.get("distinct")
     # PostgreSQL always sorts for DISTINCT ON, and applications count on that order.
     is_implied = not orders and not has_set_calls([*distinct_on, *(item.bound for item in items)])
-    implied = [ordered(key, refuse_equality(key.copy())) for key in distinct_on] if is_implied else []
+    implied = [ordered(key, refuse_equality(copy_of(key))) for key in distinct_on] if is_implied else []
     for item in items if distinct is not None and not distinct_on else ():
         refuse_equality(item.bound)
     if distinct is not None and not distinct_on and not all(item.column.type.has_plain_equality for item in items):
         # Equal DECIMALs can have different digits (1.5 and 1.50).  DISTINCT ON keeps the digits of one of them.
-        distinct_on = [_output(item) if has_volatile(item.bound) else item.bound.copy() for item in items]
+        distinct_on = [_output(item) if has_volatile(item.bound) else copy_of(item.bound) for item in items]
     if distinct is not None and not items:
         raise SqlSyntaxError("SELECT DISTINCT must have at least one column", position=position_of(select))
     outputs = tuple([Output(item.column.engine_name, item.bound) for item in items]) or filler(state.engine_name())

@@ -22,6 +22,7 @@ from dsdb.sql.bind.queries.state import QueryState
 from dsdb.sql.bind.relational import Compound, Output, Query, Select, SetOperator
 from dsdb.sql.bind.scalars.operators import compare
 from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.sql_type import INT
 
 
@@ -30,10 +31,10 @@ def spelled_set_operation(state: QueryState, node: exp.SetOperation, left: Bound
     ours, (*values, side) = _selected(state, [*left.values(), constant(0, INT)], left.tree)
     theirs, _ = _selected(state, [*right.values(), constant(1, INT)], right.tree)
     both = Compound(SetOperator.UNION, ours, theirs, is_distinct=False)
-    windows = [_over(make_call("row_number", [], None), [*values, side]), _over(make_call("sum", [side.copy()], None), values)]
+    windows = [_over(make_call("row_number", [], None), [*values, side]), _over(make_call("sum", [copy_of(side)], None), values)]
     numbered, (*values, side, place, others) = _selected(state, [*values, side, *windows], both)
     is_kept = exp.LTE if isinstance(node, exp.Intersect) else exp.GT
-    conditions = [compare(exp.EQ, side, constant(0, INT)), compare(is_kept, place.copy(), others)]
+    conditions = [compare(exp.EQ, side, constant(0, INT)), compare(is_kept, copy_of(place), others)]
     if node.args.get("distinct"):
         conditions.append(compare(exp.EQ, place, constant(1, INT)))
     tree, outputs = _selected(state, values, numbered)
@@ -45,8 +46,8 @@ def _selected(state: QueryState, values: Sequence[exp.Expr], source: Query) -> t
     """Return a SELECT of some values from a query, and the columns that refer to its outputs."""
     names = [state.engine_name() for _ in values]
     tree = Select(tuple(map(Output, names, values)), state.derived(source))
-    return tree, [column(name, type_of(value), nullable=True, ordinal=0) for name, value in zip(names, values)]
+    return tree, [column(name, type_of(value), nullable=True) for name, value in zip(names, values)]
 
 
 def _over(call: exp.Expr, partition: Sequence[exp.Expr]) -> exp.Expr:
-    return mark(exp.Window(this=call, partition_by=[key.copy() for key in partition]), type_of(call))
+    return mark(exp.Window(this=call, partition_by=[copy_of(key) for key in partition]), type_of(call))

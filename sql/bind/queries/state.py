@@ -36,6 +36,7 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS, virtual_table
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidObjectDefinitionError, SqlSyntaxError
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import find_all, walk
 from dsdb.sql.rows.client_tables import given_descriptor, transition_key
 from dsdb.sql.types.sql_type import BOOL, SqlType
 
@@ -224,7 +225,7 @@ class QueryState:
         trees = [tree for tree in found if tree is not None]
         if not trees or source.access is None:
             return None
-        references = [reference for tree in trees for reference in map(reference_of, tree.find_all(exp.Table)) if reference is not None]
+        references = [reference for tree in trees for reference in map(reference_of, find_all(tree, exp.Table)) if reference is not None]
         if references and table.table_id in self.policy_tables:
             raise InvalidObjectDefinitionError(f'infinite recursion detected in policy for relation "{table.name}"')
         for reference in references:
@@ -236,7 +237,7 @@ class QueryState:
         known = len(self.computed or ())
         bound = conjunction([self.condition(tree, scope, Clause.POLICY) for tree in trees])
         for part in filter(None, [bound, *(self.computed or ())[known:]]) if self.context.called else ():
-            for call in filter(routine_of, part.walk()):
+            for call in filter(routine_of, walk(part)):
                 IS_IN_POLICY.put(call)
         self.policy_tables.pop()
         self.row_access = outside

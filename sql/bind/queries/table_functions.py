@@ -36,6 +36,7 @@ from dsdb.sql.catalog.pg_catalog import CALLABLE_TABLES, PG_CATALOG
 from dsdb.sql.errors import DuplicateColumnError, FeatureNotSupportedError, InvalidColumnReferenceError, SqlSyntaxError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.sql_type import BIGINT, INT, RECORD, UNKNOWN, SqlType, row_of
 
 _TO_RECORDS = frozenset({name.replace("populate", "to") for name in (*RECORD_FUNCTIONS, *RECORD_SET_FUNCTIONS)})
@@ -120,8 +121,8 @@ def _calls(node: exp.Expr) -> list[exp.Expr]:
         raise SqlSyntaxError(message, hint=hint, position=position_of(node))
     if _definitions(calls[0]):
         raise SqlSyntaxError("multiple column definition lists are not allowed for the same function", position=position_of(node))
-    call = calls[0].copy()
-    call.set("alias", node.args["alias"].copy())
+    call = copy_of(calls[0])
+    call.set("alias", copy_of(node.args["alias"]))
     return [call]
 
 
@@ -181,7 +182,7 @@ def _with_fields(function: _Function, node: exp.Expr, state: QueryState) -> _Fun
     columns: Columns = []
     for name, value in values:
         fields = type_of(value).fields
-        columns += [(name, value)] if fields is None else [(own, field_of(value.copy(), at)) for at, own in enumerate(fields.names)]
+        columns += [(name, value)] if fields is None else [(own, field_of(copy_of(value), at)) for at, own in enumerate(fields.names)]
     return _Function(function.name, columns, is_set=True, is_row=True, row_type=type_ if type_.row_type_id else None)
 
 
@@ -199,10 +200,10 @@ def _of_user(resolved: Resolved, node: exp.Expr, binder: _ArgumentBinder, *, is_
         return _Function("", [(names[0], bind_routine_call(resolved, binder, position_of(node)))], is_set=False)
     query = inlined_query(binder.state, resolved) if is_alone else None
     if query is not None:
-        values = [column(each.engine_name, each.type, nullable=True, ordinal=0) for each in query.columns]
+        values = [column(each.engine_name, each.type, nullable=True) for each in query.columns]
     else:
         value = call_node(resolved, position_of(node), is_set=True)
-        values = [value] if result.fields is None else [field_of(value.copy(), at) for at in range(len(names))]
+        values = [value] if result.fields is None else [field_of(copy_of(value), at) for at in range(len(names))]
     return _Function(
         "", list(zip(names, values)), is_set=True, is_row=result.is_row, row_type=result if result.row_type_id else None, query=query
     )

@@ -7,7 +7,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, constant, routine_of
-from dsdb.sql.bind.facts import IS_CHECKED
+from dsdb.sql.bind.facts import IS_CHECKED, KEEPS_OIDS
 from dsdb.sql.bind.queries.barriers import lift_policy_queries
 from dsdb.sql.bind.queries.output_names import result_column
 from dsdb.sql.bind.queries.query import bind_query, cast_query
@@ -17,7 +17,6 @@ from dsdb.sql.bind.queries.state import Environment, QueryState, UserName
 from dsdb.sql.bind.relational import Modify, Query, Select
 from dsdb.sql.bind.rewriting import column_names, find_relations, nodes_in, with_children
 from dsdb.sql.bind.scalars.binder import BindContext
-from dsdb.sql.bind.scalars.variables import KEEPS_OIDS
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.catalog.dependencies import record_columns
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -87,7 +86,7 @@ def bind_whole_query(tree: exp.Expr, catalog: CatalogSnapshot, database_id: int,
     state.computed = []
     bound = bind_query(state, tree, Environment())
     check_reads(state, bound)
-    keeps_oids = KEEPS_OIDS in tree.meta
+    keeps_oids = KEEPS_OIDS.is_on(tree)
     return whole_query(state, cast_query(state, bound, [found.type if keeps_oids else found.type.shown for found in bound.columns]))
 
 

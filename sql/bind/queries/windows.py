@@ -13,6 +13,7 @@ from sqlglot import exp
 
 from dsdb.sql.errors import UndefinedObjectError, WindowingError
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of, find, find_all
 
 _PARTS = ("partition_by", "order", "spec")
 
@@ -29,7 +30,7 @@ def inline_windows(select: exp.Select, check: Callable[[exp.Expr], object]) -> e
         defined[window.this.name] = _inherit_clauses(window, defined)
     parts = (*select.expressions, *([select.args["order"]] if select.args.get("order") else ()))
     used = set()
-    for window in [window for part in parts for window in part.find_all(exp.Window) if window.args.get("alias")]:
+    for window in [window for part in parts for window in find_all(part, exp.Window) if window.args.get("alias")]:
         used.add(window.args["alias"].name)
         complete = _inherit_clauses(window, defined)
         for name in _PARTS:
@@ -37,7 +38,7 @@ def inline_windows(select: exp.Select, check: Callable[[exp.Expr], object]) -> e
         window.set("alias", None)
     for name in sorted(defined.keys() - used):
         for expression in (*defined[name].args["partition_by"], *_ordered(defined[name])):
-            if expression.find(exp.Query) is None:
+            if find(expression, exp.Query) is None:
                 check(expression)
     return select
 
@@ -49,7 +50,7 @@ def _ordered(window: exp.Window) -> list[exp.Expr]:
 
 def _inherit_clauses(window: exp.Window, defined: Mapping[str, exp.Window]) -> exp.Window:
     """Return a copy of a window with the clauses of the window that it refers to."""
-    copied = window.copy()
+    copied = copy_of(window)
     if not window.args.get("alias"):
         return copied
     name, position = window.args["alias"].name, position_of(window)
@@ -67,7 +68,7 @@ def _inherit_clauses(window: exp.Window, defined: Mapping[str, exp.Window]) -> e
                 hint="Omit the parentheses in this OVER clause." if is_bare else None,
                 position=position,
             )
-    inherited = base.copy()
+    inherited = copy_of(base)
     for part in _PARTS:
         if inherited.args.get(part) and not copied.args.get(part):
             copied.set(part, inherited.args[part])

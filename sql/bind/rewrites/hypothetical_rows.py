@@ -15,6 +15,7 @@ from dsdb.sql.bind.facts import IS_BUILT_IN, IS_DIRECT
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.errors import UndefinedFunctionError
 from dsdb.sql.parse.parser import parse_type, position_of
+from dsdb.sql.parse.trees import copy_of, walk
 
 _NAMES = frozenset({"rank", "dense_rank", "percent_rank", "cume_dist"})
 
@@ -26,7 +27,7 @@ class DirectArgument(exp.Expression, exp.Func):
 @rule(DirectArgument)
 def _bind_direct(node: exp.Expr, binder: Binder) -> exp.Expr:
     bound = binder.bind(node.this)
-    for part in bound.walk():
+    for part in walk(bound):
         IS_DIRECT.put(part)
     return bound
 
@@ -47,7 +48,7 @@ def as_counts(node: exp.Expr, condition: exp.Expr | None) -> exp.Expr:
         made, where = _call("count", counted or exp.Star()), [*conditions, *([] if condition is None else [condition])]
         return exp.Filter(this=made, expression=exp.Where(this=exp.and_(*where))) if where else made
 
-    before = _sorts_before(order, [DirectArgument(this=value.copy()) for value in values], if_equal=name == "cume_dist")
+    before = _sorts_before(order, [DirectArgument(this=copy_of(value)) for value in values], if_equal=name == "cume_dist")
     rows = exp.Distinct(expressions=[_call("row", *[item.this for item in order])]) if name == "dense_rank" else None
     # The values also stand outside of the aggregate, so that they must be the same for the whole group.
     zero = exp.Mul(this=_call("num_nulls", *values), expression=exp.Literal.number(0))
@@ -60,15 +61,15 @@ def as_counts(node: exp.Expr, condition: exp.Expr | None) -> exp.Expr:
 def _sorts_before(order: Sequence[exp.Expr], values: Sequence[exp.Expr], *, if_equal: bool) -> exp.Expr:
     result: exp.Expr = exp.Boolean(this=if_equal)
     for item, value in reversed(list(zip(order, values))):
-        is_less = (exp.GT if item.args.get("desc") else exp.LT)(this=item.this.copy(), expression=value.copy())
+        is_less = (exp.GT if item.args.get("desc") else exp.LT)(this=copy_of(item.this), expression=copy_of(value))
         null, other = (item.this, value) if item.args.get("nulls_first") else (value, item.this)
         by_null = exp.GT(this=_call("num_nulls", null), expression=_call("num_nulls", other))
-        result = exp.or_(is_less, by_null, exp.and_(exp.NullSafeEQ(this=item.this.copy(), expression=value.copy()), result))
+        result = exp.or_(is_less, by_null, exp.and_(exp.NullSafeEQ(this=copy_of(item.this), expression=copy_of(value)), result))
     return result
 
 
 def _call(name: str, *arguments: exp.Expr) -> exp.Expr:
-    call = exp.Anonymous(this=name, expressions=[argument.copy() for argument in arguments])
+    call = exp.Anonymous(this=name, expressions=[copy_of(argument) for argument in arguments])
     IS_BUILT_IN.put(call)
     return call
 

@@ -25,7 +25,7 @@ def bind_quantified(symbol: str, node: exp.Expr, binder: Binder) -> exp.Expr | N
         raise FeatureNotSupportedError(f"{symbol} ANY and ALL only take an array", hint="Write ARRAY(SELECT ...).", position=position)
     value, array = binder.bind(node.this), binder.bind(inner)
     item_type = None if is_unknown(array) or is_text_list(array) else type_of(as_array(array, value)).element
-    operands = [value, constant(None, UNKNOWN) if item_type is None else column("item", item_type, nullable=True, ordinal=0)]
+    operands = [value, constant(None, UNKNOWN) if item_type is None else column("item", item_type, nullable=True)]
     overload = choose_overload(symbol, operands, position)
     if overload.result != "bool":
         raise WrongObjectTypeError("op ANY/ALL (array) requires operator to yield boolean", position=position)

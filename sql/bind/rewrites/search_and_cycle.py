@@ -22,6 +22,7 @@ from dsdb.sql.bind.scalars.row_values import field_of, make_row
 from dsdb.sql.errors import DuplicateColumnError, FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.dialect.nodes import BREADTH, CYCLE
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.sql_type import BIGINT, row_of
 
 
@@ -51,7 +52,7 @@ def check_clauses(cte: exp.CTE, names: Sequence[str]) -> None:
 
 def passing_on(cte: exp.CTE, query: exp.Union) -> exp.Expr:
     """Return the parsed step with the added columns as further outputs, and without rows after a cycle.  Raises SqlErrors."""
-    step = query.expression.unnest().copy()
+    step = copy_of(query.expression.unnest())
     for side, node in (("left", query.this.unnest()), ("right", step)):
         if isinstance(node, exp.SetOperation):
             raise (FeatureNotSupportedError if side == "left" else SqlSyntaxError)(
@@ -65,7 +66,7 @@ def passing_on(cte: exp.CTE, query: exp.Union) -> exp.Expr:
     added = {name: exp.column(name, table.alias_or_name, quoted=True) for name in _added_names(cte)}
     step.set("expressions", [*step.expressions, *added.values()])
     if (cycle := cte.args.get("cycle")) is not None:
-        goes_on = exp.NEQ(this=added[cycle.expression.name].copy(), expression=cycle.args["to"].copy())
+        goes_on = exp.NEQ(this=copy_of(added[cycle.expression.name]), expression=copy_of(cycle.args["to"]))
         where = step.args.get("where")
         step.set("where", exp.Where(this=goes_on if where is None else exp.And(this=goes_on, expression=exp.Paren(this=where.this))))
     return step
@@ -73,11 +74,11 @@ def passing_on(cte: exp.CTE, query: exp.Union) -> exp.Expr:
 
 def with_added_columns(state: QueryState, cte: exp.CTE, bound: BoundQuery, names: Sequence[str]) -> BoundQuery:
     """Compute the added columns of the start, or of a step from `passing_on`.  names: of the query's own columns."""
-    given = [column(each.engine_name, each.type, nullable=True, ordinal=at) for at, each in enumerate(bound.columns)]
+    given = [column(each.engine_name, each.type, nullable=True) for at, each in enumerate(bound.columns)]
     own, before = given[: len(names)], dict(zip(_added_names(cte), given[len(names) :]))
     values = list(own)
     for clause in clauses_of(cte):
-        keys = [own[names.index(name.name)].copy() for name in clause.this.expressions]
+        keys = [copy_of(own[names.index(name.name)]) for name in clause.this.expressions]
         last = before.get((clause.args.get("using") or clause.expression).name)
         if clause.args["kind"] == BREADTH:
             depth = constant(0, BIGINT) if last is None else make_call("+", [field_of(last, 0), constant(1, BIGINT)], None)
@@ -86,8 +87,8 @@ def with_added_columns(state: QueryState, cte: exp.CTE, bound: BoundQuery, names
             continue
         row = make_row(keys)
         if clause.args["kind"] == CYCLE:
-            values.append(_cycle_mark(state, clause, refuse_equality(row.copy()), last))
-        values.append(make_call("ARRAY", [row], None) if last is None else make_call("array_append", [last.copy(), row], None))
+            values.append(_cycle_mark(state, clause, refuse_equality(copy_of(row)), last))
+        values.append(make_call("ARRAY", [row], None) if last is None else make_call("array_append", [copy_of(last), row], None))
     columns = [
         RelationColumn(name=name, engine_name=state.engine_name(), type=type_of(value), ordinal=at)
         for at, (name, value) in enumerate(zip([*names, *_added_names(cte)], values))
@@ -100,4 +101,4 @@ def _cycle_mark(state: QueryState, clause: exp.Expr, row: exp.Expr, path: exp.Ex
     (to, default), type_ = unify(constants, "CYCLE")
     if path is None:
         return refuse_equality(default)
-    return case_of([(make_call("=ANY", [row, path.copy()], None), to)], default, type_)
+    return case_of([(make_call("=ANY", [row, copy_of(path)], None), to)], default, type_)

@@ -11,7 +11,7 @@ from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.functions import BY_NAME
 from dsdb.sql.parse.parser import parse_expression, position_of
-from dsdb.sql.parse.trees import without_positions
+from dsdb.sql.parse.trees import copy_of, walk, without_positions
 
 _PATH = "target path vars='{}' silent=false"
 _MOMENT = "year month mday hour min sec"
@@ -63,7 +63,7 @@ class WrittenCall(NamedTuple):
 
 def call_in(node: exp.Expr) -> exp.Expr | None:
     """Return the call that a node is, with or without a schema; None if it is no call."""
-    if isinstance(node, exp.Dot) and all(isinstance(part, exp.Dot | exp.Identifier) for part in node.this.walk()):
+    if isinstance(node, exp.Dot) and all(isinstance(part, exp.Dot | exp.Identifier) for part in walk(node.this)):
         node = node.expression
     return node if isinstance(node, exp.Anonymous) else None
 
@@ -100,7 +100,7 @@ def written_call(node: exp.Expr) -> WrittenCall:
 
 def by_position(call: WrittenCall) -> list[exp.Expr] | None:
     """Return the arguments for a built-in function in their order, with the defaults that it needs; None if it lacks one of the names."""
-    arguments = [*call.arguments[:-1], exp.Variadic(this=call.arguments[-1].copy())] if call.is_variadic else list(call.arguments)
+    arguments = [*call.arguments[:-1], exp.Variadic(this=copy_of(call.arguments[-1]))] if call.is_variadic else list(call.arguments)
     function = call.parts[-1]
     named, arguments = dict(zip(call.names, arguments[call.unnamed :])), arguments[: call.unnamed]
     for name, default in list(ARGUMENT_NAMES.get(function, {}).items())[call.unnamed :]:
@@ -132,4 +132,4 @@ def standing_for(bound: exp.Expr) -> exp.Expr:
 
 @rule(AlreadyBound)
 def _bind_again(node: AlreadyBound, _: Binder) -> exp.Expr:
-    return node.value.copy()
+    return copy_of(node.value)

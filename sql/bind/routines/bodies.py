@@ -11,6 +11,7 @@ from sqlglot import exp
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
 from dsdb.sql.functions.casts import CastContext, cast_context
+from dsdb.sql.parse.trees import find_all
 from dsdb.sql.types.sql_type import VOID, SqlType
 
 
@@ -40,7 +41,7 @@ def input_named(call: RoutineCall, name: Sequence[str]) -> InputName | None:
 
 def is_star_of_input(node: exp.Column) -> bool:
     """Tell whether a name that `input_named` knows is `input.*`, and not the columns of a table."""
-    return node.is_star and all(each.alias_or_name != node.table for each in node.root().find_all(exp.Table, exp.Subquery))
+    return node.is_star and all(each.alias_or_name != node.table for each in find_all(node.root(), exp.Table, exp.Subquery))
 
 
 class ResultForm(NamedTuple):

@@ -40,7 +40,7 @@ from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.sessions.routines import routine_key
 from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import START, at_position
+from dsdb.sql.parse.trees import START, at_position, find
 from dsdb.sql.types.sql_type import RECORD, TRIGGER, UNKNOWN, SqlType, array_of
 
 _IN_ANY_SCHEMA = frozenset({*EXTENSION_OF_FUNCTION, "gen_random_uuid", "_pg_expandarray"})
@@ -128,7 +128,7 @@ def _resolve(
         chosen = choose_candidate(written, given, routines, names, has_built_in=has_built_in, kind=kind)
     if chosen.routine is None:
         # Binding an argument with calls again would double the work at each level.
-        kept = [standing_for(value) if node.find(exp.Anonymous, exp.Query) else node for node, value in zip(written.arguments, bound)]
+        kept = [standing_for(value) if find(node, exp.Anonymous, exp.Query) else node for node, value in zip(written.arguments, bound)]
         if (arguments := by_position(written._replace(arguments=tuple(kept)))) is None:
             raise no_such_routine(written, given, kind)
         return arguments

@@ -25,6 +25,7 @@ from dsdb.sql.functions import BY_NAME, Volatility
 from dsdb.sql.parse.parser import parse_body
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.parse.plpgsql.statements import parse_program
+from dsdb.sql.parse.trees import copy_of, find, find_all, walk
 
 BODY_CHARS_MAX = 20_000
 
@@ -47,16 +48,15 @@ _CLOCK_CALLS = frozenset({"now", "transaction_timestamp", "statement_timestamp"}
 
 def with_computed_calls(bound: exp.Expr, catalog: Catalog, session: Session) -> exp.Expr:
     """Return a bound expression whose calls of users' functions the evaluator can make.  Raises FeatureNotSupportedError."""
-    root = exp.Paren(this=bound.copy())
-    for node in root.walk():
+    root = copy_of(bound)
+    for node in walk(root):
         if (called := routine_of(node)) is None:
             continue
         is_fixed = IS_FIXED.is_on(node)
         catalog = whole_database(catalog, called.routine.database_id)
         _Check(catalog, None if is_fixed else names_of(catalog, session)).routine(called.routine)
         COMPUTE.set(node, COMPUTERS[0](called, catalog, None if is_fixed else session))
-    found: exp.Expr = root.this.pop()
-    return found
+    return root
 
 
 class _Check:
@@ -78,15 +78,15 @@ class _Check:
             raise _refusal(routine, f"has more than {BODY_CHARS_MAX} characters")
         names = self._names if self._names is not None and "search_path" not in dict(routine.settings) else None
         for tree in _trees(routine):
-            if not isinstance(tree, exp.Query | exp.Values) or tree.find(exp.Lock, exp.Insert, exp.Update, exp.Delete, exp.Merge):
+            if not isinstance(tree, exp.Query | exp.Values) or find(tree, exp.Lock, exp.Insert, exp.Update, exp.Delete, exp.Merge):
                 raise _refusal(routine, "has other statements than queries")
-            own = {cte.alias for cte in tree.find_all(exp.CTE)}
-            for table in tree.find_all(exp.Table):
+            own = {cte.alias for cte in find_all(tree, exp.CTE)}
+            for table in find_all(tree, exp.Table):
                 if isinstance(table.this, exp.Identifier) and table.name not in own:
                     raise _refusal(routine, f'reads "{table.name}"')
-            if self._names is None and tree.find(*_CLOCKS):
+            if self._names is None and find(tree, *_CLOCKS):
                 raise _refusal(routine, "reads the clock")
-            for call in tree.find_all(exp.Anonymous):
+            for call in find_all(tree, exp.Anonymous):
                 self._call(call, routine, names or fixed_names(routine, self._catalog))
 
     def _call(self, call: exp.Expr, caller: RoutineDescriptor, names: Names) -> None:

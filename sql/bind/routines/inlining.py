@@ -40,7 +40,7 @@ from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.python.sources import vector_function
 from dsdb.sql.functions.sessions.routines import VECTOR_KEY
-from dsdb.sql.parse.trees import without_positions
+from dsdb.sql.parse.trees import copy_of, find, find_all, walk, without_positions
 from dsdb.sql.parse.writes import writes_in
 from dsdb.sql.python.vector_functions import VECTOR_LANGUAGE
 from dsdb.sql.types.sql_type import TEXT, VOID, SqlType
@@ -104,7 +104,7 @@ def _check_owner_may_call(routine: RoutineDescriptor, called: Sequence[RoutineDe
 
 def _varies_by_row(arguments: Sequence[exp.Expr], binder: Binder) -> bool:
     """Tell whether a call is worth making for many rows at once.  Others are made once, as those of all stable functions are."""
-    nodes = [node for argument in arguments for node in argument.walk()]
+    nodes = [node for argument in arguments for node in walk(argument)]
     return binder.context.clause not in ("LIMIT", "OFFSET") and any(isinstance(node, exp.Column) or is_volatile(node) for node in nodes)
 
 
@@ -126,7 +126,7 @@ def _only_query(body: str, references: tuple[ViewReference, ...] | None) -> exp.
     except SqlError:
         return None
     tree = statements[0].tree if len(statements) == 1 and statements[0].as_of is None else None
-    if not isinstance(tree, exp.Query | exp.Values) or writes_in(tree) or tree.find(exp.Lock):
+    if not isinstance(tree, exp.Query | exp.Values) or writes_in(tree) or find(tree, exp.Lock):
         return None
     return without_positions(tree)
 
@@ -147,9 +147,9 @@ def inlining(routine: RoutineDescriptor) -> Iterator[None]:
 
 def with_arguments(body: exp.Expr, resolved: Resolved) -> tuple[exp.Expr, list[int]]:
     """Copy a parsed body with the bound arguments in it.  Also return how often it may use each.  Raises UndefinedParameterError."""
-    root, uses = exp.Paren(this=body.copy()), [0] * len(resolved.arguments)
+    root, uses = exp.Paren(this=copy_of(body)), [0] * len(resolved.arguments)
     types = [type_ for each, type_ in zip(resolved.call.routine.arguments, resolved.call.types) if each.is_input]
-    for node in list(root.find_all(exp.Column, exp.Parameter)):
+    for node in list(find_all(root, exp.Column, exp.Parameter)):
         name = [part.name for part in node.parts] if isinstance(node, exp.Column) else [f"${node.name}"]
         found = None if isinstance(node, exp.Column) and node.is_star and not is_star_of_input(node) else input_named(resolved.call, name)
         if found is None and isinstance(node, exp.Parameter):
@@ -157,7 +157,7 @@ def with_arguments(body: exp.Expr, resolved: Resolved) -> tuple[exp.Expr, list[i
         if found is None:
             continue
         uses[found.place] += 1
-        value = of_type(resolved.arguments[found.place].copy(), types[found.place])
+        value = of_type(copy_of(resolved.arguments[found.place]), types[found.place])
         value = value if found.field is None else field_of(value, found.field)
         if isinstance(node, exp.Parameter):
             node.replace(standing_for(value))
@@ -176,7 +176,7 @@ def of_type(value: exp.Expr, type_: SqlType) -> exp.Expr:
 
 def _is_expression(query: exp.Select) -> bool:
     has_clauses = any(value for name, value in query.args.items() if name != "expressions")
-    return not has_clauses and len(query.expressions) == 1 and query.expressions[0].find(exp.Query, exp.Window) is None
+    return not has_clauses and len(query.expressions) == 1 and find(query.expressions[0], exp.Query, exp.Window) is None
 
 
 def _bound_expression(body: exp.Expr, resolved: Resolved, binder: Binder) -> exp.Expr | None:
@@ -200,21 +200,21 @@ def _bound_expression(body: exp.Expr, resolved: Resolved, binder: Binder) -> exp
     value = of_type(coerce(value, called.result, CastContext.ASSIGNMENT), called.result)
     tested = [(each, count) for each, count in zip(arguments, uses) if called.routine.is_strict and nullable_of(each)]
     # A part of the body may fail, or have an effect, before the NULL of another part decides.
-    if not tested or (all(is_null_with(value, each.__eq__) for each, _ in tested) and not any(map(is_effect, value.walk()))):
+    if not tested or (all(is_null_with(value, each.__eq__) for each, _ in tested) and not any(map(is_effect, walk(value)))):
         return value
     if not all(_may_copy(each, count + 1) for each, count in tested):
         return None
-    is_null = balanced(exp.Or, [null_test(each.copy()) for each, _ in tested])
+    is_null = balanced(exp.Or, [null_test(copy_of(each)) for each, _ in tested])
     return case_of([(is_null, constant(None, type_of(value)))], value, type_of(value))
 
 
 def _count_volatile(values: Sequence[exp.Expr]) -> int:
-    return sum(is_volatile(node) for value in values for node in value.walk())
+    return sum(is_volatile(node) for value in values for node in walk(value))
 
 
 def _may_copy(argument: exp.Expr, uses: int) -> bool:
     """Tell whether a bound argument can stand so often in a body."""
-    nodes = list(argument.walk())
+    nodes = list(walk(argument))
     if uses == 1:
         return True
     if uses == 0 and any((key := call_of(node)) is not None and OVERLOADS[key].kind is not FunctionKind.SCALAR for node in nodes):
@@ -224,4 +224,4 @@ def _may_copy(argument: exp.Expr, uses: int) -> bool:
 
 def is_plain(argument: exp.Expr) -> bool:
     """Tell whether evaluating an argument again costs little, and gives the same value."""
-    return not any(isinstance(node, SubQuery) or is_effect(node) or is_volatile(node) for node in argument.walk())
+    return not any(isinstance(node, SubQuery) or is_effect(node) or is_volatile(node) for node in walk(argument))

@@ -18,6 +18,7 @@ from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError, WrongObjectTypeError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.array_format import check_dimensions
 from dsdb.sql.types.builtin.hstore import HSTORE
 from dsdb.sql.types.sql_type import INT, INTERNAL_CHAR, NAME, TEXT, VECTORS, array_of
@@ -38,7 +39,7 @@ def _bind_array(node: exp.Expr, binder: Binder) -> exp.Expr:
 
 def as_query(node: exp.Expr) -> exp.Expr:
     """Return a parsed VALUES as a SELECT of its rows, and other nodes as they are."""
-    return exp.Select(expressions=[exp.Star()], from_=exp.From(this=node.copy())) if isinstance(node, exp.Values) else node
+    return exp.Select(expressions=[exp.Star()], from_=exp.From(this=copy_of(node))) if isinstance(node, exp.Values) else node
 
 
 def array_of_items(items: list[exp.Expr], position: int | None, convert: Callable[[exp.Expr], exp.Expr]) -> exp.Expr:
@@ -144,7 +145,7 @@ def is_flat(node: exp.Expr) -> bool:
     if is_constant(node):
         value = constant_of(node)
         return value is None or (isinstance(value, tuple) and listed(value, True) is value)
-    if isinstance(node, exp.Cast | exp.Paren | exp.Filter | exp.Window):
+    if isinstance(node, exp.Cast | exp.Filter | exp.Window):
         return type_of(node.this).is_array and is_flat(node.this)
     if isinstance(node, SubQuery):
         return node.kind is SubQueryKind.ARRAY

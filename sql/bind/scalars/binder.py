@@ -37,12 +37,11 @@ functions that read the catalogue.
 
 
 class ScopeColumn(msgspec.Struct, frozen=True, kw_only=True):
-    """The column that a name refers to.  engine_name: unique in the statement.  ordinal: its position in the row."""
+    """The column that a name refers to.  engine_name: unique in the statement."""
 
     engine_name: str
     type: SqlType
     nullable: bool
-    ordinal: int
 
 
 class WholeRow(msgspec.Struct, frozen=True, kw_only=True):

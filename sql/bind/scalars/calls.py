@@ -63,6 +63,7 @@ from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.functions.time_zones import ZONE_FIELDS
 from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.builtin.times import SECOND_DIGITS_MAX
 from dsdb.sql.types.builtin.timetz import TIMETZ
 from dsdb.sql.types.sql_type import (
@@ -211,7 +212,7 @@ def _bind_typeof(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> e
     if not declared_type(value).has_domain:
         return found
     name = constant(str(declared_type(value)), TEXT)
-    return case_of([(make_call("starts_with", [found, constant("", TEXT)], None), name)], name.copy(), TEXT)
+    return case_of([(make_call("starts_with", [found, constant("", TEXT)], None), name)], copy_of(name), TEXT)
 
 
 def _bind_date_part(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
@@ -235,7 +236,7 @@ def shown(value: exp.Expr) -> exp.Expr:
     """Convert a bound node to the text that clients are shown: t or f for a BOOL, and a CHAR with its blanks."""
     value = with_blanks(value)
     if not is_unknown(value) and type_of(value) == BOOL:
-        value = case_of([(value, constant("t", TEXT)), (negated(value.copy()), constant("f", TEXT))], constant(None, TEXT), TEXT)
+        value = case_of([(value, constant("t", TEXT)), (negated(copy_of(value)), constant("f", TEXT))], constant(None, TEXT), TEXT)
     return coerce(without_longer_cast(value), TEXT, CastContext.ASSIGNMENT)
 
 

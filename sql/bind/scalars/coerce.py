@@ -41,7 +41,7 @@ from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
 from dsdb.sql.functions.decimals import decimal_of, precision_and_scale
 from dsdb.sql.functions.registry import TYPE_CODES
 from dsdb.sql.functions.rows.casts import cannot_cast_row
-from dsdb.sql.parse.trees import Fact, own_position
+from dsdb.sql.parse.trees import Fact, copy_of, own_position
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.collation import Collation, merged, order_of
 from dsdb.sql.types.sql_type import BIT, BOOL, CLOCK_TYPES, INT, NUMERIC, RECORD, TEXT, UNKNOWN, VARBIT, SqlType, TypeName, array_of, row_of
@@ -295,7 +295,7 @@ def with_blanks(node: exp.Expr) -> exp.Expr:
         return node
     text = TEXT.with_collation(type_.collation)
     if (isinstance(node, exp.Column) and not type_.has_spellings) or (is_constant(node) and not PARAMETER.is_on(node)):
-        return mark(node.copy(), text, nullable=nullable_of(node))
+        return mark(copy_of(node), text, nullable=nullable_of(node))
     return call_by_key("WITH_BLANKS(bpchar)", [node], text, nullable=nullable_of(node))
 
 

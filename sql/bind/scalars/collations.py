@@ -17,6 +17,7 @@ from dsdb.sql.bind.bound import is_typed, type_of
 from dsdb.sql.bind.facts import IS_COLLATED
 from dsdb.sql.bind.relational import SubQuery
 from dsdb.sql.errors import SqlError
+from dsdb.sql.parse.trees import walk
 from dsdb.sql.types.collation import DEFAULT_NAME, INDETERMINATE, Collation, merged
 from dsdb.sql.types.sql_type import SqlType
 
@@ -54,4 +55,4 @@ def is_explicit(node: exp.Expr) -> bool:
     def ends_search(part: exp.Expr) -> bool:
         return isinstance(part, SubQuery | exp.Order) or (is_typed(part) and not type_of(part).is_collatable)
 
-    return any(IS_COLLATED.is_on(part) for part in node.walk(prune=ends_search))
+    return any(IS_COLLATED.is_on(part) for part in walk(node, prune=ends_search))

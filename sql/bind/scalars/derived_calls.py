@@ -15,6 +15,7 @@ from dsdb.sql.errors import DatatypeMismatchError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.texts.trigrams import SIMILARITY_THRESHOLD
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of, find_all
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.collation import DEFAULT_NAME, INDETERMINATE
 from dsdb.sql.types.sql_type import BOOL, BYTEA, DATE, INT, REAL, TEXT, TIMESTAMP, TIMESTAMPTZ
@@ -41,7 +42,7 @@ def _bind_time_of_day(node: exp.Expr, arguments: list[exp.Expr], binder: Binder)
 def _bind_random(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
     """Bind random().  After setseed() it has an effect, which only statements can have, and not the expressions of tables."""
     is_seeded = binder.context.bind_subquery is not None and (
-        binder.context.is_seeded or any(call.name == "setseed" for call in node.root().find_all(exp.Anonymous))
+        binder.context.is_seeded or any(call.name == "setseed" for call in find_all(node.root(), exp.Anonymous))
     )
     name = "SEEDED_RANDOM" if is_seeded and not arguments else "random"
     return make_call(name, [binder.bind(argument) for argument in arguments], position_of(node))
@@ -60,7 +61,7 @@ def _bind_column_size(node: exp.Expr, arguments: list[exp.Expr], binder: Binder)
     size = make_call("octet_length", [value if type_of(value) == BYTEA else cast(with_blanks(value), TEXT, explicit=True)], None)
     header = constant(_HEADER_BYTES, INT)
     if is_stored:
-        is_short = mark(exp.LTE(this=size.copy(), expression=constant(_SHORT_BYTES_MAX, INT)), BOOL)
+        is_short = mark(exp.LTE(this=copy_of(size), expression=constant(_SHORT_BYTES_MAX, INT)), BOOL)
         header = case_of([(is_short, constant(1, INT))], header, INT)
     return make_call("+", [size, header], None)
 
@@ -79,7 +80,7 @@ def _bind_collation_for(node: exp.Expr, arguments: list[exp.Expr], binder: Binde
     # The argument stays, because an aggregate in it changes the number of rows.
     is_computed = make_call("starts_with", [make_call("pg_typeof", [collated(bound[0], None)], None), constant("", TEXT)], None)
     name = constant(".".join(map(quoted_name, parts)), TEXT)
-    return case_of([(is_computed, name)], name.copy(), TEXT)
+    return case_of([(is_computed, name)], copy_of(name), TEXT)
 
 
 def _bind_quoting(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:

@@ -24,6 +24,7 @@ from dsdb.sql.bind.bound import (
     call_by_key,
     case_of,
     column,
+    column_of,
     conjunction,
     constant,
     mark,
@@ -32,7 +33,7 @@ from dsdb.sql.bind.bound import (
     type_of,
 )
 from dsdb.sql.bind.facts import DOMAIN_TEST, IS_CHECKED
-from dsdb.sql.bind.rewriting import is_effect, is_volatile
+from dsdb.sql.bind.rewriting import is_effect, is_volatile, rewritten
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.domains import DomainDescriptor
@@ -40,6 +41,7 @@ from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.domain_defaults import domains_of
 from dsdb.sql.errors import FeatureNotSupportedError, StatementTooComplexError
 from dsdb.sql.functions.domains.checks import RULE, TESTED_ITEMS, TESTED_VALUE
+from dsdb.sql.parse.trees import copy_of, find_all, walk
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType
 
@@ -79,7 +81,7 @@ def checked(node: exp.Expr, type_: SqlType) -> exp.Expr:
         return IS_CHECKED.put(mark(node, type_, nullable=nullable_of(node)))
     if not _is_awaited(test):
         return IS_CHECKED.put(_with_test(TESTED_VALUE, node, test, type_))
-    if any(map(is_volatile, node.walk())):
+    if any(map(is_volatile, walk(node))):
         message = f"a volatile expression cannot be converted to {type_}, whose constraint calls a function of a user"
         raise FeatureNotSupportedError(message, hint="Compute it in a sub-query in FROM, or in a variable.")
     return case_of([(with_value(test, node), node)], constant(None, type_), type_)
@@ -90,7 +92,7 @@ def bind_test(type_: SqlType, binder: DomainBinder, *, is_for_engine: bool = Fal
 
     is_for_engine: it becomes part of a query, which the engine may run.  Raises FeatureNotSupportedError.
     """
-    value = column(TESTED, type_.base, nullable=True, ordinal=0)
+    value = column(TESTED, type_.base, nullable=True)
     if type_.domain is not None:
         return conjunction(list(_rules(type_, value, binder, is_for_engine)))
     if type_.element is not None:
@@ -101,21 +103,21 @@ def bind_test(type_: SqlType, binder: DomainBinder, *, is_for_engine: bool = Fal
         return None if test is None else _with_test(TESTED_ITEMS, value, binder.computed(test), type_)
     fields = () if type_.fields is None else type_.fields.types
     tests = [(at, bind_test(field, binder, is_for_engine=is_for_engine)) for at, field in enumerate(fields) if field.has_domain]
-    of_fields = conjunction([with_value(test, field_of(value.copy(), at)) for at, test in tests if test is not None])
+    of_fields = conjunction([with_value(test, field_of(copy_of(value), at)) for at, test in tests if test is not None])
     if of_fields is None:
         return None
-    return case_of([(null_test(value.copy()), constant(True, BOOL))], of_fields, BOOL, nullable=False)
+    return case_of([(null_test(copy_of(value)), constant(True, BOOL))], of_fields, BOOL, nullable=False)
 
 
 def with_value(test: exp.Expr, value: exp.Expr) -> exp.Expr:
     """Return a test for a bound expression."""
 
-    def replaced(node: exp.Expr) -> exp.Expr:
-        if not isinstance(node, exp.Column) or node.name != TESTED:
-            return node
-        return mark(value.copy(), type_of(value).with_collation(type_of(node).item_collation), nullable=nullable_of(value))
+    def replaced(node: exp.Expr) -> exp.Expr | None:
+        if column_of(node) != TESTED:
+            return None
+        return mark(copy_of(value), type_of(value).with_collation(type_of(node).item_collation), nullable=nullable_of(value))
 
-    return test.transform(replaced)
+    return copy_of(rewritten(test, replaced))
 
 
 def _rules(type_: SqlType, value: exp.Expr, binder: DomainBinder, is_for_engine: bool) -> Iterator[exp.Expr]:
@@ -132,7 +134,7 @@ def _rules(type_: SqlType, value: exp.Expr, binder: DomainBinder, is_for_engine:
     if domains[-1].base.has_domain and (of_parts := bind_test(domains[-1].base, binder, is_for_engine=is_for_engine)) is not None:
         yield of_parts
     if any(domain.is_required for domain in domains):
-        yield rule(mark(exp.Not(this=null_test(value.copy())), BOOL, nullable=False), "", f"domain {name} does not allow null values")
+        yield rule(mark(exp.Not(this=null_test(copy_of(value))), BOOL, nullable=False), "", f"domain {name} does not allow null values")
     for domain in reversed(domains):
         for check in domain.checks:
             holds = _bound_check(domain, check.expression, binder)
@@ -151,14 +153,14 @@ def _bound_check(domain: DomainDescriptor, text: str, binder: DomainBinder) -> e
 
 
 def _is_awaited(test: exp.Expr) -> bool:
-    return any(map(is_effect, test.walk()))
+    return any(map(is_effect, walk(test)))
 
 
 def _with_test(key: str, node: exp.Expr, test: exp.Expr, type_: SqlType) -> exp.Expr:
     """Make a node with a test.  The parameters in the test, such as the time of now(), become arguments, where planners find them."""
     arguments = [node, constant(str(type_), TEXT)]
-    for parameter in list(test.find_all(exp.Parameter)):
-        arguments.append(parameter.copy())
-        parameter.replace(column(f"{TESTED}{len(arguments) - 2}", type_of(parameter), nullable=True, ordinal=0))
+    for parameter in list(find_all(test, exp.Parameter)):
+        arguments.append(copy_of(parameter))
+        parameter.replace(column(f"{TESTED}{len(arguments) - 2}", type_of(parameter), nullable=True))
     made = call_by_key(key, arguments, type_ if key == TESTED_VALUE else BOOL, nullable=key == TESTED_VALUE and nullable_of(node))
     return DOMAIN_TEST.set(made, test)

@@ -18,6 +18,9 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import (
     TESTED,
+    CellValue,
+    ChosenParameter,
+    EngineText,
     arguments_of,
     branches_of,
     call_of,
@@ -37,6 +40,7 @@ from dsdb.sql.bind.volatile_values import with_draws_as_columns
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.functions.casts import cast_function, comparison_key
 from dsdb.sql.functions.domains.checks import TESTED_ITEMS
+from dsdb.sql.parse.trees import find_all, walk
 from dsdb.storage.datum import Datum
 
 LOOKED_UP_BRANCHES_MIN = 8
@@ -65,7 +69,7 @@ def compile_row(scalars: Sequence[exp.Expr], columns: Mapping[str, int]) -> Call
 
 def is_evaluable(bound: exp.Expr) -> bool:
     """Return whether `compile_scalar` can compile an expression."""
-    for node in bound.walk():
+    for node in walk(bound):
         if isinstance(node, SubQuery | exp.Window | exp.Filter) and not has_value(node):
             return False
         key = call_of(node)
@@ -80,7 +84,9 @@ def is_evaluable(bound: exp.Expr) -> bool:
 
 def is_fixed(bound: exp.Expr) -> bool:
     """Return whether an expression can be evaluated once for all rows: it has no column, and no call such as random()."""
-    return is_evaluable(bound) and not any(isinstance(node, exp.Column | exp.Var) or is_volatile(node) for node in bound.walk())
+    return is_evaluable(bound) and not any(
+        isinstance(node, exp.Column | CellValue | EngineText) or is_volatile(node) for node in walk(bound)
+    )
 
 
 def _compile(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
@@ -272,6 +278,11 @@ def compile_branch_number(case: exp.Expr, columns: Mapping[str, int]) -> Evaluat
     return evaluate
 
 
+def most_looked_up_branches(scalar: exp.Expr) -> int:
+    """Return the most branches that a CASE in a scalar has which compares one column with values; 0 without such a CASE."""
+    return max([len(branches_of(case)) for case in find_all(scalar, exp.Case) if compares_one_column(case)], default=0)
+
+
 def compares_one_column(case: exp.Expr) -> bool:
     """Return whether all conditions of a CASE test one column for equality with a constant or a parameter."""
     branches = branches_of(case)
@@ -287,7 +298,7 @@ def _compares_alike(condition: exp.Expr, first: exp.Expr) -> bool:
         return False
     while isinstance(one, exp.Cast) and isinstance(other, exp.Cast) and type_of(one) == type_of(other):
         one, other = one.this, other.this
-    return isinstance(one, exp.Column | exp.Var) and (type(one), one.name, type_of(one)) == (type(other), other.name, type_of(other))
+    return isinstance(one, exp.Column | CellValue) and (type(one), one.name, type_of(one)) == (type(other), other.name, type_of(other))
 
 
 def _compile_case(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
@@ -325,16 +336,16 @@ def _compile_cast(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
     return operand if function is None else strict_one(function, operand)
 
 
-def _compile_chosen_parameter(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
-    number_of = _compile(node.this, columns)
+def _compile_chosen_parameter(node: ChosenParameter, columns: Mapping[str, int]) -> Evaluator:
+    number_of = _compile(node.number, columns)
     return lambda row, parameters: parameters[number_of(row, parameters) - 1]
 
 
-_COMPILERS: dict[type[exp.Expr], Callable[[exp.Expr, Mapping[str, int]], Evaluator]] = {
+_COMPILERS: dict[type[exp.Expr], Callable[[Any, Mapping[str, int]], Evaluator]] = {
     exp.Column: lambda node, columns: column(columns[node.name]),
     exp.Parameter: lambda node, _: parameter(PARAMETER.of(node) - 1),
-    exp.Var: lambda node, columns: column(columns[node.name]),
-    exp.Placeholder: _compile_chosen_parameter,
+    CellValue: lambda node, columns: column(columns[node.name]),
+    ChosenParameter: _compile_chosen_parameter,
     exp.And: _compile_connector,
     exp.Or: _compile_connector,
     exp.Not: _compile_not,
@@ -346,5 +357,4 @@ _COMPILERS: dict[type[exp.Expr], Callable[[exp.Expr, Mapping[str, int]], Evaluat
     exp.Case: _compile_case,
     exp.Coalesce: _compile_coalesce,
     exp.Cast: _compile_cast,
-    exp.Paren: lambda node, columns: _compile(node.this, columns),
 }

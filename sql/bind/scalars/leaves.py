@@ -22,6 +22,7 @@ from dsdb.sql.errors import (
     UndefinedTableError,
 )
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.sql_type import BOOL, DATE, INT, TEXT, UNKNOWN, SqlType
 from dsdb.sql.types.text_format import parse_text
@@ -45,7 +46,7 @@ def _bind_column(node: exp.Expr, binder: Binder) -> exp.Expr:
         if (other := _other_than_column(node, parts, binder)) is None:
             raise
         return other
-    return column(found.engine_name, found.type, nullable=found.nullable, ordinal=found.ordinal, position=position)
+    return column(found.engine_name, found.type, nullable=found.nullable, position=position)
 
 
 def _other_than_column(node: exp.Column, parts: tuple[str, ...], binder: Binder) -> exp.Expr | None:
@@ -54,7 +55,7 @@ def _other_than_column(node: exp.Column, parts: tuple[str, ...], binder: Binder)
         return binder.bind(exp.CurrentUser())
     if len(parts) == 1:
         return whole_row(parts, binder, position_of(node))
-    row = node.copy()
+    row = copy_of(node)
     row.set("this", exp.Star())
     return call_on_row(parts[-1], row, binder) if binder.scope.row_of(parts[:-1]) is not None else None
 

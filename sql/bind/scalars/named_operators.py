@@ -13,6 +13,7 @@ from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidSchemaNameError
 from dsdb.sql.parse.dialect.nodes import PrefixOperator, QualifiedOperator
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import BOOL
 
@@ -48,7 +49,7 @@ def _bind_operator(node: exp.Expr, binder: Binder) -> exp.Expr:
     if (quantified := bind_quantified(name, node, binder)) is not None:
         return quantified
     if name == "<=>" and row_of(node.this) is not None:
-        return binder.bind(exp.NullSafeEQ(this=node.this.copy(), expression=node.expression.copy()))
+        return binder.bind(exp.NullSafeEQ(this=copy_of(node.this), expression=copy_of(node.expression)))
     left, right = binder.bind(node.this), binder.bind(node.args["expression"])
     if name == "#=":
         return populated_row([left, right], position_of(node))

@@ -59,6 +59,7 @@ from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.extensions.citext import IGNORING_CASE
 from dsdb.sql.functions.texts.similar import similar_pattern
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import BOOL, DATE, DOUBLE, INT, REAL, TEXT, VARBIT, SqlType, TypeName, array_of
 from dsdb.storage.datum import DAY_MICROSECONDS
@@ -296,7 +297,7 @@ def _bind_row_comparison(node: exp.Expr, binder: Binder) -> exp.Expr:
     # (a, b) < (c, d) is a < c OR (a = c AND b < d).  Build it from the last pair to the first.
     result = compare(type(node), *pairs[-1], position)
     for one, other in reversed(pairs[:-1]):
-        equal = compare(exp.EQ, one.copy(), other.copy(), position)
+        equal = compare(exp.EQ, copy_of(one), copy_of(other), position)
         result = balanced(exp.Or, [compare(strict, one, other, position), balanced(exp.And, [equal, result])])
     return result
 
@@ -317,7 +318,7 @@ def _bind_quantified(node: exp.Expr, binder: Binder) -> exp.Expr:
 def _compare_with_query(class_: type[exp.Expr], left: exp.Expr, kind: SubQueryKind, rows: SubQuery, position: int | None) -> exp.Expr:
     """Compare a bound value with the column of a bound sub-query.  Both are converted as in a comparison of two values."""
     query, name = rows.query, rows.query.columns[0]
-    value = column(name, type_of(rows), nullable=True, ordinal=0)
+    value = column(name, type_of(rows), nullable=True)
     compared = compare(class_, left, value, position)
     left, right = compared.this, compared.expression
     if right is not value:
@@ -343,7 +344,7 @@ def _compare_with_items(class_: type[exp.Expr], left: exp.Expr, array: exp.Expr,
         return make_in(left, items, position)
     if class_ is exp.NEQ and every:
         return negated(make_in(left, items, position))
-    return balanced(exp.And if every else exp.Or, [compare(class_, left.copy(), item, position) for item in items])
+    return balanced(exp.And if every else exp.Or, [compare(class_, copy_of(left), item, position) for item in items])
 
 
 @rule(exp.Is)
@@ -391,7 +392,7 @@ def _bind_in(node: exp.Expr, binder: Binder) -> exp.Expr:
 
 def compare_rows(left: exp.Expr, right: exp.Expr, binder: Binder) -> exp.Expr:
     """Bind the equality of two row expressions."""
-    return _bind_row_comparison(exp.EQ(this=left.copy(), expression=right.copy()), binder)
+    return _bind_row_comparison(exp.EQ(this=copy_of(left), expression=copy_of(right)), binder)
 
 
 def make_in(operand: exp.Expr, items: list[exp.Expr], position: int | None) -> exp.Expr:
@@ -424,10 +425,10 @@ def _bind_between(node: exp.Expr, binder: Binder) -> exp.Expr:
     if is_unknown(operand) and not is_constant(operand):
         nodes, _ = unify([operand, low, high], "BETWEEN")
         operand, low, high = nodes
-    above = compare(exp.GTE, operand.copy(), low, position)
-    below = compare(exp.LTE, operand.copy(), high, position)
+    above = compare(exp.GTE, copy_of(operand), low, position)
+    below = compare(exp.LTE, copy_of(operand), high, position)
     if node.args.get("symmetric"):
-        swapped = [compare(exp.GTE, operand.copy(), high.copy(), position), compare(exp.LTE, operand.copy(), low.copy(), position)]
+        swapped = [compare(exp.GTE, copy_of(operand), copy_of(high), position), compare(exp.LTE, copy_of(operand), copy_of(low), position)]
         return balanced(exp.Or, [balanced(exp.And, [above, below]), balanced(exp.And, swapped)])
     return balanced(exp.And, [above, below])
 

@@ -24,7 +24,7 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import own_position
+from dsdb.sql.parse.trees import copy_of, own_position
 from dsdb.sql.types.sql_type import INT, SqlType, array_of, row_of
 
 
@@ -49,7 +49,7 @@ def without_stars(nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr], exp.Expr
         if not is_of_table and (notes := current_notes()) is not None and (position := own_position(node)) is not None:
             notes.fields[position] = type_.fields.names
         for place, name in enumerate(type_.fields.names):
-            found.append(exp.Dot(this=exp.Paren(this=row.unnest().copy()), expression=exp.to_identifier(name, quoted=True)))
+            found.append(exp.Dot(this=exp.Paren(this=copy_of(row.unnest())), expression=exp.to_identifier(name, quoted=True)))
             FIELD_PLACE.set(found[-1], place)
     return found
 
@@ -63,7 +63,7 @@ def whole_row(parts: tuple[str, ...], binder: Binder, position: int | None) -> e
         notes.rows.add(position)
 
     def bound(each: ScopeColumn) -> exp.Expr:
-        return column(each.engine_name, each.type, nullable=each.nullable, ordinal=each.ordinal, position=position)
+        return column(each.engine_name, each.type, nullable=each.nullable, position=position)
 
     items = [as_shown(bound(each)) for each in found.columns]
     row = make_row(items, found.type or row_of(found.names, map(type_of, items)))
@@ -107,14 +107,14 @@ def _column_of_table(node: exp.Expr, binder: Binder) -> exp.Expr | None:
         return None
     with suppress(UndefinedColumnError):
         found = binder.scope.resolve((row.name, node.name), own_position(node) or position)
-        return column(found.engine_name, found.type, nullable=found.nullable, ordinal=found.ordinal, position=position)
+        return column(found.engine_name, found.type, nullable=found.nullable, position=position)
     return None
 
 
 def call_on_row(name: str, row: exp.Expr, binder: Binder) -> exp.Expr | None:
     """Bind `row.name` as the call name(row); None if no function takes the parsed row."""
     try:
-        return binder.bind(exp.Anonymous(this=name, expressions=[row.copy()]))
+        return binder.bind(exp.Anonymous(this=name, expressions=[copy_of(row)]))
     except UndefinedFunctionError:
         return None
 

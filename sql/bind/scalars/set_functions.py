@@ -38,6 +38,7 @@ from dsdb.sql.functions.decimals import decimal_of
 from dsdb.sql.functions.search.conversion import CONFIGURATION_CALL
 from dsdb.sql.functions.sets import ORDINALITY, SERIES
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.search.documents import TSVECTOR
 from dsdb.sql.types.sql_type import (
     BIGINT,
@@ -81,7 +82,7 @@ def set_columns(name: str, nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr],
         hint = "Explicitly cast to the desired type, for example ARRAY[]::integer[]."
         raise IndeterminateTypeError("cannot determine type of empty array", hint=hint, position=position)
     if name == "ts_debug" and len(nodes) == 2:
-        nodes = [exp.Anonymous(this=CONFIGURATION_CALL, expressions=[nodes[0].copy()]), nodes[1]]
+        nodes = [exp.Anonymous(this=CONFIGURATION_CALL, expressions=[copy_of(nodes[0])]), nodes[1]]
     return SET_FUNCTIONS[name](name, list(map(bind, nodes)), position)
 
 
@@ -229,7 +230,7 @@ def _subscripts(name: str, arguments: list[exp.Expr], position: int | None) -> C
     _check_array(name, arguments, position)
     if len(arguments) not in (2, 3):
         raise FeatureNotSupportedError(f"{name} takes an array and its dimension", position=position)
-    first, last = (make_call(bound, [each.copy() for each in arguments[:2]], position) for bound in ("array_lower", "array_upper"))
+    first, last = (make_call(bound, [copy_of(each) for each in arguments[:2]], position) for bound in ("array_lower", "array_upper"))
     if type_of(arguments[0]).name in VECTORS:
         first, last = constant(0, INT), make_call("-", [last, first], position)
     if len(arguments) == 2:
@@ -237,7 +238,7 @@ def _subscripts(name: str, arguments: list[exp.Expr], position: int | None) -> C
     is_reversed = coerce_condition(arguments[2], name)
 
     def either(forwards: exp.Expr, backwards: exp.Expr) -> exp.Expr:
-        branches = [(is_reversed.copy(), backwards.copy()), (negated(is_reversed.copy()), forwards.copy())]
+        branches = [(copy_of(is_reversed), copy_of(backwards)), (negated(copy_of(is_reversed)), copy_of(forwards))]
         return case_of(branches, constant(None, INT), INT)
 
     return [("", _integers([either(first, last), either(last, first), either(constant(1, INT), constant(-1, INT))], INT))]
@@ -246,7 +247,7 @@ def _subscripts(name: str, arguments: list[exp.Expr], position: int | None) -> C
 def _pairs(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
     """Bind the pairs of item and number that JDBC asks for."""
     _check_array(name, arguments, position)
-    count = make_call("cardinality", [arguments[0].copy()], position)
+    count = make_call("cardinality", [copy_of(arguments[0])], position)
     return [("x", _items(arguments[0])), ("n", _integers([constant(1, INT), count], INT))]
 
 
@@ -254,7 +255,7 @@ def _rights(name: str, arguments: list[exp.Expr], position: int | None) -> Colum
     _check_array(name, arguments, position)
     right = _items(make_call("ACCESS_RIGHTS", arguments[:1], position))
     fields = {"grantor": OID, "grantee": OID, "privilege_type": TEXT, "is_grantable": BOOL}
-    parts = [make_call("split_part", [right.copy(), constant(",", TEXT), constant(at, INT)], position) for at in range(1, 5)]
+    parts = [make_call("split_part", [copy_of(right), constant(",", TEXT), constant(at, INT)], position) for at in range(1, 5)]
     return [(field, part if type_ == TEXT else cast(part, type_, explicit=True)) for (field, type_), part in zip(fields.items(), parts)]
 
 
@@ -264,7 +265,7 @@ def _options(name: str, arguments: list[exp.Expr], position: int | None) -> Colu
         raise _no_such_function(name, arguments, position)
     option = _items(coerce(arguments[0], array_of(TEXT)))
     parts = {"option_name": "^([^=]*)", "option_value": "=(.*)"}
-    return [(field, make_call("substring", [option.copy(), constant(pattern, TEXT)], position)) for field, pattern in parts.items()]
+    return [(field, make_call("substring", [copy_of(option), constant(pattern, TEXT)], position)) for field, pattern in parts.items()]
 
 
 # ---- Texts and JSON ----
@@ -285,7 +286,7 @@ _HSTORE_PARTS = {"skeys": {"": "akeys"}, "svals": {"": "avals"}, "each": {"key":
 def _of_hstore(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
     if len(arguments) != 1 or not (is_unknown(arguments[0]) or type_of(arguments[0]).name is TypeName.HSTORE):
         raise _no_such_function(name, arguments, position, "It takes an hstore.")
-    return [(column, _items(make_call(function, [arguments[0].copy()], position))) for column, function in _HSTORE_PARTS[name].items()]
+    return [(column, _items(make_call(function, [copy_of(arguments[0])], position))) for column, function in _HSTORE_PARTS[name].items()]
 
 
 _JSON_PARTS: dict[str, tuple[str, tuple[tuple[str, SqlType | None], ...]]] = {
@@ -308,7 +309,7 @@ def _of_json(name: str, arguments: list[exp.Expr], position: int | None) -> Colu
     if len(columns) == 1:
         return [(column, _set_call("UNPACK", [rows], type_ or document)) for column, type_ in columns]
     row = _set_call("UNPACK_ARRAYS", [rows], array_of(TEXT))
-    parts = [make_call("SUBSCRIPT", [row.copy(), constant(at, INT)], position) for at in (1, 2)]
+    parts = [make_call("SUBSCRIPT", [copy_of(row), constant(at, INT)], position) for at in (1, 2)]
     return [(column, mark(part, type_ or document)) for (column, type_), part in zip(columns, parts)]
 
 
@@ -331,7 +332,7 @@ def _of_search(name: str, arguments: list[exp.Expr], position: int | None) -> Co
         row = _set_call("UNPACK_ARRAYS", [make_call(function, arguments, position)], _TEXTS)
     except UndefinedFunctionError:
         raise _no_such_function(name, arguments, position) from None
-    parts = [make_call("SUBSCRIPT", [row.copy(), constant(at + 1, INT)], position) for at in range(len(columns))]
+    parts = [make_call("SUBSCRIPT", [copy_of(row), constant(at + 1, INT)], position) for at in range(len(columns))]
     return [(column, cast(part, type_, explicit=True)) for (column, type_), part in zip(columns.items(), parts)]
 
 

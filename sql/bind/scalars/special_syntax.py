@@ -23,6 +23,7 @@ from dsdb.sql.functions.decimals import decimal_of
 from dsdb.sql.functions.time_zones import ZONE_FIELDS
 from dsdb.sql.parse.dialect.nodes import collation_parts
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.builtin.timetz import TIMETZ
 from dsdb.sql.types.search.configurations import REGCONFIG
 from dsdb.sql.types.sql_type import (
@@ -52,7 +53,7 @@ def _bind_case(node: exp.Expr, binder: Binder) -> exp.Expr:
         if operand is None:
             conditions.append(binder.bind_condition(branch.this, "CASE/WHEN"))
         else:
-            conditions.append(compare(exp.EQ, operand.copy(), binder.bind(branch.this), position_of(branch)))
+            conditions.append(compare(exp.EQ, copy_of(operand), binder.bind(branch.this), position_of(branch)))
     default = node.args.get("default")
     values = [binder.bind(branch.args["true"]) for branch in node.args["ifs"]]
     values.append(constant(None, UNKNOWN) if default is None else binder.bind(default))
@@ -175,7 +176,7 @@ def _bind_overlaps(node: exp.Expr, binder: Binder) -> exp.Expr:
         if not isinstance(period, exp.Tuple) or len(period.expressions) != 2:
             raise SqlSyntaxError("OVERLAPS takes two pairs: (start, end) OVERLAPS (start, end)", position=position)
         start, end = [binder.bind(part) for part in period.expressions]
-        ends += [start, make_call("+", [start.copy(), end], position) if type_of(end) == INTERVAL else end]
+        ends += [start, make_call("+", [copy_of(start), end], position) if type_of(end) == INTERVAL else end]
     return make_call("OVERLAPS", ends, position)
 
 

@@ -9,6 +9,7 @@ from dsdb.sql.bind.facts import KNOWN_TYPE
 from dsdb.sql.catalog.kinds.named_types import named_type
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlError, SqlSyntaxError, UndefinedObjectError
 from dsdb.sql.parse.parser import parse_type, position_of
+from dsdb.sql.parse.trees import copy_of, find_all
 from dsdb.sql.types.sql_type import (
     DEFINITIONS,
     DOUBLE,
@@ -64,8 +65,8 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
     kind = node.this
     qualified = node.args.get("kind")
     if isinstance(qualified, exp.Dot) and qualified.this.name == "pg_catalog":
-        modifiers = [argument.copy() for argument in node.expressions]
-        return type_from(exp.DataType(this=kind, kind=qualified.expression.copy(), expressions=modifiers))
+        modifiers = [copy_of(argument) for argument in node.expressions]
+        return type_from(exp.DataType(this=kind, kind=copy_of(qualified.expression), expressions=modifiers))
     if kind in (exp.DType.FLOAT, exp.DType.DOUBLE) and len(arguments) == 1:
         if not 1 <= arguments[0] <= 53:
             raise InvalidParameterError("precision for type float must be between 1 and 53", position=position)
@@ -75,7 +76,7 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
     if kind in _KEYWORDS:
         return _with_arguments(_BY_CODE[_KEYWORDS[kind]], arguments, position)
     name = _shown(node).lower()
-    if isinstance(qualified, exp.Expr) and (found := find_type([part.name for part in qualified.find_all(exp.Identifier)])) is not None:
+    if isinstance(qualified, exp.Expr) and (found := find_type([part.name for part in find_all(qualified, exp.Identifier)])) is not None:
         if arguments and (found.row_type_id or found.domain is not None):
             raise SqlSyntaxError(f'type modifier is not allowed for type "{found}"', position=position)
         # A table that is called `trigger` or `oid` does not hide the built-in type, but one called `vector` hides that of an extension.
@@ -120,7 +121,7 @@ def _built_in(name: str, node: exp.DataType) -> exp.DataType | None:
     kind = Postgres.Tokenizer.KEYWORDS.get(name.upper())
     if kind is None or kind.name not in exp.DType.__members__:
         return None
-    return exp.DataType(this=exp.DType[kind.name], expressions=[argument.copy() for argument in node.expressions])
+    return exp.DataType(this=exp.DType[kind.name], expressions=[copy_of(argument) for argument in node.expressions])
 
 
 def type_of_function(name: str, find_type: Callable[[Sequence[str]], SqlType | None]) -> SqlType | None:

@@ -10,7 +10,7 @@ from typing import ClassVar, TypeAlias
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.facts import OF_ROUTINE, VARIABLE
+from dsdb.sql.bind.facts import KEEPS_OIDS, OF_ROUTINE, VARIABLE
 from dsdb.sql.bind.scalars.binder import Binder, parameter_node, rule
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.special_syntax import cast_to
@@ -19,10 +19,8 @@ from dsdb.sql.errors import AmbiguousColumnError, DatatypeMismatchError, Undefin
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement, position_of
 from dsdb.sql.parse.session.calls import CallStatement
+from dsdb.sql.parse.trees import copy_of, find_all
 from dsdb.sql.types.sql_type import TEXT, SqlType
-
-KEEPS_OIDS = "keeps_oids"
-"""Key in the `meta` of a query whose rows no client gets.  Its columns of regclass and the like keep their types."""
 
 _Name: TypeAlias = tuple[str, ...]
 _replace = msgspec.structs.replace
@@ -62,14 +60,14 @@ def _mark(node: exp.Column, number: int, conflict: str) -> None:
         VARIABLE.set(node, (number, conflict))
         return
     query = node.find_ancestor(exp.Select, exp.Update, exp.Delete)
-    if query is None or all(each.alias_or_name != node.table for each in query.find_all(exp.Table, exp.Subquery)):
+    if query is None or all(each.alias_or_name != node.table for each in find_all(query, exp.Table, exp.Subquery)):
         node.replace(exp.Dot(this=exp.Paren(this=exp.Parameter(this=exp.Literal.number(number))), expression=exp.Star()))
 
 
 def keeping_oids(statement: ParsedStatement) -> ParsedStatement:
     """Mark a nested statement as one whose rows go to variables.  This changes its tree."""
     if isinstance(statement.tree, exp.Expr):
-        statement.tree.meta[KEEPS_OIDS] = True
+        KEEPS_OIDS.put(statement.tree)
     return _replace(statement, key=(statement.key, KEEPS_OIDS))
 
 
@@ -90,7 +88,7 @@ def bind_variable(node: exp.Column, binder: Binder) -> exp.Expr | None:
     if isinstance(number, exp.Expr):
         if (notes := current_notes()) is not None:
             notes.variables.add(position_of(node))
-        return number.copy()
+        return copy_of(number)
     bound = parameter_node(number, binder.context.parameters.get(number), binder.context.parameters)
     OF_ROUTINE.put(bound)
     return bound
@@ -111,7 +109,7 @@ class Assigned(exp.Expression):
 def assignment_query(target: SqlType) -> exp.Select:
     """Return a query that converts its parameter to a type."""
     query = exp.Select(expressions=[Assigned(this=exp.Parameter(this=exp.Literal.number(1)), expression=target)])
-    query.meta[KEEPS_OIDS] = True
+    KEEPS_OIDS.put(query)
     return query
 
 

@@ -21,6 +21,7 @@ from dsdb.sql.bind.scalars.type_names import type_of_function
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of, find
 from dsdb.sql.types.sql_type import JSON, JSONB, TEXT, array_of
 from dsdb.storage.arrays import Numbers, ShapedArray, firsts_of, lengths_of
 
@@ -57,7 +58,7 @@ def listed_arguments(call: exp.Expr, arguments: list[exp.Expr], binder: Binder) 
         message = f"VARIADIC in {call.name} is only supported for ARRAY[...] and constant arrays, of 1 to {ITEMS_MAX} items"
         raise FeatureNotSupportedError(message, hint="List the arguments.", position=position)
     for place in itertools.product(*[range(first, first + length) for first, length in zip(firsts, lengths)]):
-        item: exp.Expr = exp.Paren(this=array.copy())
+        item: exp.Expr = exp.Paren(this=copy_of(array))
         for at in place:
             item = exp.Bracket(this=item, expressions=[exp.Literal.number(at)])
         arguments.append(item)
@@ -83,5 +84,5 @@ def _shape(array: exp.Expr, bound: exp.Expr) -> tuple[Numbers, Numbers]:
         return (lengths_of(items), firsts_of(items)) if isinstance(items, tuple | ShapedArray) else ((), ())
     while isinstance(array, exp.Cast | exp.Paren):
         array = array.this
-    is_listed = isinstance(array, exp.Array) and array.find(exp.Query, exp.Values, exp.Variadic) is None and is_flat(bound)
+    is_listed = isinstance(array, exp.Array) and find(array, exp.Query, exp.Values, exp.Variadic) is None and is_flat(bound)
     return ((len(array.expressions),), (1,)) if is_listed else ((), ())

@@ -18,6 +18,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, InvalidColumnReferenceErro
 from dsdb.sql.functions.aggregates.window_errors import FrameOffsetError
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import walk
 from dsdb.sql.types.builtin.times import interval_span
 from dsdb.sql.types.sql_type import BIGINT, DOUBLE, INTERVAL, NUMERIC, SqlType, TypeName
 
@@ -43,7 +44,7 @@ def bind_frame(spec: exp.Expr, order: exp.Expr | None, binder: Binder) -> exp.Ex
     for side in ("start", "end"):
         value = spec.args.get(side)
         if isinstance(value, exp.Expr):
-            nodes = value.walk(prune=lambda node: isinstance(node, exp.Query))
+            nodes = walk(value, prune=lambda node: isinstance(node, exp.Query))
             if any(isinstance(node, exp.Column) and not VARIABLE.is_on(node) for node in nodes):
                 raise InvalidColumnReferenceError(f"argument of {kind} must not contain variables", position=position_of(value))
             offset = binder.bind(value)

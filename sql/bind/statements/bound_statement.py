@@ -38,6 +38,7 @@ from dsdb.sql.parse.session.calls import CallStatement, ExecuteStatement
 from dsdb.sql.parse.session.cursors import CursorOptions
 from dsdb.sql.parse.session.explain_options import ExplainOptions
 from dsdb.sql.parse.session.transactions import TransactionStatement
+from dsdb.sql.parse.trees import find_all
 from dsdb.sql.parse.writes import WRITES, writes_in
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType
@@ -130,7 +131,7 @@ def describe_general(statement: ParsedStatement, binder: StatementBinder) -> Pre
     assert rows is not None, statement
     bind_statement(statement, binder)
     types = binder.parameter_types.types(statement.parameters)
-    used = {int(node.this.this) for node in rows.find_all(exp.Parameter)}
+    used = {int(node.this.this) for node in find_all(rows, exp.Parameter)}
     for number, type_ in enumerate(types, start=1):
         if type_ == UNKNOWN and number not in used:
             raise IndeterminateTypeError(f"could not determine data type of parameter ${number}")

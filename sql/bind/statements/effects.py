@@ -28,6 +28,7 @@ from dsdb.sql.parse.session.transactions import LockStatement
 from dsdb.sql.parse.transfer.backups import BackupStatement, ChangeScheduleStatement, CreateScheduleStatement, RestoreStatement, RestoreStep
 from dsdb.sql.parse.transfer.changefeeds import AlterFeedStatement, CreateFeedStatement, DropFeedStatement
 from dsdb.sql.parse.transfer.loads import CopyStatement, ImportStatement
+from dsdb.sql.parse.trees import find, find_all
 from dsdb.sql.parse.writes import WRITES, target_of, writes_in
 
 ROW_STATEMENTS = frozenset({exp.Select, exp.Insert, exp.Update, exp.Delete, exp.Merge})
@@ -174,10 +175,10 @@ def check_reads_only(statement: ParsedStatement, session: Session) -> None:
         name = "COPY FROM"
     if name is None and isinstance(tree, ImportStatement):
         name = "IMPORT"
-    if name is None and isinstance(tree, exp.Expr) and (lock := tree.find(exp.Lock)) is not None:
+    if name is None and isinstance(tree, exp.Expr) and (lock := find(tree, exp.Lock)) is not None:
         name = f"SELECT {lock_words(lock)}"
     if name is None and isinstance(tree, exp.Expr):
-        calls = [call.name for call in tree.find_all(exp.Anonymous) if call.name in _SETTING_CALLS]
+        calls = [call.name for call in find_all(tree, exp.Anonymous) if call.name in _SETTING_CALLS]
         name = f"{calls[0]}()" if calls else None
     if name is not None:
         raise ReadOnlyTransactionError(f"cannot execute {name} in a read-only transaction")
@@ -186,7 +187,7 @@ def check_reads_only(statement: ParsedStatement, session: Session) -> None:
 def may_use_rows(statement: ParsedStatement) -> bool:
     """Tell whether a statement may read or write rows at its transaction's timestamp."""
     tree = statement.tree
-    return tree.find(exp.Table) is not None if isinstance(tree, exp.Expr) else not isinstance(tree, SessionCommand | LockStatement)
+    return find(tree, exp.Table) is not None if isinstance(tree, exp.Expr) else not isinstance(tree, SessionCommand | LockStatement)
 
 
 def only_writes(statement: ParsedStatement) -> bool:
@@ -198,5 +199,5 @@ def table_names(statement: ParsedStatement) -> set[str]:
     """Return the names of the tables whose rows a statement reads or writes, without their schemas."""
     tree = statement.row_tree or statement.tree
     if isinstance(tree, exp.Expr):
-        return {table.name for table in tree.find_all(exp.Table) if table.name}
+        return {table.name for table in find_all(tree, exp.Table) if table.name}
     return {tree.table[-1]} if isinstance(tree, CopyStatement | ImportStatement | CreateIndexStatement) else set()

@@ -19,13 +19,24 @@ from typing import TypeAlias, TypeVar
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.literal_parameters import SLOT, STAND_IN, VALUE, LiteralParameters, Step, UnfitLiteralError, read_literals, take_steps
+from dsdb.sql.bind.literal_parameters import (
+    SLOT,
+    STAND_IN,
+    VALUE,
+    LiteralParameters,
+    Step,
+    UnfitLiteralError,
+    literal_nodes,
+    read_literals,
+    take_steps,
+)
 from dsdb.sql.bind.statements.text_cache import exact
 from dsdb.sql.catalog.dependencies import RecordingCatalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import SqlError, StatementTooComplexError
 from dsdb.sql.parse.parser import ParsedStatement, parse_expression, parse_general
-from dsdb.sql.text.fingerprint import Literals, literal_nodes
+from dsdb.sql.parse.trees import copy_of, find, find_all
+from dsdb.sql.text.fingerprint import Literals
 from dsdb.storage.datum import Datum
 
 PASSES_MAX = 6
@@ -102,7 +113,7 @@ def _bind_once(statement: ParsedStatement, needs: bytes, parameters: LiteralPara
     literals = statement.literals
     assert literals is not None, statement
     assert isinstance(statement.tree, exp.Expr), "only queries and writes have forms"
-    tree, first = statement.tree.copy(), literals.form.first
+    tree, first = copy_of(statement.tree), literals.form.first
     nodes = [(at - first, node) for at, node in literal_nodes(tree, literals.source) if needs[at - first] != VALUE]
     for index, node in nodes:
         SLOT.set(node, parameters.slots[index])
@@ -130,7 +141,7 @@ def _indexed(nodes: list[tuple[int, exp.Literal]], tables: Iterable[TableDescrip
 
     def may_name(tree: exp.Expr, indexed: set[str]) -> bool:
         # A name that no table has is an alias, which may stand for any column.
-        return bool(indexed) and any(found.name in indexed or found.name not in columns for found in tree.find_all(exp.Column))
+        return bool(indexed) and any(found.name in indexed or found.name not in columns for found in find_all(tree, exp.Column))
 
     for slot, node in nodes if in_predicates or in_keys else ():
         operand: exp.Expr = node
@@ -152,4 +163,4 @@ def _is_test(node: exp.Expr) -> bool:
 def _beside_literals(text: str | None) -> set[str]:
     """Return the columns of an index's expression, if it has a literal."""
     tree = None if text is None else parse_expression(text)
-    return set() if tree is None or tree.find(exp.Literal) is None else {column.name for column in tree.find_all(exp.Column)}
+    return set() if tree is None or find(tree, exp.Literal) is None else {column.name for column in find_all(tree, exp.Column)}

@@ -14,11 +14,12 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.literal_parameters import literal_nodes
 from dsdb.sql.bind.statements.effects import catalog_change
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import ParsedStatement, parse_general, parse_statements
 from dsdb.sql.resources.sized_cache import SizedCache
-from dsdb.sql.text.fingerprint import LITERALS_MAX, SCANNED_CHARS_MAX, Fingerprint, Form, Literals, joined, literal_nodes, offsets_of, scan
+from dsdb.sql.text.fingerprint import LITERALS_MAX, SCANNED_CHARS_MAX, Fingerprint, Form, Literals, joined, offsets_of, scan
 
 TEXTS_MAX = 2_048
 TEXTS_BYTES_MAX = 32 << 20

@@ -22,6 +22,7 @@ from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.dialect.nodes import PrefixOperator, collation_parts
 from dsdb.sql.parse.dialect.printing import sql_of
+from dsdb.sql.parse.trees import walk
 from dsdb.sql.text.names import quoted_name, quoted_text
 
 
@@ -337,7 +338,7 @@ class ExpressionPrinter:
             case exp.Slice():
                 return Printed(":".join(["" if each is None else self.operand(each, Level.ATOM) for each in (node.this, node.expression)]))
             case exp.Dot():
-                is_name = all(isinstance(part, exp.Dot | exp.Identifier) for part in node.this.walk())
+                is_name = all(isinstance(part, exp.Dot | exp.Identifier) for part in walk(node.this))
                 names = node.this.find_all(exp.Identifier, bfs=False)
                 left = ".".join(map(self.name, names)) if is_name else f"({self.text(node.this)})"
                 return Printed(f"{left}.{(self.text if isinstance(node.expression, exp.Func) else self.name)(node.expression)}")

@@ -32,6 +32,7 @@ from dsdb.sql.catalog.code.extensions import CITEXT_FUNCTIONS
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import BY_NAME, choose
+from dsdb.sql.parse.trees import copy_of, find_all, walk
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType
 
 _ORDERS: dict[type[exp.Expr], type[exp.Expr]] = {exp.LT: exp.LT, exp.LTE: exp.LT, exp.GT: exp.GT, exp.GTE: exp.GT}
@@ -44,7 +45,7 @@ _ROWS_OF_QUERY = "compared rows"
 
 def mark_extension_members(root: exp.Expr) -> None:
     """Give each operator and call of a watched tree the extension that has it for the types of its operands."""
-    for node in root.walk():
+    for node in walk(root):
         if isinstance(node, exp.Anonymous):
             OF_EXTENSION.set(node, _extension_of_call(node))
         elif isinstance(node, (exp.In, exp.Between, *_PATTERNS)) or symbol_of(node):
@@ -96,10 +97,10 @@ def write_out_operators(root: exp.Expr, names: Names) -> None:
     """Replace each form below a watched root whose operators need a schema, but cannot have one."""
 
     def needs_schema(tree: exp.Expr) -> bool:
-        nodes = tree.walk(prune=lambda node: sighting_of(node) is not None)
+        nodes = walk(tree, prune=lambda node: sighting_of(node) is not None)
         return any(names.extension_qualifiers(OF_EXTENSION.get(node)) for node in nodes if sighting_of(node) is None)
 
-    used = {type_seen(node).definition.extension for node in root.walk()}
+    used = {type_seen(node).definition.extension for node in walk(root)}
     for node in reversed(list(root.dfs())) if any(map(names.extension_qualifiers, used)) else ():
         if (written := _written_out(node)) is not None and needs_schema(written):
             if (sighting := sighting_of(node)) is not None:
@@ -115,10 +116,10 @@ def _written_out(node: exp.Expr) -> exp.Expr | None:
             differs = _joined(exp.Or, [_differs(*pair) for pair in _pairs(node.this, node.expression)])
             return differs if isinstance(node, exp.NullSafeNEQ) else exp.Not(this=differs)
         case exp.Anonymous() if node.name == "nullif" and len(node.expressions) == 2:
-            return exp.Case(ifs=[exp.If(this=_compared(exp.EQ, *node.expressions), true=exp.Null())], default=node.expressions[0].copy())
+            return exp.Case(ifs=[exp.If(this=_compared(exp.EQ, *node.expressions), true=exp.Null())], default=copy_of(node.expressions[0]))
         case exp.Case() if node.this is not None:
-            branches = [exp.If(this=_compared(exp.EQ, node.this, each.this), true=each.args["true"].copy()) for each in node.args["ifs"]]
-            return exp.Case(ifs=branches, default=(default := node.args.get("default")) and default.copy())
+            branches = [exp.If(this=_compared(exp.EQ, node.this, each.this), true=copy_of(each.args["true"])) for each in node.args["ifs"]]
+            return exp.Case(ifs=branches, default=(default := node.args.get("default")) and copy_of(default))
         case exp.In():
             return _written_in(node)
         case exp.Between():
@@ -136,7 +137,7 @@ def _written_out(node: exp.Expr) -> exp.Expr | None:
 def _written_in(node: exp.In) -> exp.Expr | None:
     items = node.expressions
     if (query := node.args.get("query")) is not None or (len(items) == 1 and isinstance(items[0], exp.Values)):
-        return _compared(exp.EQ, node.this, exp.Any(this=(query or exp.Subquery(this=items[0].copy())).copy()))
+        return _compared(exp.EQ, node.this, exp.Any(this=copy_of(query or exp.Subquery(this=copy_of(items[0])))))
     if are_typed_alike(items):
         return None
     return _joined(exp.Or, [_compared(exp.EQ, node.this, item) for item in items])
@@ -162,7 +163,7 @@ def _compared(kind: type[exp.Expr], left: exp.Expr, right: exp.Expr) -> exp.Expr
     if _fields(left) and is_query(query):
         return _compared_with_rows(kind, left, right, query)
     *before, last = _pairs(left, right)
-    node = kind(this=last[0].copy(), expression=_copy_as(last[1], type_seen(last[0])))
+    node = kind(this=copy_of(last[0]), expression=_copy_as(last[1], type_seen(last[0])))
     OF_EXTENSION.set(node, _extension_of_operator(node, tuple(map(type_seen, last))))
     if kind not in _ORDERS:
         return _joined(exp.And if kind is exp.EQ else exp.Or, [*(_compared(kind, *pair) for pair in before), node])
@@ -174,15 +175,15 @@ def _compared(kind: type[exp.Expr], left: exp.Expr, right: exp.Expr) -> exp.Expr
 def _copy_as(node: exp.Expr, type_: SqlType) -> exp.Expr:
     """Copy a node.  A literal that has no type gets one, as it would when the text is loaded."""
     has_name = type_ == TEXT or type_.definition.extension is not None
-    return exp.Cast(this=node.copy(), to=type_node(type_)) if node.is_string and has_name else node.copy()
+    return exp.Cast(this=copy_of(node), to=type_node(type_)) if node.is_string and has_name else copy_of(node)
 
 
 def _compared_with_rows(kind: type[exp.Expr], row: exp.Expr, right: exp.Expr, query: exp.Expr) -> exp.Expr:
     """Turn `row = ANY (query)` into `true = ANY (SELECT row = fields FROM (query))`, and likewise for ALL and for a single row."""
     types = column_types(query)
     columns = [_typed(_column((_ROWS_OF_QUERY, f"field {number}")), type_) for number, type_ in enumerate(types, 1)]
-    alias = exp.TableAlias(this=_name(_ROWS_OF_QUERY), columns=[column.this.copy() for column in columns])
-    rows = exp.Subquery(this=(query.this if isinstance(query, exp.Subquery) else query).copy(), alias=alias)
+    alias = exp.TableAlias(this=_name(_ROWS_OF_QUERY), columns=[copy_of(column.this) for column in columns])
+    rows = exp.Subquery(this=copy_of(query.this if isinstance(query, exp.Subquery) else query), alias=alias)
     outcome = exp.Alias(this=_compared(kind, row, exp.Tuple(expressions=columns)), alias=_name("outcome"))
     outcomes = exp.Subquery(this=exp.Select(expressions=[outcome], from_=exp.From(this=rows)))
     if quantified(right) is None:
@@ -192,7 +193,7 @@ def _compared_with_rows(kind: type[exp.Expr], row: exp.Expr, right: exp.Expr, qu
 
 
 def _differs(left: exp.Expr, right: exp.Expr) -> exp.Expr:
-    nulls = [exp.Is(this=side.copy(), expression=exp.Null()) for side in (left, right)]
+    nulls = [exp.Is(this=copy_of(side), expression=exp.Null()) for side in (left, right)]
     return exp.Anonymous(this="coalesce", expressions=[_compared(exp.NEQ, left, right), exp.NEQ(this=nulls[0], expression=nulls[1])])
 
 
@@ -215,7 +216,7 @@ def _put_join_conditions(root: exp.Expr, needs_schema: Callable[[exp.Expr], bool
     merged: dict[str, exp.Expr] = {}
     """The expression for each merged column that is none of its two sides, by engine name."""
     by_query: dict[int, list[tuple[exp.Join, Sequence[UsingPair]]]] = {}
-    for join in root.find_all(exp.Join):
+    for join in find_all(root, exp.Join):
         if (sighting := sighting_of(join)) is not None and sighting.using:
             by_query.setdefault(id(join.parent_select), []).append((join, sighting.using))
     for joins in by_query.values():
@@ -230,10 +231,10 @@ def _put_join_conditions(root: exp.Expr, needs_schema: Callable[[exp.Expr], bool
                 join.set("on", condition)
                 join.set("using", None)
                 join.set("method", None)
-    for column in list(root.find_all(exp.Column)) if merged else ():
+    for column in list(find_all(root, exp.Column)) if merged else ():
         if (sighting := sighting_of(column)) is not None and sighting.engine_name in merged:
-            value = merged[sighting.engine_name].copy()
-            column.replace(exp.Alias(this=value, alias=column.this.copy()) if isinstance(column.parent, exp.Select) else value)
+            value = copy_of(merged[sighting.engine_name])
+            column.replace(exp.Alias(this=value, alias=copy_of(column.this)) if isinstance(column.parent, exp.Select) else value)
 
 
 def _has_alias(node: exp.Expr) -> bool:

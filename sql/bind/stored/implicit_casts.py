@@ -13,6 +13,7 @@ from dsdb.sql.bind.facts import TAKES_JSON_PATH
 from dsdb.sql.bind.scalars.type_names import type_node
 from dsdb.sql.bind.stored.operand_types import is_query, quantified, type_seen
 from dsdb.sql.functions import BY_NAME
+from dsdb.sql.parse.trees import walk
 from dsdb.sql.types.sql_type import DOUBLE, NUMERIC, TEXT, UNKNOWN, SqlType, TypeName, array_of
 
 _OF_NUMBERS = (exp.EQ, exp.NEQ, exp.LT, exp.LTE, exp.GT, exp.GTE, exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Mod, exp.Between, exp.In)
@@ -22,7 +23,7 @@ _VARCHAR = SqlType(TypeName.VARCHAR)
 
 def put_implicit_casts(tree: exp.Expr) -> None:
     """Add the casts to a tree that was watched (`operand_types`)."""
-    for node in reversed(list(tree.walk())):
+    for node in reversed(list(walk(tree))):
         if isinstance(node, exp.Operator) and node.args["operator"] == "@@":
             # Else it is full-text search.
             left, right = type_seen(node.this), type_seen(node.expression)

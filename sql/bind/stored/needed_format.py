@@ -28,6 +28,7 @@ from dsdb.sql.catalog.released.catalog_format import new_descriptors
 from dsdb.sql.catalog.stored.texts import Use, texts_of
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import TYPE_CODES
+from dsdb.sql.parse.trees import walk
 from dsdb.storage.formats import FORMAT_OF_COLLATIONS
 
 _FIRST_COLLATIONS = frozenset({"C", "POSIX", "default", "ucs_basic"})
@@ -45,7 +46,7 @@ def format_of_texts(session_in: Callable[[str], Session], catalog: Catalog, chan
             assert database is not None, held.name
             binder = StatementBinder(after, session_in(database.name), (), 0)
             for tree, scope in _of_table(held, known, binder) if isinstance(held, TableDescriptor) else _of_domain(held, binder):
-                notes.since = max(notes.since, *map(_since, tree.walk()))
+                notes.since = max(notes.since, *map(_since, walk(tree)))
                 # With a scope, a value is bound as a condition.  That fails only after all its calls are resolved.
                 with binder.formats(), suppress(SqlError):
                     bind_alone(tree, scope, binder)

@@ -26,6 +26,7 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.texts import LABEL_SCHEMA, TYPE_SCHEMA
 from dsdb.sql.errors import SqlError, UndefinedObjectError
 from dsdb.sql.parse.dialect.nodes import collation_node, collation_parts
+from dsdb.sql.parse.trees import find_all
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.array_format import items_of_text
 from dsdb.sql.types.enum_labels import EnumLabels
@@ -107,21 +108,21 @@ def put_type_names(tree: exp.Expr, names: Names) -> None:
 
 def put_collation_ids(tree: exp.Expr, names: Names) -> None:
     """Put stored names in the place of the names of collations.  Raises UndefinedObjectError."""
-    for node in tree.find_all(exp.Collate):
+    for node in find_all(tree, exp.Collate):
         found = names.collation(parts := collation_parts(node.expression))
         node.set("expression", collation_node(parts[-1:] if found is None else stored_name(found)))
 
 
 def put_collation_names(tree: exp.Expr, names: Names) -> None:
     """Undo `put_collation_ids`: with a schema, unless `names` finds the collation without."""
-    for node in tree.find_all(exp.Collate):
+    for node in find_all(tree, exp.Collate):
         if (found := of_stored_name(collation_parts(node.expression))) is not None:
             node.set("expression", collation_node(names.collation_parts(found)))
 
 
 def put_constant_names(tree: exp.Expr, names: Names) -> None:
     """Put names in the place of the oids in constants of type regclass, regtype, regnamespace and regconfig."""
-    for cast in tree.find_all(exp.Cast):
+    for cast in find_all(tree, exp.Cast):
         if cast.this.is_string and cast.this.name.isdecimal():
             parts = _parts_of_oid(descriptor_id(int(cast.this.name)), type_of_name(cast.to), names)
             if parts:
@@ -161,7 +162,7 @@ def _type_name(*parts: str) -> exp.DataType:
 
 
 def _named_types(tree: exp.Expr) -> list[exp.DataType]:
-    return [node for node in tree.find_all(exp.DataType) if isinstance(node.args.get("kind"), exp.Identifier | exp.Dot)]
+    return [node for node in find_all(tree, exp.DataType) if isinstance(node.args.get("kind"), exp.Identifier | exp.Dot)]
 
 
 def _resolved_types(tree: exp.Expr) -> list[tuple[exp.DataType, SqlType]]:

@@ -14,16 +14,17 @@ from sqlglot import exp
 from dsdb.sql.bind.stored.expression_printer import without_parentheses
 from dsdb.sql.bind.stored.notes import SIGHTING, Sighting, noting, sighting_of
 from dsdb.sql.errors import SqlError
+from dsdb.sql.parse.trees import copy_of, walk
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 
 
 def watch(tree: exp.Expr, bind: Callable[[exp.Expr], object], parameters: Sequence[SqlType] = ()) -> None:
     """Find the types of a tree's nodes.  bind: binds a copy in its context; parameters: the types of `$1` and its like."""
-    for node in tree.walk():
+    for node in walk(tree):
         SIGHTING.set(node, Sighting(parameters[int(node.name) - 1].evaluated if isinstance(node, exp.Parameter) else UNKNOWN))
     # With notes, the binder leaves calls as they are, and plans no locks.
     with noting(), suppress(SqlError):
-        bind(tree.copy())
+        bind(copy_of(tree))
 
 
 def type_seen(node: exp.Expr) -> SqlType:

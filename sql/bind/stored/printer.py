@@ -17,6 +17,7 @@ from dsdb.sql.bind.stored.expression_printer import ExpressionPrinter, Level, St
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.dialect.nodes import CYCLE, OverridingInsert
 from dsdb.sql.parse.parser import parse_expression, parse_stored
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.parse.writes import target_of
 
 _QUANTIFIERS = {None: "", True: "ALL ", False: "DISTINCT "}
@@ -256,7 +257,7 @@ class _Printer(ExpressionPrinter):
     def _item(self, node: exp.Expr, *, is_written: bool = False) -> str:
         """Print an item of FROM with the joins that are nested in it.  is_written: its alias needs AS."""
         if node.args.get("joins"):
-            alone = node.copy()
+            alone = copy_of(node)
             alone.set("joins", None)
             return self._joined(alone, node.args["joins"])
         text, alias = self._source(node), node.args.get("alias")

@@ -24,7 +24,7 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.texts import StoredText, Use, ids_in
 from dsdb.sql.parse.parser import ParsedStatement, parse_body, parse_expression, parse_general
 from dsdb.sql.parse.stored_escapes import with_stored_escapes
-from dsdb.sql.parse.trees import START
+from dsdb.sql.parse.trees import START, copy_of, find_all, walk
 from dsdb.sql.types.enum_labels import EnumLabels
 
 
@@ -39,8 +39,8 @@ def stored_tree(
 
 def marked_tree(text: str, use: Use, references: Sequence[ViewReference]) -> exp.Expr:
     """Return the tree of a stored text, in which the tables have their references.  Its types are not resolved."""
-    tree = _parsed(text, use).copy()
-    for node in tree.find_all(exp.Table) if references else ():
+    tree = copy_of(_parsed(text, use))
+    for node in find_all(tree, exp.Table) if references else ():
         if REFERENCE_PLACE.is_on(node):
             REFERENCE.set(node, references[REFERENCE_PLACE.of(node)])
     return tree
@@ -70,7 +70,7 @@ def with_present_types(tree: exp.Expr, names: Names | None) -> exp.Expr:
     """Return a statement of a standard body with types in the place of their ids; any other tree as it is."""
     if not HAS_IDS.is_on(tree):
         return tree
-    tree = tree.copy()
+    tree = copy_of(tree)
     resolve_types(tree, stored_types(None, names))
     return tree
 
@@ -112,7 +112,7 @@ def own_columns(tree: exp.Expr) -> list[exp.Column]:
 
 def field_selections(trees: Sequence[exp.Expr]) -> list[exp.Dot]:
     """Return each `(row).field` in the parsed statements of a text."""
-    dots = [node for tree in trees for node in tree.find_all(exp.Dot)]
+    dots = [node for tree in trees for node in find_all(tree, exp.Dot)]
     return [node for node in dots if isinstance(node.expression, exp.Identifier) and not isinstance(node.this, exp.Identifier)]
 
 
@@ -135,7 +135,7 @@ def _parsed(text: str, use: Use) -> exp.Expr:
     tables = named_tables(tree)
     _mark_selections(text, [tree])
     mark_stored_calls(tree)
-    for node in tree.walk():
+    for node in walk(tree):
         START.remove(node)
         if node.is_string:
             # Released versions stored literals as they were written, and read the times of these clauses in UTC.

@@ -14,6 +14,7 @@ from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.texts import ROUTINE_SCHEMA
+from dsdb.sql.parse.trees import find_all
 
 
 def routine_id_of(call: exp.Expr) -> int | None:
@@ -24,7 +25,7 @@ def routine_id_of(call: exp.Expr) -> int | None:
 
 def mark_stored_calls(tree: exp.Expr) -> None:
     """Keep the calls of a stored tree from the search path."""
-    for call in tree.find_all(exp.Anonymous):
+    for call in find_all(tree, exp.Anonymous):
         IS_BUILT_IN.put(call)
 
 
@@ -35,7 +36,7 @@ def put_routine_id(call: exp.Expr, routine: RoutineDescriptor) -> None:
 
 def put_routine_names(root: exp.Expr, names: Names) -> None:
     """Give the calls below a root the present names of their functions: with a schema, unless `names` finds them without."""
-    for call in list(root.find_all(exp.Anonymous)):
+    for call in list(find_all(root, exp.Anonymous)):
         number = routine_id_of(call)
         routine = None if number is None else names.catalog.routine_by_id(number)
         if routine is None:

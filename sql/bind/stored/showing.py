@@ -68,6 +68,7 @@ from dsdb.sql.functions.time_zones import moment_in_zone, text_in_zone
 from dsdb.sql.parse.dialect.nodes import PrefixOperator
 from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.parser import parse_expression
+from dsdb.sql.parse.trees import copy_of, find, find_all, walk
 from dsdb.sql.parse.writes import WRITES
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import DEFINITIONS, TEXT, TIMESTAMPTZ, SqlType
@@ -109,7 +110,7 @@ class Display(NamedTuple):
     def of_domain(self, text: str, base: SqlType, level: Level = Level.OR) -> str:
         """Show the default or a constraint of a domain over a type."""
         tree = self._named(stored_tree(text, Use.DEFAULT, None, self.names), _in_scope(value_scope(base)))
-        for column in tree.find_all(exp.Column):
+        for column in find_all(tree, exp.Column):
             IS_DOMAIN_VALUE.set(column, column.name == VALUE)
         return expression_text(tree, self.style, level)
 
@@ -132,9 +133,9 @@ class Display(NamedTuple):
         if column.identity is not None or column.default is None:
             return self.default(column, table)
         root = exp.Paren(this=self._named(stored_tree(column.default, Use.DEFAULT, table, self.names), _in_row_of(table)))
-        for cast in list(root.find_all(exp.Cast)):
+        for cast in list(find_all(root, exp.Cast)):
             is_implied = cast.parent is root or cast.to.sql().lower() in ("text", "regclass")
-            if cast.this.is_string and is_implied and not cast.to.find(exp.DataTypeParam):
+            if cast.this.is_string and is_implied and not find(cast.to, exp.DataTypeParam):
                 cast.replace(cast.this)
         exact = expression_text(root.this)
         text = sql_of(root.this)
@@ -188,7 +189,7 @@ class Display(NamedTuple):
     def _watch(self, tree: exp.Expr, bind: _Bind, parameters: Sequence[SqlType] = ()) -> None:
         """Find the types of a tree's operands, if the style needs them."""
         session = self.session
-        if self.style is Style.PLAIN or session is None or all(isinstance(node, _WITHOUT_OPERANDS) for node in tree.walk()):
+        if self.style is Style.PLAIN or session is None or all(isinstance(node, _WITHOUT_OPERANDS) for node in walk(tree)):
             return
 
         def bind_copy(copy: exp.Expr) -> None:
@@ -203,7 +204,7 @@ class Display(NamedTuple):
             self._watch(tree, bind)
         root = exp.Paren(this=tree)
         if self.style is not Style.PLAIN:
-            for item in [item for select in root.find_all(exp.Select) for item in select.expressions]:
+            for item in [item for select in find_all(root, exp.Select) for item in select.expressions]:
                 if not isinstance(item, exp.Column | exp.Alias | exp.Star) and (name := output_name(item, None)) != UNNAMED:
                     alias = item.replace(exp.Alias(alias=identifier(name)))
                     alias.set("this", item)
@@ -212,7 +213,7 @@ class Display(NamedTuple):
             put_implicit_casts(root)
         put_routine_names(root, self.names)
         tree = next(root.iter_expressions()).pop()
-        for cast in tree.find_all(exp.Cast) if self.zone != "UTC" else ():
+        for cast in find_all(tree, exp.Cast) if self.zone != "UTC" else ():
             if cast.this.is_string and type_of_name(cast.to) == TIMESTAMPTZ and clock_word(cast.this.name) is None:
                 cast.this.set("this", text_in_zone(f":{self.zone}", moment_in_zone(":UTC", cast.this.name)))
         put_constant_names(tree, self.names)
@@ -235,15 +236,15 @@ def _in_row_of(table: TableDescriptor) -> _Bind:
 
 def _qualify_extensions(tree: exp.Expr, names: Names) -> None:
     """Give the types and operators of extensions their schemas, where PostgreSQL needs them."""
-    for node in [node for node in tree.walk() if OF_EXTENSION.is_on(node)]:
+    for node in [node for node in walk(tree) if OF_EXTENSION.is_on(node)]:
         QUALIFIERS.set(node, names.extension_qualifiers(OF_EXTENSION.of(node)))
-    for node in tree.find_all(exp.DataType, exp.Operator, PrefixOperator):
+    for node in find_all(tree, exp.DataType, exp.Operator, PrefixOperator):
         if not isinstance(node, exp.DataType):
             extension = OF_EXTENSION.get(node) or EXTENSION_OF_OPERATOR.get(symbol_of(node))
             QUALIFIERS.set(node, names.extension_qualifiers(extension))
         elif (type_ := type_of_name(node)) is not None:
             QUALIFIERS.set(node, names.extension_qualifiers(type_.definition.extension))
-    for cast in [cast for cast in tree.find_all(exp.Cast) if cast.this.is_string]:
+    for cast in [cast for cast in find_all(tree, exp.Cast) if cast.this.is_string]:
         _qualify_constant(cast, names)
 
 
@@ -262,20 +263,20 @@ def _qualify_constant(cast: exp.Cast, names: Names) -> None:
 
 def _cast_json_paths(tree: exp.Expr) -> None:
     """Give the paths of JSON functions and operators PostgreSQL's type.  In dsdb they are texts, which PostgreSQL would refuse."""
-    paths = [node.expression for node in tree.find_all(exp.Operator) if symbol_of(node) == "@?"]
-    paths += [node.expression for node in tree.find_all(exp.Operator) if TAKES_JSON_PATH.get(node)]
-    paths += [path for node in tree.find_all(exp.Anonymous) if node.name.startswith("jsonb_path_") for path in node.expressions[1:2]]
+    paths = [node.expression for node in find_all(tree, exp.Operator) if symbol_of(node) == "@?"]
+    paths += [node.expression for node in find_all(tree, exp.Operator) if TAKES_JSON_PATH.get(node)]
+    paths += [path for node in find_all(tree, exp.Anonymous) if node.name.startswith("jsonb_path_") for path in node.expressions[1:2]]
     for path in paths:
         if not isinstance(path, exp.Kwarg):
             is_text = isinstance(path, exp.Cast) and type_of_name(path.to) == TEXT
-            cast = path if is_text else path.replace(exp.Cast(this=path.copy(), to=exp.DataType.build("text")))
+            cast = path if is_text else path.replace(exp.Cast(this=copy_of(path), to=exp.DataType.build("text")))
             IS_JSON_PATH.put(cast.args["to"])
 
 
 def _with_argument_names(tree: exp.Expr, routine: RoutineDescriptor) -> exp.Expr:
     """Put the names of a routine's arguments in the place of `$1` and its like; with the routine's name if there are columns too."""
-    items = [each.alias_or_name for each in tree.find_all(exp.Table, exp.TableAlias)]
-    for node in [] if routine.name in items else list(tree.find_all(exp.Parameter)):
+    items = [each.alias_or_name for each in find_all(tree, exp.Table, exp.TableAlias)]
+    for node in [] if routine.name in items else list(find_all(tree, exp.Parameter)):
         name = routine.inputs[int(node.name) - 1].name
         if name and node.find_ancestor(exp.Order, exp.Group, exp.Distinct) is None:
             node.replace(_column(routine.name, name) if items else exp.Column(this=identifier(name)))
@@ -296,20 +297,20 @@ class _Tables:
         self._tree = tree
         self._names = names
         self._own = set() if isinstance(tree, (exp.Query, exp.Values, *WRITES)) else set(map(id, own_columns(tree)))
-        self._columns = [node for node in tree.find_all(exp.Column) if id(node) not in self._own]
+        self._columns = [node for node in find_all(tree, exp.Column) if id(node) not in self._own]
         self._bare = self._bare_names(tree)
-        self._ctes = {cte.alias for cte in tree.find_all(exp.CTE)}
-        self._aliases = {alias.name for alias in tree.find_all(exp.TableAlias)}
+        self._ctes = {cte.alias for cte in find_all(tree, exp.CTE)}
+        self._aliases = {alias.name for alias in find_all(tree, exp.TableAlias)}
 
     def put_names(self) -> None:
         """Change the tree in place."""
         by_name: dict[str, list[exp.Table]] = {}
-        for node in self._tree.find_all(exp.Table):
+        for node in find_all(self._tree, exp.Table):
             by_name.setdefault(node.alias_or_name, []).append(node)
         taken = {*by_name, *self._aliases, *self._bare}
         for name, nodes in by_name.items():
             references = [reference_of(node) for node in nodes]
-            others = sum(alias.name == name for alias in self._tree.find_all(exp.TableAlias)) - sum(bool(node.alias) for node in nodes)
+            others = sum(alias.name == name for alias in find_all(self._tree, exp.TableAlias)) - sum(bool(node.alias) for node in nodes)
             # Then `name.column` certainly is a column of this table.
             is_sure = not others and len({each and each.table_id for each in references}) == 1
             qualified = [column for column in self._columns if column.table == name and not column.is_star] if is_sure else None
@@ -332,22 +333,22 @@ class _Tables:
 
     def _bare_names(self, tree: exp.Expr) -> set[str]:
         """Return the names without a table, which could stand for the column of any table."""
-        names = {node.name for node in tree.find_all(exp.Column) if not node.table and id(node) not in self._own}
-        return names | {name.name for join in tree.find_all(exp.Join) for name in join.args.get("using") or ()}
+        names = {node.name for node in find_all(tree, exp.Column) if not node.table and id(node) not in self._own}
+        return names | {name.name for join in find_all(tree, exp.Join) for name in join.args.get("using") or ()}
 
     def _is_misread(self, node: exp.Table, reference: ViewReference, table: TableDescriptor) -> bool:
         """Tell whether renamed or unused columns may change the meaning of a query, even if its qualified names follow them."""
         present = {(column.column_id, column.name) for column in table.columns if not column.hidden}
         changed = {name for _, name in present.symmetric_difference(reference.columns)}
         reader = node.find_ancestor(exp.Select) or self._tree
-        takes_all = any(join.args.get("method") for join in reader.find_all(exp.Join)) or any(
-            item.is_star for select in reader.find_all(exp.Select) for item in select.expressions
+        takes_all = any(join.args.get("method") for join in find_all(reader, exp.Join)) or any(
+            item.is_star for select in find_all(reader, exp.Select) for item in select.expressions
         )
         return bool(changed and (takes_all or node.alias_column_names or changed & self._bare_names(reader)))
 
     def _put_name(self, node: exp.Table, table: TableDescriptor, *, alias: str | None) -> None:
         if alias not in (None, table.name) and not node.alias:
-            node.set("alias", exp.TableAlias(this=node.this.copy()))
+            node.set("alias", exp.TableAlias(this=copy_of(node.this)))
         if node.name != table.name:
             node.set("this", identifier(table.name))
         is_visible = self._names.relation((table.name,)) == table and table.name not in self._ctes
@@ -359,8 +360,8 @@ class _Tables:
         if not is_renamed and not self._is_misread(node, reference, table):
             self._put_name(node, table, alias=node.alias_or_name)
             return
-        alias, joins = node.args.get("alias") or exp.TableAlias(this=node.this.copy()), node.args.get("joins")
-        inner = exp.Table(this=node.this.copy(), sample=node.args.get("sample"))
+        alias, joins = node.args.get("alias") or exp.TableAlias(this=copy_of(node.this)), node.args.get("joins")
+        inner = exp.Table(this=copy_of(node.this), sample=node.args.get("sample"))
         self._put_name(inner, table, alias=None)
         outputs = [_aliased(_column(table.name, table.column_by_id(number).name), old) for number, old in reference.columns]
         select = exp.Select(expressions=outputs or [exp.Literal.number(1)], from_=exp.From(this=inner))
@@ -382,7 +383,7 @@ def _rename(column: exp.Column, table: str, name: str) -> None:
     before = output_name(item, None) if item.arg_key == "expressions" else None
     column.set("this", identifier(name))
     if before is not None and output_name(item, None) != before:
-        item.replace(_aliased(item.copy(), before))
+        item.replace(_aliased(copy_of(item), before))
 
 
 def _with_output_names(tree: exp.Expr, view: TableDescriptor) -> exp.Expr:
@@ -394,7 +395,7 @@ def _with_output_names(tree: exp.Expr, view: TableDescriptor) -> exp.Expr:
     if len(items) != len(names) or any(item.is_star for item in items):
         is_same = isinstance(first, exp.Values) and names == [f"column{number}" for number in range(1, len(names) + 1)]
         return tree if is_same else _wrapped(tree, view, names)
-    bare = {node.name for node in tree.find_all(exp.Column) if not node.table and node.find_ancestor(exp.Order, exp.Group, exp.Distinct)}
+    bare = {node.name for node in find_all(tree, exp.Column) if not node.table and node.find_ancestor(exp.Order, exp.Group, exp.Distinct)}
     changes = [(old, new) for item, new in zip(items, names) if (old := output_name(item, None)) not in (new, UNNAMED)]
     if any(bare.intersection(pair) for pair in changes):
         return _wrapped(tree, view, names)

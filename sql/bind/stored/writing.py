@@ -38,7 +38,7 @@ from dsdb.sql.catalog.stored.texts import OID_END
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.parse.parser import parse_type
-from dsdb.sql.parse.trees import START, without_positions
+from dsdb.sql.parse.trees import START, copy_of, without_positions
 from dsdb.sql.text.names import name_parts, quoted_name
 from dsdb.sql.types.search.configurations import REGCONFIG
 from dsdb.sql.types.sql_type import BOOL, INT, OBJECT_NAMES, SqlType, TypeName
@@ -68,15 +68,15 @@ def resolved(
     now: the time for 'now' and 'today'; None leaves these words to each run.  only_enums: leave other literals and all columns alone.
     keeps_qualifiers: the expression has two rows of its table, OLD and NEW.
     """
-    root = exp.Paren(this=tree.copy())
+    root = exp.Paren(this=copy_of(tree))
     nodes = list(root.dfs())
     for number, node in enumerate(nodes):
         START.set(node, number)
     try:
         with noting() as notes:
-            tables = bind(root.this.copy()) or {}
+            tables = bind(copy_of(root.this)) or {}
     except SqlError:
-        bind(tree.copy())  # the same error, with its true position
+        bind(copy_of(tree))  # the same error, with its true position
         raise
     own = set() if is_query else set(map(id, own_columns(root)))
     # A star of fields copies its row, so it comes after the row's parts.
@@ -111,7 +111,7 @@ def resolved(
 
 def stored_text(tree: exp.Expr, names: Names, *, has_ids: bool, is_query: bool = False) -> str:
     """Print a resolved tree to be stored.  has_ids: False while nodes may run that only read names.  Raises FeatureNotSupportedError."""
-    tree = tree.copy()
+    tree = copy_of(tree)
     if has_ids:
         put_ids(tree)
     else:
@@ -207,7 +207,7 @@ def _put_fields(node: exp.Expr, names: Sequence[str]) -> None:
     """Replace `(row).*` in a list by the fields that it stands for."""
     assert node.parent is not None, "an item of a list"
     assert node.index is not None, "an item of a list"
-    items, fields = node.parent.expressions, [exp.Dot(this=node.this.copy(), expression=identifier(name, is_free=True)) for name in names]
+    items, fields = node.parent.expressions, [exp.Dot(this=copy_of(node.this), expression=identifier(name, is_free=True)) for name in names]
     node.parent.set("expressions", [*items[: node.index], *fields, *items[node.index + 1 :]])
 
 

@@ -13,6 +13,7 @@ from dsdb.sql.bind.facts import REFERENCE
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.stored.writing import identifier
 from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.parse.trees import copy_of, find_all
 from dsdb.sql.parse.writes import target_of, writes_in
 
 
@@ -31,7 +32,7 @@ def put_written_names(tree: exp.Expr, names: Names) -> None:
                 column.replace(exp.Alias(alias=identifier(name.name))).set("this", column)
             name.replace(identifier(present[name.name]))
         if node.name != table.name:
-            node.set("alias", node.args.get("alias") or exp.TableAlias(this=node.this.copy()))
+            node.set("alias", node.args.get("alias") or exp.TableAlias(this=copy_of(node.this)))
             node.set("this", identifier(table.name))
         node.set("db", None if names.relation((table.name,)) == table else identifier(names.schema_of(table)))
         REFERENCE.remove(node)
@@ -39,7 +40,7 @@ def put_written_names(tree: exp.Expr, names: Names) -> None:
 
 def _column_names(write: exp.Expr, alias: str) -> Iterator[exp.Identifier]:
     """Yield the names of the written table's columns in a statement."""
-    for part in write.find_all(exp.Insert, exp.Update, exp.OnConflict):
+    for part in find_all(write, exp.Insert, exp.Update, exp.OnConflict):
         if part.find_ancestor(exp.CTE) is not write.find_ancestor(exp.CTE):
             continue
         if isinstance(part, exp.Insert):
@@ -49,8 +50,8 @@ def _column_names(write: exp.Expr, alias: str) -> Iterator[exp.Identifier]:
             listed = [item for side in sides for item in (side.expressions if isinstance(side, exp.Tuple) else [side])]
         yield from [first for item in listed if (first := item.find(exp.Identifier, bfs=False)) is not None]
         for key in filter(None, [*(part.args.get("conflict_keys") or ()), part.args.get("index_predicate")]):
-            yield from [column.this for column in key.find_all(exp.Column)]
-    for column in write.find_all(exp.Column):
+            yield from [column.this for column in find_all(key, exp.Column)]
+    for column in find_all(write, exp.Column):
         if column.table in (alias, "excluded") and not column.is_star and _owner(column) is write and not _is_assigned(column):
             yield column.this
 
@@ -59,7 +60,7 @@ def _owner(column: exp.Column) -> exp.Expr | None:
     """Return the innermost query with an item that a column's qualifier names, or else the write around it."""
     around = column.find_ancestor(exp.Select, exp.CTE)
     while isinstance(around, exp.Select):
-        if any(each.parent_select is around and each.alias_or_name == column.table for each in around.find_all(exp.Table, exp.Subquery)):
+        if any(each.parent_select is around and each.alias_or_name == column.table for each in find_all(around, exp.Table, exp.Subquery)):
             return around
         around = around.find_ancestor(exp.Select, exp.CTE)
     return column.root() if around is None else around.this

@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import is_literal, type_of
+from dsdb.sql.bind.literal_parameters import slot_of
 from dsdb.sql.bind.queries.scope import RelationColumn
 from dsdb.sql.bind.scalars.coerce import coerce_unchecked
 from dsdb.sql.bind.scalars.records import without_stars
@@ -17,6 +18,7 @@ from dsdb.sql.bind.writes.written_relation import WrittenRelation
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, GeneratedAlwaysError, SqlSyntaxError
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of, find
 from dsdb.sql.types.sql_type import NUMERIC
 
 
@@ -26,7 +28,7 @@ def assigned(bound: exp.Expr, node: exp.Expr | None, column: ColumnDescriptor) -
     node: the value as parsed.  Raises DatatypeMismatchError.
     """
     if is_literal(bound) and node is not None and node.is_number and type_of(bound).name is NUMERIC.name and column.type.is_numeric:
-        bound = bound.meta["literal"].without_digits(bound)
+        bound = slot_of(bound).without_digits(bound)
     try:
         return coerce_unchecked(bound, column.type)
     except DatatypeMismatchError:
@@ -108,13 +110,13 @@ def _columns_of(row: exp.Expr, count: int) -> list[exp.Expr]:
     if not isinstance(row, exp.Subquery):
         raise SqlSyntaxError("a row of expressions or a sub-query is wanted", position=position_of(row))
     outputs = row.this.expressions if isinstance(row.this, exp.Select) else []
-    if outputs and len(outputs) != count and row.this.find(exp.Star) is None:
+    if outputs and len(outputs) != count and find(row.this, exp.Star) is None:
         raise SqlSyntaxError("number of columns does not match number of values", position=position_of(row))
     names = [f"column{number}" for number in range(1, count + 1)]
     parts: list[exp.Expr] = []
     for name in names:
         alias = exp.TableAlias(this=exp.to_identifier("row"), columns=[exp.to_identifier(each) for each in names])
-        source = exp.Subquery(this=row.this.copy(), alias=alias)
+        source = exp.Subquery(this=copy_of(row.this), alias=alias)
         query = exp.Select(expressions=[exp.column(name, "row")], from_=exp.From(this=source))
         parts.append(exp.Subquery(this=query))
     return parts

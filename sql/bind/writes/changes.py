@@ -12,7 +12,7 @@ from collections.abc import Sequence
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, column_for, conjunction, conjuncts_of, mark
+from dsdb.sql.bind.bound import column, column_for, conjunction, conjuncts_of, mark, null_test
 from dsdb.sql.bind.queries.from_clause import bind_joins, push_down, scope_of
 from dsdb.sql.bind.queries.implied_conditions import derive_conditions
 from dsdb.sql.bind.queries.scope import BoundQuery, FromItem, QueryScope
@@ -29,6 +29,7 @@ from dsdb.sql.catalog.policies import DELETE, INSERT, SELECT, UPDATE
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import DuplicateAliasError, FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.sql_type import BOOL
 
 
@@ -58,7 +59,7 @@ def bind_change(state: QueryState, binder: TableBinder, node: exp.Expr, outer: E
 
 def _joins(first: exp.Expr) -> list[exp.Join]:
     """Return an item of FROM or USING as if it followed a comma, and the joins that the parser has put into it."""
-    alone = first.copy()
+    alone = copy_of(first)
     joins: list[exp.Join] = alone.args.pop("joins", None) or []
     return [exp.Join(this=alone), *joins]
 
@@ -92,7 +93,7 @@ def _source(write: WriteBinder, item: FromItem, conditions: Sequence[exp.Expr], 
     own, used = write.relation.source, write.used_names() - write.relation.computed.keys()
     known = {each.engine_name: each for each in (*item.visible, *(each for relation in item.relations for each in relation.columns))}
     others = [each for name, each in known.items() if name in used and name not in own.positions]
-    columns = [column(each.engine_name, each.type, nullable=True, ordinal=each.ordinal) for each in (*own.columns, *others)]
+    columns = [column(each.engine_name, each.type, nullable=True) for each in (*own.columns, *others)]
     select = Select((*[Output(each.name, each) for each in columns], *more), item.tree, item.joins, where=conjunction(conditions))
     return select, select.columns[len(own.columns) :]
 
@@ -161,7 +162,7 @@ def _merge_join(write: WriteBinder, node: exp.Expr, whens: Sequence[exp.Expr], o
         raise DuplicateAliasError(f'name "{using.alias_or_name}" specified more than once', detail=detail)
     unmatched = {bool(when.args.get("source")) for when in whens if not when.args.get("matched")}
     side = None if not unmatched else "FULL" if len(unmatched) > 1 else "LEFT" if True in unmatched else "RIGHT"
-    return bind_joins(write.state, write.relation.item(), [exp.Join(this=using.copy(), side=side, on=node.args["on"].copy())], outer)
+    return bind_joins(write.state, write.relation.item(), [exp.Join(this=copy_of(using), side=side, on=copy_of(node.args["on"]))], outer)
 
 
 def _merge_action(write: WriteBinder, then: exp.Expr, scope: QueryScope) -> Action:
@@ -191,17 +192,17 @@ def _mark_source(state: QueryState, item: FromItem) -> exp.Expr:
         raise FeatureNotSupportedError("WHEN NOT MATCHED BY SOURCE is not supported with a source that refers to the target")
     join, name = item.joins[-1], state.engine_name()
     item.joins = (*item.joins[:-1], join._replace(item=state.derived(Select(filler(name), join.item, is_star=True))))
-    return column(name, BOOL, nullable=True, ordinal=0)
+    return column(name, BOOL, nullable=True)
 
 
 def _match_tests(write: WriteBinder, when: exp.Expr, marker: exp.Expr | None) -> list[exp.Expr]:
     """Return the conditions for the rows of the join that a WHEN is about."""
 
     def test(value: exp.Expr, *, is_present: bool) -> exp.Expr:
-        is_null = mark(exp.Is(this=value.copy(), expression=exp.Null()), BOOL, nullable=False)
+        is_null = null_test(copy_of(value))
         return mark(exp.Not(this=is_null), BOOL, nullable=False) if is_present else is_null
 
     key = write.relation.source.columns[write.target.rows.key_positions[0]]
     has_source, has_target = not when.args.get("source"), bool(when.args.get("matched") or when.args.get("source"))
-    tests = [test(column(key.engine_name, key.type, nullable=True, ordinal=0), is_present=has_target)]
+    tests = [test(column(key.engine_name, key.type, nullable=True), is_present=has_target)]
     return tests if marker is None else [*tests, test(marker, is_present=has_source)]

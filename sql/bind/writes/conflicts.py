@@ -4,7 +4,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import column, conjuncts_of
-from dsdb.sql.bind.facts import IS_COLLATED
+from dsdb.sql.bind.facts import CHECKS_INSERTED_ONLY, IS_COLLATED
 from dsdb.sql.bind.implication import follows
 from dsdb.sql.bind.queries.scope import QueryScope, Relation
 from dsdb.sql.bind.queries.state import Clause, Environment, refuse_clauses
@@ -21,8 +21,6 @@ from dsdb.sql.table.writer import IndexEntries
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
 
 EXCLUDED = "excluded"
-CHECKS_INSERTED_ONLY = "checks_inserted_only"
-"""In the meta of a parsed clause: see `Conflict`."""
 
 
 def bind_conflict(write: WriteBinder, node: exp.Expr, outer: Environment) -> Conflict:
@@ -31,7 +29,7 @@ def bind_conflict(write: WriteBinder, node: exp.Expr, outer: Environment) -> Con
     arbiters, relation = _arbiters(write, node), write.relation
     if any(index.is_deferrable for index in arbiters):
         raise ObjectNotInStateError("ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters")
-    checks_inserted_only = CHECKS_INSERTED_ONLY in node.meta
+    checks_inserted_only = CHECKS_INSERTED_ONLY.is_on(node)
     if node.args["action"].name.upper() == "DO NOTHING":
         return Conflict(arbiters, checks_inserted_only=checks_inserted_only)
     if not node.args.get("conflict_keys") and not node.args.get("constraint"):
@@ -41,7 +39,7 @@ def bind_conflict(write: WriteBinder, node: exp.Expr, outer: Environment) -> Con
             position=position_of(node),
         )
     names = {name: write.state.engine_name() for name in (*relation.source.positions, *relation.computed)}
-    proposed = {each.engine_name: column(names[each.engine_name], each.type, nullable=True, ordinal=0) for each in relation.source.columns}
+    proposed = {each.engine_name: column(names[each.engine_name], each.type, nullable=True) for each in relation.source.columns}
     columns = tuple([msgspec.structs.replace(each, engine_name=names[each.engine_name]) for each in relation.relation.columns])
     relations = (relation.relation, Relation(alias=EXCLUDED, columns=columns, row_type=relation.named))
     scope = QueryScope(relations, relation.relation.columns + columns, None, outer.ctes)

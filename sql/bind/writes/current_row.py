@@ -8,7 +8,7 @@ Not here: the keys of a cursor's rows (`dsdb.sql.execute.plans.locked_rows`).
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call, column, constant, mark
-from dsdb.sql.bind.facts import VARIABLE
+from dsdb.sql.bind.facts import ORIGIN, VARIABLE
 from dsdb.sql.bind.queries.computed_values import computed_parameter
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.state import Clause
@@ -18,13 +18,14 @@ from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.sessions.effects import CURSOR_KEY
 from dsdb.sql.parse.dialect.nodes import CurrentOf
+from dsdb.sql.parse.trees import copy_of, find
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import BIGINT, BOOL, TEXT
 
 
 def named_cursor(where: exp.Expr | None) -> exp.Column | None:
     """Return the name in a parsed WHERE CURRENT OF; None for any other clause."""
-    return where.this.find(exp.Column) if where is not None and isinstance(where.this, CurrentOf) else None
+    return find(where.this, exp.Column) if where is not None and isinstance(where.this, CurrentOf) else None
 
 
 def current_row_conditions(write: WriteBinder, cursor: exp.Column) -> list[exp.Expr]:
@@ -36,8 +37,8 @@ def current_row_conditions(write: WriteBinder, cursor: exp.Column) -> list[exp.E
     arguments = [coerce(name, TEXT, CastContext.ASSIGNMENT), constant(table.table_id, BIGINT), constant(table.name, TEXT)]
     conditions: list[exp.Expr] = []
     for place, part in enumerate([source.columns[position] for position in rows_of(table).key_positions]):
-        node = exp.Anonymous(this="CURSOR_KEY", expressions=[*(each.copy() for each in arguments), constant(place, BIGINT)])
-        value = computed_parameter(call(node, CURSOR_KEY, part.type.base, nullable=False, origin=object()), state.computed)
-        own = column(part.engine_name, part.type, nullable=False, ordinal=part.ordinal)
+        node = exp.Anonymous(this="CURSOR_KEY", expressions=[*(copy_of(each) for each in arguments), constant(place, BIGINT)])
+        value = computed_parameter(ORIGIN.set(call(node, CURSOR_KEY, part.type.base, nullable=False), object()), state.computed)
+        own = column(part.engine_name, part.type, nullable=False)
         conditions.append(mark(exp.EQ(this=own, expression=value), BOOL))
     return conditions

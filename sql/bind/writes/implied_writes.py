@@ -77,7 +77,7 @@ def bind_key_action(target: Target, binder: TableBinder, reference: Reference, *
 
 
 def _value_of(given: ResultColumn) -> Scalar:
-    return column(given.name, given.type, nullable=True, ordinal=0)
+    return column(given.name, given.type, nullable=True)
 
 
 def _write(

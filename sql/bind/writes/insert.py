@@ -14,8 +14,8 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import column
 from dsdb.sql.bind.cells.shapes import CellColumn, parameter_table, parsed_rows
+from dsdb.sql.bind.facts import EXACT_COLUMNS
 from dsdb.sql.bind.queries.query import cast_query
-from dsdb.sql.bind.queries.row_comparisons import EXACT_COLUMNS
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
 from dsdb.sql.bind.relational import Query, ValuesList, own_nodes
@@ -35,6 +35,7 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.parse.dialect.nodes import OverridingInsert
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of, find
 from dsdb.sql.parse.values_cells import CELLS, ValuesCells
 from dsdb.sql.types.sql_type import TEXT
 
@@ -55,7 +56,7 @@ def bind_insert(state: QueryState, binder: TableBinder, node: exp.Expr, outer: E
     listed, values = ColumnList(write, node, names), node.expression
     if node.args.get("default"):
         source = _of_values(listed, [[]], outer)
-    elif (cells := values.meta.get(CELLS)) is not None:
+    elif (cells := CELLS.get(values)) is not None:
         source = _of_values(listed, parsed_rows(cells), outer) if listed.has_parts else _of_cells(listed, cells, outer)
     elif isinstance(values, exp.Values) and not any(values.args.get(name) for name in ("with_", "order", "limit", "offset")):
         source = _of_values(listed, [row.expressions if isinstance(row, exp.Tuple) else [row] for row in values.expressions], outer)
@@ -108,21 +109,21 @@ class ColumnList:
         for (named, steps), value in zip(self._targets, row):
             found = self.write.relation.column(named)
             old = values.get(named.name) or exp.Cast(this=exp.Null(), to=type_node(found.type))
-            values[named.name] = assign_part(old, found, steps, value.copy()) if steps else value
+            values[named.name] = assign_part(old, found, steps, copy_of(value)) if steps else value
         return list(values.values())
 
     def merged_query(self, query: exp.Expr) -> exp.Expr:
         """Do the same for a parsed query."""
         if isinstance(query, exp.Select) and not any(query.args.get(name) for name in ("from_", "order", "group", "distinct")):
             # Its literals get the types of the parts.
-            merged = query.copy()
+            merged = copy_of(query)
             merged.set("expressions", list(self.merged([item.unalias() for item in query.expressions], QueryScope((), ()))))
             return merged
         names = [exp.to_identifier(f"column{number}") for number in range(len(self._targets))]
         alias = exp.TableAlias(this=exp.to_identifier("source"), columns=names)
-        alias.meta[EXACT_COLUMNS] = True
+        EXACT_COLUMNS.put(alias)
         values = self.merged([exp.column(name.name) for name in names], QueryScope((), ()))
-        return exp.Select(expressions=list(values), from_=exp.From(this=exp.Subquery(this=query.copy(), alias=alias)))
+        return exp.Select(expressions=list(values), from_=exp.From(this=exp.Subquery(this=copy_of(query), alias=alias)))
 
     def given(self, position: int) -> ColumnDescriptor:
         """Return a column that gets another value than DEFAULT.  Raises GeneratedAlwaysError."""
@@ -148,7 +149,7 @@ class ColumnList:
 
 def _rows(write: WriteBinder, rows: Sequence[Sequence[exp.Expr]], positions: Sequence[int]) -> tuple[ValuesList, dict[int, exp.Expr]]:
     """Return bound VALUES for the columns at some positions, and its column for each of these."""
-    columns = {at: column(write.state.engine_name(), write.table.columns[at].type, nullable=True, ordinal=0) for at in positions}
+    columns = {at: column(write.state.engine_name(), write.table.columns[at].type, nullable=True) for at in positions}
     names, types = tuple([each.name for each in columns.values()]), tuple([write.table.columns[at].type for at in positions])
     return ValuesList(tuple(map(tuple, rows)), "inserted", names, types), columns
 
@@ -157,7 +158,7 @@ def _of_values(listed: ColumnList, rows: Sequence[Sequence[exp.Expr]], outer: En
     write, scope = listed.write, QueryScope((), (), None, outer.ctes)
     calls = [node for value in rows[0] for node in own_nodes(value) if isinstance(node, exp.Func)] if len(rows) == 1 else []
     if any(is_set_returning(node) or may_return_set(node, write.state.context) for node in calls):
-        return _of_query(listed, exp.Select(expressions=[value.copy() for value in listed.merged(rows[0], scope)]), outer)
+        return _of_query(listed, exp.Select(expressions=[copy_of(value) for value in listed.merged(rows[0], scope)]), outer)
     if len(rows) == 1:
         return _Source(_rows(write, [()], ())[0], *listed.of_row(rows[0], scope))
     rows = [listed.merged(row, scope) for row in rows]
@@ -205,14 +206,14 @@ def _of_query(listed: ColumnList, node: exp.Expr, outer: Environment) -> _Source
 
 def _typed(query: exp.Expr, listed: ColumnList) -> exp.Expr:
     """Cast literals, NULLs and parameters of unknown type to the types of their columns, as PostgreSQL does in INSERT."""
-    query = query.copy()
+    query = copy_of(query)
     rows = [row.expressions for row in query.expressions if isinstance(row, exp.Tuple)] if isinstance(query, exp.Values) else []
-    if isinstance(query, exp.Select) and not any(item.find(exp.Star) for item in query.expressions):
+    if isinstance(query, exp.Select) and not any(find(item, exp.Star) for item in query.expressions):
         rows = [query.expressions]
     for row in rows:
         for item, found in zip(row, listed.columns):
             value = item.this if isinstance(item, exp.Alias) else item
             if isinstance(value, exp.Null | exp.Parameter) or (isinstance(value, exp.Literal) and value.is_string):
                 # Cast without length or precision.  The later assignment applies them.
-                value.replace(exp.Cast(this=value.copy(), to=type_node(TEXT if found.type.is_text else found.type.plain)))
+                value.replace(exp.Cast(this=copy_of(value), to=type_node(TEXT if found.type.is_text else found.type.plain)))
     return query

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.writes.conflicts import CHECKS_INSERTED_ONLY
+from dsdb.sql.bind.facts import CHECKS_INSERTED_ONLY
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.errors import InvalidColumnReferenceError
 from dsdb.sql.parse.dialect.cursor import TableName
@@ -31,7 +31,7 @@ def upsert_statement(name: TableName, target: Target, positions: Sequence[int]) 
     )
     tree = parse_general(text)[0].tree
     assert isinstance(tree, exp.Insert), tree
-    tree.args["conflict"].meta[CHECKS_INSERTED_ONLY] = True
+    CHECKS_INSERTED_ONLY.put(tree.args["conflict"])
     return ParsedStatement(text=text, tree=tree)
 
 

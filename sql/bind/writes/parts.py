@@ -20,6 +20,7 @@ from dsdb.sql.bind.scalars.arrays import hstore_key, slice_ends
 from dsdb.sql.errors import DatatypeMismatchError, SqlSyntaxError, UndefinedColumnError
 from dsdb.sql.functions.arrays.subscripts import OMITTED
 from dsdb.sql.parse.parser import parse_type, position_of
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.array_format import check_dimensions
 from dsdb.sql.types.sql_type import SqlType, TypeName, array_of
 
@@ -66,9 +67,9 @@ def _with_items(old: exp.Expr, name: str, element: SqlType, steps: Sequence[Step
     if any(isinstance(subscript, exp.Slice) for subscript in subscripts):
         ends = [exp.Literal.number(OMITTED) if end is None else _as_int(end) for each in subscripts for end in slice_ends(each)]
         return exp.Anonymous(this="WITH_SLICE", expressions=[old, with_part(old, name, array_of(element), rest, value), *ends])
-    item: exp.Expr = exp.Paren(this=old.copy()) if rest else value
+    item: exp.Expr = exp.Paren(this=copy_of(old)) if rest else value
     for subscript in subscripts if rest else ():
-        item = exp.Bracket(this=item, expressions=[subscript.copy()])
+        item = exp.Bracket(this=item, expressions=[copy_of(subscript)])
     return exp.Anonymous(this="WITH_ITEM", expressions=[old, with_part(item, name, element, rest, value), *map(_as_int, subscripts)])
 
 
@@ -79,7 +80,7 @@ def _as_int(subscript: exp.Expr) -> exp.Expr:
 def _with_field(old: exp.Expr, name: str, type_: SqlType, steps: Sequence[Step], value: exp.Expr) -> exp.Expr:
     path = [str(step) for step in takewhile(lambda step: isinstance(step, str), steps)]
     rest, position = steps[len(path) :], position_of(value)
-    part = old.copy() if rest else exp.Null()
+    part = copy_of(old) if rest else exp.Null()
     for field in path:
         problem = f'cannot assign to field "{field}" of column "{name}" because'
         if type_.fields is None:

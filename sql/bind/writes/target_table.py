@@ -219,13 +219,13 @@ class RowRules:
             return Rule(bound, binder.compile(bound, target.columns))
 
         domains = [
-            Rule(with_value(test, column_node(names[at], column.type.base, nullable=True, ordinal=at)), binder.compile(test, {TESTED: at}))
+            Rule(with_value(test, column_node(names[at], column.type.base, nullable=True)), binder.compile(test, {TESTED: at}))
             for at, column in enumerate(table.columns)
             if column.type.has_domain and not column.hidden and (assigned is None or at in assigned or column.generated is not None)
             if (test := bind_test(column.type, binder)) is not None
         ]
         if binder.catalog.format < FORMAT_OF_SHAPES:
-            arrays = [column_node(names[at], each.type.base, nullable=True, ordinal=at) for at, each in enumerate(table.columns)]
+            arrays = [column_node(names[at], each.type.base, nullable=True) for at, each in enumerate(table.columns)]
             tests = [make_call("REQUIRE_FLAT", [array], None) for array in arrays if type_of(array).is_array]
             domains += [Rule(test, binder.compile(test, target.columns)) for test in tests]
         self._domains = tuple([rule.compiled for rule in domains])

@@ -17,7 +17,8 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import conjunction, conjuncts_of, type_of
-from dsdb.sql.bind.queries.from_clause import SHOWS_HIDDEN, base_source, rename_columns, with_hidden
+from dsdb.sql.bind.facts import SHOWS_HIDDEN
+from dsdb.sql.bind.queries.from_clause import base_source, rename_columns, with_hidden
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.queries.row_security import guarded
 from dsdb.sql.bind.queries.scope import BaseSource, FromItem, PassedSource, QueryScope, Relation, RelationColumn
@@ -46,6 +47,7 @@ from dsdb.sql.errors import (
     UndefinedColumnError,
 )
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.rows.client_tables import transition_key
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN
 
@@ -81,7 +83,7 @@ class WrittenRelation:
         referenced = None if reference is None else state.catalog.table_by_id(reference.table_id)
         self.named = referenced or find_relation([part.name for part in node.parts], state.names, verb, position=self._position)
         columns, alias = self._open(self.named), node.alias
-        if node.meta.get(SHOWS_HIDDEN):
+        if SHOWS_HIDDEN.is_on(node):
             columns = with_hidden(columns, self.named)
         if state.is_definition:
             ids = {found.engine_name: each.column_id for found, each in zip(columns, self.named.columns)}
@@ -217,10 +219,10 @@ class WrittenRelation:
     def restrict(self, commands: Sequence[str]) -> list[exp.Expr]:
         """Hide the rows that the policies for some commands, or security barriers, hide.  Return the conditions of the other views."""
         if self.table.is_view:
-            return [part.copy() for layer in self._layers for part in conjuncts_of(layer.condition)]
+            return [copy_of(part) for layer in self._layers for part in conjuncts_of(layer.condition)]
         policy, conditions = self._state.row_policy(self.source, commands), list[exp.Expr]()
         for layer in self._layers:
-            conditions += [part.copy() for part in conjuncts_of(layer.condition)]
+            conditions += [copy_of(part) for part in conjuncts_of(layer.condition)]
             if layer.table.is_view and is_on(layer.table.parameters, SECURITY_BARRIER):
                 policy, conditions = conjunction(guarded(policy, conditions)), []
         self.source.policy = policy
@@ -238,7 +240,7 @@ class WrittenRelation:
             option = check_option_of(view.parameters)
             is_cascaded = is_cascaded or option == "cascaded"
             if condition is not None and (is_cascaded or option is not None):
-                found.append((view, condition.copy()))
+                found.append((view, copy_of(condition)))
         return found[::-1]
 
 

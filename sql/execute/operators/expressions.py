@@ -26,7 +26,7 @@ from dsdb.sql.bind.bound import (
 from dsdb.sql.bind.facts import IS_IN_POLICY, ORIGIN
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.relational import SubQueryKind
-from dsdb.sql.bind.rewriting import is_effect, rewritten, written_at
+from dsdb.sql.bind.rewriting import is_effect, nodes_in, rewritten
 from dsdb.sql.bind.scalars.evaluate import compile_branch_number, compile_scalar, is_evaluable, pair_key
 from dsdb.sql.bind.statements.binder import Compiled
 from dsdb.sql.bind.volatile_values import with_draws_as_columns
@@ -60,7 +60,7 @@ def positions_of(columns: Sequence[str]) -> dict[str, int]:
 
 def has_effects(scalars: Iterable[exp.Expr]) -> bool:
     """Tell whether evaluating some planned scalars has effects, so that it must be done for one row after another."""
-    return any(any(map(is_effect, node.walk())) or any(subplan.has_effects for subplan in subplans_in(node)) for node in scalars)
+    return any(any(map(is_effect, nodes_in(node))) or any(subplan.has_effects for subplan in subplans_in(node)) for node in scalars)
 
 
 def compile_single_value(query: WholeQuery) -> Compiled | None:
@@ -76,7 +76,7 @@ def compile_awaited(node: exp.Expr, columns: Sequence[str], compile_: Compile) -
     rest, draws = with_draws_as_columns(node)
     if draws:
         return _after(rest, columns, {name: compile_awaited(draw, columns, compile_) for name, draw in draws.items()}, compile_)
-    origins = [ORIGIN.of(each) for each in node.find_all(exp.Anonymous) if ORIGIN.is_on(each)]
+    origins = [ORIGIN.of(each) for each in nodes_in(node) if ORIGIN.is_on(each)]
     if _RESULTS not in columns and len(set(origins)) < len(origins):
         with_results = compile_awaited(node, (*columns, _RESULTS), compile_)
         return lambda row, run: with_results((*row, cast(Any, {})), run)
@@ -134,13 +134,13 @@ def _after_operands(node: exp.Expr, columns: Sequence[str], compile_: Compile) -
             return None if operand is node else operand
         name = f"operand {len(operands)}"
         operands[name] = compile_awaited(operand, columns, compile_)
-        return column(name, type_of(operand), nullable=True, ordinal=0)
+        return column(name, type_of(operand), nullable=True)
 
     return _after(rewritten(node, replace), columns, operands, compile_)
 
 
 def _call(node: exp.Expr, operands: Sequence[Awaited], results_at: int | None) -> Awaited:
-    overload, origin = overload_of(node), written_at(node)
+    overload, origin = overload_of(node), ORIGIN.of(node)
     routine = routine_of(node)
     effect = effect_of(overload.name) if routine is None else None
 

@@ -9,6 +9,7 @@ from contextlib import closing
 from typing import Any, TypeAlias
 
 from dsdb.sql.bind.bound import Scalar, arguments_of, call_of, column_of, constant_of, has_value, parameter_of, type_of
+from dsdb.sql.bind.rewriting import nodes_in
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.python_udfs import UDF_CALLS
@@ -34,12 +35,12 @@ LongValuesTest: TypeAlias = Callable[[Sequence[Row], Sequence[Datum]], bool]
 
 def long_values_test(scalars: Sequence[Scalar], positions: Mapping[str, int]) -> LongValuesTest | None:
     """Compile the test for some scalars; None if they only call functions that are quick at any length."""
-    calls = [(node, OVERLOADS[key]) for scalar in scalars for node in scalar.walk() if (key := call_of(node)) and not has_value(node)]
+    calls = [(node, OVERLOADS[key]) for scalar in scalars for node in nodes_in(scalar) if (key := call_of(node)) and not has_value(node)]
     # The engine lacks the functions that are written in Python, and calls them too.
     slow = [node for node, overload in calls if overload.name in LENGTHENING or UDF_CALLS.search(str(overload.engine))]
     if not slow:
         return None
-    parts = [part for call in slow for part in call.walk()]
+    parts = [part for call in slow for part in nodes_in(call)]
     constants = _size([constant_of(part) for part in parts if has_value(part)])
     if constants > BYTES_MAX or may_lengthen(scalars):
         return lambda rows, values: True
@@ -55,7 +56,7 @@ def long_values_test(scalars: Sequence[Scalar], positions: Mapping[str, int]) ->
 
 def may_lengthen(scalars: Sequence[Scalar]) -> bool:
     """Tell whether some scalars may make long values of short ones."""
-    nodes = [node for scalar in scalars for node in scalar.walk()]
+    nodes = [node for scalar in scalars for node in nodes_in(scalar)]
     return any(_lengthens(node) for node in nodes if (key := call_of(node)) and OVERLOADS[key].name in LENGTHENING)
 
 

@@ -18,7 +18,7 @@ import msgspec
 import pyarrow as pa
 
 from dsdb.sql.bind.bound import Scalar
-from dsdb.sql.bind.rewriting import is_effect, is_volatile
+from dsdb.sql.bind.rewriting import is_effect, is_volatile, nodes_in
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.errors import ObjectNotInStateError
 from dsdb.sql.execute.catalog_views.pg_catalog.sequence_functions import next_values
@@ -61,7 +61,7 @@ def _has_effects(operator: _Upper) -> bool:
 
 def _reads_tables(scalars: Sequence[Scalar]) -> bool:
     """Tell whether some scalars have sub-queries or users' stable functions, which must read at the query's snapshot."""
-    return any(subplans_in(node) or any(is_effect(part) and not is_volatile(part) for part in node.walk()) for node in scalars)
+    return any(subplans_in(node) or any(is_effect(part) and not is_volatile(part) for part in nodes_in(node)) for node in scalars)
 
 
 class CutPlan:

@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from dsdb.sql.bind.bound import Scalar, arguments_of, overload_of, parameter_of, routine_of
+from dsdb.sql.bind.rewriting import nodes_in
 from dsdb.sql.execute.operators.expressions import Compile, await_routine, has_effects
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
 from dsdb.sql.execute.operators.steps import projecting
@@ -33,7 +34,7 @@ class _CompiledProjectSet:
         arguments = [argument for call in project.calls for argument in arguments_of(call)]
         self._source, self._arguments = compile_(project.source), projecting(arguments, project.source.columns, compile_)
         self._is_lazy = has_effects(project.calls)
-        self._parameters = [number - 1 for argument in arguments for number in map(parameter_of, argument.walk()) if number is not None]
+        self._parameters = [number - 1 for argument in arguments for number in map(parameter_of, nodes_in(argument)) if number is not None]
         ends = list(itertools.accumulate([len(arguments_of(call)) for call in project.calls]))
         self._places = list(map(slice, [0, *ends], ends))
         """For each call, the place of its arguments among those of all."""

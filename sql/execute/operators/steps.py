@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any, TypeAlias
 
 from dsdb.sql.bind.bound import Scalar, call_of, column_of, routine_of, type_of, vector_function_of
+from dsdb.sql.bind.rewriting import nodes_in
 from dsdb.sql.bind.scalars.evaluate import compile_row, compile_scalar
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
 from dsdb.sql.execute.operators.batching import CALLS_MAX, RUNS_MAX, for_each
@@ -49,7 +50,7 @@ def _immediate(work: Work, long_work: Work, is_long: LongValuesTest | None) -> S
 def _for_rows(evaluate: Awaited, scalars: Sequence[Scalar]) -> Callable[[Sequence[Row], Run], Awaitable[list[Any]]]:
     """Return a function that evaluates scalars for each row of a batch, with shared requests of sub-queries and functions."""
     subplans = [subplan for node in scalars for subplan in subplans_in(node)]
-    width = CALLS_MAX if any(vector_function_of(part) for node in scalars for part in node.walk()) else 1
+    width = CALLS_MAX if any(vector_function_of(part) for node in scalars for part in nodes_in(node)) else 1
     width = 1 if has_effects(scalars) else RUNS_MAX if any(subplan.arguments.columns for subplan in subplans) else width
     # The first row runs the uncorrelated sub-queries alone, or each row of its batch would.
     first = width if all(subplan.arguments.columns for subplan in subplans) else 1
@@ -101,7 +102,7 @@ def projecting(scalars: Sequence[Scalar], columns: Sequence[str], compile_: Comp
         def made(rows: Sequence[Row], values: Sequence[Datum]) -> Sequence[Row]:
             return [make(row, values) for row in rows]
 
-        has_calls = any(call_of(part) for node in scalars for part in node.walk())
+        has_calls = any(call_of(part) for node in scalars for part in nodes_in(node))
         return _immediate(
             made, partial(counted_rows, make) if has_calls else made, long_values_test(scalars, positions) if has_calls else None
         )
@@ -172,7 +173,7 @@ def compile_values(values: Values, compile_: Compile) -> Producer:
                 wanted = await consume(await step([()], run))
         return wanted
 
-    has_routines = any(routine_of(node) is not None for row in values.rows for value in row for node in value.walk())
+    has_routines = any(routine_of(node) is not None for row in values.rows for value in row for node in nodes_in(value))
     return produce_lazily if has_routines else produce
 
 

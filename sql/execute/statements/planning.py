@@ -178,7 +178,7 @@ class StatementPlanner:
         if found is None:
             with in_formats(formats_of(session.settings)):
                 found = describe_statement(exact(statement), session, StatementBinder(catalog, session, declared, count))
-            if statement.is_general and is_cached(statement) and catalog.version >= 0:
+            if statement.row_tree is not None and is_cached(statement) and catalog.version >= 0:
                 self._descriptions.keep(key, found, size)
         # A session tells its prepared statements apart by identity.
         return msgspec.structs.replace(found, statement=statement)

@@ -12,13 +12,12 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 import pyarrow as pa
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import type_of
+from dsdb.sql.bind.bound import Scalar, cast_operand, column_of, type_of
 from dsdb.sql.bind.large_values import large_values_as_tables
 from dsdb.sql.bind.render import engine_output, render
-from dsdb.sql.bind.rewriting import column_names, is_effect, is_volatile, substitute_parameters
-from dsdb.sql.bind.scalars.evaluate import compares_one_column, is_fixed
+from dsdb.sql.bind.rewriting import column_names, is_effect, is_volatile, nodes_in, substitute_parameters
+from dsdb.sql.bind.scalars.evaluate import is_fixed, most_looked_up_branches
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.engine.engine_errors import EngineFaultError
@@ -47,12 +46,12 @@ class ColumnValues:
     evaluator: compiles planned scalars; or for each bound scalar its compiled function.
     """
 
-    def __init__(self, scalars: Sequence[exp.Expr], columns: Sequence[ResultColumn], evaluator: Compile | Sequence[RowFunction]) -> None:
+    def __init__(self, scalars: Sequence[Scalar], columns: Sequence[ResultColumn], evaluator: Compile | Sequence[RowFunction]) -> None:
         self._scalars, self._evaluator = scalars, evaluator
         self._positions = {column.name: position for position, column in enumerate(columns)}
         self._layouts = [layout_column(0, column.type) for column in columns]
-        self._bare = {at: self._positions[node.name] for at, node in enumerate(scalars) if isinstance(node, exp.Column)}
-        self._cast = {at: node.this for at, node in enumerate(scalars) if isinstance(node, exp.Cast) and isinstance(node.this, exp.Column)}
+        self._bare = {at: self._positions[node.name] for at, node in enumerate(scalars) if column_of(node)}
+        self._cast = {at: operand for at, operand in enumerate(map(cast_operand, scalars)) if operand and column_of(operand)}
         self.may_read = not all(map(is_immediate, scalars))
         """Whether sub-queries or functions may read tables."""
         self._fixed = [at for at, node in enumerate(scalars) if is_immediate(node) and is_fixed(node)]
@@ -79,9 +78,9 @@ class ColumnValues:
             found |= zip(others, await self._by_rows(others, batch, run))
         return [found[at] if found[at].type == type_ else found[at].cast(type_) for at, type_ in enumerate(types)]
 
-    def _operands(self, scalars: Sequence[exp.Expr]) -> list[str]:
+    def _operands(self, scalars: Sequence[Scalar]) -> list[str]:
         """Return the names of the columns that some scalars read."""
-        passed = [name for node in scalars for part in node.walk() if (plan := subplan_of(part)) for name in plan.arguments.columns]
+        passed = [name for node in scalars for part in nodes_in(node) if (plan := subplan_of(part)) for name in plan.arguments.columns]
         return sorted(column_names(scalars).union(passed).intersection(self._positions))
 
     async def _in_engine(self, chosen: Sequence[int], batch: pa.RecordBatch, run: Run) -> list[pa.Array]:
@@ -128,11 +127,11 @@ def evaluating(functions: Sequence[RowFunction]) -> Step:
     return step
 
 
-def _is_pure(node: exp.Expr) -> bool:
+def _is_pure(node: Scalar) -> bool:
     """Tell whether the engine may compute a scalar, as often and in whatever order it likes.
 
     It would test all branches of a long CASE for each row, where the evaluator looks up the right one.
     """
-    if any(len(case.args["ifs"]) > ENGINE_BRANCHES_MAX for case in node.find_all(exp.Case) if compares_one_column(case)):
+    if most_looked_up_branches(node) > ENGINE_BRANCHES_MAX:
         return False
-    return not any(is_effect(part) or is_volatile(part) or subplan_of(part) is not None for part in node.walk())
+    return not any(is_effect(part) or is_volatile(part) or subplan_of(part) is not None for part in nodes_in(node))

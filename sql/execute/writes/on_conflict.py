@@ -15,7 +15,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import trio
 
-from dsdb.sql.bind.rewriting import is_volatile, with_columns
+from dsdb.sql.bind.rewriting import is_volatile, nodes_in, with_columns
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.context.services import LOCKED_ROWS_MAX, Execution
@@ -194,6 +194,6 @@ def _listed_keys(mutate: Mutate) -> list[list[RowFunction]]:
         return []
     key = [mutate.scalars[write.actions[0].values[position]] for position in write.target.rows.key_positions]
     keys = [[with_columns(part, dict(zip(source.columns, row))) for part in key] for row in source.rows[:UPSERTED_ROWS_LOCKED_MAX]]
-    if not all(is_immediate(part) and not any(map(is_volatile, part.walk())) for key in keys for part in key):
+    if not all(is_immediate(part) and not any(map(is_volatile, nodes_in(part))) for key in keys for part in key):
         return []
     return [[compile_scalar(part, {}) for part in key] for key in keys]

@@ -174,6 +174,6 @@ class TypeGrammar(Cursor):
         except SqlError as error:
             error.position = position
             raise
-        # The new text is not the literal as written, so it has no end (`fingerprint.literal_nodes`).
+        # The new text is not the literal as written, so it has no end (`literal_nodes`).
         rewritten = at_position(exp.Literal.string(format_interval(value)), position)
         return exp.Cast(this=rewritten, to=exp.DataType(this=exp.DType.INTERVAL))

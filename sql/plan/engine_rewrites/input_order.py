@@ -16,7 +16,7 @@ from typing import TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column_for, constant, type_of
+from dsdb.sql.bind.bound import column_for, constant, is_distinct, type_of
 from dsdb.sql.bind.queries.barriers import is_barrier
 from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate, is_grouped
 from dsdb.sql.bind.relational import (
@@ -40,6 +40,7 @@ from dsdb.sql.bind.relational import (
 from dsdb.sql.bind.rewriting import find_relations, nodes_in, rewritten, sorted_by, with_children
 from dsdb.sql.bind.scalars.json_building import JSON_AGGREGATES
 from dsdb.sql.bind.scalars.set_functions import ordinality
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.sql_type import INT
 
 _COLLECTING = frozenset({"array_agg", "string_agg", *JSON_AGGREGATES})
@@ -83,8 +84,8 @@ def _with_order(select: Select, orders: "_Orders", *, is_seen: bool) -> Select:
     def ordered(node: exp.Expr) -> exp.Expr | None:
         if id(node) not in users:
             return node if isinstance(node, SubQuery) else None
-        call = node.copy()
-        call.set("order", exp.Order(expressions=[key.copy() for key in keys]))
+        call = copy_of(node)
+        call.set("order", exp.Order(expressions=[copy_of(key) for key in keys]))
         return call
 
     if not keys:
@@ -101,7 +102,7 @@ def _needs_order(node: exp.Expr) -> bool:
     if not isinstance(node, exp.Anonymous) or node.name not in _COLLECTING or not is_group_aggregate(node):
         return False
     # json_agg(DISTINCT …) has its sort key as further arguments.
-    return not node.meta.get("distinct") and len(node.expressions) <= 2
+    return not is_distinct(node) and len(node.expressions) <= 2
 
 
 def _passes_order(select: Select) -> bool:

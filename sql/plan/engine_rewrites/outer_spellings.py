@@ -16,9 +16,10 @@ from collections.abc import Iterator, Mapping
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column_for, constant, mark, type_of
+from dsdb.sql.bind.bound import case_of, column_for, constant, mark, type_of
 from dsdb.sql.bind.relational import Block, Derived, Item, Output, Quantified, Query, Relational, Select, SubQuery
 from dsdb.sql.bind.rewriting import Node, has_unseen_spellings, relations_in, rewritten, with_children, with_own_scalars
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.sql_type import BOOL, TEXT
 
 _COMPARISONS = (exp.EQ, exp.NEQ, exp.LT, exp.LTE, exp.GT, exp.GTE, exp.NullSafeEQ, exp.NullSafeNEQ, exp.Is, exp.In, Quantified)
@@ -42,9 +43,9 @@ def _passing(node: Node, outer: Mapping[str, dict[str, Output]], names: Iterator
             return part if isinstance(part, SubQuery) else None
         wanted = outer[part.name]
         if part.name not in wanted:
-            wanted[part.name] = Output(next(names), mark(exp.TryCast(this=part.copy()), TEXT))
+            wanted[part.name] = Output(next(names), mark(exp.TryCast(this=copy_of(part)), TEXT))
         is_null = mark(exp.Is(this=column_for(*wanted[part.name]), expression=exp.Null()), BOOL)
-        return mark(exp.Case(ifs=[exp.If(this=is_null, true=constant(None, type_of(part)))], default=part.copy()), type_of(part))
+        return case_of([(is_null, constant(None, type_of(part)))], copy_of(part), type_of(part))
 
     def giving_texts(child: Relational) -> Relational:
         outputs = tuple([texts[name] for name in child.columns if name in texts])

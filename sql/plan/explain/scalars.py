@@ -8,7 +8,8 @@ from typing import TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import arguments_of, call_of, constant_of, is_constant, routine_of, type_of
+from dsdb.sql.bind.bound import arguments_of, call_of, constant_of, is_constant, is_distinct, routine_of, type_of
+from dsdb.sql.bind.facts import COMPUTED_VALUE, OUTER_COLUMN, PARAMETER
 from dsdb.sql.bind.relational import SubQueryKind
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.bind.stored.expression_printer import ExpressionPrinter, Level, Printed, Style
@@ -78,11 +79,11 @@ class ScalarPrinter(ExpressionPrinter):
         return None
 
     def _parameter(self, node: exp.Expr) -> Printed:
-        name, number = node.meta.get("column"), node.meta["parameter"]
+        name, number = OUTER_COLUMN.get(node), PARAMETER.of(node)
         if name is not None:
             return Printed(self._columns.get(name, name))
-        if "computed" in node.meta:
-            return self._printed(node.meta["computed"])
+        if COMPUTED_VALUE.is_on(node):
+            return self._printed(COMPUTED_VALUE.of(node))
         if number <= 0:
             return Printed(f"{STATEMENT_VALUES[max(number - 1, -len(STATEMENT_VALUES))][0]}()")
         return _value(self._values[number - 1], type_of(node)) if number <= len(self._values) else Printed(f"${number}")
@@ -101,7 +102,7 @@ class ScalarPrinter(ExpressionPrinter):
         if name.isidentifier() or len(arguments) > 2:
             listed = ", ".join(arguments) or ("*" if name == "count" else "")
             order = f" {self.text(node.args['order'])}" if node.args.get("order") else ""
-            return f"{name.lower()}({'DISTINCT ' if node.meta.get('distinct') else ''}{listed}{order})"
+            return f"{name.lower()}({'DISTINCT ' if is_distinct(node) else ''}{listed}{order})"
         if name.endswith(("ANY", "ALL")):
             return f"({arguments[0]} {name[:-3]} {name[-3:]} ({arguments[1]}))"
         return f"({' '.join([*arguments[:-1], name, arguments[-1]])})"

@@ -16,7 +16,7 @@ from dataclasses import replace
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import conjuncts_of, constant, constant_of, is_constant, mark, type_of
+from dsdb.sql.bind.bound import conjuncts_of, constant, constant_of, is_constant, mark, parameter_of, type_of
 from dsdb.sql.bind.queries.barriers import is_barrier
 from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate, is_grouped, is_key_aggregate
@@ -32,8 +32,9 @@ from dsdb.sql.bind.rewriting import (
     written_order,
 )
 from dsdb.sql.bind.scalars.calls import contains_aggregate
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.plan.nearest_paths import as_approximate
-from dsdb.sql.plan.operators import Append, Distinct, Estimate, Limit, Operator, Scan, Sort, walk
+from dsdb.sql.plan.operators import Append, Distinct, Estimate, Limit, Operator, Scan, Sort, walk_plan
 from dsdb.sql.plan.tree.groups import aggregated, blocking, windowed
 from dsdb.sql.plan.tree.joins import plan_from
 from dsdb.sql.plan.tree.scalars import filtered, plan_scalar, projected, with_scalars
@@ -100,7 +101,7 @@ def _by_index(select: Select, request: Request, scope: Scope) -> Operator:
     if not (scope.planning.options.may_approximate and has_fixed_limit and len(request.order) == 1 and not select.is_distinct):
         return finished(plan_from(select, scope, request), select, scope, is_sorted=True)
     source = plan_from(select, scope, request._replace(order=(as_approximate(request.order[0]),)))
-    if not any(isinstance(each, Scan) and each.nearest is not None for each in walk(source)):
+    if not any(isinstance(each, Scan) and each.nearest is not None for each in walk_plan(source)):
         return finished(source, select, scope, is_sorted=True)
     first = limited(source, select.limit, select.offset, scope)
     return finished(msgspec.structs.replace(first, gives_skipped=True, estimate=first.estimate._replace(is_single=False)), select, scope)
@@ -147,7 +148,7 @@ def _rows_of(count: exp.Expr | None, scope: Scope, absent: float) -> float:
         count = count.this
     if count is None:
         return absent
-    number, values = count.meta.get("parameter", 0), scope.planning.options.values
+    number, values = (parameter_of(count) or 0), scope.planning.options.values
     is_given = 0 < number <= min(scope.planning.parameter_count, len(values))
     value = constant_of(count) if is_constant(count) else values[number - 1] if is_given else LIMIT_DEFAULT
     return max(value, 0) if isinstance(value, int) else absent
@@ -202,8 +203,8 @@ def _first_rows(select: Select, aggregates: Sequence[exp.Expr], conditions: tupl
     firsts = []
     for call in aggregates:
         value, is_max = call.expressions[0], call.name == "max"
-        is_null = mark(exp.Is(this=value.copy(), expression=exp.Null()), BOOL)
-        order = exp.Ordered(this=value.copy(), desc=is_max, nulls_first=is_max)
+        is_null = mark(exp.Is(this=copy_of(value), expression=exp.Null()), BOOL)
+        order = exp.Ordered(this=copy_of(value), desc=is_max, nulls_first=is_max)
         rows = plan_from(select, scope, Request((*conditions, mark(exp.Not(this=is_null), BOOL)), (order,)))
         firsts.append(projected(limited(rows, constant(1, BIGINT), None, scope), outputs, scope))
     cost = sum(first.estimate.cost for first in firsts)

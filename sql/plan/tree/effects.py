@@ -12,7 +12,7 @@ from dataclasses import replace
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import conjunction, conjuncts_of, mark, type_of
+from dsdb.sql.bind.bound import conjunction, conjuncts_of, mark, parameter, type_of
 from dsdb.sql.bind.queries.barriers import is_barrier
 from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate, is_key_aggregate
 from dsdb.sql.bind.queries.whole_query import WholeQuery
@@ -29,10 +29,11 @@ from dsdb.sql.bind.rewriting import (
     written_order,
 )
 from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.plan.operators import Limit, LockedTable, LockRows, Operator, Project, Scan, SkipLocked, Sort
 from dsdb.sql.plan.tree.blocks import finished
 from dsdb.sql.plan.tree.scalars import plan_scalar, projected
-from dsdb.sql.plan.tree.scope import Request, Scope, parameter
+from dsdb.sql.plan.tree.scope import Request, Scope
 from dsdb.sql.ports.transactions import LockStrength, RowWait
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import BIGINT, BOOL
@@ -54,7 +55,7 @@ def plan_calls_last(select: Select, scope: Scope) -> Operator | None:
         if not is_computed and not is_key_aggregate(node, own) and not (isinstance(node, exp.Column) and node.name in own):
             return None
         value = planning.new_column(type_of(node))
-        inner[value.name] = node.copy()
+        inner[value.name] = copy_of(node)
         return value
 
     outputs = [(name, rewritten_by_level(value, lifted) if name in late else planning.column(name)) for name, value in select.outputs]
@@ -123,8 +124,8 @@ def _skip_locked(select: Select, keys: list[Output], tables: tuple[LockedTable, 
     if has_calls or takes_locks(candidates) or any(cte.has_effects for cte in scope.ctes_in(candidates)):
         raise FeatureNotSupportedError("SKIP LOCKED is not supported in a query whose conditions or order have locks or effects")
     values = [parameter(number, type_of(key.value)) for number, key in enumerate(keys, scope.count + 1)]
-    pinned = [mark(exp.EQ(this=key.value.copy(), expression=value), BOOL) for key, value in zip(keys, values)]
-    where = conjunction([*pinned, *(part.copy() for part in conjuncts_of(select.where))])
+    pinned = [mark(exp.EQ(this=copy_of(key.value), expression=value), BOOL) for key, value in zip(keys, values)]
+    where = conjunction([*pinned, *(copy_of(part) for part in conjuncts_of(select.where))])
     own = [Output(name, planning.column(name)) for name in select.item_columns if name in planning.used]
     rows = replace(select.only_rows(own), where=where)
     found = msgspec.structs.replace(scope, count=scope.count + 1).plan(candidates)

@@ -10,17 +10,28 @@ from functools import cache, partial
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, conjunction, conjuncts_of, constant, type_of
+from dsdb.sql.bind.bound import call_of, conjunction, conjuncts_of, constant, is_typed, parameter, type_of
 from dsdb.sql.bind.queries.from_clause import push_down
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.relational import GroupElement, Item, Output, Query, Select, TableInput, filler, outputs_of
 from dsdb.sql.bind.rewriting import column_names, find_relations, rewritten, with_scalars_rewritten
 from dsdb.sql.functions import OVERLOADS, FunctionKind
-from dsdb.sql.plan.operators import Adaptive, EngineQuery, EngineStep, Estimate, Operator, ProjectSet, RecursiveUnion, Scan, Window, walk
+from dsdb.sql.plan.operators import (
+    Adaptive,
+    EngineQuery,
+    EngineStep,
+    Estimate,
+    Operator,
+    ProjectSet,
+    RecursiveUnion,
+    Scan,
+    Window,
+    walk_plan,
+)
 from dsdb.sql.plan.select import SelectPlan, plan_select
 from dsdb.sql.plan.tree.scalars import is_immediate, projected
-from dsdb.sql.plan.tree.scope import EngineOnlyError, Executor, Request, Scope, parameter
+from dsdb.sql.plan.tree.scope import EngineOnlyError, Executor, Request, Scope
 from dsdb.sql.rows.client_tables import given_descriptor
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import BOOL
@@ -69,7 +80,7 @@ def engine_step(source: Operator, outputs: Mapping[str, exp.Expr], scope: Scope,
     def awaited(node: exp.Expr) -> exp.Expr | None:
         key = call_of(node)
         is_call = isinstance(node, exp.Window | exp.Filter) or (key is not None and OVERLOADS[key].kind is not FunctionKind.SCALAR)
-        if is_call or "type" not in node.meta or is_immediate(node):
+        if is_call or not is_typed(node) or is_immediate(node):
             return None
         value = planning.new_column(type_of(node))
         operands[value.name] = node
@@ -107,7 +118,7 @@ def adaptive(by_rows: Operator, in_engine: EngineQuery, scope: Scope) -> Operato
     executor = scope.planning.options.executor
     if executor is not Executor.AUTO:
         return by_rows if executor is Executor.ROWS else in_engine
-    operators = list(walk(by_rows))
+    operators = list(walk_plan(by_rows))
     scans = [each for each in operators if isinstance(each, Scan)]
     if any(scan.nearest is not None and scan.nearest.is_correlated for scan in scans):
         # The engine would compare each outer row with all rows.

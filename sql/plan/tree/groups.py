@@ -14,6 +14,7 @@ from dsdb.sql.bind.queries.group_by import GROUPING, grouping_sets, is_same
 from dsdb.sql.bind.relational import GroupElement, group_keys
 from dsdb.sql.bind.rewriting import columns_in, has_volatile, rewritten
 from dsdb.sql.functions import OVERLOADS, FunctionKind
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.plan.operators import Aggregate, Estimate, Operator, Window
 from dsdb.sql.plan.tree.engine_parts import engine_step
 from dsdb.sql.plan.tree.scalars import is_immediate, plan_scalar, with_scalars
@@ -75,7 +76,7 @@ def windowed(source: Operator, windows: Mapping[str, exp.Expr], scope: Scope) ->
 
 def _without_call(window: exp.Expr) -> exp.Expr:
     order = window.args.get("order")
-    return exp.Window(partition_by=[key.copy() for key in window.args.get("partition_by") or ()], order=order and order.copy())
+    return exp.Window(partition_by=[copy_of(key) for key in window.args.get("partition_by") or ()], order=order and copy_of(order))
 
 
 def _call_in(node: exp.Expr) -> exp.Expr:

@@ -21,6 +21,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import call_of, conjuncts_of, mark, type_of
 from dsdb.sql.bind.relational import Block, Derived, Item, JoinSide, Output, Quantified, Select, own_nodes
 from dsdb.sql.bind.rewriting import column_names, has_query, has_volatile, is_volatile
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.plan.operators import Estimate, HashJoin, JoinKind, NestedLoop, Operator, Values
 from dsdb.sql.plan.tree.scalars import CONDITION_SHARE, RUN_COST, filtered, plan_scalar, with_scalars
 from dsdb.sql.plan.tree.scope import ALL_ROWS, EngineOnlyError, NoOrderError, Request, Scope
@@ -107,14 +108,14 @@ def _as_join(condition: exp.Expr, names: frozenset[str], scope: Scope) -> tuple[
         return None
     value = scope.planning.new_column(type_of(other))
     if among is None:
-        rows = Select((Output(value.name, other.copy()),))
+        rows = Select((Output(value.name, copy_of(other)),))
     else:
         found = scope.planning.column(among.query.columns[0])
         scope.planning.used.add(found.name)
         keys = (found,) if type_of(value).has_spellings else ()
         rows = Select((Output(value.name, found),), Derived(among.query, f"in_{value.name}"), is_distinct=True, distinct_on=keys)
     comparison = type(condition) if among is None else exp.EQ
-    return Derived(rows, f"of_{value.name}"), mark(comparison(this=condition.this.copy(), expression=value), BOOL)
+    return Derived(rows, f"of_{value.name}"), mark(comparison(this=copy_of(condition.this), expression=value), BOOL)
 
 
 class _JoinSearch:

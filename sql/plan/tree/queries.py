@@ -12,7 +12,7 @@ from typing import NamedTuple, assert_never
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column_for
+from dsdb.sql.bind.bound import CellValue, column_for
 from dsdb.sql.bind.guards import has_guarded_query
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.relational import (
@@ -47,7 +47,7 @@ from dsdb.sql.plan.operators import (
     SetOperation,
     Values,
     With,
-    walk,
+    walk_plan,
 )
 from dsdb.sql.plan.tree.blocks import distinct, plan_block
 from dsdb.sql.plan.tree.effects import plan_calls_last, plan_locking
@@ -89,7 +89,7 @@ def plan_query(node: Query | Item, scope: Scope, request: Request, columns: tupl
     kept = [condition for condition in request.conditions if not scope.suits_engine(condition)]
     if isinstance(node, TableInput) and any(may_match_index(condition, scope) for condition in kept):
         plan = _by_rows(node, scope, request)
-        if any(isinstance(each, Scan) and each.index is not None and each.index.awaits for each in walk(plan)):
+        if any(isinstance(each, Scan) and each.index is not None and each.index.awaits for each in walk_plan(plan)):
             return plan
     request = request._replace(conditions=tuple(filter(scope.suits_engine, request.conditions)))
     query = as_query(node, scope, request)
@@ -146,7 +146,7 @@ def _plan_values(node: ValuesList, scope: Scope) -> Operator:
     if (table := node.table) is not None:
         source = Values(columns=table.columns, estimate=Estimate(len(table.rows), len(table.rows) / 10), rows=(), table=table.rows)
         # A projection of columns costs nothing.
-        row = [column_for(each.name, each) if isinstance(each, exp.Var) else each for each in node.rows[0]]
+        row = [column_for(each.name, each) if isinstance(each, CellValue) else each for each in node.rows[0]]
         return projected(source, list(zip(node.columns, row)), scope)
     rows = tuple([tuple([plan_scalar(value, (), scope) for value in row]) for row in node.rows])
     estimate = with_scalars(Estimate(1.0, len(rows) / 10), [value for row in rows for value in row])._replace(rows=len(rows))

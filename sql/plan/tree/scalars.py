@@ -7,15 +7,16 @@ from collections.abc import Collection, Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, column, is_constant, mark, type_of
-from dsdb.sql.bind.facts import ORIGIN
+from dsdb.sql.bind.bound import call_of, column, is_constant, mark, parameter, type_of
+from dsdb.sql.bind.facts import ORIGIN, OUTER_COLUMN
 from dsdb.sql.bind.relational import Quantified, SubQuery, SubQueryKind, own_nodes
-from dsdb.sql.bind.rewriting import is_awaited, is_effect, rewritten, written_at
+from dsdb.sql.bind.rewriting import is_awaited, is_effect, rewritten
 from dsdb.sql.bind.scalars.evaluate import is_fixed
 from dsdb.sql.bind.volatile_values import origin_of
 from dsdb.sql.functions import OVERLOADS, FunctionKind
-from dsdb.sql.plan.operators import Estimate, Filter, NextValues, Operator, Project, Subplan, subplan_of, subplans_in
-from dsdb.sql.plan.tree.scope import ALL_ROWS, EngineOnlyError, Request, Scope, parameter
+from dsdb.sql.parse.trees import copy_of, find
+from dsdb.sql.plan.operators import SUBPLAN, Estimate, Filter, NextValues, Operator, PlannedQuery, Project, Subplan, subplan_of, subplans_in
+from dsdb.sql.plan.tree.scope import ALL_ROWS, EngineOnlyError, Request, Scope
 from dsdb.sql.types.sql_type import BIGINT, BOOL
 
 RUN_COST = 3.0
@@ -35,7 +36,7 @@ def plan_scalar(node: exp.Expr, columns: Collection[str], scope: Scope) -> exp.E
         if isinstance(part, exp.Column) and part.name not in columns:
             if part.name not in scope.outer:
                 raise EngineOnlyError("this use of a grouped column")
-            return parameter(scope.outer[part.name], type_of(part), part.name)
+            return OUTER_COLUMN.set(parameter(scope.outer[part.name], type_of(part)), part.name)
         key = call_of(part)
         if key is not None and OVERLOADS[key].kind is not FunctionKind.SCALAR:
             raise EngineOnlyError(f"{OVERLOADS[key].name}()")
@@ -60,15 +61,15 @@ def _of_subquery(node: exp.Expr, columns: Collection[str], scope: Scope) -> exp.
         has_effects=scope.has_effects(query),
         comparison=None if comparison is None else mark(comparison(this=_side("left", node.this), expression=_side("right", rows)), BOOL),
     )
-    operands = [] if comparison is None else [plan_scalar(node.this, columns, scope).copy()]
-    planned = mark(exp.Anonymous(this="SubPlan", expressions=operands), type_of(node), subplan=subplan)
+    operands = [] if comparison is None else [copy_of(plan_scalar(node.this, columns, scope))]
+    planned = SUBPLAN.set(mark(PlannedQuery(expressions=operands), type_of(node)), subplan)
     if (origin := origin_of(rows)) is not None:
         ORIGIN.set(planned, origin)
     return planned
 
 
 def _side(name: str, value: exp.Expr) -> exp.Expr:
-    return column(name, type_of(value), nullable=True, ordinal=0)
+    return column(name, type_of(value), nullable=True)
 
 
 def is_immediate(node: exp.Expr) -> bool:
@@ -109,16 +110,16 @@ def projected(source: Operator, outputs: Sequence[tuple[str, exp.Expr]], scope: 
 def _numbered(source: Operator, outputs: Sequence[tuple[str, exp.Expr]], scope: Scope) -> tuple[Operator, Sequence[tuple[str, exp.Expr]]]:
     """Replace the calls of nextval() in outputs by columns of `NextValues`, if each row makes all of them with the same arguments."""
     calls = [node for _, value in outputs for node in value.dfs() if is_effect(node)]
-    if not calls or any(value.find(*_LAZY) and scope.has_effects(value) for _, value in outputs):
+    if not calls or any(find(value, *_LAZY) and scope.has_effects(value) for _, value in outputs):
         return source, outputs
     if not all(is_fixed(call.expressions[0]) for call in calls):
         return source, outputs
-    sequences = {written_at(call): call.expressions[0] for call in calls}
+    sequences = {ORIGIN.of(call): call.expressions[0] for call in calls}
     added = {place: scope.planning.new_column(BIGINT) for place in sequences}
     columns = (*source.columns, *(column.name for column in added.values()))
     plan = NextValues(columns=columns, estimate=source.estimate, source=source, sequences=tuple(sequences.values()))
 
     def replace(node: exp.Expr) -> exp.Expr | None:
-        return added[written_at(node)].copy() if is_effect(node) else None
+        return copy_of(added[ORIGIN.of(node)]) if is_effect(node) else None
 
     return plan, [(name, rewritten(value, replace)) for name, value in outputs]

@@ -17,6 +17,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import routine_of
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.rewriting import column_names, has_query, is_effect
+from dsdb.sql.parse.trees import walk
 from dsdb.sql.plan.estimate import ROWS_DEFAULT
 from dsdb.sql.plan.index_paths import IndexPath, index_paths
 from dsdb.sql.plan.inverted_paths import InvertedPath, inverted_path
@@ -114,7 +115,7 @@ def may_match_index(condition: exp.Expr, scope: Scope) -> bool:
     tables = [source for source in scope.planning.sources.values() if source.names is not None]
     if not tables or has_query(condition):
         return False
-    awaited = [routine_of(node) for node in condition.walk() if is_effect(node)]
+    awaited = [routine_of(node) for node in walk(condition) if is_effect(node)]
     names = column_names([condition]).difference(scope.outer)
     are_immutable = bool(awaited) and all(each is not None and each.routine.volatility == "i" for each in awaited)
     return are_immutable and any(names and names <= source.positions.keys() for source in tables)

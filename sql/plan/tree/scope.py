@@ -15,7 +15,7 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, column, mark, type_of
+from dsdb.sql.bind.bound import call_of, column, parameter_of, type_of
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.relational import Block, CommonTable, CteReference, Item, Modify, Query, Relational, TableInput, ValuesList
 from dsdb.sql.bind.rewriting import Tree, column_names, find_relations, has_effects, is_effect, nodes_in, reads_session, relations_in
@@ -150,7 +150,7 @@ class Planning:
             self.used.add(name := node.name)
             self.types.setdefault(name, type_of(node))
         elif isinstance(node, exp.Parameter):
-            self.parameter_count = max(self.parameter_count, node.meta.get("parameter", 0))
+            self.parameter_count = max(self.parameter_count, (parameter_of(node) or 0))
         elif reads_session(node) or (call_of(node) is not None and is_effect(node) and node.name != NEXT_VALUE):
             self.only_numbers = False
 
@@ -164,7 +164,7 @@ class Planning:
 
     def column(self, name: str) -> exp.Expr:
         """Make the node for a used column or an output."""
-        return column(name, self.types[name], nullable=True, ordinal=0)
+        return column(name, self.types[name], nullable=True)
 
     def new_column(self, type_: SqlType) -> exp.Expr:
         """Make the node for a column that the plan adds."""
@@ -240,8 +240,3 @@ class Scope(msgspec.Struct, frozen=True, kw_only=True):
         """Tell for each table of a tree whether it is read at another time than this scope's; [] if all are read at one."""
         sources = self.planning.sources
         return [sources[table.name].is_in_policy for table in find_relations(node, TableInput)] if self.reads_past else []
-
-
-def parameter(number: int, type_: SqlType, name: str | None = None) -> exp.Expr:
-    """Make the node for a parameter that an operator passes to an inner plan.  name: of the outer column that it stands for."""
-    return mark(exp.Parameter(this=exp.Literal.number(number)), type_, parameter=number, column=name)

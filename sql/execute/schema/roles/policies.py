@@ -8,7 +8,6 @@ Not here: what policies do to statements (`dsdb.sql.bind.queries.row_security`).
 """
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.definitions.policies import independent_condition
 from dsdb.sql.bind.definitions.queries import row_scope, stored_query
@@ -29,6 +28,7 @@ from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan
 from dsdb.sql.execute.schema.roles.grants import role_id_of
 from dsdb.sql.parse.rights.policies import AlterPolicyStatement, CreatePolicyStatement, PolicyStatement
+from dsdb.sql.parse.trees import ParseTree
 
 _replace = msgspec.structs.replace
 
@@ -91,7 +91,7 @@ class _PolicyChange:
     def _roles(self, names: tuple[str, ...]) -> tuple[int, ...]:
         return tuple([role_id_of(name, self._editor, self._binder.session) for name in names])
 
-    def _with_conditions(self, policy: PolicyDescriptor, using: exp.Expr | None, check: exp.Expr | None) -> PolicyDescriptor:
+    def _with_conditions(self, policy: PolicyDescriptor, using: ParseTree | None, check: ParseTree | None) -> PolicyDescriptor:
         columns = dict(policy.columns)
         for field, condition in (("using", using), ("check", check)):
             if condition is not None:
@@ -105,7 +105,7 @@ class _PolicyChange:
             )
         return _replace(policy, columns=tuple(sorted(columns.items())))
 
-    def _condition(self, condition: exp.Expr) -> tuple[str, tuple[ViewReference, ...], dict[int, str]]:
+    def _condition(self, condition: ParseTree) -> tuple[str, tuple[ViewReference, ...], dict[int, str]]:
         """Check a condition.  Return its stored text, the tables in its sub-queries, and the columns."""
         binder = self._binder
         scope = row_scope(self._table, binder)
@@ -117,7 +117,7 @@ class _PolicyChange:
         return stored.text, stored.references, {column.column_id: column.name for column in self._table.columns if column.name in used}
 
 
-def compile_condition(tree: exp.Expr, table: TableDescriptor, binder: StatementBinder) -> None:
+def compile_condition(tree: ParseTree, table: TableDescriptor, binder: StatementBinder) -> None:
     """Check that the stored condition of a policy fits a table.  Raises SqlErrors."""
     # Whether somebody may run the sub-queries shows when they do.
     state = query_state(binder.catalog, binder.database.database_id, binder.as_root().context)

@@ -3,7 +3,6 @@
 from collections.abc import Mapping
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -12,6 +11,7 @@ from dsdb.sql.catalog.row_layouts import with_columns
 from dsdb.sql.errors import UndefinedColumnError
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.parse.trees import ParseTree
 
 
 class Alteration:
@@ -30,7 +30,7 @@ class Alteration:
         """Whether all rows must be written again."""
         self.converted: set[int] = set()
         """Ids of columns that get another type and other stored values."""
-        self.values: dict[int, exp.Expr] = {}
+        self.values: dict[int, ParseTree] = {}
         """Expressions over the columns of `first` that compute other values for older rows, by column id."""
         self.added: dict[int, ColumnDescriptor] = {}
         """New columns as they were defined, by id.  Older rows get this default, also if a later action sets another one."""

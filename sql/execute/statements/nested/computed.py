@@ -34,7 +34,7 @@ from dsdb.sql.execute.operators.expressions import compile_single_value
 from dsdb.sql.execute.operators.run import ALL, Meter, Producer, Reader, Run, collect
 from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.execute.routines.languages import Body, language_named
-from dsdb.sql.plan.operators import EngineQuery, EngineStep, Snapshot, walk
+from dsdb.sql.plan.operators import EngineQuery, EngineStep, Snapshot, walk_plan
 from dsdb.sql.plan.tree.queries import plan_tree
 from dsdb.sql.plan.tree.scope import Executor, Options
 from dsdb.sql.resources.worker_thread import without_threads
@@ -104,7 +104,7 @@ class _Function:
                 raise _cannot_wait(self.call.routine)
             root = plan_tree(query, Options(Executor.ROWS, False, False, lambda _: None, ())).root
             root = root.source if isinstance(root, Snapshot) else root
-            if any(isinstance(each, EngineQuery | EngineStep) for each in walk(root)):
+            if any(isinstance(each, EngineQuery | EngineStep) for each in walk_plan(root)):
                 raise _cannot_wait(self.call.routine)
             self._plans[key] = _Plan(query.columns, compile_operator(root), compile_single_value(query))
         return self._plans[key]
