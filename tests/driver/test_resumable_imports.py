@@ -123,6 +123,16 @@ def test_an_interrupted_import_continues_with_the_same_statement(
     assert broken.copies + sent == PARTS + (step == "COPY" and not is_late)
 
 
+def test_staged_rows_must_satisfy_a_constraint_that_came_after_them(connection: Connection, target: str, files: str) -> None:
+    text = f"COPY {target} FROM '{files}' (RESUMABLE)"
+    with Broken(connection, lambda sql, _: "XX000" if "FINISH" in sql else None), pytest.raises(dsdb.InternalError):
+        connection.execute(text)
+    connection.execute(f"ALTER TABLE {target} ADD CHECK (id <> 7)")
+    with pytest.raises(dsdb.IntegrityError, match="violates check constraint"):
+        connection.execute(text)
+    assert summary(connection)[0] == 0
+
+
 def test_repeating_a_completed_import_loads_nothing_again(connection: Connection, target: str, files: str) -> None:
     text = f"COPY {target} FROM '{files}' (RESUMABLE)"
     with Broken(connection, lambda sql, _: "XX000" if "FORGET" in sql else None):

@@ -154,3 +154,18 @@ def test_a_large_update_locks_its_rows_after_a_conflict(tmp_path: Path, mode: st
             is_done.set()
             writer.join()
         assert one(large, "SELECT sum(a), sum(b) FROM t") == (5000, sum(counts))
+
+
+def test_a_handler_catches_a_duplicate_among_many_new_rows(db: Connection) -> None:
+    insert = f"INSERT INTO t SELECT g, g, 0 FROM generate_series({ROWS}, {ROWS + 99}) g"
+    handler = "EXCEPTION WHEN unique_violation THEN DELETE FROM t WHERE id = 1"
+    db.execute(f"BEGIN; SET LOCAL executor = engine; DO $$ BEGIN {insert}; {handler}; END $$; COMMIT")
+    assert one(db, "SELECT min(id), max(id) FROM t") == (2, ROWS)
+
+
+@pytest.mark.parametrize("last", [2, ROWS], ids=["by rows", "by columns"])
+def test_children_move_to_a_key_whose_own_children_the_same_merge_deletes(db: Connection, last: int) -> None:
+    db.execute("CREATE TABLE c (id int, t int REFERENCES t ON DELETE CASCADE ON UPDATE CASCADE); INSERT INTO c VALUES (1, 1), (2, 2)")
+    actions = "WHEN MATCHED AND id > 1 THEN UPDATE SET id = id - 1 WHEN MATCHED THEN DELETE"
+    db.execute(f"MERGE INTO t USING generate_series(1, {last}) g ON id = g {actions}")
+    assert one(db, "SELECT * FROM c") == (2, 1)

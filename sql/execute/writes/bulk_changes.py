@@ -188,14 +188,17 @@ async def _check_absent(index: TableRows, rows: Ordered, statement: WritingState
 
 
 def _must_read_keys(rows: TableRows, execution: Execution) -> bool:
-    """Tell whether unique keys are read before they are written.  A table that the transaction itself has created needs no such reads.
+    """Tell whether unique keys are read before they are written.
 
-    A duplicate key that a flush finds ends the transaction, because it is unknown which other rows were stored; but with a savepoint it
-    must be able to continue.  Below SERIALIZABLE the read locks the keys: to a flush, one that others wrote since the statement
-    began would be a conflict.
+    A duplicate key that a flush finds ends the transaction, because it is unknown which other rows were stored.  But it must be able to
+    continue after a savepoint, also that of a routine's handler or of a run of `executemany`.  Below SERIALIZABLE the read locks the keys,
+    unless the transaction has created the table: to a flush, a key that others wrote since the statement began would be a conflict.
     """
     transaction = execution.session.transaction
-    is_locking = execution.is_weak and execution.unique_keys_locked < LOCKED_ROWS_MAX
-    if transaction is None or not (transaction.savepoints or is_locking):
+    if transaction is None:
+        return False
+    if transaction.savepoints or execution.caller is not None or execution.session.next_runs:
+        return True
+    if not execution.is_weak or execution.unique_keys_locked >= LOCKED_ROWS_MAX:
         return False
     return transaction.catalog is None or transaction.catalog.table_by_id(rows.table.table_id) is not None

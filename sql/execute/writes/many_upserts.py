@@ -32,7 +32,7 @@ from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.key_groups import KeyGroups, KeySorter, Places, keys_in_pieces
 from dsdb.sql.execute.writes.on_conflict import OnConflict, RepeatedKeyError
 from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX, lock_in_order
-from dsdb.sql.execute.writes.step_forms import Phase
+from dsdb.sql.execute.writes.step_forms import Phase, Steps
 from dsdb.sql.execute.writes.stored_rows import Stored, stored_rows
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.ports.transactions import LockStrength, StatementRetryError
@@ -68,7 +68,10 @@ class ManyUpserts:
         self._conflict, self._writing, self._execution = conflict, writing, writing.run.execution
         self._write, self._columns, self._rows = conflict.compiled.write, conflict.compiled.columns, writing.writer.rows
         self._arbiters = conflict.arbiters
-        self._update = None if conflict.update is None else conflict.update.cut(Phase.STORE)[0]
+        self._sought = [each for each in self._arbiters if not (each.is_primary and self._rows.key_columns()[0].hidden)]
+        """Without the index of row ids, which are always new."""
+        self._update = conflict.update
+        self._make_update, self._store_update = (conflict.update or Steps(())).cut(Phase.STORE)
         self._schema = arrow_schema([ResultColumn(f"c{at}", column.type) for at, column in enumerate(self._columns)])
 
     async def write(self, found: pa.Table, give: Callable[[Sequence[Row]], object]) -> None:
@@ -106,9 +109,7 @@ class ManyUpserts:
 
     async def _keys_to_lock(self, proposed: pa.Table) -> AsyncGenerator[list[bytes], None]:
         txn, runner = self._writing.statement.txn, self._execution.services.runner
-        for arbiter in self._arbiters:
-            if arbiter.is_primary and self._rows.key_columns()[0].hidden:
-                continue  # row ids are always new
+        for arbiter in self._sought:
             async with aclosing(self._groups(proposed, arbiter)) as parts:
                 async for groups in parts:
                     is_wanted, row_keys = np.ones(len(groups.keys), np.bool_), list[bytes]()
@@ -154,9 +155,7 @@ class ManyUpserts:
 
     async def _skip_conflicts(self, updates: _Updates) -> None:
         is_inserted, repeated = updates.is_inserted, list[Places]()
-        for arbiter in self._arbiters:
-            if arbiter.is_primary and self._rows.key_columns()[0].hidden:
-                continue  # row ids are always new
+        for arbiter in self._sought:
             # For each row that shares its key with others, the number of the first of them.
             firsts = np.full(len(is_inserted), -1)
             async with aclosing(self._groups(updates.proposed, arbiter)) as parts:
@@ -205,7 +204,6 @@ class ManyUpserts:
 
     async def _update_rows(self, groups: KeyGroups, stored: Stored, updates: _Updates) -> list[int]:
         """Decide on the proposed rows that meet some stored ones.  Return the place of an updating one that another follows, if any."""
-        assert self._update is not None, "the clause has it"
         places, owners = groups.rows_of(stored.places)
         numbers, *excluded = [column.take(places) for column in groups.columns]
         updates.is_inserted[numbers.to_numpy()] = False
@@ -217,7 +215,7 @@ class ManyUpserts:
         updating = updating[np.diff(owners[updating], prepend=-1) > 0]
         both, numbers, places, owners = both.take(updating), numbers.take(updating), places[updating], owners[updating]
         olds = table_batch(self._rows, both.columns[: len(self._columns)])
-        news = await self._update.columns(olds, both, self._writing)
+        news = await self._make_update.columns(olds, both, self._writing)
         if await self._moves_keys(self._arbiters[0], olds, news) or await self._moves_keys(self._write.writer.primary, olds, news):
             raise MovedKeyError(row_parts(updates.proposed, self._columns))
         names = [*self._schema.names * 2, "number"]
@@ -243,9 +241,8 @@ class ManyUpserts:
 
         async with self._writing.by_columns():
             for batch in batches_of(updated):
-                assert self._conflict.update is not None, "the clause has updated rows"
                 olds, news = (table_batch(self._rows, batch.columns[begin : begin + width]) for begin in (0, width))
-                await written(await self._conflict.update.cut(Phase.STORE)[1].columns(olds, news, self._writing))
+                await written(await self._store_update.columns(olds, news, self._writing))
             for rows in _chosen(proposed, is_inserted):
                 await written(await self._conflict.insert.columns(None, rows, self._writing))
         if write.is_returning:

@@ -105,3 +105,12 @@ SELECT 1
 SELECT nextval('nope');
 ---
 42P01 relation "nope" does not exist
+
+# The hidden ids of a table without a primary key are not the session's last value.
+CREATE TABLE keyless (n int GENERATED ALWAYS AS IDENTITY (START 70)); INSERT INTO keyless DEFAULT VALUES; SELECT lastval();
+---
+CREATE TABLE
+INSERT 0 1
+lastval
+70
+SELECT 1
