@@ -14,7 +14,7 @@ Invariants:
 - No node joins rows of an incomplete buffer.
 - Parts that nobody fetches are dropped after BUFFERED_S.
 
-Not here: which queries use an exchange (`dsdb.sql.plan.distributed_joins`, `repartition`); what runs one (`gather`).
+Not here: which queries use an exchange (`dsdb.sql.plan.runs.distributed_joins`, `repartition`); what runs one (`gather`).
 """
 
 import time

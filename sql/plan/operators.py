@@ -27,11 +27,11 @@ from dsdb.sql.bind.relational import SubQueryKind
 from dsdb.sql.bind.writes.bound_write import Write
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.parse.trees import Fact, find_all
-from dsdb.sql.plan.index_paths import IndexPath
-from dsdb.sql.plan.inverted_paths import InvertedPath
-from dsdb.sql.plan.nearest_paths import NearestOrder
-from dsdb.sql.plan.select import SelectPlan
-from dsdb.sql.plan.spans import KeyAccess
+from dsdb.sql.plan.access.index_paths import IndexPath
+from dsdb.sql.plan.access.inverted_paths import InvertedPath
+from dsdb.sql.plan.access.nearest_paths import NearestOrder
+from dsdb.sql.plan.access.spans import KeyAccess
+from dsdb.sql.plan.engine.select import SelectPlan
 from dsdb.sql.ports.transactions import LockStrength, RowWait
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import SqlType

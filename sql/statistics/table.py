@@ -73,7 +73,7 @@ class TableStatistics(msgspec.Struct, frozen=True, array_like=True, dict=True):
 
     @cached_property
     def of_indexes(self) -> "dict[int, TableStatistics]":
-        """Cache of the statistics of indexes as tables, by index id (`dsdb.sql.plan.index_statistics`)."""
+        """Cache of the statistics of indexes as tables, by index id (`dsdb.sql.plan.estimates.index_statistics`)."""
         return {}
 
     @cached_property
@@ -99,7 +99,7 @@ class TableStatistics(msgspec.Struct, frozen=True, array_like=True, dict=True):
 
     @cached_property
     def estimates(self) -> dict[Any, tuple[Any, Any]]:
-        """Cache of the planner's estimates from these statistics (`dsdb.sql.plan.estimate`)."""
+        """Cache of the planner's estimates from these statistics (`dsdb.sql.plan.estimates.estimate`)."""
         return {}
 
     @cached_property

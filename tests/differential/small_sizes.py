@@ -23,8 +23,8 @@ from dsdb.node import parts
 from dsdb.sql.execute.engine import query_engine
 from dsdb.sql.execute.engine_queries import local_semi_joins
 from dsdb.sql.execute.operators import bulk_limits, scans
-from dsdb.sql.plan import distributed_joins, late_materialisation, semi_joins, strategy, text_codes
-from dsdb.sql.plan.select import BroadcastPlans, SelectPlan
+from dsdb.sql.plan.engine.select import BroadcastPlans, SelectPlan
+from dsdb.sql.plan.runs import distributed_joins, late_materialisation, semi_joins, strategy, text_codes
 from dsdb.sql.ports.table_scan import TableScan
 from dsdb.storage.columnar.blocks import chunk
 from dsdb.storage.columnar.nearest import search

@@ -9,7 +9,7 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.sql.plan import distributed_joins, strategy
+from dsdb.sql.plan.runs import distributed_joins, strategy
 
 ROWS = 60_000
 

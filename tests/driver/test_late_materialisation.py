@@ -8,7 +8,7 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.sql.plan import late_materialisation
+from dsdb.sql.plan.runs import late_materialisation
 
 ROWS = 100_000
 COLUMNS = "id, part, customer, a, b, word"

@@ -8,7 +8,7 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.sql.plan import semi_joins
+from dsdb.sql.plan.runs import semi_joins
 
 ORDERS, LINES = 20_000, 4
 

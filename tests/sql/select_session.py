@@ -22,10 +22,10 @@ from dsdb.sql.catalog.descriptors import (
 from dsdb.sql.execute.engine.query_engine import EngineLimits, QueryEngine
 from dsdb.sql.execute.engine_queries.select import QueryRun
 from dsdb.sql.parse.parser import parse_statements
-from dsdb.sql.plan.estimate import nothing_known
+from dsdb.sql.plan.engine.select import SelectPlan, plan_select
+from dsdb.sql.plan.estimates.estimate import nothing_known
 from dsdb.sql.plan.explain.stages import explain_stages, text_lines
-from dsdb.sql.plan.select import SelectPlan, plan_select
-from dsdb.sql.plan.strategy import choose_strategy
+from dsdb.sql.plan.runs.strategy import choose_strategy
 from dsdb.sql.ports.table_scan import TableScan
 from dsdb.sql.ports.transactions import ExchangeStage, LeafStage
 from dsdb.sql.rows.result_columns import rows_of_batch

@@ -13,8 +13,8 @@ from dsdb.sql.bind.queries.whole_query import bind_whole_query
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.bind.scalars.coerce import ParameterTypes
 from dsdb.sql.parse.parser import parse_statements
-from dsdb.sql.plan.estimate import OTHER_SHARE, ROWS_DEFAULT, LeafEstimate, distinct_left, joined_rows
-from dsdb.sql.plan.select import LeafPlan, plan_select
+from dsdb.sql.plan.engine.select import LeafPlan, plan_select
+from dsdb.sql.plan.estimates.estimate import OTHER_SHARE, ROWS_DEFAULT, LeafEstimate, distinct_left, joined_rows
 from dsdb.sql.statistics.gathering import SAMPLE_BYTES, Gathering
 from dsdb.sql.statistics.table import TableStatistics
 from dsdb.sql.table.table_rows import rows_of

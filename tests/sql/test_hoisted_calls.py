@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.plan import distributed_joins
+from dsdb.sql.plan.runs import distributed_joins
 from dsdb.sql.ports.transactions import LeafStage
 from tests.sql.conformance import LocalDatabase
 

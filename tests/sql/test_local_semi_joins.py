@@ -8,8 +8,8 @@ import pytest
 import trio
 
 from dsdb.sql.execute.engine_queries import local_semi_joins, select
-from dsdb.sql.plan import key_filters
-from dsdb.sql.plan.key_filters import KeyFilter, filtered
+from dsdb.sql.plan.runs import key_filters
+from dsdb.sql.plan.runs.key_filters import KeyFilter, filtered
 from tests.sql.select_session import SelectSession, shown
 
 ROWS_LEFT = {

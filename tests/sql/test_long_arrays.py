@@ -14,7 +14,7 @@ from dsdb.sql.errors import OutOfMemoryError, ProgramLimitError, SqlError
 from dsdb.sql.execute.connection.result import Parameter
 from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.functions.arrays import search
-from dsdb.sql.plan import long_lists
+from dsdb.sql.plan.runs import long_lists
 from dsdb.sql.resources.memory_budget import ACCOUNT
 from dsdb.sql.types.long_arrays import parse_long_array
 from dsdb.sql.types.sql_type import INT, TEXT, SqlType, TypeName, array_of

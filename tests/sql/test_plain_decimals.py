@@ -5,7 +5,7 @@ from decimal import Decimal
 
 import trio
 
-from dsdb.sql.plan.stages import gateway_sql
+from dsdb.sql.plan.runs.stages import gateway_sql
 from tests.sql.select_session import SelectSession, shown
 
 FIXED = ["-99.99", "-1.50", "0.00", "1.50", "1.51", "99.99"]

@@ -14,7 +14,7 @@ from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
 from dsdb.sql.parse.parser import parse_expression
-from dsdb.sql.plan.spans import SPANS_MAX, KeyAccess, key_access, spans_of
+from dsdb.sql.plan.access.spans import SPANS_MAX, KeyAccess, key_access, spans_of
 from dsdb.sql.table.table_rows import primary_key, rows_of
 from dsdb.sql.types.sql_type import INT, TEXT, SqlType, TypeName
 from dsdb.storage.datum import Datum

@@ -12,10 +12,10 @@ from dsdb.sql.errors import DivisionByZeroError, OutOfMemoryError
 from dsdb.sql.execute.engine.query_engine import EngineLimits
 from dsdb.sql.execute.engine_queries import leaves
 from dsdb.sql.execute.engine_queries.select import QueryRun
-from dsdb.sql.plan import strategy
-from dsdb.sql.plan.distributed_joins import with_hash_join
-from dsdb.sql.plan.join_keys import KeyEdge
-from dsdb.sql.plan.select import SelectPlan
+from dsdb.sql.plan.engine.join_keys import KeyEdge
+from dsdb.sql.plan.engine.select import SelectPlan
+from dsdb.sql.plan.runs import strategy
+from dsdb.sql.plan.runs.distributed_joins import with_hash_join
 from dsdb.sql.ports.transactions import ExchangeBrokenError, LeafStage, RangeUnavailableError
 from dsdb.sql.rows.result_columns import arrow_schema
 from dsdb.sql.types.sql_type import INT

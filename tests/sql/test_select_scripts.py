@@ -18,9 +18,9 @@ import trio
 
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
-from dsdb.sql.plan import distributed_joins, strategy
-from dsdb.sql.plan.partial import Partitioning
-from dsdb.sql.plan.select import LeafPlan, SelectPlan
+from dsdb.sql.plan.engine.partial import Partitioning
+from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
+from dsdb.sql.plan.runs import distributed_joins, strategy
 from dsdb.sql.ports.transactions import PartitionOrder
 from dsdb.sql.statistics.table import serialize_table
 from dsdb.sql.types import sql_type

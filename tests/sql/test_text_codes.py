@@ -7,8 +7,8 @@ import pytest
 import trio
 
 from dsdb.sql.execute.engine_queries import select
-from dsdb.sql.plan import text_codes
-from dsdb.sql.plan.select import SelectPlan
+from dsdb.sql.plan.engine.select import SelectPlan
+from dsdb.sql.plan.runs import text_codes
 from tests.sql.select_session import SelectSession, shown
 
 BY_CITY = "SELECT city, age, count(*) FROM users GROUP BY city, age ORDER BY"

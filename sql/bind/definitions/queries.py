@@ -12,11 +12,10 @@ from sqlglot import exp
 from dsdb.sql.bind.definitions.expressions import text_to_store
 from dsdb.sql.bind.queries.change_functions import ChangesSource
 from dsdb.sql.bind.queries.query import bind_query
-from dsdb.sql.bind.queries.reads import used_columns
 from dsdb.sql.bind.queries.references import named_tables
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState
-from dsdb.sql.bind.queries.whole_query import query_state
+from dsdb.sql.bind.queries.whole_query import query_state, used_columns
 from dsdb.sql.bind.relational import Output, Select
 from dsdb.sql.bind.scalars.coerce import coerce_condition
 from dsdb.sql.bind.statements.binder import StatementBinder

@@ -20,7 +20,6 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import conjunction, conjuncts_of, constant, constant_of, is_constant
 from dsdb.sql.bind.facts import EXACT_COLUMNS, SHOWS_HIDDEN
 from dsdb.sql.bind.queries.change_functions import bind_changes, is_change_function
-from dsdb.sql.bind.queries.reads import check_catalog_table
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn, check_aliases
 from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState, refuse_clauses
@@ -37,6 +36,7 @@ from dsdb.sql.catalog.dependencies import whole_database
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import SELECT
 from dsdb.sql.catalog.references import ViewReference
+from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names, schema_name
 from dsdb.sql.catalog.stored.indexed_routines import has_indexed_ids
 from dsdb.sql.catalog.system_tables import is_virtual, virtual_schema
@@ -44,6 +44,7 @@ from dsdb.sql.errors import (
     AmbiguousColumnError,
     DuplicateColumnError,
     FeatureNotSupportedError,
+    InsufficientPrivilegeError,
     InvalidColumnReferenceError,
     InvalidSampleError,
     ObjectNotInStateError,
@@ -283,7 +284,7 @@ def _named_relation(
     columns = tuple([each if each.hidden else msgspec.structs.replace(each, row_name=each.name) for each in columns])
     # An outer join reads the hidden key to tell whether a whole row is NULL.  That needs no right, and no view depends on it.
     ids = {found.engine_name: column.column_id for found, column in zip(columns, table.columns) if not found.hidden}
-    check_catalog_table(table, state.row_access)
+    _check_catalog_table(table, state.row_access)
     if reference is not None:
         columns, schema = as_referenced(columns, table, reference), reference.schema
         # A whole row also has the columns that were added later.
@@ -297,6 +298,17 @@ def _named_relation(
                 state.named[position] = named
     qualifier = () if alias or is_given(table) else (state.database, schema)
     return Relation(alias=alias.name if alias else name, columns=rename_columns(columns, alias, name), qualifier=qualifier, row_type=table)
+
+
+_OF_SUPERUSERS = {"pg_authid": "table", "pg_shadow": "view"}
+"""Relations of pg_catalog that PostgreSQL shows to superusers only."""
+
+
+def _check_catalog_table(table: TableDescriptor, access: Access | None) -> None:
+    """Check that a reader may name a table, if it is one of pg_catalog.  Raises InsufficientPrivilegeError."""
+    is_closed = table.name in _OF_SUPERUSERS and is_virtual(table) and virtual_schema(table) == "pg_catalog"
+    if is_closed and access is not None and not access.role.is_superuser:
+        raise InsufficientPrivilegeError(f"permission denied for {_OF_SUPERUSERS[table.name]} {table.name}")
 
 
 def _schema_of(state: QueryState, table: TableDescriptor) -> str:

@@ -1,6 +1,6 @@
 """Binds the clauses that can follow any query: ORDER BY, LIMIT, OFFSET, FETCH.
 
-Not here: evaluating LIMIT and OFFSET, which happens when the query runs (`dsdb.sql.plan.stages`).
+Not here: evaluating LIMIT and OFFSET, which happens when the query runs (`dsdb.sql.plan.runs.stages`).
 """
 
 from dataclasses import replace

@@ -1,4 +1,9 @@
-"""Binds the query of a statement, checks the rights that it needs, and gives all that the planner must know about it."""
+"""Binds the query of a statement, checks the rights that it needs, and gives all that the planner must know about it.
+
+Invariants:
+- A query needs rights on the tables, views and sequences that its text names.  A view reads its tables with the rights of its owner,
+  unless it has security_invoker.
+"""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -11,7 +16,6 @@ from dsdb.sql.bind.facts import IS_CHECKED, KEEPS_OIDS
 from dsdb.sql.bind.queries.barriers import lift_policy_queries
 from dsdb.sql.bind.queries.output_names import result_column
 from dsdb.sql.bind.queries.query import bind_query, cast_query
-from dsdb.sql.bind.queries.reads import check_reads, used_columns
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery
 from dsdb.sql.bind.queries.state import Environment, QueryState, UserName
 from dsdb.sql.bind.relational import Modify, Query, Select
@@ -21,6 +25,7 @@ from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.catalog.dependencies import record_columns
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.port import CatalogSnapshot
+from dsdb.sql.catalog.roles import Right
 from dsdb.sql.functions import OVERLOADS, Volatility
 from dsdb.sql.rows.result_columns import ResultColumn, with_origin
 from dsdb.sql.types.sql_type import BIGINT, SqlType
@@ -102,6 +107,26 @@ def query_state(catalog: CatalogSnapshot, database_id: int, context: BindContext
     """Make the state for binding one statement's queries; sub-queries in its scalars are bound by it too."""
     database = catalog.database_by_id(database_id)
     return QueryState(catalog, database_id, "" if database is None else database.name, context, bind_query)
+
+
+def used_columns(state: QueryState, bound: BoundQuery) -> set[str]:
+    """Return the engine names of the columns of tables that a query uses."""
+    return column_names([bound.tree, *[condition for source in state.sources for condition in source.filters]])
+
+
+def check_reads(state: QueryState, bound: BoundQuery) -> None:
+    """Check the user's right to read what a query names.  Raises InsufficientPrivilegeError."""
+    used: set[str] | None = None
+    own = [(named, state.context.access) for named in state.reads]
+    for named, access in own:
+        if access is not None:
+            access.check_schema(named.table)
+    for named, access in (*own, *state.stored_reads):
+        if access is None or access.may(named.table, Right.SELECT):
+            continue
+        if used is None:
+            used = used_columns(state, bound)
+        access.check_reached(named.table, Right.SELECT, [column_id for name, column_id in named.columns.items() if name in used])
 
 
 def whole_query(state: QueryState, bound: BoundQuery) -> WholeQuery:

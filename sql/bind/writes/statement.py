@@ -3,10 +3,9 @@
 from sqlglot import exp
 
 from dsdb.sql.bind.queries.query import bind_query, cast_query
-from dsdb.sql.bind.queries.reads import check_reads
 from dsdb.sql.bind.queries.scope import BoundQuery
 from dsdb.sql.bind.queries.state import Environment, QueryState
-from dsdb.sql.bind.queries.whole_query import WholeQuery, whole_query
+from dsdb.sql.bind.queries.whole_query import WholeQuery, check_reads, whole_query
 from dsdb.sql.bind.relational import Select, TableInput, ValuesList
 from dsdb.sql.bind.writes.bound_write import Write, write_of
 from dsdb.sql.bind.writes.changes import bind_change, bind_merge

@@ -1,6 +1,6 @@
 """ANALYZE: collects statistics of tables now.  VACUUM does nothing else, because nodes remove old versions of rows by themselves.
 
-Not here: how they are collected (`dsdb.sql.statistics`), shown (`show.statistics_rows`) and used (`dsdb.sql.plan.estimate`).
+Not here: how they are collected (`dsdb.sql.statistics`), shown (`show.statistics_rows`) and used (`dsdb.sql.plan.estimates.estimate`).
 """
 
 from dsdb.sql.bind.statements.binder import StatementBinder

@@ -8,7 +8,7 @@ the function.
 Invariants:
 - The new column has the call's results.  Unless the call `is_certain`, it may have NULL for others, which the query then computes itself.
 
-Not here: which calls are computed so (`dsdb.sql.plan.hoisted_calls`).
+Not here: which calls are computed so (`dsdb.sql.plan.runs.hoisted_calls`).
 """
 
 from collections.abc import Sequence

@@ -18,12 +18,12 @@ import pyarrow as pa
 import trio
 
 from dsdb.sql.execute.engine.spool import Spool
-from dsdb.sql.plan.estimate import nothing_known
+from dsdb.sql.plan.engine.select import LeafPlan
+from dsdb.sql.plan.estimates.estimate import nothing_known
 from dsdb.sql.plan.explain.report import QueryReport
-from dsdb.sql.plan.select import LeafPlan
-from dsdb.sql.plan.semi_joins import join_keys
-from dsdb.sql.plan.stages import exchange_stage, leaf_schema, leaf_stage, parted_stage
-from dsdb.sql.plan.strategy import BroadcastTooLargeError, GatherLeaves
+from dsdb.sql.plan.runs.semi_joins import join_keys
+from dsdb.sql.plan.runs.stages import exchange_stage, leaf_schema, leaf_stage, parted_stage
+from dsdb.sql.plan.runs.strategy import BroadcastTooLargeError, GatherLeaves
 from dsdb.sql.ports.stage_reports import NO_REPORTS
 from dsdb.sql.ports.transactions import StageRunner, Transaction
 from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy

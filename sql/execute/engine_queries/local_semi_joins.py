@@ -7,10 +7,10 @@ its scans.  So this module goes from the smallest table to the largest, and filt
 "Predicate transfer", 2024].  It needs no statistics: it counts the rows, and tries each filter on a sample.
 
 Invariants:
-- The query is unchanged, and gives the same result over the remaining rows (`dsdb.sql.plan.join_keys`).
+- The query is unchanged, and gives the same result over the remaining rows (`dsdb.sql.plan.engine.join_keys`).
 - The conditions of a table that gives keys are evaluated twice, so they must not be volatile or call Python.
 
-Not here: the semi-joins of leaves that run on other nodes (`dsdb.sql.plan.semi_joins`).
+Not here: the semi-joins of leaves that run on other nodes (`dsdb.sql.plan.runs.semi_joins`).
 """
 
 import math
@@ -28,10 +28,10 @@ from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.functions.python_udfs import UDF_CALLS
-from dsdb.sql.plan.join_keys import KeyEdge
-from dsdb.sql.plan.key_filters import KEYS_MAX, KeyFilter, filtered, is_filterable
-from dsdb.sql.plan.select import LeafPlan, SelectPlan
-from dsdb.sql.plan.stages import scan_name, view_sql
+from dsdb.sql.plan.engine.join_keys import KeyEdge
+from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
+from dsdb.sql.plan.runs.key_filters import KEYS_MAX, KeyFilter, filtered, is_filterable
+from dsdb.sql.plan.runs.stages import scan_name, view_sql
 from dsdb.sql.python.vector_functions import functions_in
 from dsdb.sql.resources.memory_budget import tied
 from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy

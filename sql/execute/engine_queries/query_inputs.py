@@ -13,7 +13,7 @@ from dsdb.sql.execute.context.as_of import past_timestamp
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.context.table_changes import TableChanges
 from dsdb.sql.execute.context.table_history import lacking_columns, lacking_error, table_versions, was_filled
-from dsdb.sql.plan.select import ChangesInput
+from dsdb.sql.plan.engine.select import ChangesInput
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.timestamp import Timestamp
 

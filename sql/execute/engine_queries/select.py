@@ -1,4 +1,4 @@
-"""Runs planned queries by the strategy that the planner chooses (`dsdb.sql.plan.strategy`).
+"""Runs planned queries by the strategy that the planner chooses (`dsdb.sql.plan.runs.strategy`).
 
     StreamLeaf     leaf ══ batches ══▶ result
     RunLocally     scans ══ semi-joins ══ tables t1_rows, … ══▶ engine ══▶ result      the leaves' queries stand within the gateway's
@@ -29,13 +29,13 @@ from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.execute.engine_queries.leaves import gather
 from dsdb.sql.execute.engine_queries.local_semi_joins import reduce_scans
 from dsdb.sql.execute.engine_queries.stream import as_result, stream_leaf
-from dsdb.sql.plan.estimate import StatisticsOf, nothing_known
+from dsdb.sql.plan.engine.select import ChangesInput, GivenInput, SelectPlan, streamed_changes
+from dsdb.sql.plan.engine.virtual_inputs import KEYS_MAX, add_joined_values, filtered_values
+from dsdb.sql.plan.estimates.estimate import StatisticsOf, nothing_known
 from dsdb.sql.plan.explain.report import QueryReport
-from dsdb.sql.plan.select import ChangesInput, GivenInput, SelectPlan, streamed_changes
-from dsdb.sql.plan.stages import gateway_sql, local_sql, scan_name
-from dsdb.sql.plan.strategy import BroadcastTooLargeError, GatherLeaves, RunLocally, Strategy, StreamLeaf, choose_strategy, fallback
-from dsdb.sql.plan.text_codes import NOT_ENCODED, EncodedScans, encode_texts, find_encodable
-from dsdb.sql.plan.virtual_inputs import KEYS_MAX, add_joined_values, filtered_values
+from dsdb.sql.plan.runs.stages import gateway_sql, local_sql, scan_name
+from dsdb.sql.plan.runs.strategy import BroadcastTooLargeError, GatherLeaves, RunLocally, Strategy, StreamLeaf, choose_strategy, fallback
+from dsdb.sql.plan.runs.text_codes import NOT_ENCODED, EncodedScans, encode_texts, find_encodable
 from dsdb.sql.ports.transactions import ExchangeBrokenError, StageRunner, Transaction
 from dsdb.sql.resources.memory_budget import tied
 from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy

@@ -6,9 +6,9 @@ from contextlib import aclosing
 import msgspec
 import pyarrow as pa
 
-from dsdb.sql.plan.late_materialisation import KeysFirst
-from dsdb.sql.plan.stages import leaf_schema
-from dsdb.sql.plan.strategy import StreamLeaf
+from dsdb.sql.plan.runs.late_materialisation import KeysFirst
+from dsdb.sql.plan.runs.stages import leaf_schema
+from dsdb.sql.plan.runs.strategy import StreamLeaf
 from dsdb.sql.ports.stage_reports import StageReport
 from dsdb.sql.ports.transactions import LeafStage, StageRunner, Transaction
 from dsdb.sql.rows.result_columns import arrow_schema

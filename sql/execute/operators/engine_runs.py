@@ -13,11 +13,11 @@ from dsdb.sql.execute.engine.spool import SpoolPart
 from dsdb.sql.execute.engine_queries.query_inputs import ChangeInputs
 from dsdb.sql.execute.engine_queries.select import QueryRun
 from dsdb.sql.execute.operators.run import ALL, Collected, Producer, Run
+from dsdb.sql.plan.engine.select import SelectPlan
 from dsdb.sql.plan.explain.report import QueryReport
-from dsdb.sql.plan.index_choice import IndexedQuery, with_indexes
 from dsdb.sql.plan.operators import EngineQuery
-from dsdb.sql.plan.select import SelectPlan
-from dsdb.sql.plan.strategy import Strategy
+from dsdb.sql.plan.runs.index_choice import IndexedQuery, with_indexes
+from dsdb.sql.plan.runs.strategy import Strategy
 from dsdb.sql.resources.memory_budget import UNCOUNTED_ROWS, HeldRows
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX
 from dsdb.sql.resources.worker_thread import is_statement_heavy, mark_if_long, run_in_thread_if_heavy

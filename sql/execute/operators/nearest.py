@@ -24,7 +24,7 @@ from dsdb.sql.catalog.options.storage_parameters import number_of
 from dsdb.sql.execute.operators.expressions import Compile, compile_awaited
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
 from dsdb.sql.execute.operators.steps import filtering
-from dsdb.sql.plan.nearest_paths import NearestOrder
+from dsdb.sql.plan.access.nearest_paths import NearestOrder
 from dsdb.sql.plan.operators import Scan
 from dsdb.sql.ports.table_scan import TableScan
 from dsdb.sql.ports.transactions import LeafStage

@@ -20,8 +20,8 @@ from dsdb.sql.execute.operators.nearest import compile_nearest
 from dsdb.sql.execute.operators.read_ahead import reading_ahead
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run, give
 from dsdb.sql.execute.operators.steps import filtering
+from dsdb.sql.plan.access.spans import SPANS_MAX
 from dsdb.sql.plan.operators import ReadPresent, Scan
-from dsdb.sql.plan.spans import SPANS_MAX
 from dsdb.sql.plan.tree.scans import LOOKUP_COST
 from dsdb.sql.ports.transactions import LockStrength, SpanScan
 from dsdb.sql.resources.worker_thread import BYTES_MAX, run_in_thread

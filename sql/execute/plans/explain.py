@@ -24,7 +24,7 @@ from dsdb.sql.plan.explain.nodes import Describer, Facts
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.explain.stages import StageLines, add_counts, explain_stages
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, Operator, Subplan, parts_of
-from dsdb.sql.plan.strategy import RunLocally, Strategy, choose_strategy
+from dsdb.sql.plan.runs.strategy import RunLocally, Strategy, choose_strategy
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.table_rows import Row, rows_of
 from dsdb.sql.types.sql_type import TEXT

@@ -21,7 +21,7 @@ from dsdb.sql.execute.operators.matching_rows import lock_ahead, lock_matching, 
 from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.writing import Writing
-from dsdb.sql.plan.spans import KeyAccess, key_access
+from dsdb.sql.plan.access.spans import KeyAccess, key_access
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.table.table_rows import Row

@@ -7,7 +7,7 @@ Invariants:
 - An infinite value or a NaN makes the result NaN.  The engine's own aggregates fail for these or ignore them, so they get 0 instead.
 - A result that needs a division by a variance of 0 is NULL.
 
-Not here: the fields of the SQL templates (`general`), merging the results of several nodes (`dsdb.sql.plan.partial`).
+Not here: the fields of the SQL templates (`general`), merging the results of several nodes (`dsdb.sql.plan.engine.partial`).
 """
 
 import math

@@ -14,14 +14,14 @@ from typing import Any, NamedTuple
 
 from sqlglot import exp
 
+import dsdb.sql.plan.operators as ops
 from dsdb.sql.bind.bound import routine_of
 from dsdb.sql.bind.queries.state import UserName
 from dsdb.sql.catalog.descriptors import IndexDescriptor
-from dsdb.sql.plan import operators as ops
+from dsdb.sql.plan.access.index_paths import index_paths
 from dsdb.sql.plan.explain.formats import Counts, Node
 from dsdb.sql.plan.explain.scalars import Parameters, ScalarPrinter, joined_by_and
 from dsdb.sql.plan.explain.stages import StageLines, unusable_indexes
-from dsdb.sql.plan.index_paths import index_paths
 from dsdb.sql.ports.stage_reports import FragmentCounts
 from dsdb.sql.ports.transactions import RowWait
 from dsdb.sql.text.names import quoted_name

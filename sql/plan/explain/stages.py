@@ -30,15 +30,15 @@ from dsdb.sql.catalog.stored.collation_versions import has_other_version
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.system_tables import virtual_schema
 from dsdb.sql.errors import UndefinedObjectError
-from dsdb.sql.plan.estimate import StatisticsOf, estimate_leaf, nothing_known
+from dsdb.sql.plan.access.index_paths import IndexPath
+from dsdb.sql.plan.engine.join_keys import KeyEdge
+from dsdb.sql.plan.engine.partial import Partitioning
+from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
+from dsdb.sql.plan.estimates.estimate import StatisticsOf, estimate_leaf, nothing_known
 from dsdb.sql.plan.explain.report import QueryReport
-from dsdb.sql.plan.index_choice import NO_CHOICES, IndexChoice
-from dsdb.sql.plan.index_paths import IndexPath
-from dsdb.sql.plan.join_keys import KeyEdge
-from dsdb.sql.plan.partial import Partitioning
-from dsdb.sql.plan.select import LeafPlan, SelectPlan
-from dsdb.sql.plan.stages import INPUT, gateway_sql, view_sql
-from dsdb.sql.plan.strategy import GatherLeaves, RunLocally, Strategy, StreamLeaf
+from dsdb.sql.plan.runs.index_choice import NO_CHOICES, IndexChoice
+from dsdb.sql.plan.runs.stages import INPUT, gateway_sql, view_sql
+from dsdb.sql.plan.runs.strategy import GatherLeaves, RunLocally, Strategy, StreamLeaf
 from dsdb.sql.ports.stage_reports import FragmentCounts, StageReport
 from dsdb.sql.ports.table_scan import ColumnCall
 from dsdb.sql.ports.transactions import LeafStage, StageRunner

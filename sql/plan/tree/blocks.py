@@ -33,7 +33,7 @@ from dsdb.sql.bind.rewriting import (
 )
 from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.parse.trees import copy_of
-from dsdb.sql.plan.nearest_paths import as_approximate
+from dsdb.sql.plan.access.nearest_paths import as_approximate
 from dsdb.sql.plan.operators import Append, Distinct, Estimate, Limit, Operator, Scan, Sort, walk_plan
 from dsdb.sql.plan.tree.groups import aggregated, blocking, windowed
 from dsdb.sql.plan.tree.joins import plan_from

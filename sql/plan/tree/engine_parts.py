@@ -17,6 +17,7 @@ from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.relational import GroupElement, Item, Output, Query, Select, TableInput, filler, outputs_of
 from dsdb.sql.bind.rewriting import column_names, find_relations, rewritten, with_scalars_rewritten
 from dsdb.sql.functions import OVERLOADS, FunctionKind
+from dsdb.sql.plan.engine.select import SelectPlan, plan_select
 from dsdb.sql.plan.operators import (
     Adaptive,
     EngineQuery,
@@ -29,7 +30,6 @@ from dsdb.sql.plan.operators import (
     Window,
     walk_plan,
 )
-from dsdb.sql.plan.select import SelectPlan, plan_select
 from dsdb.sql.plan.tree.scalars import is_immediate, projected
 from dsdb.sql.plan.tree.scope import EngineOnlyError, Executor, Request, Scope
 from dsdb.sql.rows.client_tables import given_descriptor

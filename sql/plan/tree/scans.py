@@ -18,13 +18,12 @@ from dsdb.sql.bind.bound import routine_of
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.rewriting import column_names, has_query, is_effect
 from dsdb.sql.parse.trees import walk
-from dsdb.sql.plan.estimate import ROWS_DEFAULT
-from dsdb.sql.plan.index_paths import IndexPath, index_paths
-from dsdb.sql.plan.inverted_paths import InvertedPath, inverted_path
-from dsdb.sql.plan.key_direction import key_direction
-from dsdb.sql.plan.nearest_paths import NearestOrder, nearest_order
+from dsdb.sql.plan.access.index_paths import IndexPath, index_paths
+from dsdb.sql.plan.access.inverted_paths import InvertedPath, inverted_path
+from dsdb.sql.plan.access.nearest_paths import NearestOrder, nearest_order
+from dsdb.sql.plan.access.spans import NULL_VALUE, Items, KeyAccess, Value, key_access, key_direction
+from dsdb.sql.plan.estimates.estimate import ROWS_DEFAULT
 from dsdb.sql.plan.operators import Estimate, Operator, Scan
-from dsdb.sql.plan.spans import NULL_VALUE, Items, KeyAccess, Value, key_access
 from dsdb.sql.plan.tree.scalars import CONDITION_SHARE, filtered, is_immediate, plan_scalar
 from dsdb.sql.plan.tree.scope import EngineOnlyError, NoOrderError, Request, Scope
 from dsdb.sql.statistics.table import TableStatistics

@@ -22,7 +22,7 @@ from dsdb.sql.bind.rewriting import Tree, column_names, find_relations, has_effe
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.sessions.effects import NEXT_VALUE
-from dsdb.sql.plan.estimate import StatisticsOf
+from dsdb.sql.plan.estimates.estimate import StatisticsOf
 from dsdb.sql.plan.operators import Arguments, Operator
 from dsdb.sql.plan.tree.recursions import needs_lazy_steps
 from dsdb.sql.ports.transactions import RowWait

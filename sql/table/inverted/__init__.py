@@ -6,7 +6,7 @@
 
 Importing this package registers all classes.
 
-Not here: choosing an index (`dsdb.sql.plan.inverted_paths`), and reading it (`dsdb.sql.execute.operators.inverted_search`).
+Not here: choosing an index (`dsdb.sql.plan.access.inverted_paths`), and reading it (`dsdb.sql.execute.operators.inverted_search`).
 """
 
 from dsdb.sql.table.inverted import documents, pairs, paths, ranges, scalars, trigrams, words

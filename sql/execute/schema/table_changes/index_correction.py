@@ -32,7 +32,7 @@ from dsdb.sql.execute.schema.table_changes.part_writes import PartSize, write_pa
 from dsdb.sql.execute.schema.table_changes.rewrite import error_of_old_row
 from dsdb.sql.execute.schema.table_changes.work_parts import WorkParts
 from dsdb.sql.execute.writes.ordered_rows import Ordered
-from dsdb.sql.plan.stages import streamed
+from dsdb.sql.plan.runs.stages import streamed
 from dsdb.sql.ports.transactions import LeafStage, SideTable, Transaction
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.table.index_table import is_inverted

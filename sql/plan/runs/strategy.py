@@ -23,14 +23,14 @@ from typing import TypeAlias
 
 import msgspec
 
-from dsdb.sql.plan.distributed_joins import plan_distributed
-from dsdb.sql.plan.estimate import StatisticsOf
-from dsdb.sql.plan.hoisted_calls import hoist_in_query
-from dsdb.sql.plan.join_keys import KeyEdge
-from dsdb.sql.plan.late_materialisation import KeysFirst, plan_keys_first
-from dsdb.sql.plan.select import SelectPlan
-from dsdb.sql.plan.semi_joins import estimates, looked_up_max, plan_by_keys, plan_semi_joins
-from dsdb.sql.plan.stages import leaf_scan, leaf_stage, row_count
+from dsdb.sql.plan.engine.join_keys import KeyEdge
+from dsdb.sql.plan.engine.select import SelectPlan
+from dsdb.sql.plan.estimates.estimate import StatisticsOf
+from dsdb.sql.plan.runs.distributed_joins import plan_distributed
+from dsdb.sql.plan.runs.hoisted_calls import hoist_in_query
+from dsdb.sql.plan.runs.late_materialisation import KeysFirst, plan_keys_first
+from dsdb.sql.plan.runs.semi_joins import estimates, looked_up_max, plan_by_keys, plan_semi_joins
+from dsdb.sql.plan.runs.stages import leaf_scan, leaf_stage, row_count
 from dsdb.sql.ports.table_scan import ColumnCall, TableScan
 from dsdb.sql.ports.transactions import LeafStage, StageRunner
 from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy

@@ -59,9 +59,9 @@ from dsdb.sql.functions import OVERLOADS, decimals
 from dsdb.sql.functions.aggregates.statistics import SPREADS, engine_exact_spread
 from dsdb.sql.functions.sort_keys import engine_extreme
 from dsdb.sql.parse.trees import copy_of
-from dsdb.sql.plan.block_rows import BlockRows, block_rows, read_once
-from dsdb.sql.plan.first_rows import first_rows
-from dsdb.sql.plan.join_keys import KeyEdge
+from dsdb.sql.plan.engine.block_rows import BlockRows, block_rows, read_once
+from dsdb.sql.plan.engine.first_rows import first_rows
+from dsdb.sql.plan.engine.join_keys import KeyEdge
 from dsdb.sql.ports.transactions import PartitionOrder
 from dsdb.sql.types.sql_type import DOUBLE, NUMERIC, SqlType, TypeName
 

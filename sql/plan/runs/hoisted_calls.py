@@ -26,9 +26,9 @@ from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import OVERLOADS, TYPE_CODES, Overload
 from dsdb.sql.parse.trees import copy_of
-from dsdb.sql.plan.estimate import StatisticsOf, estimate_leaf
-from dsdb.sql.plan.partial import LeafTail
-from dsdb.sql.plan.select import LeafPlan, SelectPlan
+from dsdb.sql.plan.engine.partial import LeafTail
+from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
+from dsdb.sql.plan.estimates.estimate import StatisticsOf, estimate_leaf
 from dsdb.sql.ports.table_scan import ColumnCall
 from dsdb.sql.types.sql_type import BOOL, SqlType, TypeName
 from dsdb.storage.datum import Datum

@@ -17,10 +17,10 @@ from typing import NamedTuple
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb.sql.plan.estimate import LeafEstimate, StatisticsOf, estimate_leaf, matching_share
-from dsdb.sql.plan.join_keys import KeyEdge
-from dsdb.sql.plan.select import SelectPlan
-from dsdb.sql.plan.stages import key_column
+from dsdb.sql.plan.engine.join_keys import KeyEdge
+from dsdb.sql.plan.engine.select import SelectPlan
+from dsdb.sql.plan.estimates.estimate import LeafEstimate, StatisticsOf, estimate_leaf, matching_share
+from dsdb.sql.plan.runs.stages import key_column
 from dsdb.sql.ports.transactions import LeafStage, StageRunner
 from dsdb.storage.datum import Datum
 

@@ -39,7 +39,7 @@ from dsdb.sql.catalog.stored.collation_versions import has_other_version
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.parse.trees import copy_of, walk
-from dsdb.sql.plan.spans import KeyAccess, key_access
+from dsdb.sql.plan.access.spans import KeyAccess, key_access
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
 

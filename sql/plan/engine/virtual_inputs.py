@@ -21,7 +21,7 @@ from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.parse.trees import find
-from dsdb.sql.plan.join_keys import KeyEdge
+from dsdb.sql.plan.engine.join_keys import KeyEdge
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.storage.datum import Datum
 

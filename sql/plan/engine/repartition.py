@@ -29,8 +29,8 @@ from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.relational import Output, Relational, Select, TableInput, outputs_of
 from dsdb.sql.bind.rewriting import column_names, has_query, sorted_by, transformed, with_columns, written_order
 from dsdb.sql.bind.scalars.calls import contains_aggregate
-from dsdb.sql.plan.block_rows import BlockRows, block_rows, read_once
-from dsdb.sql.plan.partial import PartialQuery, Partitioning, SplitQuery
+from dsdb.sql.plan.engine.block_rows import BlockRows, block_rows, read_once
+from dsdb.sql.plan.engine.partial import PartialQuery, Partitioning, SplitQuery
 from dsdb.sql.types.sql_type import TypeName
 
 HASHED_TYPES = (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT, TypeName.TEXT, TypeName.DATE)

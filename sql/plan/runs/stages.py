@@ -25,10 +25,10 @@ from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError, NumericOutOfRangeError
 from dsdb.sql.functions import decimals
-from dsdb.sql.plan.estimate import StatisticsOf
-from dsdb.sql.plan.hoisted_calls import hoist_in_leaf
-from dsdb.sql.plan.partial import LeafTail, PartialQuery
-from dsdb.sql.plan.select import LeafPlan, SelectPlan
+from dsdb.sql.plan.engine.partial import LeafTail, PartialQuery
+from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
+from dsdb.sql.plan.estimates.estimate import StatisticsOf
+from dsdb.sql.plan.runs.hoisted_calls import hoist_in_leaf
 from dsdb.sql.ports.table_scan import TableScan
 from dsdb.sql.ports.transactions import ExchangeStage, LeafStage, PartitionedLeaf, SideTable
 from dsdb.sql.python.vector_functions import functions_in
@@ -241,7 +241,7 @@ def local_sql(
     """Return a whole query over scans: the gateway's, with the query of each leaf in place of its name.
 
     selected: the column that marks the visible rows, in scans that have it; encoded: positions of outputs that come as numbers in place of
-    texts (`dsdb.sql.plan.text_codes`); is_narrow: compute decimals in 64 bits where possible, which fails if they overflow
+    texts (`dsdb.sql.plan.runs.text_codes`); is_narrow: compute decimals in 64 bits where possible, which fails if they overflow
     (`decimals.in_64_bits`).  Raises SqlErrors about a parameter's value.
     """
     assert plan.gateway is not None, "a streaming plan has no query at the gateway"

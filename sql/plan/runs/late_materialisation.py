@@ -15,10 +15,10 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import call_of
 from dsdb.sql.functions.registry import OVERLOADS, Volatility
 from dsdb.sql.parse.trees import find_all, walk
-from dsdb.sql.plan.estimate import StatisticsOf, estimate_leaf
-from dsdb.sql.plan.select import LeafPlan
-from dsdb.sql.plan.semi_joins import looked_up_max
-from dsdb.sql.plan.stages import leaf_stage
+from dsdb.sql.plan.engine.select import LeafPlan
+from dsdb.sql.plan.estimates.estimate import StatisticsOf, estimate_leaf
+from dsdb.sql.plan.runs.semi_joins import looked_up_max
+from dsdb.sql.plan.runs.stages import leaf_stage
 from dsdb.sql.ports.transactions import LeafStage
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.datum import Datum

@@ -13,10 +13,10 @@ import msgspec
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb.sql.plan.estimate import LeafEstimate, StatisticsOf, estimate_leaf
-from dsdb.sql.plan.join_keys import KeyEdge
-from dsdb.sql.plan.partial import Partitioning
-from dsdb.sql.plan.select import LeafPlan, SelectPlan
+from dsdb.sql.plan.engine.join_keys import KeyEdge
+from dsdb.sql.plan.engine.partial import Partitioning
+from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
+from dsdb.sql.plan.estimates.estimate import LeafEstimate, StatisticsOf, estimate_leaf
 from dsdb.sql.ports.transactions import PartitionOrder, StageRunner
 from dsdb.sql.statistics.table import serialize_table
 from dsdb.storage.datum import Datum

@@ -29,10 +29,10 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.trees import find, find_all
-from dsdb.sql.plan.index_statistics import index_statistics
-from dsdb.sql.plan.sampled import SampledRows, UnclearError, constant_value
-from dsdb.sql.plan.select import LeafPlan
-from dsdb.sql.plan.spans import NULL_VALUE, values_for
+from dsdb.sql.plan.access.spans import NULL_VALUE, values_for
+from dsdb.sql.plan.engine.select import LeafPlan
+from dsdb.sql.plan.estimates.index_statistics import index_statistics
+from dsdb.sql.plan.estimates.sampled import SampledRows, UnclearError, constant_value
 from dsdb.sql.resources.worker_thread import is_statement_heavy
 from dsdb.sql.statistics.table import COMMON_LEAST, ColumnStatistics, TableStatistics
 from dsdb.sql.table.table_rows import rows_of

@@ -20,7 +20,7 @@ from dsdb.sql.catalog.descriptors import IndexDescriptor
 from dsdb.sql.catalog.options.operator_classes import key_types
 from dsdb.sql.catalog.options.vector_indexes import finds_nearest, holds_vectors, metric_of
 from dsdb.sql.parse.trees import copy_of, walk
-from dsdb.sql.plan.index_paths import bound_index
+from dsdb.sql.plan.access.index_paths import bound_index
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.storage.columnar.nearest.request import Metric
 

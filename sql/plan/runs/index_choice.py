@@ -13,9 +13,9 @@ from typing import NamedTuple
 
 import msgspec
 
-from dsdb.sql.plan.estimate import StatisticsOf, estimate_leaf
-from dsdb.sql.plan.long_lists import scan_long_lists
-from dsdb.sql.plan.select import LeafPlan, SelectPlan
+from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
+from dsdb.sql.plan.estimates.estimate import StatisticsOf, estimate_leaf
+from dsdb.sql.plan.runs.long_lists import scan_long_lists
 from dsdb.storage.datum import Datum
 
 

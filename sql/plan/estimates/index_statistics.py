@@ -16,7 +16,7 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.trees import find_all
-from dsdb.sql.plan.index_paths import IndexPath
+from dsdb.sql.plan.access.index_paths import IndexPath
 from dsdb.sql.statistics.distinct import DistinctValues
 from dsdb.sql.statistics.table import ColumnStatistics, TableStatistics, common_values, serialize_table
 from dsdb.sql.table.index_table import expression_columns

@@ -26,8 +26,8 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.python_udfs import UDF_CALLS
 from dsdb.sql.parse.trees import walk
-from dsdb.sql.plan.index_paths import bound_index
-from dsdb.sql.plan.spans import is_value, keeps_order
+from dsdb.sql.plan.access.index_paths import bound_index
+from dsdb.sql.plan.access.spans import is_value, keeps_order
 from dsdb.sql.table.index_table import index_table, is_inverted
 from dsdb.sql.table.inverted.operator_class import EVERYTHING, NOTHING, AtLeast, Between, InvertedClass, Need, all_of, any_of
 from dsdb.sql.table.inverted.stored_entries import classes_of, stored_bounds

@@ -13,9 +13,9 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.parse.trees import find_all
-from dsdb.sql.plan.estimate import StatisticsOf
-from dsdb.sql.plan.select import LeafPlan, SelectPlan
-from dsdb.sql.plan.spans import Items, values_for
+from dsdb.sql.plan.access.spans import Items, values_for
+from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
+from dsdb.sql.plan.estimates.estimate import StatisticsOf
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import TypeName
 from dsdb.storage.datum import Datum

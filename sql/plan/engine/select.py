@@ -35,14 +35,13 @@ from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.parse.trees import walk
+from dsdb.sql.plan.access.index_paths import IndexPath, index_paths
+from dsdb.sql.plan.access.spans import KeyAccess, key_access, key_direction
+from dsdb.sql.plan.engine.join_keys import KeyEdge, edges_to, key_edges
+from dsdb.sql.plan.engine.partial import LeafTail, PartialQuery, SplitQuery, split
+from dsdb.sql.plan.engine.repartition import repartition_blocks
+from dsdb.sql.plan.engine.virtual_inputs import VirtualInput, virtual_input
 from dsdb.sql.plan.engine_rewrites.passes import rewrite_for_engine
-from dsdb.sql.plan.index_paths import IndexPath, index_paths
-from dsdb.sql.plan.join_keys import KeyEdge, edges_to, key_edges
-from dsdb.sql.plan.key_direction import key_direction
-from dsdb.sql.plan.partial import LeafTail, PartialQuery, SplitQuery, split
-from dsdb.sql.plan.repartition import repartition_blocks
-from dsdb.sql.plan.spans import KeyAccess, key_access
-from dsdb.sql.plan.virtual_inputs import VirtualInput, virtual_input
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import NUMERIC

@@ -4,6 +4,8 @@
     └ equal ┘ └── equal ─┘  └ range ┘  └ residual: no key column narrows behind a range
 
 `key_access` reads the form of the conditions, once for each text.  `KeyAccess.spans` computes the spans for given parameters.
+`key_direction` tells whether their rows, forwards or backwards, satisfy an ORDER BY.  It ignores a key column that is pinned to one value;
+one with several values ends the match.
 
 Invariants:
 - The spans hold exactly the rows that satisfy the conditions taken from the conjunction; all others stay in the residual.
@@ -23,6 +25,7 @@ from dsdb.sql.bind.bound import call_of, has_value, type_of
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.scalars.inlining import row_maker
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.stored.collation_versions import has_other_version
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.parse.trees import find
 from dsdb.sql.ports.table_scan import ColumnBound
@@ -430,3 +433,35 @@ def _boundable(value: Datum, column_type: SqlType) -> Datum:
     if isinstance(value, int):
         return value if column_type.is_integer or name in (TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ) else None
     return value if isinstance(value, str) and name in (TypeName.TEXT, TypeName.VARCHAR) else None
+
+
+def key_direction(order: Sequence[exp.Expr], positions: Mapping[str, int], access: KeyAccess) -> bool | None:
+    """Return whether an ORDER BY of one table wants the highest key first; None if its order is not the key's.
+
+    order: its elements, without names of outputs (`block_rows.written_out`); positions: of the table's columns, by engine name.
+    """
+    if has_other_version(access.table.primary) or any(len(values) > 1 or isinstance(values[0], Items) for values in access.equal):
+        return None
+    table, rows, pinned = access.table, rows_of(access.table), len(access.equal)
+    # Rows with a NULL in a unique key may have the same one, and follow each other by the suffix.
+    left = [*table.primary.columns, *table.primary.null_suffix][pinned:]
+    directions: set[bool] = set()
+    for element in order:
+        position = positions.get(element.this.name) if isinstance(element.this, exp.Column) else None
+        if position is None or not table.columns[position].type.definition.is_key_order:
+            return None
+        if not compare_alike(type_of(element.this), table.columns[position].type):
+            return None
+        if position in rows.key_positions[:pinned] or not left:
+            # The column is the same in all rows, or follows a whole key.
+            continue
+        part = left.pop(0)
+        is_descending = bool(element.args.get("desc"))
+        # NULL is the largest value in keys, and by default in ORDER BY.
+        has_null = table.columns[position].nullable and not (position == access.ordered_position and access.next_position is None)
+        is_default = bool(element.args.get("nulls_first")) == is_descending or not has_null
+        if table.columns[position].column_id != part.column_id or not is_default:
+            return None
+        # A column of the key may descend itself.
+        directions.add(is_descending != part.descending)
+    return directions.pop() if len(directions) == 1 else None

@@ -18,8 +18,8 @@ from sqlglot import exp
 from dsdb.sql.bind.relational import GroupElement, Select
 from dsdb.sql.bind.rewriting import nodes_in
 from dsdb.sql.parse.trees import find_all
-from dsdb.sql.plan.select import LeafPlan, SelectPlan
-from dsdb.sql.plan.stages import scan_name
+from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
+from dsdb.sql.plan.runs.stages import scan_name
 from dsdb.sql.types.sql_type import TypeName
 
 CODED_ROWS_MIN = 100_000

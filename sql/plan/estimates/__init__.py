@@ -1,0 +1,1 @@
+"""Estimates the rows of leaves, by the statistics and samples of their tables."""
