@@ -127,8 +127,10 @@ PURE = (
 """Cores without I/O.  They get time and randomness as arguments."""
 IMPURE_MODULES = {"asyncio", "logging", "secrets", "socket", "threading", "time", "trio"}
 
-SCALAR_EVALUATORS = ("dsdb.sql.execute.operators.", "dsdb.sql.execute.writes.", "dsdb.sql.execute.engine_queries.stream")
-"""The modules that run the bound scalars of a plan, which are annotated trees."""
+SCALAR_COMPILER = "dsdb.sql.execute.operators.expressions"
+"""The only module of execution that knows the classes of bound scalars."""
+WITHOUT_SQLGLOT = ("dsdb.sql.execute.", "dsdb.sql.functions.", "dsdb.sql.catalog.", "dsdb.sql.table.", "dsdb.sql.types.")
+FACT_KEEPER = "dsdb.sql.parse.trees"
 TREE_ATTRIBUTES = {"args", "bfs", "dfs", "find_all", "find_ancestor", "meta", "named_selects", "this", "unalias", "unnest", "walk"}
 """The ways into a tree."""
 TEXT_PARSERS = {"parse_statements", "parse_type"}
@@ -329,14 +331,14 @@ def libraries_are_declared(tree: Tree) -> Iterator[Fault]:
 
 
 def execution_reads_no_parse_tree(tree: Tree) -> Iterator[Fault]:
-    """`sql/execute` takes bound statements.  It hands trees on unread, and only its evaluators look into bound scalars."""
+    """`sql/execute` takes bound statements.  It hands trees on unread, and reads bound scalars through accessors."""
     do = "read the tree in sql/bind, and pass a typed value"
     for source in tree.sources:
-        if not source.module.startswith("dsdb.sql.execute."):
+        if not source.module.startswith(WITHOUT_SQLGLOT):
             continue
-        evaluates = source.module.startswith(SCALAR_EVALUATORS)
+        compiles = source.module == SCALAR_COMPILER
         for node, module, _ in source.imports:
-            if module.split(".")[0] == "sqlglot" and ast.unparse(node) != "from sqlglot import exp":
+            if module.split(".")[0] == "sqlglot" and not (compiles and ast.unparse(node) == "from sqlglot import exp"):
                 yield source.fault(node, f"import of {module}", do)
             elif module.startswith("dsdb.sql.parse") and not module.startswith(PARSER_OF_BODIES):
                 names = [alias.name for alias in node.names] if isinstance(node, ast.ImportFrom) else [module]
@@ -346,16 +348,19 @@ def execution_reads_no_parse_tree(tree: Tree) -> Iterator[Fault]:
             if not isinstance(use, ast.Attribute):
                 continue
             if isinstance(use.value, ast.Name) and use.value.id == "exp":
-                if use.attr != "Expr" and not (evaluates and _makes_scalars(use.attr)):
+                if use.attr != "Expr" and not (compiles and issubclass(getattr(exp, use.attr), exp.Condition)):
                     yield source.fault(use, f"exp.{use.attr}", do)
-            elif use.attr in TREE_ATTRIBUTES and not evaluates:
+            elif use.attr in TREE_ATTRIBUTES and source.module.startswith("dsdb.sql.execute."):
                 yield source.fault(use, f"{spelled(use)} looks into a tree", do)
 
 
-def _makes_scalars(name: str) -> bool:
-    """Tell whether a name of sqlglot makes scalars, or the FILTER, ORDER BY or frame of a call."""
-    found = getattr(exp, name, None)
-    return name == "column" or (isinstance(found, type) and issubclass(found, exp.Condition | exp.Filter | exp.Ordered | exp.WindowSpec))
+def facts_are_declared(tree: Tree) -> Iterator[Fault]:
+    """Only `Fact` touches the `meta` of a node.  mypy cannot check its keys, and the copies of a node share it."""
+    for source in tree.sources:
+        has_trees = source.module.startswith("dsdb.sql.") or any(module.startswith("sqlglot") for _, module, _ in source.imports)
+        for node in source.nodes if has_trees and source.module != FACT_KEEPER else ():
+            if isinstance(node, ast.Attribute) and node.attr in ("meta", "_meta", "meta_get", "update_positions"):
+                yield source.fault(node, f"{spelled(node)} has untyped keys", "declare a Fact in sql/bind/facts.py")
 
 
 def types_are_asked_not_named(tree: Tree) -> Iterator[Fault]:
@@ -647,6 +652,7 @@ RULES: tuple[Rule, ...] = (
     imports_are_spelled_in_full,
     libraries_are_declared,
     execution_reads_no_parse_tree,
+    facts_are_declared,
     types_are_asked_not_named,
     cores_have_no_clock,
     files_are_short,

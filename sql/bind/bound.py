@@ -4,7 +4,7 @@
     Column                            column                    column_of
     Literal, Boolean, Null            constant                  is_constant, constant_of
     Parameter                         parameter                 parameter_of
-    Anonymous, Add, …                 call, call_by_key         call_of, overload_of, arguments_of, routine_of
+    Anonymous, also for `+`, …        call, call_by_key         call_of, overload_of, arguments_of, routine_of
     Case                              case_of                   branches_of, else_of
     And, Or                           balanced                  conjuncts_of
     Not, Is, Cast, EQ, LT, …          mark, null_test           arguments_of
@@ -125,6 +125,8 @@ def overload_of(node: exp.Expr) -> Overload:
 
 def arguments_of(node: exp.Expr) -> list[exp.Expr]:
     """Return the arguments of a call or the operands of an operator, in order."""
+    if type(node) is exp.Anonymous:
+        return list(node.expressions)
     return [operand for operand in (node.this, node.expression, *node.expressions) if isinstance(operand, exp.Expr)]
 
 

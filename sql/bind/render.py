@@ -69,23 +69,13 @@ from dsdb.sql.functions.decimals import (
 )
 from dsdb.sql.functions.domains.checks import TESTED_ITEMS
 from dsdb.sql.functions.sort_keys import engine_equality_key, engine_first_of_keys, engine_sort_key
+from dsdb.sql.parse.dialect.nodes import COMPARISONS, SYMBOLS
 from dsdb.sql.types.sql_type import BYTEA, DOUBLE, INTERVAL, NUMERIC, SqlType, TypeName
 from dsdb.sql.types.text_format import render_constant as render_constant
 from dsdb.storage.arrays import ShapedArray
 
 SUMMED_PRECISION_MAX = 26
 """Sums of values with up to so many digits fit the engine's DECIMAL."""
-
-_SYMBOLS: dict[type[exp.Expr], str] = {
-    exp.EQ: "=",
-    exp.NEQ: "<>",
-    exp.LT: "<",
-    exp.LTE: "<=",
-    exp.GT: ">",
-    exp.GTE: ">=",
-    exp.NullSafeEQ: "IS NOT DISTINCT FROM",
-    exp.NullSafeNEQ: "IS DISTINCT FROM",
-}
 
 
 def engine_output(column_sql: str, type_: SqlType) -> str:
@@ -374,7 +364,7 @@ def _render_parameter(node: exp.Expr) -> str:
 
 def _render_comparison(node: exp.Expr) -> str:
     one, other = _comparable(node.this, node.expression, key=_key_for(type(node)))
-    return f"({one} {_SYMBOLS[type(node)]} {other})"
+    return f"({one} {SYMBOLS[type(node)]} {other})"
 
 
 def _key_for(comparison: type[exp.Expr]) -> Callable[[str, SqlType], str]:
@@ -387,7 +377,7 @@ def _render_quantified(node: Quantified) -> str:
     key = _key_for(node.comparison) if _has_own_key(ours) or ours.is_array else _comparison_key if NUMERIC in (ours, theirs) else None
     if key is not None:
         value, rows = key(value, ours), f"(SELECT {key('v', theirs)} FROM {rows} AS q(v))"
-    return f"({value} IN {rows})" if node.is_in else f"({value} {_SYMBOLS[node.comparison]} {node.rows.kind.name} {rows})"
+    return f"({value} IN {rows})" if node.is_in else f"({value} {SYMBOLS[node.comparison]} {node.rows.kind.name} {rows})"
 
 
 def _render_sub_query(node: SubQuery) -> str:
@@ -456,7 +446,7 @@ _RENDERERS: dict[type[exp.Expr], Callable[[Any], str]] = {
     exp.And: lambda node: engine_connector(node, render),
     exp.Or: lambda node: engine_connector(node, render),
     exp.Not: lambda node: f"(NOT {render(node.this)})",
-    **dict.fromkeys(_SYMBOLS, _render_comparison),
+    **dict.fromkeys(COMPARISONS, _render_comparison),
     exp.Is: lambda node: f"({render(node.this)} IS NULL)",
     exp.In: _render_in,
     exp.Case: _render_case,

@@ -29,7 +29,7 @@ from dsdb.sql.bind.relational import CteReference, Item, Join, JoinSide, Output,
 from dsdb.sql.bind.rewriting import column_names, is_effect
 from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.bind.scalars.coerce import coerce, common_type
-from dsdb.sql.bind.scalars.operators import compare
+from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.stored.notes import JoinedColumn, UsingPair, note_since, sighting_of
 from dsdb.sql.catalog.dependencies import whole_database

@@ -35,7 +35,7 @@ from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate
 from dsdb.sql.bind.queries.scope import BaseSource, QueryScope
 from dsdb.sql.bind.relational import GroupElement, GroupingKind, GroupingList, Output, SubQuery
 from dsdb.sql.bind.rewriting import columns_in, rewritten, rewritten_by_level
-from dsdb.sql.bind.scalars.operators import compare
+from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.errors import GroupingError, StatementTooComplexError
@@ -48,7 +48,7 @@ GROUPING = "grouping(each...)"
 
 
 def is_same(left: exp.Expr, right: exp.Expr, *, may_miss: bool = False) -> bool:
-    """Return whether two bound expressions are equal, including the types, overloads and DISTINCT in their meta.
+    """Return whether two bound expressions are equal, including their types, overloads and DISTINCT.
 
     may_miss: a wrong "no" changes no result, so literals that differ now may stay parameters.
     """

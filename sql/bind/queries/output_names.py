@@ -18,9 +18,6 @@ _CAST_NAMES: dict[TypeName, str] = {
 }
 
 _NODE_NAMES: tuple[tuple[type[exp.Expr], str], ...] = (
-    (exp.Coalesce, "coalesce"),
-    (exp.Explode, "unnest"),
-    (exp.Nullif, "nullif"),
     (exp.Exists, "exists"),
     (exp.Tuple, "row"),
     (exp.Array, "array"),
@@ -70,7 +67,7 @@ def _name(node: exp.Expr, type_name: TypeName | None) -> str | None:
         case exp.Alias():
             return str(node.alias)
         case exp.Column() | exp.Dot():
-            return "unnest" if isinstance(node.args.get("expression"), exp.Explode) else str(node.name)
+            return str(node.name)
         case exp.Paren() | exp.Collate() | exp.Bracket():
             return _name(node.this, type_name)
         case exp.Cast():

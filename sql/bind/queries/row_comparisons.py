@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from sqlglot import exp
 
 from dsdb.sql.bind.facts import EXACT_COLUMNS
-from dsdb.sql.bind.scalars.operators import row_of
+from dsdb.sql.bind.scalars.conditions import row_of
 from dsdb.sql.parse.trees import copy_of, walk
 
 _COMPARISONS = (exp.EQ, exp.NEQ, exp.LT, exp.LTE, exp.GT, exp.GTE)

@@ -31,7 +31,7 @@ from dsdb.sql.bind.relational import GroupElement, GroupingKind, GroupingList, I
 from dsdb.sql.bind.rewriting import column_names, has_unseen_spellings, has_volatile, has_window
 from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.scalars.coerce import refuse_equality
-from dsdb.sql.bind.scalars.operators import compare
+from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.overloads import equality_key, make_call
 from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.errors import (

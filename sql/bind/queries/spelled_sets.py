@@ -20,7 +20,7 @@ from dsdb.sql.bind.bound import column, conjunction, constant, mark, type_of
 from dsdb.sql.bind.queries.scope import BoundQuery
 from dsdb.sql.bind.queries.state import QueryState
 from dsdb.sql.bind.relational import Compound, Output, Query, Select, SetOperator
-from dsdb.sql.bind.scalars.operators import compare
+from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.sql_type import INT

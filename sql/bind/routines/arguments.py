@@ -10,6 +10,7 @@ from sqlglot import exp
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.functions import BY_NAME
+from dsdb.sql.parse.dialect.nodes import name_parts_of
 from dsdb.sql.parse.parser import parse_expression, position_of
 from dsdb.sql.parse.trees import copy_of, walk, without_positions
 
@@ -72,7 +73,7 @@ def dotted_name(call: exp.Expr) -> tuple[str, ...]:
     """Return the name of a call, with the schema that the node above it has."""
     above = call.parent
     if isinstance(above, exp.Dot) and call.arg_key == "expression":
-        return (*[part.name for part in above.this.find_all(exp.Identifier, bfs=False)], call.name)
+        return (*[part.name for part in name_parts_of(above.this)], call.name)
     if isinstance(above, exp.Table):
         return (*filter(None, (above.catalog, above.db)), call.name)
     return (call.name,)

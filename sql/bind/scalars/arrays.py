@@ -15,7 +15,7 @@ from dsdb.sql.bind.relational import SubQuery, SubQueryKind
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, without_fixed_length
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError, WrongObjectTypeError
+from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, WrongObjectTypeError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
@@ -68,8 +68,6 @@ def _array_of_query(query: exp.Expr, binder: Binder) -> exp.Expr:
 def _bind_bracket(node: exp.Expr, binder: Binder) -> exp.Expr:
     position, subscripts = position_of(node), list[exp.Expr]()
     while isinstance(node, exp.Bracket):
-        if len(node.expressions) != 1:
-            raise SqlSyntaxError('syntax error at or near ","', position=position)
         subscripts.insert(0, node.expressions[0])
         node = node.this
     operand = binder.bind(node)
@@ -118,9 +116,7 @@ def slice_ends(subscript: exp.Expr) -> tuple[exp.Expr | None, exp.Expr | None]:
     """Return the parsed bounds of a slice in one dimension, None for an omitted one.  Beside a slice, `[n]` means `[1:n]`."""
     if not isinstance(subscript, exp.Slice):
         return exp.Literal.number(1), subscript
-    if subscript.args.get("step") is not None:
-        raise FeatureNotSupportedError("a slice has two bounds", position=position_of(subscript))
-    return subscript.this, subscript.args.get("expression")
+    return subscript.this, subscript.expression
 
 
 def _subscript(node: exp.Expr, binder: Binder) -> exp.Expr:

@@ -1,9 +1,9 @@
 """The binder of scalar expressions, which calls a rule for each class of syntax node, and the context that the rules need.
 
 Invariants:
-- A node without a rule is rejected (0A000), and so is a node with a part that its rule does not read.
+- A node without a rule is rejected (0A000).
 
-Not here: the rules (`leaves`, `operators`, `special_syntax`, `calls`).
+Not here: the rules (`leaves`, `conditions`, `operators`, `special_syntax`, `calls`).
 """
 
 import copy
@@ -22,7 +22,6 @@ from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.parse.dialect.nodes import PrefixOperator, QualifiedOperator
 from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.rows.client_tables import NO_TABLES, GivenTables
@@ -127,8 +126,6 @@ class Binder:
         rule = _RULES.get(type(node))
         if rule is None:
             raise FeatureNotSupportedError(f"the expression {_sql_excerpt(node)} is not supported", position=position_of(node))
-        if not isinstance(node, exp.Query):  # the query binders check their own clauses
-            refuse_unread(node)
         bound = rule(node, self)
         if (sighting := sighting_of(node)) is not None:
             sighting.type = TYPE.get(bound) or sighting.type
@@ -158,48 +155,6 @@ class Binder:
 def parameter_node(number: int, type_: SqlType, parameters: ParameterTypes) -> exp.Expr:
     """Make a parameter node."""
     return PARAMETER_TYPES.set(parameter(number, type_), parameters)
-
-
-_READ_ALWAYS = frozenset({"this", "expression", "expressions"})
-_READ: dict[type[exp.Expr], frozenset[str]] = {
-    class_: frozenset(names.split())
-    for class_, names in {
-        exp.AtTimeZone: "zone",
-        exp.Array: "value_constructor",
-        exp.Between: "low high symmetric",
-        exp.Bracket: "offset",
-        exp.Case: "ifs default",
-        exp.Cast: "to format default",
-        exp.Column: "table db catalog",
-        exp.Div: "typed safe",
-        exp.DPipe: "safe",
-        exp.If: "true",
-        exp.ILike: "negate",
-        exp.In: "query unnest field",
-        exp.Is: "negate",
-        exp.Like: "negate",
-        exp.Literal: "is_string",
-        exp.Ordered: "desc nulls_first",
-        exp.Operator: "operator",
-        PrefixOperator: "operator",
-        QualifiedOperator: "schema",
-        exp.Overlay: "from_ for_",
-        exp.StrPosition: "substr",
-        exp.Substring: "start length",
-        exp.Trim: "position collation",
-        exp.Window: "partition_by order spec alias over first",
-        exp.WindowSpec: "kind start start_side end end_side exclude",
-    }.items()
-}
-"""The parts of each syntax node that its rule reads, besides _READ_ALWAYS."""
-
-
-def refuse_unread(node: exp.Expr) -> None:
-    """Check that a rule reads all parts of a node.  Raises FeatureNotSupportedError."""
-    for name, value in node.args.items():
-        if value and name not in _READ_ALWAYS and name not in _READ.get(type(node), ()):
-            words = name.rstrip("_").replace("_", " ").upper()
-            raise FeatureNotSupportedError(f"{words} is not supported in {_sql_excerpt(node)}", position=position_of(node))
 
 
 Rule: TypeAlias = Callable[[Any, Binder], exp.Expr]

@@ -19,7 +19,7 @@ from dsdb.sql.bind.routines.arguments import dotted_name
 from dsdb.sql.bind.routines.calls import Resolved, resolve_function
 from dsdb.sql.bind.routines.configured_calls import CONFIGURED_CALLS
 from dsdb.sql.bind.routines.inlining import bind_routine_call
-from dsdb.sql.bind.scalars.binder import Binder, refuse_unread, rule
+from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import (
     cast,
     coerce,
@@ -31,11 +31,11 @@ from dsdb.sql.bind.scalars.coerce import (
     with_blanks,
     without_relabelling,
 )
+from dsdb.sql.bind.scalars.conditions import negated, row_of
 from dsdb.sql.bind.scalars.derived_calls import DERIVED_CALLS
 from dsdb.sql.bind.scalars.evaluate import is_fixed
 from dsdb.sql.bind.scalars.json_building import JSON_AGGREGATES, JSON_CALLS, aggregate_pieces, distinct_aggregate
 from dsdb.sql.bind.scalars.json_records import RECORD_FUNCTIONS, populated
-from dsdb.sql.bind.scalars.operators import negated, row_of
 from dsdb.sql.bind.scalars.overloads import make_call, without_longer_cast
 from dsdb.sql.bind.scalars.ranges import constructed
 from dsdb.sql.bind.scalars.records import bind_with_field, place_of_field
@@ -283,12 +283,7 @@ def _bind_aggregate(node: exp.Expr, name: str, arguments: list[exp.Expr], binder
         arguments[-1] = order.this
     if arguments and isinstance(arguments[0], exp.Distinct):
         distinct = True
-        if arguments[0].args.get("on") is not None:
-            raise SqlSyntaxError("DISTINCT ON is not for aggregates", position=position)
         arguments = [*arguments[0].expressions, *arguments[1:]]
-        if arguments and isinstance(arguments[-1], exp.Order):
-            order = arguments[-1]
-            arguments[-1] = order.this
     if len(arguments) == 1 and isinstance(arguments[0], exp.Star):
         if name != "count" or distinct:
             raise SqlSyntaxError(f"{name}(*) is not a call", position=position)
@@ -308,7 +303,7 @@ def _bind_aggregate(node: exp.Expr, name: str, arguments: list[exp.Expr], binder
     if isinstance(within, exp.WithinGroup):
         if name not in ORDERED_SETS:
             raise UndefinedFunctionError(f"{name} is not an ordered-set aggregate, so it cannot have WITHIN GROUP", position=position)
-        ordered = [_bind_ordered(item, inner) for item in within.args["expression"].expressions]
+        ordered = [_bind_ordered(item, inner) for item in within.expression.expressions]
         if len(ordered) != 1:
             raise FeatureNotSupportedError(f"{name} takes one expression in WITHIN GROUP", position=position)
         # The overload depends on the type of the ordered expression too, as in Postgres.
@@ -344,14 +339,9 @@ def _distinct(call: exp.Expr, is_windowed: bool, position: int | None) -> exp.Ex
 
 
 def _bind_ordered(node: exp.Expr, binder: Binder) -> exp.Ordered:
-    refuse_unread(node)
-    target = node.this if isinstance(node, exp.Ordered) else node
-    bound = refuse_order(binder.bind(target))
-    if is_unknown(bound):
-        bound = coerce(bound, TEXT)
-    descending = bool(node.args.get("desc")) if isinstance(node, exp.Ordered) else False
-    nulls_first = bool(node.args.get("nulls_first")) if isinstance(node, exp.Ordered) else False
-    return exp.Ordered(this=bound, desc=descending, nulls_first=nulls_first)
+    bound = refuse_order(binder.bind(node.this))
+    value = coerce(bound, TEXT) if is_unknown(bound) else bound
+    return exp.Ordered(this=value, desc=bool(node.args.get("desc")), nulls_first=bool(node.args.get("nulls_first")))
 
 
 @rule(exp.WithinGroup)
@@ -365,14 +355,14 @@ def _bind_within_group(node: exp.Expr, binder: Binder) -> exp.Expr:
 @rule(exp.Filter)
 def _bind_filter(node: exp.Expr, binder: Binder) -> exp.Expr:
     if is_hypothetical(node.this):
-        return binder.bind(as_counts(node.this, node.args["expression"].this))
+        return binder.bind(as_counts(node.this, node.expression.this))
     call = binder.bind(node.this)
     if is_window_name(call.name) and not is_aggregate(call):
         raise FeatureNotSupportedError("FILTER is not implemented for non-aggregate window functions", position=position_of(node))
     if not is_aggregate(call):
         raise WrongObjectTypeError("FILTER specified, but the function is not an aggregate", position=position_of(node))
     inner = Binder(binder.scope, binder.context.within("FILTER"))
-    condition = inner.bind_condition(node.args["expression"].this, "FILTER")
+    condition = inner.bind_condition(node.expression.this, "FILTER")
     bound = exp.Filter(this=call, expression=exp.Where(this=condition))
     return mark(bound, type_of(call), nullable=nullable_of(call))
 
@@ -390,8 +380,6 @@ def _bind_window(node: exp.Expr, binder: Binder) -> exp.Expr:
     context = binder.context
     if not context.allow_windows:
         raise WindowingError(f"window functions are not allowed in {context.clause}", position=position)
-    if node.args.get("first") is not None:
-        raise FeatureNotSupportedError("FIRST and LAST of a window are not supported", position=position)
     if node.args.get("alias"):
         raise UndefinedObjectError(f'window "{node.args["alias"].name}" does not exist', position=position)
     inner_context = context.within("a window definition", allow_aggregates=context.allow_aggregates)

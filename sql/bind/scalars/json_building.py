@@ -185,7 +185,7 @@ JSON_AGGREGATES = frozenset({"json_agg", "jsonb_agg", "json_object_agg", "jsonb_
 
 def distinct_aggregate(name: str, arguments: Sequence[exp.Expr], order: exp.Expr | None, binder: Binder) -> exp.Expr:
     """Bind json_agg(DISTINCT value [ORDER BY value]), whose values are sorted."""
-    items = [] if order is None else [item if isinstance(item, exp.Ordered) else exp.Ordered(this=item) for item in order.expressions]
+    items = [] if order is None else order.expressions
     if "object" in name or len(arguments) != 1 or any(item.this != arguments[0] for item in items):
         raise FeatureNotSupportedError(f"this form of {name}(DISTINCT ...) is not supported", hint="Use a sub-query with SELECT DISTINCT.")
     direction = "DESC" if items and items[0].args.get("desc") else "ASC"

@@ -1,8 +1,8 @@
-"""Rules that bind operators: logic, comparison, arithmetic, pattern matching.
+"""Rules that bind operators as calls of their overloads: arithmetic, patterns, and those of JSON, arrays, rows and vectors.
 
-Invariants:
-- The evaluator and the engine compare the types of both operands of a comparison in the same way, without a further cast (`comparable`).
-- A column that is compared with a constant of a similar type gets no cast, so that the planner can derive key ranges.
+    ip <<= ANY (networks)   ─▶   QUANTIFIED(ip, networks, '<<=(inet,inet)', false)
+
+Not here: comparisons and logic, which have nodes of their own (`conditions`).
 """
 
 from decimal import Decimal
@@ -10,454 +10,101 @@ from decimal import Decimal
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import (
-    balanced,
     column,
-    conjunction,
     constant,
     constant_of,
     integer_type,
     is_constant,
-    is_literal,
-    mark,
-    null_test,
-    nullable_of,
     type_of,
 )
-from dsdb.sql.bind.facts import PARAMETER
 from dsdb.sql.bind.literal_parameters import SLOT, converted
-from dsdb.sql.bind.relational import Derived, Output, Quantified, Select, SubQuery, SubQueryKind
-from dsdb.sql.bind.rewrites.quantified_operators import bind_quantified
-from dsdb.sql.bind.scalars.arrays import as_array, as_query, items_of
+from dsdb.sql.bind.rewrites.hstore_calls import populated_row
+from dsdb.sql.bind.scalars.arrays import as_array
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import (
-    adapted_parameters,
-    cast,
     coerce,
-    in_order_of,
+    coerce_exactly,
     is_text_list,
-    is_text_parameter,
     is_unknown,
-    refuse_equality,
-    refuse_order,
-    unify,
     with_blanks,
-    without_relabelling,
 )
-from dsdb.sql.bind.scalars.collations import common_collation, has_collation
-from dsdb.sql.bind.scalars.overloads import fold_time, make_call
-from dsdb.sql.bind.scalars.records import without_stars
-from dsdb.sql.bind.scalars.row_values import check_comparable, row_is_null
+from dsdb.sql.bind.scalars.conditions import comparable, compare, negated, row_of
+from dsdb.sql.bind.scalars.overloads import choose_overload, fit_arguments, fold_time, make_call
+from dsdb.sql.bind.scalars.row_values import check_comparable
+from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import (
-    DatatypeMismatchError,
     FeatureNotSupportedError,
     InvalidEscapeError,
-    SqlSyntaxError,
-    UndefinedFunctionError,
+    InvalidSchemaNameError,
+    WrongObjectTypeError,
 )
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.extensions.citext import IGNORING_CASE
 from dsdb.sql.functions.texts.similar import similar_pattern
+from dsdb.sql.parse.dialect.nodes import PrefixOperator, QualifiedOperator, symbol_of
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.builtin.vectors import vector_type
-from dsdb.sql.types.sql_type import BOOL, DATE, DOUBLE, INT, REAL, TEXT, VARBIT, SqlType, TypeName, array_of
-from dsdb.storage.datum import DAY_MICROSECONDS
+from dsdb.sql.types.sql_type import BOOL, DOUBLE, TEXT, UNKNOWN, TypeName, array_of
 
 _ASSIGNMENT = CastContext.ASSIGNMENT
 
 
-@rule(exp.And, exp.Or)
-def _bind_connector(node: exp.Expr, binder: Binder) -> exp.Expr:
-    connector = exp.And if isinstance(node, exp.And) else exp.Or
-    operands = []
-    # The tree of a long chain is deep on its left side, so use a loop, not recursion.
-    pending = [node]
-    while pending:
-        operand = pending.pop()
-        if type(operand) is type(node):
-            pending += [operand.args["expression"], operand.this]
-        else:
-            operands.append(binder.bind_condition(operand, connector.__name__.upper()))
-    return balanced(connector, operands)
+_IMAGE_OPERATORS: dict[str, type[exp.Expr]] = {"*=": exp.EQ, "*<>": exp.NEQ, "*<": exp.LT, "*<=": exp.LTE, "*>": exp.GT, "*>=": exp.GTE}
+"""The operators that compare rows by how they are stored, each with its comparison."""
+_UNINDEXED_OPERATORS = ("^@>", "^<@", "^~")
+"""Those that the extension ltree has for testing its indexes."""
 
 
-@rule(exp.Not)
-def _bind_not(node: exp.Expr, binder: Binder) -> exp.Expr:
-    return negated(binder.bind_condition(node.this, "NOT"))
+@rule(QualifiedOperator)
+def _bind_qualified(node: exp.Expr, binder: Binder) -> exp.Expr:
+    schema = node.args["schema"]
+    if not binder.context.has_schema(schema.name):
+        raise InvalidSchemaNameError(f'schema "{schema.name}" does not exist', position=position_of(schema))
+    return binder.bind(node.this)
 
 
-def negated(operand: exp.Expr) -> exp.Expr:
-    """Return NOT of a bound condition."""
-    return mark(exp.Not(this=operand), BOOL, nullable=nullable_of(operand))
+@rule(PrefixOperator)
+def _bind_other_prefix(node: exp.Expr, binder: Binder) -> exp.Expr:
+    name, operand = symbol_of(node), binder.bind(node.this)
+    if name == "!!" and type_of(operand) == BOOL:
+        return operand  # as in MySQL
+    if name == "@":
+        note_since(4)
+    return make_call("abs" if name == "@" else name, [operand], position_of(node))
 
 
-def comparable(left: exp.Expr, right: exp.Expr, position: int | None = None, symbol: str = "=") -> tuple[exp.Expr, exp.Expr]:
-    """Convert two bound operands to types that can be compared.
-
-    Raises: UndefinedFunctionError, and the errors of `parse_text` for a literal.
-    """
-    if not has_collation((left, right)):
-        return _of_comparable_types(left, right, position, symbol)
-    collation, nodes = common_collation((left, right)), _of_comparable_types(left, right, position, symbol)
-    # All deterministic collations agree on what is equal.  Without a cast, the index of either operand can serve the comparison.
-    is_alike = symbol in ("=", "<>") and all(type_of(node).with_collation(collation).has_plain_equality for node in nodes)
-    left, right = nodes if is_alike and all(type_of(node).has_plain_equality for node in nodes) else in_order_of(collation, nodes)
-    return left, right
-
-
-def _of_comparable_types(left: exp.Expr, right: exp.Expr, position: int | None, symbol: str) -> tuple[exp.Expr, exp.Expr]:
-    if is_unknown(left) and is_unknown(right):
-        return coerce(left, TEXT), coerce(right, TEXT)
-    if is_unknown(left):
-        right, left = _of_comparable_types(right, left, position, symbol)
-        return left, right
-    left, right = adapted_parameters((left, right))
-    one, other = type_of(left), type_of(right)
-    if TypeName.CHAR not in (one.name, other.name):
-        left, right = without_relabelling(left), without_relabelling(right)
-    if is_unknown(right):
-        right = _coerce_unknown(right, one)
-        return _comparable_arrays(left, right, symbol) if one.is_array and symbol != "||" and _needs_cast(one) else (left, right)
-    if (one.is_text and is_text_parameter(right)) or (other.is_text and is_text_parameter(left)):
-        return coerce(left, TEXT, _ASSIGNMENT), coerce(right, TEXT, _ASSIGNMENT)
-    if one.is_row and other.is_row:
-        return _comparable_rows(left, right, position)
-    if one == other or _compare_alike(one, other):
-        return left, right
-    if one.element is not None and other.element is not None:
-        return _comparable_arrays(left, right, symbol)
-    if TypeName.CHAR in (one.name, other.name) and one.is_text and other.is_text:
-        return _compare_char(left, right)
-    if one.is_numeric and other.is_numeric:
-        return coerce(left, DOUBLE), coerce(right, DOUBLE)
-    if {one.name, other.name} == {TypeName.DATE, TypeName.TIMESTAMP}:
-        left, right = _as_date(left), _as_date(right)
-    try:
-        nodes, _ = unify([left, right], symbol)
-    except DatatypeMismatchError:
-        raise UndefinedFunctionError(
-            f"operator does not exist: {one} {symbol} {other}", hint="cast one of the operands", position=position
-        ) from None
-    return nodes[0], nodes[1]
-
-
-def _needs_cast(array: SqlType) -> bool:
-    """Tell whether the items of an array have another form than equal ones without their length or precision."""
-    return array.element is not None and (array.element.definition.is_padded or array.has_spellings != array.plain.has_spellings)
-
-
-def _comparable_arrays(left: exp.Expr, right: exp.Expr, symbol: str) -> tuple[exp.Expr, exp.Expr]:
-    if is_text_list(left) != is_text_list(right):
-        left, right = (
-            (left, _coerce_unknown(right, type_of(left))) if is_text_list(right) else (_coerce_unknown(left, type_of(right)), right)
-        )
-    (left, right), common = unify([left, right], symbol)
-    if common.element is not None and common.element.definition.is_padded:
-        return coerce(left, array_of(TEXT), _ASSIGNMENT), coerce(right, array_of(TEXT), _ASSIGNMENT)  # without their trailing blanks
-    return left, right
-
-
-def _comparable_rows(left: exp.Expr, right: exp.Expr, position: int | None) -> tuple[exp.Expr, exp.Expr]:
-    """Give two rows one type.  Unlike the items of two written rows, their fields must have the same types."""
-    refuse_equality(left)
-    check_comparable(left, right, position)
-    if type_of(left).row_type_id and type_of(right).row_type_id:
-        return left, right
-    nodes, _ = unify([left, right], "=")
-    return nodes[0], nodes[1]
-
-
-def _needs_double(one: SqlType, other: SqlType) -> bool:
-    """Return whether a REAL meets an exact number.  They are compared as doubles, although their common type is REAL."""
-    return REAL in (one, other) and one.is_numeric and other.is_numeric and one.is_float != other.is_float
-
-
-def _compare_alike(one: SqlType, other: SqlType) -> bool:
-    if all(type_.is_integer or type_.name is TypeName.DECIMAL for type_ in (one, other)):
-        return True
-    if (one.is_float and other.is_float) or (one.is_bits and other.is_bits) or (one.name is other.name and vector_type(one)):
-        return True
-    return _plain(one) == _plain(other) == TEXT
-
-
-def _as_date(node: exp.Expr) -> exp.Expr:
-    """Convert a constant TIMESTAMP at midnight to a DATE, so that a DATE column compared with it needs no cast."""
-    value = constant_of(node) if is_constant(node) else None
-    if type_of(node).name is not TypeName.TIMESTAMP or not isinstance(value, int) or value % DAY_MICROSECONDS:
-        return node
-    return constant(value // DAY_MICROSECONDS, DATE)
-
-
-def _coerce_unknown(node: exp.Expr, type_: SqlType) -> exp.Expr:
-    """Convert an UNKNOWN operand to the other operand's type, without the modifiers, which would round or cut it."""
-    if type_.element is not None:
-        return coerce(node, array_of(_plain(type_.element)))
-    if type_.name is TypeName.CHAR:
-        return _pad_to_length(coerce(node, type_.plain), type_)
-    return coerce(node, VARBIT if type_.is_bits else _plain(type_))
-
-
-def _plain(type_: SqlType) -> SqlType:
-    """Return a type without length and digits, which would change the values that are compared with it."""
-    return TEXT if type_.is_text and type_.name not in (TypeName.CHAR, TypeName.CITEXT) else type_.plain
-
-
-def _pad_to_length(node: exp.Expr, type_: SqlType) -> exp.Expr:
-    """Pad a constant or parameter with blanks to the length of a CHAR(n), so that the column compared with it needs no cast."""
-    if type_.length is None:
-        return node
-    length = type_.length
-    if is_literal(node) or (is_constant(node) and constant_of(node) is not None):
-        return converted(node, lambda value: value.rstrip(" ").ljust(length), type_)
-    return node if is_constant(node) else make_call("PADDED", [node, constant(length, INT)], None)
-
-
-def _as_char(node: exp.Expr) -> exp.Expr:
-    """Convert a VARCHAR to CHAR, whose comparisons ignore trailing blanks.  Other types stay as they are."""
-    return cast(node, SqlType(TypeName.CHAR), explicit=False) if type_of(node).name is TypeName.VARCHAR else node
-
-
-def _compare_char(left: exp.Expr, right: exp.Expr) -> tuple[exp.Expr, exp.Expr]:
-    """Convert a CHAR and another string for comparison.  The CHAR loses its trailing blanks, a TEXT keeps them."""
-    one, other = type_of(left), type_of(right)
-    if one.name is other.name:
-        if one.length is not None and (is_constant(right) or PARAMETER.is_on(right)):
-            return left, _pad_to_length(right, one)
-        if other.length is not None and (is_constant(left) or PARAMETER.is_on(left)):
-            return _pad_to_length(left, other), right
-        return coerce(left, one.plain), coerce(right, one.plain)
-    if TypeName.VARCHAR in (one.name, other.name):
-        # Beside a CHAR, a VARCHAR is compared as CHAR too, but a TEXT is not.
-        left, right = _as_char(left), _as_char(right)
-    return coerce(left, TEXT, _ASSIGNMENT), coerce(right, TEXT, _ASSIGNMENT)
-
-
-_COMPARISONS: dict[type[exp.Expr], str] = {
-    exp.EQ: "=",
-    exp.NEQ: "<>",
-    exp.LT: "<",
-    exp.LTE: "<=",
-    exp.GT: ">",
-    exp.GTE: ">=",
-    exp.NullSafeEQ: "IS NOT DISTINCT FROM",
-    exp.NullSafeNEQ: "IS DISTINCT FROM",
-}
-
-
-@rule(*_COMPARISONS)
-def _bind_comparison(node: exp.Expr, binder: Binder) -> exp.Expr:
-    left, right = node.this, node.args["expression"]
-    if isinstance(right, exp.Any | exp.All):
-        return _bind_quantified(node, binder)
-    if row_of(left) is not None and row_of(right) is not None:
-        return _bind_row_comparison(node, binder)
-    return compare(type(node), binder.bind(left), binder.bind(right), position_of(node))
-
-
-def compare(class_: type[exp.Expr], left: exp.Expr, right: exp.Expr, position: int | None = None) -> exp.Expr:
-    """Compare two bound operands."""
-    left, right = comparable(left, right, position, _COMPARISONS[class_])
-    type_, is_order = type_of(left), class_ in (exp.LT, exp.LTE, exp.GT, exp.GTE)
-    if not type_.definition.has_equality or (is_order and not type_.definition.has_order_operators):
-        hint = "cast the operands to jsonb" if type_.is_json else None
-        raise UndefinedFunctionError(f"operator does not exist: {type_} {_COMPARISONS[class_]} {type_}", hint=hint, position=position)
-    if is_order:
-        refuse_order(left)
-    null_safe = class_ in (exp.NullSafeEQ, exp.NullSafeNEQ)
-    nullable = not null_safe and (nullable_of(left) or nullable_of(right))
-    return mark(class_(this=left, expression=right), BOOL, nullable=nullable)
-
-
-def row_of(node: exp.Expr) -> list[exp.Expr] | None:
-    """Return the values of an unbound row, ROW(a, b) or (a, b); None for any other expression."""
-    if isinstance(node, exp.Tuple):
-        return list(node.expressions)
-    if isinstance(node, exp.Anonymous) and node.this == "row":
-        return list(node.expressions)
-    return None
-
-
-def _bind_row_comparison(node: exp.Expr, binder: Binder) -> exp.Expr:
-    left, right = row_of(node.this), row_of(node.args["expression"])
-    position = position_of(node)
-    if left is None or right is None:
-        raise FeatureNotSupportedError("a row can only be compared with a row", position=position)
-    left, right = without_stars(left, binder.bind), without_stars(right, binder.bind)
-    if len(left) != len(right):
-        raise SqlSyntaxError("unequal number of entries in row expressions", position=position)
-    if not left and not isinstance(node, exp.NullSafeEQ | exp.NullSafeNEQ):
-        raise FeatureNotSupportedError("cannot compare rows of zero length", position=position)
-    pairs = [(binder.bind(one), binder.bind(other)) for one, other in zip(left, right)]
-    if not isinstance(node, exp.LT | exp.LTE | exp.GT | exp.GTE):
-        same = exp.EQ if isinstance(node, exp.EQ | exp.NEQ) else exp.NullSafeEQ
-        equal = conjunction([compare(same, one, other, position) for one, other in pairs]) or constant(True, BOOL)
-        return equal if isinstance(node, same) else negated(equal)
-    strict = exp.LT if isinstance(node, exp.LT | exp.LTE) else exp.GT
-    # (a, b) < (c, d) is a < c OR (a = c AND b < d).  Build it from the last pair to the first.
-    result = compare(type(node), *pairs[-1], position)
-    for one, other in reversed(pairs[:-1]):
-        equal = compare(exp.EQ, copy_of(one), copy_of(other), position)
-        result = balanced(exp.Or, [compare(strict, one, other, position), balanced(exp.And, [equal, result])])
-    return result
-
-
-def _bind_quantified(node: exp.Expr, binder: Binder) -> exp.Expr:
-    quantifier = node.args["expression"]
-    inner = quantifier.this
-    while isinstance(inner, exp.Paren):
-        inner = inner.this
-    left = binder.bind(node.this)
-    inner = as_query(inner)
-    if not isinstance(inner, exp.Query | exp.Subquery):
-        return _compare_with_items(type(node), left, binder.bind(inner), position_of(node), every=isinstance(quantifier, exp.All))
-    kind = SubQueryKind.ALL if isinstance(quantifier, exp.All) else SubQueryKind.ANY
-    return _compare_with_query(type(node), left, kind, binder.bind_subquery(inner), position_of(node))
-
-
-def _compare_with_query(class_: type[exp.Expr], left: exp.Expr, kind: SubQueryKind, rows: SubQuery, position: int | None) -> exp.Expr:
-    """Compare a bound value with the column of a bound sub-query.  Both are converted as in a comparison of two values."""
-    query, name = rows.query, rows.query.columns[0]
-    value = column(name, type_of(rows), nullable=True)
-    compared = compare(class_, left, value, position)
-    left, right = compared.this, compared.expression
-    if right is not value:
-        query = Select((Output(f"{name}_compared", right),), Derived(query, f"of_{name}"))
-    return Quantified.of(left, class_, SubQuery.of(kind, query, type_of(right)))
-
-
-def _compare_with_items(class_: type[exp.Expr], left: exp.Expr, array: exp.Expr, position: int | None, *, every: bool) -> exp.Expr:
-    """Compare a bound value with the items of a bound array."""
-    array = as_array(array, left)
-    if _needs_double(type_of(left), type_of(array).element or type_of(left)):
-        left, array = coerce(left, DOUBLE), coerce(array, array_of(DOUBLE))
-    items = items_of(array)
-    if items is None:
-        element = type_of(array).element
-        assert element is not None, array
-        if is_text_list(array) and not is_unknown(left):
-            array, element = coerce(array, array_of(_plain(type_of(left)))), type_of(left)
-        return make_call(f"{_COMPARISONS[class_]}{'ALL' if every else 'ANY'}", [left, array], position)
-    if not items:
-        return constant(every, BOOL)
-    if class_ is exp.EQ and not every:
-        return make_in(left, items, position)
-    if class_ is exp.NEQ and every:
-        return negated(make_in(left, items, position))
-    return balanced(exp.And if every else exp.Or, [compare(class_, copy_of(left), item, position) for item in items])
-
-
-@rule(exp.Is)
-def _bind_is(node: exp.Expr, binder: Binder) -> exp.Expr:
-    what, row = node.args["expression"], row_of(node.this)
-    if row is not None and isinstance(what, exp.Null):
-        # Both forms are about all values: a row with one NULL IS neither NULL nor NOT NULL.
-        parts = [_is_null(binder.bind(part)) for part in without_stars(row, binder.bind)]
-        parts = list(map(negated, parts)) if node.args.get("negate") else parts
-        return balanced(exp.And, parts) if parts else constant(True, BOOL)
-    operand = binder.bind(node.this)
-    if isinstance(what, exp.Null):
-        if type_of(operand).is_row:
-            return row_is_null(operand, is_negated=bool(node.args.get("negate")))
-        result = _is_null(operand)
-    elif isinstance(what, exp.Boolean):
-        operand = binder.bind_condition(node.this, "IS TRUE" if what.this else "IS FALSE")
-        result = compare(exp.NullSafeEQ, operand, constant(bool(what.this), BOOL))
-    elif isinstance(what, exp.Column | exp.Var) and what.name.lower() == "unknown":
-        operand = binder.bind_condition(node.this, "IS UNKNOWN")
-        result = null_test(operand)
-    else:
-        raise FeatureNotSupportedError(f"IS {what.sql(dialect='postgres')} is not supported", position=position_of(node))
-    return negated(result) if node.args.get("negate") else result
-
-
-def _is_null(operand: exp.Expr) -> exp.Expr:
-    return null_test(coerce(operand, TEXT) if is_unknown(operand) else operand)
-
-
-@rule(exp.In)
-def _bind_in(node: exp.Expr, binder: Binder) -> exp.Expr:
-    query = node.args.get("query")
-    if query is not None:
-        return _compare_with_query(exp.EQ, binder.bind(node.this), SubQueryKind.ANY, binder.bind_subquery(query), position_of(node))
-    if node.args.get("unnest") is not None or node.args.get("field") is not None:
-        raise FeatureNotSupportedError("IN takes a list or a sub-query", position=position_of(node))
-    if all(row_of(each) is not None for each in (node.this, *node.expressions)):
-        rows = [compare_rows(node.this, item, binder) for item in node.expressions]
-        return balanced(exp.Or, rows)
-    operand = binder.bind(node.this)
-    items = [binder.bind(item) for item in node.expressions]
-    return make_in(operand, items, position_of(node))
-
-
-def compare_rows(left: exp.Expr, right: exp.Expr, binder: Binder) -> exp.Expr:
-    """Bind the equality of two row expressions."""
-    return _bind_row_comparison(exp.EQ(this=copy_of(left), expression=copy_of(right)), binder)
-
-
-def make_in(operand: exp.Expr, items: list[exp.Expr], position: int | None) -> exp.Expr:
-    """Make `operand IN (items)` from bound nodes."""
-    if is_unknown(operand):
-        nodes, _ = unify([operand, *items], "IN")
-        operand, items = nodes[0], nodes[1:]
-    if not any(type_of(item).name is TypeName.CHAR for item in items):
-        operand = without_relabelling(operand)
-    pairs = [comparable(operand, item, position) for item in items]
-    if len(pairs) == 1:
-        operand, items = pairs[0][0], [pairs[0][1]]
-    elif any(left is not operand for left, _ in pairs):
-        nodes, common = unify([operand, *items], "IN")
-        if _needs_double(type_of(operand), common):
-            nodes = [coerce(node, DOUBLE) for node in (operand, *nodes[1:])]
-        operand, items = nodes[0], nodes[1:]
-    else:
-        items = [item for _, item in pairs]
-    refuse_equality(operand)
-    nullable = nullable_of(operand) or any(nullable_of(item) for item in items)
-    return mark(exp.In(this=operand, expressions=items), BOOL, nullable=nullable)
-
-
-@rule(exp.Between)
-def _bind_between(node: exp.Expr, binder: Binder) -> exp.Expr:
-    position = position_of(node)
-    operand = binder.bind(node.this)
-    low, high = binder.bind(node.args["low"]), binder.bind(node.args["high"])
-    if is_unknown(operand) and not is_constant(operand):
-        nodes, _ = unify([operand, low, high], "BETWEEN")
-        operand, low, high = nodes
-    above = compare(exp.GTE, copy_of(operand), low, position)
-    below = compare(exp.LTE, copy_of(operand), high, position)
-    if node.args.get("symmetric"):
-        swapped = [compare(exp.GTE, copy_of(operand), copy_of(high), position), compare(exp.LTE, copy_of(operand), copy_of(low), position)]
-        return balanced(exp.Or, [balanced(exp.And, [above, below]), balanced(exp.And, swapped)])
-    return balanced(exp.And, [above, below])
-
-
-_ARITHMETIC: dict[type[exp.Expr], str] = {
-    exp.Add: "+",
-    exp.Sub: "-",
-    exp.Mul: "*",
-    exp.Div: "/",
-    exp.Mod: "%",
-    exp.BitwiseAnd: "&",
-    exp.BitwiseOr: "|",
-    exp.BitwiseXor: "#",
-    exp.BitwiseLeftShift: "<<",
-    exp.BitwiseRightShift: ">>",
-    exp.Pow: "^",
-    exp.DPipe: "||",
-    exp.StartsWith: "^@",
-}
-
-
-@rule(*_ARITHMETIC)
-def _bind_arithmetic(node: exp.Expr, binder: Binder) -> exp.Expr:
-    if (quantified := bind_quantified(symbol := _ARITHMETIC[type(node)], node, binder)) is not None:
+@rule(exp.Operator)
+def _bind_operator(node: exp.Expr, binder: Binder) -> exp.Expr:
+    name = symbol_of(node)
+    if name in _UNINDEXED_OPERATORS:
+        raise FeatureNotSupportedError(f"the operator {name} is not supported", hint=f"Use {name[1:]}.", position=position_of(node))
+    if (quantified := _bind_quantified(name, node, binder)) is not None:
         return quantified
-    left, right = binder.bind(node.this), binder.bind(node.args["expression"])
+    if name == "<=>" and row_of(node.this) is not None:
+        return binder.bind(exp.NullSafeEQ(this=copy_of(node.this), expression=copy_of(node.expression)))
+    left, right = binder.bind(node.this), binder.bind(node.expression)
+    if name == "#=":
+        return populated_row([left, right], position_of(node))
+    if name in _IMAGE_OPERATORS and type_of(left).is_row and type_of(right).is_row:
+        check_comparable(left, right, position_of(node))
+        return compare(_IMAGE_OPERATORS[name], make_call("ROW_IMAGE", [left], None), make_call("ROW_IMAGE", [right], None))
+    if name == "<=>" and not (vector_type(type_of(left)) or vector_type(type_of(right))):
+        # As in MySQL.
+        return compare(exp.NullSafeEQ, left, right, position_of(node))
+    return make_call(name, [left, right], position_of(node))
+
+
+@rule(exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Mod, exp.Pow, exp.DPipe, exp.StartsWith)
+@rule(exp.BitwiseAnd, exp.BitwiseOr, exp.BitwiseXor, exp.BitwiseLeftShift, exp.BitwiseRightShift)
+def _bind_arithmetic(node: exp.Expr, binder: Binder) -> exp.Expr:
+    if (quantified := _bind_quantified(symbol := symbol_of(node), node, binder)) is not None:
+        return quantified
+    left, right = binder.bind(node.this), binder.bind(node.expression)
     if symbol == "||":
         left, right = _coerce_concat(left, right)
-    return fold_time(make_call(symbol, [left, right], position_of(node), node=type(node)()))
+    return fold_time(make_call(symbol, [left, right], position_of(node)))
 
 
 def _coerce_concat(left: exp.Expr, right: exp.Expr) -> tuple[exp.Expr, exp.Expr]:
@@ -479,7 +126,7 @@ def _coerce_concat(left: exp.Expr, right: exp.Expr) -> tuple[exp.Expr, exp.Expr]
     return left, right
 
 
-_PREFIX: dict[type[exp.Expr], str] = {exp.Neg: "neg", exp.BitwiseNot: "~", exp.Sqrt: "sqrt", exp.Cbrt: "cbrt", exp.Abs: "abs"}
+_PREFIX: dict[type[exp.Expr], str] = {exp.Neg: "neg", exp.BitwiseNot: "~", exp.Sqrt: "sqrt", exp.Cbrt: "cbrt"}
 
 
 @rule(*_PREFIX)
@@ -499,8 +146,7 @@ def _bind_prefix(node: exp.Expr, binder: Binder) -> exp.Expr:
             return converted(operand, _negative, type_of(operand))
     if isinstance(node, exp.Sqrt | exp.Cbrt):
         operand = coerce(operand, DOUBLE)  # there is no |/ of a DECIMAL
-    name = _PREFIX[type(node)]
-    return make_call(name, [operand], position_of(node), node=type(node)() if name in ("neg", "~") else None)
+    return make_call(_PREFIX[type(node)], [operand], position_of(node))
 
 
 def _negative(value: int | Decimal) -> int | Decimal:
@@ -530,10 +176,10 @@ def _bind_pattern(node: exp.Expr, binder: Binder) -> exp.Expr:
 
 
 def _pattern(node: exp.Expr, binder: Binder, escape: exp.Expr | None) -> exp.Expr:
-    pattern = node.args["expression"]
+    pattern = node.expression
     position = position_of(node)
     operand = binder.bind(node.this)
-    if type_of(operand).name is TypeName.LTREE and (quantified := bind_quantified(_PATTERNS[type(node)], node, binder)) is not None:
+    if type_of(operand).name is TypeName.LTREE and (quantified := _bind_quantified(_PATTERNS[type(node)], node, binder)) is not None:
         return quantified
     if isinstance(pattern, exp.Any | exp.All):
         return _match_items(node, operand, binder.bind(pattern.this.unnest()), position, every=isinstance(pattern, exp.All))
@@ -563,7 +209,7 @@ def _match_items(node: exp.Expr, operand: exp.Expr, array: exp.Expr, position: i
 
 @rule(exp.Escape)
 def _bind_escape(node: exp.Expr, binder: Binder) -> exp.Expr:
-    escape, inner = node.args["expression"], node.this.this if isinstance(node.this, exp.Not) else node.this
+    escape, inner = node.expression, node.this.this if isinstance(node.this, exp.Not) else node.this
     if not isinstance(inner, exp.Like | exp.ILike | exp.SimilarTo):
         raise FeatureNotSupportedError("ESCAPE is only supported with LIKE, ILIKE and SIMILAR TO", position=position_of(node))
     if not escape.is_string and not isinstance(inner, exp.SimilarTo):
@@ -572,3 +218,24 @@ def _bind_escape(node: exp.Expr, binder: Binder) -> exp.Expr:
         raise InvalidEscapeError("invalid escape string", hint="an escape is empty or one character", position=position_of(node))
     matched = _pattern(inner, binder, escape)
     return matched if inner is node.this else negated(matched)
+
+
+def _bind_quantified(symbol: str, node: exp.Expr, binder: Binder) -> exp.Expr | None:
+    """Bind a parsed operator whose right side is ANY or ALL; None for another one.  Raises SqlErrors."""
+    right, position = node.expression, position_of(node)
+    if not isinstance(right, exp.Any | exp.All):
+        return None
+    inner = right.this
+    if isinstance(inner.unnest(), exp.Query):
+        raise FeatureNotSupportedError(f"{symbol} ANY and ALL only take an array", hint="Write ARRAY(SELECT ...).", position=position)
+    value, array = binder.bind(node.this), binder.bind(inner)
+    item_type = None if is_unknown(array) or is_text_list(array) else type_of(as_array(array, value)).element
+    operands = [value, constant(None, UNKNOWN) if item_type is None else column("item", item_type, nullable=True)]
+    overload = choose_overload(symbol, operands, position)
+    if overload.result != "bool":
+        raise WrongObjectTypeError("op ANY/ALL (array) requires operator to yield boolean", position=position)
+    (value, item), _ = fit_arguments(overload, operands)
+    if overload.evaluate is None or overload.setting is not None or not overload.strict or type_of(item).is_array:
+        raise FeatureNotSupportedError(f"{symbol} of {type_of(value)} does not take ANY or ALL", position=position)
+    arguments = [value, coerce_exactly(array, array_of(type_of(item))), constant(overload.key, TEXT)]
+    return make_call("QUANTIFIED", [*arguments, constant(not isinstance(right, exp.Any), BOOL)], position)

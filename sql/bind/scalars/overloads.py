@@ -186,8 +186,8 @@ def result_type(overload: Overload, arguments: Sequence[exp.Expr], common: SqlTy
     return SqlType(TYPE_CODES[overload.result])
 
 
-def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None, *, node: exp.Expr | None = None) -> exp.Expr:
-    """Make a call node from bound arguments.  node: an operator node that gets the arguments, instead of a function call.
+def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None) -> exp.Expr:
+    """Make a call node from bound arguments.
 
     Raises: UndefinedFunctionError, FeatureNotSupportedError, DatatypeMismatchError.
     """
@@ -210,12 +210,7 @@ def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None, *,
         fitted.append(session_number())
     if overload.setting is not None:
         fitted.append(make_call(overload.setting_reader, [constant(overload.setting, TEXT)], None))
-    if node is None or overload.setting is not None:
-        node = exp.Anonymous(this=name, expressions=fitted)
-    else:
-        node.set("this", fitted[0])
-        if len(fitted) > 1:
-            node.set("expression", fitted[1])
+    node = exp.Anonymous(this=name, expressions=fitted)
     may_be_null = overload.may_add_null or overload.reads_catalog or any(nullable_of(argument) for argument in fitted)
     nullable = not overload.never_null and may_be_null
     result = call(node, overload.key, result_type(overload, fitted, common).with_collation(collation), nullable=nullable)

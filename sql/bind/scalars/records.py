@@ -1,6 +1,6 @@
 """Rules that bind rows as values: ROW(a, b) or (a, b), the row `t` or `t.*` of a table, and the fields `(x).f` and `(x).*`.
 
-Not here: the nodes that they make (`row_values`); comparisons between two written rows, which compare column by column (`operators`).
+Not here: the nodes that they make (`row_values`); comparisons between two written rows, which compare column by column (`conditions`).
 """
 
 from collections.abc import Callable, Sequence
@@ -23,6 +23,7 @@ from dsdb.sql.errors import (
     UndefinedFunctionError,
     WrongObjectTypeError,
 )
+from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, own_position
 from dsdb.sql.types.sql_type import INT, SqlType, array_of, row_of
@@ -73,11 +74,11 @@ def whole_row(parts: tuple[str, ...], binder: Binder, position: int | None) -> e
 
 @rule(exp.Dot)
 def _bind_dot(node: exp.Expr, binder: Binder) -> exp.Expr:
-    schema, named = node.this, node.args["expression"]
-    if call_in(node) is not None or (isinstance(named, exp.Explode) and schema.name == "pg_catalog"):
+    schema, named = node.this, node.expression
+    if call_in(node) is not None:
         return binder.bind(named)
     if isinstance(schema, exp.Identifier) or isinstance(named, exp.Func):
-        raise FeatureNotSupportedError(f"{node.sql(dialect='postgres')} is not supported", position=position_of(node))
+        raise FeatureNotSupportedError(f"{sql_of(node)} is not supported", position=position_of(node))
     if not FIELD_PLACE.is_on(node) and (own := _column_of_table(node, binder)) is not None:
         return own
     row = binder.bind(schema)

@@ -11,12 +11,12 @@ Not here: sub-queries (`BindContext.bind_subquery` binds them), `*` (`queries.se
 
 from sqlglot import exp
 
-from dsdb.sql.bind.scalars import calls, leaves, named_operators, operators, records, special_syntax
+from dsdb.sql.bind.scalars import calls, conditions, leaves, operators, records, special_syntax
 from dsdb.sql.bind.scalars.binder import BindContext, Binder, Scope
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.types.sql_type import SqlType
 
-RULE_FILES = (leaves, operators, named_operators, special_syntax, calls, records)
+RULE_FILES = (leaves, operators, conditions, special_syntax, calls, records)
 """Importing these modules registers their rules."""
 
 

@@ -15,10 +15,10 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import call, case_of, constant, constant_of, is_constant, mark, type_of
 from dsdb.sql.bind.facts import HAS_FREE_ITEMS
-from dsdb.sql.bind.scalars.binder import Binder, rule
+from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, coerce_condition, coerce_exactly, is_unknown
+from dsdb.sql.bind.scalars.conditions import negated
 from dsdb.sql.bind.scalars.json_records import RECORD_SET_FUNCTIONS, populated
-from dsdb.sql.bind.scalars.operators import negated
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.ranges import as_array_of_ranges
 from dsdb.sql.bind.scalars.row_values import make_row
@@ -73,7 +73,7 @@ Columns: TypeAlias = list[tuple[str, exp.Expr]]
 
 def is_set_returning(node: exp.Expr) -> bool:
     """Tell whether a parsed node calls a set-returning function."""
-    return isinstance(node, exp.Explode) or (isinstance(node, exp.Anonymous) and node.name in SET_FUNCTIONS)
+    return isinstance(node, exp.Anonymous) and node.name in SET_FUNCTIONS
 
 
 def set_columns(name: str, nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr], exp.Expr], position: int | None) -> Columns:
@@ -84,12 +84,6 @@ def set_columns(name: str, nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr],
     if name == "ts_debug" and len(nodes) == 2:
         nodes = [exp.Anonymous(this=CONFIGURATION_CALL, expressions=[copy_of(nodes[0])]), nodes[1]]
     return SET_FUNCTIONS[name](name, list(map(bind, nodes)), position)
-
-
-def bind_set_columns(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) -> Columns:
-    """Bind the columns of such a call in an expression.  Raises FeatureNotSupportedError."""
-    check_set_place(node, binder)
-    return set_columns(node.name if isinstance(node, exp.Anonymous) else UNNEST, arguments, binder.bind, position_of(node))
 
 
 def check_set_place(node: exp.Expr, binder: Binder) -> None:
@@ -104,8 +98,9 @@ def check_set_place(node: exp.Expr, binder: Binder) -> None:
 
 def bind_set_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) -> exp.Expr:
     """Bind such a call as one value.  Raises FeatureNotSupportedError."""
-    name, position = node.name if isinstance(node, exp.Anonymous) else UNNEST, position_of(node)
-    columns = bind_set_columns(node, arguments, binder)
+    name, position = node.name, position_of(node)
+    check_set_place(node, binder)
+    columns = set_columns(name, arguments, binder.bind, position)
     values = [value for _, value in columns]
     if len(columns) == 1:
         return values[0]
@@ -116,11 +111,6 @@ def bind_set_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder)
 
 def _is_coalesce(node: exp.Expr | None) -> bool:
     return isinstance(node, exp.Anonymous) and node.name == "coalesce"
-
-
-@rule(exp.Explode)
-def _bind_unnest(node: exp.Expr, binder: Binder) -> exp.Expr:
-    return bind_set_call(node, [node.this, *node.expressions], binder)
 
 
 def _set_call(name: str, arguments: list[exp.Expr], type_: SqlType) -> exp.Expr:

@@ -1,4 +1,4 @@
-"""Rules that bind special syntax: CASE, CAST, EXTRACT, SUBSTRING … FROM, TRIM, INTERVAL '…', CURRENT_DATE and the like."""
+"""Rules that bind special syntax: CASE, CAST, EXTRACT, SUBSTRING … FROM, TRIM, CURRENT_DATE and the like."""
 
 from sqlglot import exp
 
@@ -8,7 +8,7 @@ from dsdb.sql.bind.routines.configured_calls import refuse_own_configuration
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, to_domain, unify
-from dsdb.sql.bind.scalars.operators import compare
+from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.session_formats import zone_field
 from dsdb.sql.bind.scalars.type_names import type_from
@@ -63,8 +63,6 @@ def _bind_case(node: exp.Expr, binder: Binder) -> exp.Expr:
 
 @rule(exp.Cast)
 def _bind_cast(node: exp.Expr, binder: Binder) -> exp.Expr:
-    if node.args.get("format") is not None or node.args.get("default") is not None:
-        raise FeatureNotSupportedError("CAST takes only a type", position=position_of(node))
     target = type_from(node.args["to"], binder.context.find_type)
     if target.element is not None and _is_written_out(node.this):
         return cast_to(_array_as(node.this, target.element.base, binder), target)
@@ -112,7 +110,7 @@ def cast_to(operand: exp.Expr, target: SqlType) -> exp.Expr:
 
 @rule(exp.Extract)
 def _bind_extract(node: exp.Expr, binder: Binder) -> exp.Expr:
-    field, source, position = node.this.name.lower(), binder.bind(node.args["expression"]), position_of(node)
+    field, source, position = node.this.name.lower(), binder.bind(node.expression), position_of(node)
     if field in ZONE_FIELDS and type_of(source).definition.is_utc:
         return coerce(zone_field(field, source, lambda name, arguments: make_call(name, arguments, position)), decimal_of(20, 0))
     return make_call("extract", [constant(field, TEXT), source], position)
@@ -145,12 +143,10 @@ def _is_no_number(node: exp.Expr) -> bool:
 
 @rule(exp.Trim)
 def _bind_trim(node: exp.Expr, binder: Binder) -> exp.Expr:
-    if node.args.get("collation") is not None:
-        raise FeatureNotSupportedError("TRIM ... COLLATE is not supported", position=position_of(node))
     side = str(node.args.get("position") or "BOTH").upper()
     arguments = [binder.bind(node.this)]
-    if node.args.get("expression") is not None:
-        arguments.append(binder.bind(node.args["expression"]))
+    if node.expression is not None:
+        arguments.append(binder.bind(node.expression))
     return make_call({"BOTH": "btrim", "LEADING": "ltrim", "TRAILING": "rtrim"}[side], arguments, position_of(node))
 
 
@@ -164,7 +160,7 @@ def _bind_position(node: exp.Expr, binder: Binder) -> exp.Expr:
 
 @rule(exp.Overlay)
 def _bind_overlay(node: exp.Expr, binder: Binder) -> exp.Expr:
-    parts = [node.this, node.args["expression"], node.args["from_"], node.args.get("for_")]
+    parts = [node.this, node.expression, node.args["from_"], node.args.get("for_")]
     return make_call("overlay", [binder.bind(part) for part in parts if part is not None], position_of(node))
 
 
@@ -172,7 +168,7 @@ def _bind_overlay(node: exp.Expr, binder: Binder) -> exp.Expr:
 def _bind_overlaps(node: exp.Expr, binder: Binder) -> exp.Expr:
     """Bind (start, end) OVERLAPS (start, length)."""
     position, ends = position_of(node), []
-    for period in (node.this, node.args["expression"]):
+    for period in (node.this, node.expression):
         if not isinstance(period, exp.Tuple) or len(period.expressions) != 2:
             raise SqlSyntaxError("OVERLAPS takes two pairs: (start, end) OVERLAPS (start, end)", position=position)
         start, end = [binder.bind(part) for part in period.expressions]
@@ -199,12 +195,11 @@ _CLOCK_TYPES: dict[type[exp.Expr], SqlType] = {
 }
 
 
-@rule(exp.CurrentUser, exp.SessionUser, exp.CurrentSchema, exp.CurrentCatalog, exp.CurrentRole)
+@rule(exp.CurrentUser, exp.SessionUser, exp.CurrentSchema, exp.CurrentCatalog)
 def _bind_session_name(node: exp.Expr, binder: Binder) -> exp.Expr:
     names: dict[type[exp.Expr], str] = {
         exp.CurrentUser: "current_user",
         exp.SessionUser: "session_user",
-        exp.CurrentRole: "current_user",
         exp.CurrentSchema: "current_schema",
         exp.CurrentCatalog: "current_database",
     }
@@ -227,7 +222,7 @@ def _bind_collate(node: exp.Expr, binder: Binder) -> exp.Expr:
     operand = binder.bind(node.this)
     if not type_of(operand).is_collatable and not is_unknown(operand):
         raise DatatypeMismatchError(f"collations are not supported by type {type_of(operand)}", position=position_of(node))
-    parts, names = collation_parts(node.args["expression"]), binder.context.names
+    parts, names = collation_parts(node.expression), binder.context.names
     if names is not None:
         names.check_usage(parts, binder.context.access)
     collation = find_collation(parts, names)
@@ -242,7 +237,7 @@ def _is_beside_other_type(node: exp.Expr, binder: Binder) -> bool:
     """Tell whether the other operand gives a literal a type without collations, as in `day = '2026-01-01' COLLATE "C"`."""
     if not isinstance(node.parent, exp.Binary | exp.Between) or isinstance(node.parent, exp.DPipe):
         return False
-    other = node.parent.args.get("expression") or node.parent.args.get("low") if node.arg_key == "this" else node.parent.this
+    other = node.parent.expression or node.parent.args.get("low") if node.arg_key == "this" else node.parent.this
     if not isinstance(other, exp.Column | exp.Literal):
         return False
     type_ = type_of(binder.bind(other))

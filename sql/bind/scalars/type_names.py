@@ -8,8 +8,9 @@ from sqlglot.dialects.postgres import Postgres
 from dsdb.sql.bind.facts import KNOWN_TYPE
 from dsdb.sql.catalog.kinds.named_types import named_type
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlError, SqlSyntaxError, UndefinedObjectError
+from dsdb.sql.parse.dialect.nodes import name_parts_of
 from dsdb.sql.parse.parser import parse_type, position_of
-from dsdb.sql.parse.trees import copy_of, find_all
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.sql_type import (
     DEFINITIONS,
     DOUBLE,
@@ -76,7 +77,7 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
     if kind in _KEYWORDS:
         return _with_arguments(_BY_CODE[_KEYWORDS[kind]], arguments, position)
     name = _shown(node).lower()
-    if isinstance(qualified, exp.Expr) and (found := find_type([part.name for part in find_all(qualified, exp.Identifier)])) is not None:
+    if isinstance(qualified, exp.Expr) and (found := find_type([part.name for part in name_parts_of(qualified)])) is not None:
         if arguments and (found.row_type_id or found.domain is not None):
             raise SqlSyntaxError(f'type modifier is not allowed for type "{found}"', position=position)
         # A table that is called `trigger` or `oid` does not hide the built-in type, but one called `vector` hides that of an extension.
@@ -94,7 +95,7 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
     if kind is exp.DType.USERDEFINED and name[:1] == "_":
         return array_of(type_from(parse_type(name[1:]) if node.expressions else _quoted(name[1:]), find_type))
     if kind is exp.DType.USERDEFINED and name.split("(")[0] not in _KNOWN_ELSEWHERE:
-        shown = ".".join(part.name for part in qualified.find_all(exp.Identifier, bfs=False)) if '"' in name and qualified else name
+        shown = ".".join(part.name for part in name_parts_of(qualified)) if '"' in name and qualified else name
         raise UndefinedObjectError(f'type "{shown}" does not exist', position=position)
     raise FeatureNotSupportedError(f"the type {name} is not supported", position=position)
 

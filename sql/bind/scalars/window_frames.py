@@ -12,13 +12,13 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import constant_of, is_constant, type_of
 from dsdb.sql.bind.facts import VARIABLE
-from dsdb.sql.bind.scalars.binder import Binder, refuse_unread
+from dsdb.sql.bind.relational import own_nodes
+from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidColumnReferenceError, NullNotAllowedError, SqlSyntaxError, WindowingError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidColumnReferenceError, NullNotAllowedError, WindowingError
 from dsdb.sql.functions.aggregates.window_errors import FrameOffsetError
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import walk
 from dsdb.sql.types.builtin.times import interval_span
 from dsdb.sql.types.sql_type import BIGINT, DOUBLE, INTERVAL, NUMERIC, SqlType, TypeName
 
@@ -35,8 +35,7 @@ _OFFSET_TYPES = {
 
 def bind_frame(spec: exp.Expr, order: exp.Expr | None, binder: Binder) -> exp.Expr:
     """Bind a frame.  order: the window's bound ORDER BY.  Raises SqlError."""
-    refuse_unread(spec)
-    kind = str(spec.args.get("kind") or "ROWS").upper()
+    kind = spec.text("kind")
     if kind == "GROUPS" and order is None:
         raise WindowingError("GROUPS mode requires an ORDER BY clause")
     _check_sides(spec)
@@ -44,7 +43,7 @@ def bind_frame(spec: exp.Expr, order: exp.Expr | None, binder: Binder) -> exp.Ex
     for side in ("start", "end"):
         value = spec.args.get(side)
         if isinstance(value, exp.Expr):
-            nodes = walk(value, prune=lambda node: isinstance(node, exp.Query))
+            nodes = own_nodes(value)
             if any(isinstance(node, exp.Column) and not VARIABLE.is_on(node) for node in nodes):
                 raise InvalidColumnReferenceError(f"argument of {kind} must not contain variables", position=position_of(value))
             offset = binder.bind(value)
@@ -55,13 +54,11 @@ def bind_frame(spec: exp.Expr, order: exp.Expr | None, binder: Binder) -> exp.Ex
 
 
 def _check_sides(spec: exp.Expr) -> None:
-    """Check that a frame does not end before it starts.  Raises WindowingError, SqlSyntaxError."""
+    """Check that a frame does not end before it starts.  Raises WindowingError."""
     places = []
     for side in ("start", "end"):
         value, direction = spec.args.get(side), str(spec.args.get(f"{side}_side") or "").upper()
         words = direction if isinstance(value, exp.Expr) else f"{value or 'CURRENT ROW'} {direction}".strip().upper()
-        if words not in _SIDES:
-            raise SqlSyntaxError(f"syntax error in the {side} of a window frame", hint=f"Write one of: {', '.join(_SIDES)}.")
         places.append(_SIDES.index(words))
     start, end = places
     if start == len(_SIDES) - 1 or end == 0:

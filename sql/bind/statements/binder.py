@@ -35,6 +35,7 @@ from dsdb.sql.catalog.roles import ROOT, Right
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedTableError
+from dsdb.sql.parse.dialect.nodes import without_parentheses
 from dsdb.sql.parse.parser import ParsedStatement, position_of
 from dsdb.sql.rows.client_tables import by_key
 from dsdb.sql.text.names import name_parts
@@ -151,8 +152,7 @@ class StatementBinder:
 
     def sequence_call(self, node: exp.Expr) -> SequenceDescriptor | None:
         """Return the sequence of an expression `nextval('name')`; None for any other expression."""
-        while isinstance(node, exp.Paren):
-            node = node.this
+        node = without_parentheses(node)
         if not isinstance(node, exp.Anonymous) or node.name != "nextval" or len(node.expressions) != 1:
             return None
         found = self.sequence_of(node.expressions[0])

@@ -20,7 +20,16 @@ from dsdb.sql.bind.facts import IS_DOMAIN_VALUE, IS_JSON_PATH, OF_EXTENSION, QUA
 from dsdb.sql.bind.scalars.type_names import type_from
 from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.errors import SqlError
-from dsdb.sql.parse.dialect.nodes import PrefixOperator, collation_parts
+from dsdb.sql.parse.dialect.nodes import (
+    COMPARISONS,
+    PREFIX_NODES,
+    PrefixOperator,
+    collation_parts,
+    name_parts_of,
+    symbol_of,
+    without_parentheses,
+)
+from dsdb.sql.parse.dialect.operands import VALUE_WORDS
 from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.trees import walk
 from dsdb.sql.text.names import quoted_name, quoted_text
@@ -58,57 +67,17 @@ class Printed(NamedTuple):
     level: Level = Level.ATOM
 
 
-_COMPARISONS: dict[type[exp.Expr], str] = {
-    exp.EQ: "=",
-    exp.NEQ: "<>",
-    exp.LT: "<",
-    exp.LTE: "<=",
-    exp.GT: ">",
-    exp.GTE: ">=",
-    exp.NullSafeEQ: "IS NOT DISTINCT FROM",
-    exp.NullSafeNEQ: "IS DISTINCT FROM",
-    exp.Overlaps: "OVERLAPS",
-    exp.RegexpLike: "~",
-    exp.RegexpILike: "~*",
-    exp.StartsWith: "^@",
-    exp.Pow: "^",
-}
-"""Operators that are never chained without parentheses."""
-_CHAINED: dict[type[exp.Expr], str] = {
-    exp.DPipe: "||",
-    exp.BitwiseAnd: "&",
-    exp.BitwiseOr: "|",
-    exp.BitwiseXor: "#",
-    exp.BitwiseLeftShift: "<<",
-    exp.BitwiseRightShift: ">>",
-}
-_CHAINED_SYMBOLS = {*_CHAINED.values(), "->", "->>", "#>", "#>>", "@>", "<@", "&&", "?|", "?&", "#-", "@?"}
-_ARITHMETIC: dict[type[exp.Expr], tuple[str, Level]] = {
-    exp.Add: ("+", Level.SUM),
-    exp.Sub: ("-", Level.SUM),
-    exp.Mul: ("*", Level.PRODUCT),
-    exp.Div: ("/", Level.PRODUCT),
-    exp.Mod: ("%", Level.PRODUCT),
-}
-_PREFIXES: dict[type[exp.Expr], str] = {exp.Neg: "-", exp.BitwiseNot: "~", exp.Sqrt: "|/", exp.Cbrt: "||/"}
+_UNCHAINED = (*COMPARISONS, exp.Overlaps, exp.RegexpLike, exp.RegexpILike, exp.StartsWith, exp.Pow, exp.Operator)
+"""Operators that need parentheses in a chain, unless they have one of the following symbols."""
+_CHAINED_SYMBOLS = {"||", "&", "|", "#", "<<", ">>", "->", "->>", "#>", "#>>", "@>", "<@", "&&", "?|", "?&", "#-", "@?"}
+_ARITHMETIC = {**dict.fromkeys("+-", Level.SUM), **dict.fromkeys("*/%", Level.PRODUCT)}
+_PREFIXES = (*PREFIX_NODES.values(), PrefixOperator)
 _PATTERNS: dict[type[exp.Expr], tuple[str, str | None]] = {
     exp.Like: ("LIKE", "~~"),
     exp.ILike: ("ILIKE", "~~*"),
     exp.SimilarTo: ("SIMILAR TO", None),
 }
-_WORDS: dict[type[exp.Expr], str] = {
-    exp.Null: "NULL",
-    exp.Star: "*",
-    exp.CurrentDate: "CURRENT_DATE",
-    exp.CurrentTime: "CURRENT_TIME",
-    exp.CurrentTimestamp: "CURRENT_TIMESTAMP",
-    exp.Localtime: "LOCALTIME",
-    exp.Localtimestamp: "LOCALTIMESTAMP",
-    exp.CurrentUser: "CURRENT_USER",
-    exp.SessionUser: "SESSION_USER",
-    exp.CurrentSchema: "CURRENT_SCHEMA",
-    exp.CurrentCatalog: "CURRENT_CATALOG",
-}
+_WORDS = {class_: word for word, class_ in VALUE_WORDS.items()} | {exp.Null: "NULL", exp.Star: "*"}
 _KEYWORD_CALLS = frozenset(
     {"coalesce", "nullif", "greatest", "least", "row", "grouping", "current_time", "current_timestamp", "localtimestamp", "localtime"}
 )
@@ -122,27 +91,10 @@ def is_keyword_value(node: exp.Expr) -> bool:
     return isinstance(node, exp.Column) and len(node.parts) == 1 and node.name in _KEYWORD_VALUES and not node.this.args.get("quoted")
 
 
-def symbol_of(node: exp.Expr) -> str:
-    """Return the symbol of a parsed operator other than LIKE; an empty text for other nodes."""
-    kind = type(node)
-    if kind in _PREFIXES:
-        return _PREFIXES[kind]
-    if kind in _ARITHMETIC:
-        return _ARITHMETIC[kind][0]
-    return str(node.args["operator"]) if kind in (exp.Operator, PrefixOperator) else _CHAINED.get(kind) or _COMPARISONS.get(kind, "")
-
-
 def _with_schema(symbol: str, node: exp.Expr) -> str:
     """Return the symbol of an operator, with the schema of its extension if it needs that.  Keywords cannot have one."""
     qualifiers = () if symbol[0].isalpha() else QUALIFIERS.get(node)
     return f"OPERATOR({'.'.join([*map(quoted_name, qualifiers), symbol])})" if qualifiers else symbol
-
-
-def without_parentheses(node: exp.Expr) -> exp.Expr:
-    """Return an expression without the parentheses around it.  Those of a sub-query stay."""
-    while isinstance(node, exp.Paren):
-        node = node.this
-    return node
 
 
 class ExpressionPrinter:
@@ -186,7 +138,7 @@ class ExpressionPrinter:
         except SqlError:
             if not isinstance(node.args.get("kind"), exp.Expr):
                 raise
-        return ".".join(map(self.name, node.args["kind"].find_all(exp.Identifier, bfs=False)))
+        return ".".join(map(self.name, name_parts_of(node.args["kind"])))
 
     def _printed(self, node: exp.Expr) -> Printed:
         node = without_parentheses(node)
@@ -200,22 +152,20 @@ class ExpressionPrinter:
 
     def _operation(self, node: exp.Expr) -> Printed | None:
         kind, symbol = type(node), symbol_of(node)
-        if kind in _PREFIXES or kind is PrefixOperator:
+        if kind in _PREFIXES:
             return self._prefix(node)
-        if (kind in _ARITHMETIC or symbol in _CHAINED_SYMBOLS) and QUALIFIERS.get(node):
+        if (symbol in _ARITHMETIC or symbol in _CHAINED_SYMBOLS) and QUALIFIERS.get(node):
             return self._infix(node.this, _with_schema(symbol_of(node), node), node.expression)
-        if kind in _ARITHMETIC:
-            symbol, level = _ARITHMETIC[kind]
+        if symbol in _ARITHMETIC:
+            level = _ARITHMETIC[symbol]
             return Printed(f"{self.operand(node.this, level)} {symbol} {self.operand(node.expression, Level(level + 1))}", level)
         if symbol in _CHAINED_SYMBOLS:
             is_chain = symbol_of(without_parentheses(node.this)) == symbol
             left = self.operand(node.this, Level.OPERATOR if is_chain else Level.CAST)
             return Printed(f"{left} {symbol} {self.operand(node.expression)}", Level.OPERATOR)
-        if kind in _COMPARISONS:
-            return self._infix(node.this, _with_schema(_COMPARISONS[kind], node), node.expression)
+        if kind in _UNCHAINED:
+            return self._infix(node.this, _with_schema(symbol, node), node.expression)
         match node:
-            case exp.Operator():
-                return self._infix(node.this, _with_schema(str(node.args["operator"]), node), node.expression)
             case exp.AtTimeZone():
                 return Printed(f"({self.operand(node.this)} AT TIME ZONE {self.operand(node.args['zone'])})")
             case exp.Collate():
@@ -256,7 +206,7 @@ class ExpressionPrinter:
             case exp.RegexpLike() | exp.RegexpILike() if isinstance(node.expression, exp.Any | exp.All):
                 return None  # `!~` would negate each match, not the whole
             case exp.RegexpLike() | exp.RegexpILike() if is_negated and OF_EXTENSION.get(node) != "ltree":  # it has no `!~`
-                return self._infix(node.this, _with_schema(f"!{_COMPARISONS[type(node)]}", node), node.expression)
+                return self._infix(node.this, _with_schema(f"!{symbol_of(node)}", node), node.expression)
             case exp.Is() if not (is_negated and isinstance(node.expression, exp.Null)):
                 # NOT (row IS NULL) differs from row IS NOT NULL.
                 return Printed(f"{self.operand(node.this)} IS {word}{self.text(node.expression).upper()}", Level.OPERATOR)
@@ -339,7 +289,7 @@ class ExpressionPrinter:
                 return Printed(":".join(["" if each is None else self.operand(each, Level.ATOM) for each in (node.this, node.expression)]))
             case exp.Dot():
                 is_name = all(isinstance(part, exp.Dot | exp.Identifier) for part in walk(node.this))
-                names = node.this.find_all(exp.Identifier, bfs=False)
+                names = name_parts_of(node.this)
                 left = ".".join(map(self.name, names)) if is_name else f"({self.text(node.this)})"
                 return Printed(f"{left}.{(self.text if isinstance(node.expression, exp.Func) else self.name)(node.expression)}")
             case exp.Anonymous():
@@ -393,8 +343,6 @@ class ExpressionPrinter:
                 return f"POSITION({self.operand(args['substr'], Level.ATOM)} IN {self.operand(node.this, Level.ATOM)})"
             case exp.Overlay():
                 return f"OVERLAY({self._parts(_=node.this, PLACING=node.expression, FROM=args['from_'], FOR=args.get('for_'))})"
-            case exp.Explode():
-                return f"unnest({self.listed([node.this, *node.expressions])})"
         return self._aggregation(node)
 
     def _parts(self, **parts: exp.Expr | None) -> str:

@@ -25,13 +25,14 @@ from sqlglot import exp
 
 from dsdb.sql.bind.facts import OF_EXTENSION
 from dsdb.sql.bind.scalars.type_names import type_node
-from dsdb.sql.bind.stored.expression_printer import are_typed_alike, symbol_of, without_parentheses
+from dsdb.sql.bind.stored.expression_printer import are_typed_alike
 from dsdb.sql.bind.stored.notes import SIGHTING, Sighting, UsingPair, sighting_of
 from dsdb.sql.bind.stored.operand_types import column_types, is_query, quantified, type_seen
 from dsdb.sql.catalog.code.extensions import CITEXT_FUNCTIONS
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import BY_NAME, choose
+from dsdb.sql.parse.dialect.nodes import symbol_of, without_parentheses
 from dsdb.sql.parse.trees import copy_of, find_all, walk
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType
 

@@ -17,7 +17,6 @@ from typing import TypeAlias
 from sqlglot import exp
 
 from dsdb.sql.bind.scalars.type_names import is_resolved, type_from, type_node
-from dsdb.sql.bind.stored.expression_printer import without_parentheses
 from dsdb.sql.catalog.code.collations import of_stored_name, stored_name
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.kinds.named_types import id_of_type, types_within
@@ -25,7 +24,7 @@ from dsdb.sql.catalog.object_ids import descriptor_id
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.texts import LABEL_SCHEMA, TYPE_SCHEMA
 from dsdb.sql.errors import SqlError, UndefinedObjectError
-from dsdb.sql.parse.dialect.nodes import collation_node, collation_parts
+from dsdb.sql.parse.dialect.nodes import collation_node, collation_parts, name_parts_of, without_parentheses
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.array_format import items_of_text
@@ -44,7 +43,7 @@ def resolve_types(tree: exp.Expr, find_type: FindType) -> None:
     Raises UndefinedObjectError for an id or a number that the catalogue lacks.
     """
     for node in [node for node in _named_types(tree) if not is_resolved(node)]:
-        parts = [part.name for part in node.args["kind"].find_all(exp.Identifier, bfs=False)]
+        parts = [part.name for part in name_parts_of(node.args["kind"])]
         found = find_type(parts)
         if found is None:
             continue  # a type of PostgreSQL that sqlglot does not know

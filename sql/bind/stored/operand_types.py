@@ -11,9 +11,9 @@ from contextlib import suppress
 
 from sqlglot import exp
 
-from dsdb.sql.bind.stored.expression_printer import without_parentheses
 from dsdb.sql.bind.stored.notes import SIGHTING, Sighting, noting, sighting_of
 from dsdb.sql.errors import SqlError
+from dsdb.sql.parse.dialect.nodes import without_parentheses
 from dsdb.sql.parse.trees import copy_of, walk
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 

@@ -13,9 +13,9 @@ from collections.abc import Iterator
 
 from sqlglot import exp
 
-from dsdb.sql.bind.stored.expression_printer import ExpressionPrinter, Level, Style, without_parentheses
+from dsdb.sql.bind.stored.expression_printer import ExpressionPrinter, Level, Style
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
-from dsdb.sql.parse.dialect.nodes import CYCLE, OverridingInsert
+from dsdb.sql.parse.dialect.nodes import CYCLE, OverridingInsert, without_parentheses
 from dsdb.sql.parse.parser import parse_expression, parse_stored
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.parse.writes import target_of
@@ -55,7 +55,7 @@ def exact_text(tree: exp.Expr, *, is_query: bool = False) -> str:
     return text
 
 
-_WITHOUT_MEANING = frozenset({"quoted", "typed", "safe", "offset", "value_constructor", "limit_options", "direction"})
+_WITHOUT_MEANING = frozenset({"quoted", "typed", "offset", "value_constructor", "limit_options", "direction"})
 """Plain parts of nodes in which two spellings of the same thing differ."""
 
 

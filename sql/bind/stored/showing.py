@@ -27,7 +27,7 @@ from dsdb.sql.bind.routines.arguments import call_in
 from dsdb.sql.bind.scalars.binder import Scope
 from dsdb.sql.bind.statements.binder import StatementBinder, value_scope
 from dsdb.sql.bind.statements.session import Session
-from dsdb.sql.bind.stored.expression_printer import Level, Style, symbol_of
+from dsdb.sql.bind.stored.expression_printer import Level, Style
 from dsdb.sql.bind.stored.extension_members import mark_extension_members, write_out_operators
 from dsdb.sql.bind.stored.implicit_casts import put_implicit_casts
 from dsdb.sql.bind.stored.object_names import (
@@ -65,7 +65,7 @@ from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.time_zones import moment_in_zone, text_in_zone
-from dsdb.sql.parse.dialect.nodes import PrefixOperator
+from dsdb.sql.parse.dialect.nodes import PrefixOperator, symbol_of
 from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.trees import copy_of, find, find_all, walk

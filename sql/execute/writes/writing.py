@@ -34,6 +34,9 @@ from dsdb.sql.table.writer import CHECKED_KEYS_MAX, IndexEntries, TableWriter, W
 class _StoreError(Exception):
     """Carries the error of an earlier row through a trigger's function, whose handlers must not catch it."""
 
+    def __init__(self, error: SqlError) -> None:
+        self.error = error
+
 
 class Writing(msgspec.Struct, eq=False):
     """One run of a write: gathers the rows that its steps give it, and stores them together."""
@@ -72,7 +75,7 @@ class Writing(msgspec.Struct, eq=False):
         try:
             row = await triggers.before(command, old, new, self.run.execution, self._store_for_trigger)
         except _StoreError as carrier:
-            raise carrier.args[0] from None
+            raise carrier.error from None
         if row is not None and old is not None and new is not None:
             self.positions = {*self.positions, *[at for at, differs in enumerate(map(is_not, row, new)) if differs]}
         return row
@@ -85,7 +88,7 @@ class Writing(msgspec.Struct, eq=False):
         try:
             yield
         except _StoreError as carrier:
-            raise carrier.args[0] from None
+            raise carrier.error from None
         finally:
             execution.store_rows = outside
 

@@ -64,7 +64,7 @@ class CallGrammar(TypeGrammar):
         else:
             node = (CatalogCall if is_in_catalog else exp.Anonymous)(this=name, expressions=self._arguments())
         self.expect_unless_stored(")")
-        return self.dotted([*schema, self.located(node, at) if isinstance(node, exp.Anonymous | exp.Explode) else node])
+        return self.dotted([*schema, self.located(node, at) if isinstance(node, exp.Anonymous) else node])
 
     def _arguments(self) -> list[exp.Expr]:
         if self.peek() == ")":
@@ -160,10 +160,6 @@ class CallGrammar(TypeGrammar):
             arguments.append(exp.Literal.string(form) if (form := self.take_one(*NORMAL_FORMS)) else self.scalar())
         return exp.Anonymous(this="normalize", expressions=arguments)
 
-    def _unnest(self) -> exp.Expr:
-        first, *others = self.listed(self._argument)
-        return exp.Explode(this=first, expressions=others)
-
     def _scalar_after(self, word: str) -> exp.Expr | None:
         return self.scalar() if self.take(word) else None
 
@@ -249,7 +245,6 @@ _SPECIAL: dict[str, Callable[[CallGrammar], exp.Expr]] = {
     "POSITION": CallGrammar._position,
     "SUBSTRING": CallGrammar._substring,
     "TRIM": CallGrammar._trim,
-    "UNNEST": CallGrammar._unnest,
 }
-_SPECIAL_IN_QUOTES = ("extract", "overlay", "substring", "unnest")
+_SPECIAL_IN_QUOTES = ("extract", "overlay", "substring")
 """These have their nodes also in quotes and after `pg_catalog.`."""

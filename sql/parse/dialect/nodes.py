@@ -16,6 +16,13 @@ INFIX_NODES: dict[str, type[exp.Expr]] = {
     "||": exp.DPipe, "^@": exp.StartsWith, "~": exp.RegexpLike, "~*": exp.RegexpILike, "~~": exp.Like, "~~*": exp.ILike,
 }  # fmt: skip
 PREFIX_NODES: dict[str, type[exp.Expr]] = {"-": exp.Neg, "~": exp.BitwiseNot, "|/": exp.Sqrt, "||/": exp.Cbrt}
+SYMBOLS: dict[type[exp.Expr], str] = {
+    **{class_: symbol for symbol, class_ in (*INFIX_NODES.items(), *PREFIX_NODES.items())},
+    exp.NullSafeEQ: "IS NOT DISTINCT FROM",
+    exp.NullSafeNEQ: "IS DISTINCT FROM",
+    exp.Overlaps: "OVERLAPS",
+}
+COMPARISONS: tuple[type[exp.Expr], ...] = (exp.EQ, exp.NEQ, exp.LT, exp.LTE, exp.GT, exp.GTE, exp.NullSafeEQ, exp.NullSafeNEQ)
 
 DEPTH, BREADTH, CYCLE = "DEPTH", "BREADTH", "CYCLE"
 """The kinds of `exp.RecursiveWithSearch`."""
@@ -61,6 +68,23 @@ class SearchedCTE(exp.CTE):
 
 # Messages and comparisons of trees go by the key, in which these nodes do not differ from their bases.
 CatalogCall.key, OverridingInsert.key = exp.Anonymous.key, exp.Insert.key
+
+
+def symbol_of(node: exp.Expr) -> str:
+    """Return the symbol of a parsed operator; an empty text for other nodes."""
+    return node.text("operator") or SYMBOLS.get(type(node), "")
+
+
+def without_parentheses(node: exp.Expr) -> exp.Expr:
+    """Return an expression without the parentheses around it.  Those of a sub-query stay."""
+    while isinstance(node, exp.Paren):
+        node = node.this
+    return node
+
+
+def name_parts_of(name: exp.Expr) -> list[exp.Identifier]:
+    """Return the parts of a dotted name."""
+    return list(name.find_all(exp.Identifier, bfs=False))
 
 
 def collation_node(parts: Sequence[str]) -> exp.Identifier:

@@ -14,7 +14,6 @@ from dsdb.sql.parse.dialect.cursor import NO_NAME
 from dsdb.sql.parse.dialect.expressions import ExpressionGrammar
 from dsdb.sql.parse.dialect.nodes import AliasedJoin
 from dsdb.sql.parse.dialect.operands import CONTINUES_QUERY, VALUE_WORDS
-from dsdb.sql.parse.trees import with_facts_of
 from dsdb.sql.text.keywords import TOLERATED, word_set
 
 BEGINS_JOIN = word_set("JOIN INNER LEFT RIGHT FULL CROSS NATURAL OUTER")
@@ -180,10 +179,7 @@ class SourceGrammar(ExpressionGrammar):
         return self.is_at("COLLATION", "FOR", "(") or self.peek() in VALUE_WORDS or (self.after(ahead) == "(" and self.peek() != "ONLY")
 
     def _function(self) -> exp.Expr:
-        node = self.primary() if self.peek() in VALUE_WORDS or self.after(1) == "FOR" else self.call()
-        if isinstance(node, exp.Explode):
-            return with_facts_of(node, exp.Anonymous(this="unnest", expressions=[node.this, *node.expressions]))
-        return node
+        return self.primary() if self.peek() in VALUE_WORDS or self.after(1) == "FOR" else self.call()
 
     def _function_table(self) -> exp.Table:
         node = self._function()

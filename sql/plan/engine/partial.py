@@ -316,10 +316,7 @@ class _Splitter:
             self._distinct = copy_of(arguments[0])
         copied = copy_of(called)
         value = column(self._known[text], type_of(arguments[0]), nullable=True)
-        if isinstance(copied, exp.Anonymous):
-            copied.set("expressions", [value])
-        else:
-            copied.set("this", value)
+        copied.set("expressions", [value])
         return copied
 
     def _named(self, node: exp.Expr) -> str:

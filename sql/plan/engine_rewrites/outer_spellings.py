@@ -23,7 +23,7 @@ from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.sql_type import BOOL, TEXT
 
 _COMPARISONS = (exp.EQ, exp.NEQ, exp.LT, exp.LTE, exp.GT, exp.GTE, exp.NullSafeEQ, exp.NullSafeNEQ, exp.Is, exp.In, Quantified)
-_ARITHMETIC = (exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Neg)
+_ARITHMETIC = ("+", "-", "*", "/", "neg")
 
 
 def pass_spellings(tree: Query, names: Iterator[str]) -> Query:
@@ -61,6 +61,6 @@ def _needs_text(node: exp.Expr) -> bool:
 
 def _is_only_compared(node: exp.Expr) -> bool:
     """Tell whether equal values give the same result at this place.  Arithmetic turns equal floats into equal floats."""
-    while isinstance(node.parent, _ARITHMETIC) and type_of(node).is_float:
+    while isinstance(node.parent, exp.Anonymous) and node.parent.name in _ARITHMETIC and type_of(node).is_float:
         node = node.parent
     return isinstance(node.parent, _COMPARISONS)

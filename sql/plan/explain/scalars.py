@@ -14,6 +14,7 @@ from dsdb.sql.bind.relational import SubQueryKind
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.bind.stored.expression_printer import ExpressionPrinter, Level, Printed, Style
 from dsdb.sql.functions import OVERLOADS
+from dsdb.sql.parse.dialect.nodes import SYMBOLS
 from dsdb.sql.plan.operators import Subplan, subplan_of, subplans_in
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import SqlType, TypeName
@@ -22,7 +23,6 @@ from dsdb.storage.datum import Datum
 
 VALUE_CHARS_MAX = 1_000
 """A longer value, or list of values, is cut."""
-_SYMBOLS: dict[type[exp.Expr], str] = {exp.EQ: "=", exp.NEQ: "<>", exp.LT: "<", exp.LTE: "<=", exp.GT: ">", exp.GTE: ">="}
 
 
 Parameters: TypeAlias = Sequence[Datum]
@@ -91,7 +91,7 @@ class ScalarPrinter(ExpressionPrinter):
     def _subplan(self, subplan: Subplan, operands: Sequence[exp.Expr]) -> str:
         name = self.name_subplan(subplan)
         if subplan.comparison is not None:
-            return f"({self.listed(operands)} {_SYMBOLS[type(subplan.comparison)]} {subplan.kind.name} ({name}))"
+            return f"({self.listed(operands)} {SYMBOLS[type(subplan.comparison)]} {subplan.kind.name} ({name}))"
         return f"({name})" if subplan.kind is SubQueryKind.VALUE else f"{subplan.kind.name}({name})"
 
     def _bound_call(self, node: exp.Expr, name: str, *, reads_session: bool) -> str:
