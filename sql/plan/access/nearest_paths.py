@@ -13,6 +13,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import arguments_of, call_of, type_of
+from dsdb.sql.bind.call_clauses import SortKey, sort_keys
 from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.rewriting import column_names, is_volatile
@@ -61,7 +62,7 @@ def nearest_order(
 
     outer: the columns of outer plans.  plan: plans a scalar.
     """
-    if len(order) != 1 or not isinstance(order[0], _Approximate) or order[0].args.get("desc") or order[0].args.get("nulls_first"):
+    if len(order) != 1 or not isinstance(order[0], _Approximate) or sort_keys(order) != [SortKey(order[0].this)]:
         return None
     distance, table = order[0].this.unnest(), source.table
     operator = (call_of(distance) or "").partition("(")[0]

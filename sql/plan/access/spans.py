@@ -22,6 +22,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, has_value, type_of
+from dsdb.sql.bind.call_clauses import sort_keys
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.scalars.inlining import row_maker
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -456,10 +457,10 @@ def key_direction(order: Sequence[exp.Expr], positions: Mapping[str, int], acces
             # The column is the same in all rows, or follows a whole key.
             continue
         part = left.pop(0)
-        is_descending = bool(element.args.get("desc"))
+        [(_, is_descending, nulls_first)] = sort_keys([element])
         # NULL is the largest value in keys, and by default in ORDER BY.
         has_null = table.columns[position].nullable and not (position == access.ordered_position and access.next_position is None)
-        is_default = bool(element.args.get("nulls_first")) == is_descending or not has_null
+        is_default = nulls_first == is_descending or not has_null
         if table.columns[position].column_id != part.column_id or not is_default:
             return None
         # A column of the key may descend itself.

@@ -19,6 +19,7 @@ from collections.abc import Iterator, Sequence
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, conjuncts_of, constant, is_constant, mark
+from dsdb.sql.bind.call_clauses import frame_of, partition_of, sort_keys_of
 from dsdb.sql.bind.facts import PARAMETER
 from dsdb.sql.bind.relational import CommonTable, CteReference, Derived, Item, Query, Select
 from dsdb.sql.bind.rewriting import find_relations, has_query, has_window, with_columns, written_order
@@ -71,11 +72,11 @@ def _numbered(block: Select, tree: Query) -> exp.Expr | None:
 
 def _is_rank(window: exp.Window) -> bool:
     key = call_of(window.this)
-    return key is not None and OVERLOADS[key].name in _RANKS and not window.args.get("spec")
+    return key is not None and OVERLOADS[key].name in _RANKS and frame_of(window) is None
 
 
 def _over(window: exp.Window) -> object:
-    return window.args.get("partition_by") or [], window.args.get("order")
+    return partition_of(window), sort_keys_of(window)
 
 
 def _sides(condition: exp.Expr) -> Iterator[tuple[type[exp.Expr], exp.Expr, exp.Expr]]:

@@ -37,6 +37,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import arguments_of, call_of, column, engine_text, is_distinct, mark, type_of
+from dsdb.sql.bind.call_clauses import sort_keys_of
 from dsdb.sql.bind.engine_casts import engine_type
 from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate
 from dsdb.sql.bind.queries.scope import BaseSource
@@ -249,11 +250,11 @@ class _Splitter:
         key = call_of(called)
         assert key is not None, "an aggregate is a call"
         name, arguments, result = OVERLOADS[key].name, arguments_of(called), type_of(called)
-        if has_query(node) or called.args.get("order"):
+        if has_query(node) or sort_keys_of(called):
             raise _UnsplittableError
         if is_distinct(called) and name not in ("min", "max", "bool_and", "bool_or", "every"):
             return self._of_distinct(node, called, arguments)
-        condition = node.args["expression"] if isinstance(node, exp.Filter) else None
+        condition = node.expression if isinstance(node, exp.Filter) else None
         if name in _SAME_AGAIN and not (result.is_bits and name.startswith("bit_")):
             part = self._part(called, condition)
             if name in ("min", "max"):

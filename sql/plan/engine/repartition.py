@@ -25,8 +25,9 @@ from dataclasses import replace
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import column_for, type_of
+from dsdb.sql.bind.call_clauses import partition_of, sort_keys
 from dsdb.sql.bind.queries.scope import BaseSource
-from dsdb.sql.bind.relational import Output, Relational, Select, TableInput, outputs_of
+from dsdb.sql.bind.relational import GroupElement, Output, Relational, Select, TableInput, outputs_of
 from dsdb.sql.bind.rewriting import column_names, has_query, sorted_by, transformed, with_columns, written_order
 from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.plan.engine.block_rows import BlockRows, block_rows, read_once
@@ -76,7 +77,7 @@ def _is_own(block: Select, rows: BlockRows) -> bool:
 
 def _parting(block: Select, source: BaseSource) -> Partitioning | None:
     """Return the columns that all windows and groups of a block have in common; None if there are none."""
-    together = [node.args.get("partition_by") or () for node in block.scalar_nodes if isinstance(node, exp.Window)]
+    together: list[Sequence[GroupElement]] = [partition_of(node) for node in block.scalar_nodes if isinstance(node, exp.Window)]
     if block.group:
         together.append(block.group)
     elif any(map(contains_aggregate, block.results)):
@@ -92,13 +93,10 @@ def _sorting(block: Select, source: BaseSource) -> Partitioning | None:
     """Return the first column of a sort; None without a sort, or if a LIMIT wants only the first rows."""
     if not block.order or block.is_distinct or block.counts:
         return None
-    first = written_order(block)[0]
-    by = first.this
+    by, is_descending, nulls_first = sort_keys(written_order(block))[0]
     if not isinstance(by, exp.Column) or by.name not in source.positions or not _is_among(source, by.name, SORTED_TYPES):
         return None
-    return Partitioning(
-        columns=(by.name,), is_sorted=True, descending=bool(first.args.get("desc")), nulls_first=bool(first.args.get("nulls_first"))
-    )
+    return Partitioning(columns=(by.name,), is_sorted=True, descending=is_descending, nulls_first=nulls_first)
 
 
 def _is_among(source: BaseSource, name: str, types: Collection[TypeName]) -> bool:

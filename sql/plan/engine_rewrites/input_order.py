@@ -17,6 +17,7 @@ from typing import TypeAlias
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import column_for, constant, is_distinct, type_of
+from dsdb.sql.bind.call_clauses import partition_of, sort_keys_of
 from dsdb.sql.bind.queries.barriers import is_barrier
 from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate, is_grouped
 from dsdb.sql.bind.relational import (
@@ -95,7 +96,7 @@ def _with_order(select: Select, orders: "_Orders", *, is_seen: bool) -> Select:
 
 
 def _needs_order(node: exp.Expr) -> bool:
-    if node.args.get("order"):
+    if sort_keys_of(node):
         return False
     if isinstance(node, exp.Window):
         return node.this.name in _COUNTING
@@ -107,7 +108,7 @@ def _needs_order(node: exp.Expr) -> bool:
 
 def _passes_order(select: Select) -> bool:
     """Tell whether a SELECT gives its rows in the order in which it gets them."""
-    has_partitions = any(isinstance(node, exp.Window) and node.args.get("partition_by") for node in select.scalar_nodes)
+    has_partitions = any(isinstance(node, exp.Window) and partition_of(node) for node in select.scalar_nodes)
     return not (select.order or has_partitions or select.is_distinct or is_grouped(select))
 
 

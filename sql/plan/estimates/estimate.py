@@ -23,6 +23,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from sqlglot import exp
 
+from dsdb.sql.bind.call_clauses import partition_of
 from dsdb.sql.bind.relational import group_keys
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -274,7 +275,7 @@ class LeafEstimate:
             return self._groups([exp.column(name) for name in leaf.shipped])
         window = None if tail.first is None else find(tail.first, exp.Window)
         if window is not None:
-            return self._groups(window.args.get("partition_by") or ())
+            return self._groups(partition_of(window))
         try:
             counts = [0 if node is None else _number(node, self._parameters) for node in (tail.limit, tail.offset)]
         except (SqlError, UnclearError):

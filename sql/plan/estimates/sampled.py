@@ -88,7 +88,7 @@ class SampledRows:
                 return pc.is_in(self._values(node.this), value_set=present)
         compare = _COMPARISONS.get(type(node))
         if compare is not None:
-            return compare(self._values(node.this), self._values(node.args["expression"]))
+            return compare(self._values(node.this), self._values(node.expression))
         if (call_of(node) or "").startswith("~~("):
             text, pattern, *escape = arguments_of(node)
             value = None if escape else constant_value(pattern, self._parameters)

@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of
+from dsdb.sql.bind.call_clauses import bare_call, frame_of, partition_of, sort_keys_of
 from dsdb.sql.bind.queries.group_by import GROUPING, grouping_sets, is_same
 from dsdb.sql.bind.relational import GroupElement, group_keys
 from dsdb.sql.bind.rewriting import columns_in, has_volatile, rewritten
@@ -67,7 +68,7 @@ def windowed(source: Operator, windows: Mapping[str, exp.Expr], scope: Scope) ->
             columns=(*source.columns, *names),
             estimate=blocking(with_scalars(source.estimate, calls)),
             source=source,
-            partition=tuple(calls[0].args.get("partition_by") or ()),
+            partition=tuple(partition_of(calls[0])),
             order=tuple(calls[0].args["order"].expressions if calls[0].args.get("order") else ()),
             calls=calls,
         )
@@ -76,31 +77,26 @@ def windowed(source: Operator, windows: Mapping[str, exp.Expr], scope: Scope) ->
 
 def _without_call(window: exp.Expr) -> exp.Expr:
     order = window.args.get("order")
-    return exp.Window(partition_by=[copy_of(key) for key in window.args.get("partition_by") or ()], order=order and copy_of(order))
-
-
-def _call_in(node: exp.Expr) -> exp.Expr:
-    """Return the call inside OVER and FILTER."""
-    return _call_in(node.this) if isinstance(node, exp.Window | exp.Filter) else node
+    return exp.Window(partition_by=[copy_of(key) for key in partition_of(window)], order=order and copy_of(order))
 
 
 def _is_by_rows(node: exp.Expr) -> bool:
-    key = call_of(_call_in(node)) or ""
+    key = call_of(bare_call(node)) or ""
     return key == GROUPING or OVERLOADS[key].fold is not None or OVERLOADS[key].kind is FunctionKind.WINDOW
 
 
 def _suits_rows(window: exp.Expr, scope: Scope) -> bool:
     """Tell whether the row executor takes a frame.  Folding a moving one takes quadratic time, so it needs the budget of a trial."""
-    spec = window.args.get("spec")
-    offsets = [] if spec is None else [bound for side in ("start", "end") if isinstance(bound := spec.args.get(side), exp.Expr)]
-    if offsets and (window.args["spec"].args["kind"] == "RANGE" or not all(map(is_immediate, offsets))):
+    frame = frame_of(window)
+    offsets = [] if frame is None else [end.offset for end in (frame.start, frame.end) if end.offset is not None]
+    if frame is not None and offsets and (frame.unit == "RANGE" or not all(map(is_immediate, offsets))):
         return False
-    is_moving = spec is not None or bool(window.args.get("order"))
-    return scope.is_trial or not is_moving or OVERLOADS[call_of(_call_in(window)) or ""].fold is None
+    is_moving = frame is not None or bool(sort_keys_of(window))
+    return scope.is_trial or not is_moving or OVERLOADS[call_of(bare_call(window)) or ""].fold is None
 
 
 def _planned(node: exp.Expr, columns: Sequence[str], scope: Scope) -> exp.Expr:
     """Plan the arguments and clauses of an aggregate or a window function."""
-    call = _call_in(node)
+    call = bare_call(node)
     own = (node, node.this, call) if call is not node else (node,)
     return rewritten(node, lambda part: None if any(part is each for each in own) else plan_scalar(part, columns, scope))
