@@ -217,7 +217,9 @@ class SourceGrammar(ExpressionGrammar):
         word, following = self.peek(), self.after(1)
         if word in _FOREIGN_JOINS and following in BEGINS_JOIN and not self._is_qualifier(word):
             # As an alias, the word would silently make this an inner join.
-            raise FeatureNotSupportedError(f"a {word} JOIN is not supported", position=self.position())
+            raise FeatureNotSupportedError(
+                f"{word} JOIN is not supported", hint="Write AS before an alias of this name.", position=self.position()
+            )
         if word in _TOLERATED_ALIASES:  # Lenient
             is_alias = following != "BY" and (self.is_stored or word == "USER" or self._is_qualifier(word))
         else:
@@ -225,7 +227,7 @@ class SourceGrammar(ExpressionGrammar):
         return self.identifier() if is_alias else None
 
     def _is_qualifier(self, word: str) -> bool:
-        return (word, ".") in pairwise(self.words)
+        return not {(word, "."), (f'"{word.lower()}"', ".")}.isdisjoint(pairwise(self.words))
 
     def _name_or_string(self, excluded: Container[str] = ()) -> exp.Identifier:
         """Take a name.  Lenient: it may be in single quotes."""

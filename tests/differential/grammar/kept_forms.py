@@ -19,6 +19,8 @@ _FORMS = (
     (r"(?<!AS )\b(YEAR|MONTH|DAY|HOUR|MINUTE|SECOND|FILTER|OVER|WITHIN|WITHOUT|PRECISION|VARYING|CHAR|CHARACTER)\b", r"AS \1"),
     (r"\bFILTER \(", "FILTER ( WHERE"),
     (r"\bJOIN\b", "CROSS JOIN"),
+    (r"\b(FROM|JOIN) \( ((?:[^()]|\([^()]*\))*)\)", r"\1 \2"),
+    (r"\bVALUES (?!\()", "SELECT "),
     (r"\bCROSS JOIN\b", "JOIN"),
     (r"\)(?= (?:[,)]|WHERE|GROUP|ORDER|LIMIT|JOIN|ON)|$)", ") AS a"),
     (r"(\(|\)|\bAS|\bFOR|\bUNION|\bALL|\bINTERSECT|\bEXCEPT|\bINTO \S+) FROM\b", r"\1 SELECT * FROM"),
