@@ -44,16 +44,31 @@ class WindowFrame(NamedTuple):
     end: FrameEnd = FrameEnd("CURRENT ROW")
     excluded: str = ""
 
+    @property
+    def offsets(self) -> list[Scalar]:
+        """The offsets of those ends that have one."""
+        return [end.offset for end in (self.start, self.end) if end.offset is not None]
+
+
+def sort_key(element: Scalar) -> SortKey:
+    """Read an element of a bound ORDER BY."""
+    return SortKey(element.this, bool(element.args.get("desc")), bool(element.args.get("nulls_first")))
+
 
 def sort_keys(elements: Iterable[Scalar]) -> list[SortKey]:
-    """Read the elements of a bound ORDER BY."""
-    return [SortKey(each.this, bool(each.args.get("desc")), bool(each.args.get("nulls_first"))) for each in elements]
+    """Read all elements."""
+    return list(map(sort_key, elements))
+
+
+def order_by_of(node: Scalar) -> list[Scalar]:
+    """Return the elements of ORDER BY of a bare call, or of a window."""
+    order = node.args.get("order")
+    return [] if order is None else order.expressions
 
 
 def sort_keys_of(node: Scalar) -> list[SortKey]:
-    """Return the ORDER BY of a bare call, or of a window."""
-    order = node.args.get("order")
-    return [] if order is None else sort_keys(order.expressions)
+    """Read these elements."""
+    return sort_keys(order_by_of(node))
 
 
 def bare_call(node: Scalar) -> Scalar:

@@ -2,9 +2,7 @@
 
 import math
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import Render, arguments_of, call_of, constant_of, is_constant, overload_of, type_of
+from dsdb.sql.bind.bound import Render, Scalar, arguments_of, call_of, constant_of, is_constant, overload_of, type_of
 from dsdb.sql.functions import OVERLOADS
 from dsdb.storage.datum import Datum
 
@@ -15,13 +13,13 @@ CHECKED_CHARS_MAX = 1_000
 nested checks would grow exponentially."""
 
 
-def may_overflow(node: exp.Expr) -> bool:
+def may_overflow(node: Scalar) -> bool:
     """Tell whether a node is float arithmetic that needs a check."""
     key = call_of(node)
     return key is not None and OVERLOADS[key].name in _OVERFLOWING and type_of(node).is_float and not is_constant(node)
 
 
-def engine_checked(node: exp.Expr, render: Render) -> str:
+def engine_checked(node: Scalar, render: Render) -> str:
     """Print float arithmetic that fails if finite operands result in infinity or NaN, as in the evaluator.
 
     One check suffices for a whole tree of sums and products, because an overflow inside it makes the result infinite or NaN.
@@ -34,7 +32,7 @@ def engine_checked(node: exp.Expr, render: Render) -> str:
     return f"(CASE WHEN {infinite} THEN error('[22003] value out of range: overflow') ELSE {text} END)"
 
 
-def _render_unchecked(node: exp.Expr, operands: dict[str, None], render: Render) -> str:
+def _render_unchecked(node: Scalar, operands: dict[str, None], render: Render) -> str:
     """Print float arithmetic without a check.  Add the operands that are not arithmetic themselves to `operands`."""
     if not may_overflow(node):
         text = render(node)

@@ -13,9 +13,8 @@ from contextlib import suppress
 from typing import NamedTuple, TypeAlias, assert_never
 
 import pyarrow as pa
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import Render, is_constant, type_of
+from dsdb.sql.bind.bound import Render, Scalar, is_constant, type_of
 from dsdb.sql.bind.call_clauses import sort_keys
 from dsdb.sql.bind.engine_casts import engine_type
 from dsdb.sql.bind.large_values import engine_tables
@@ -73,11 +72,11 @@ class QueryPrinter(NamedTuple):
         word = "WITH RECURSIVE" if any(cte.recursion for cte in query.ctes) else "WITH"
         return f"{word} {', '.join(map(self._common_table, query.ctes))} {body}"
 
-    def order(self, elements: Sequence[exp.Expr]) -> str:
+    def order(self, elements: Sequence[Scalar]) -> str:
         """Print the elements of an ORDER BY."""
         return ", ".join([f"{self._key(key.value)} {key.direction}" for key in sort_keys(elements)])
 
-    def _key(self, value: exp.Expr) -> str:
+    def _key(self, value: Scalar) -> str:
         return engine_sort_key(self.value(value), type_of(value))
 
     def _common_table(self, cte: CommonTable) -> str:
@@ -156,7 +155,7 @@ class QueryPrinter(NamedTuple):
             text = f"SELECT *, {', '.join(outputs)} FROM ({text}) AS {next(names)}"
         return text
 
-    def _unnested(self, calls: Mapping[str, exp.Expr], numbers: Sequence[str], names: Iterator[str], is_outer: bool) -> _Steps:
+    def _unnested(self, calls: Mapping[str, Scalar], numbers: Sequence[str], names: Iterator[str], is_outer: bool) -> _Steps:
         """Unnest the lists of some calls.  numbers: the columns for ORDINALITY."""
         lists = {name: next(names) for name in calls}
         outputs = [_typed(f"unnest({listed})", calls[name], name) for name, listed in lists.items()]
@@ -165,7 +164,7 @@ class QueryPrinter(NamedTuple):
         outputs += [f"unnest([NULL]) AS {next(names)}"] if is_outer else []
         return [[f"{self.value(calls[name])} AS {listed}" for name, listed in lists.items()], outputs]
 
-    def _counted(self, calls: Mapping[str, exp.Expr], numbers: Sequence[str], names: Iterator[str], is_outer: bool) -> _Steps:
+    def _counted(self, calls: Mapping[str, Scalar], numbers: Sequence[str], names: Iterator[str], is_outer: bool) -> _Steps:
         """Compute series of integers from their arguments."""
         chunk, number, longest, copies = itertools.islice(names, 4)
         arguments, counts, values = [], {}, []
@@ -194,7 +193,7 @@ def _alias(node: CommonTable | CteReference | ValuesList) -> str:
     return f"{node.name}({', '.join(node.columns)})" if node.columns else node.name
 
 
-def _typed(value: str, call: exp.Expr, name: str) -> str:
+def _typed(value: str, call: Scalar, name: str) -> str:
     return f"CAST({value} AS {engine_type(type_of(call))}) AS {name}"
 
 

@@ -331,10 +331,9 @@ _RANGE_SCALE = 12
 
 def _with_wide_range(order: list[SortKey], frame: WindowFrame | None) -> tuple[list[SortKey], WindowFrame | None]:
     """Return a window's ORDER BY and frame.  The key and the offsets of RANGE get one type, in which their sum is exact."""
-    offsets = [] if frame is None else [end.offset for end in (frame.start, frame.end) if end.offset is not None]
-    if frame is None or frame.unit != "RANGE" or not offsets:
+    if frame is None or frame.unit != "RANGE" or not frame.offsets:
         return order, frame
-    nodes = [order[0].value, *offsets]
+    nodes = [order[0].value, *frame.offsets]
     key = type_of(nodes[0])
     if key.is_float:
         wide = DOUBLE

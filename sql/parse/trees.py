@@ -21,16 +21,16 @@ T = TypeVar("T")
 Node = TypeVar("Node", bound=Expr)
 
 
-class Marks(dict[str, Any]):
+class _Facts(dict[str, Any]):
     """The facts of a node and of its copies.  It never changes once a node has it, so sqlglot need not copy it."""
 
     __slots__ = ()
 
-    def __deepcopy__(self, memo: object) -> "Marks":
+    def __deepcopy__(self, memo: object) -> "_Facts":
         return self
 
 
-_NO_FACTS = Marks()
+_NO_FACTS = _Facts()
 _names: set[str] = set()
 
 
@@ -57,14 +57,14 @@ class Fact(Generic[T]):
 
     def set(self, node: Node, value: T) -> Node:
         """Give a node the fact, and return the node."""
-        marks = node._meta = Marks(node._meta or ())
-        marks[self._name] = value
+        facts = node._meta = _Facts(node._meta or ())
+        facts[self._name] = value
         return node
 
     def remove(self, node: Expr) -> None:
         """Take the fact from a node, if it has it."""
         if node._meta and self._name in node._meta:
-            node._meta = Marks(node._meta)
+            node._meta = _Facts(node._meta)
             del node._meta[self._name]
 
 
@@ -95,7 +95,7 @@ def at_position(node: Node, position: int | None) -> Node:
 
 def at_offsets(node: Node, start: int, end: int) -> Node:
     """Give a new node the offsets of the first and the last character of its token, and return the node."""
-    node._meta = Marks(start=start, end=end)
+    node._meta = _Facts(start=start, end=end)
     return node
 
 

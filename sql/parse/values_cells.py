@@ -19,7 +19,7 @@ from typing import NamedTuple
 from sqlglot import exp
 
 from dsdb.sql.errors import SqlSyntaxError
-from dsdb.sql.parse.trees import START, Fact
+from dsdb.sql.parse.trees import START, Fact, find_all
 from dsdb.sql.parse.writes import WRITES
 from dsdb.sql.resources.limits import PARAMETERS_MAX
 from dsdb.sql.text.fingerprint import LITERALS_MAX, SCANNED_CHARS_MAX, scan
@@ -106,7 +106,7 @@ def attach_cells(tree: object, lists: Sequence[ValuesCells]) -> bool:
     if not isinstance(tree, (exp.Query, exp.Values, *WRITES)):
         return False
     left = {cells.start + 1: cells for cells in lists}
-    for values in tree.find_all(exp.Values):
+    for values in find_all(tree, exp.Values):
         first = values.expressions[0].find(exp.Literal) if len(values.expressions) == 1 else None
         if first is not None and (cells := left.pop(START.get(first) or -1, None)) is not None:
             is_inserted = isinstance(values.parent, exp.Insert)

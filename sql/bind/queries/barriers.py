@@ -7,9 +7,7 @@ A barrier is a LIMIT that no query reaches.  The engine moves no condition below
 Not here: policies without sub-queries, which stay among their table's filters (`row_security.guarded`).
 """
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import conjunction, conjuncts_of, constant, constant_of, is_constant
+from dsdb.sql.bind.bound import Scalar, conjunction, conjuncts_of, constant, constant_of, is_constant
 from dsdb.sql.bind.queries.row_security import is_harmless
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.state import QueryState
@@ -22,12 +20,12 @@ _ALL_ROWS = 2**61
 """A LIMIT that no query reaches, and that the engine accepts."""
 
 
-def barrier() -> exp.Expr:
+def barrier() -> Scalar:
     """Make the LIMIT of a barrier."""
     return constant(_ALL_ROWS, BIGINT)
 
 
-def is_barrier(limit: exp.Expr | None) -> bool:
+def is_barrier(limit: Scalar | None) -> bool:
     """Tell whether the expression of a LIMIT is a barrier."""
     return limit is not None and is_constant(limit) and constant_of(limit) == _ALL_ROWS
 
@@ -50,7 +48,7 @@ def lift_policy_queries(state: QueryState) -> ChangeInput:
     return lifted
 
 
-def _take_conditions(source: BaseSource) -> tuple[exp.Expr | None, exp.Expr | None] | None:
+def _take_conditions(source: BaseSource) -> tuple[Scalar | None, Scalar | None] | None:
     """Take the conditions with sub-queries from a table's policy, and the filters that must come after them; None if there are none."""
     parts = conjuncts_of(source.policy)
     at_gateway = [part for part in parts if _needs_gateway(part)]
@@ -62,5 +60,5 @@ def _take_conditions(source: BaseSource) -> tuple[exp.Expr | None, exp.Expr | No
     return conjunction(at_gateway), conjunction(later)
 
 
-def _needs_gateway(condition: exp.Expr) -> bool:
+def _needs_gateway(condition: Scalar) -> bool:
     return any(isinstance(node, SubQuery) or is_effect(node) for node in walk(condition))

@@ -3,9 +3,7 @@
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import declared_type, mark, type_of
+from dsdb.sql.bind.bound import Scalar, declared_type, mark, type_of
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.domains import checked
 from dsdb.sql.bind.scalars.overloads import make_call
@@ -18,7 +16,7 @@ from dsdb.sql.types.record_format import row_function
 from dsdb.sql.types.sql_type import SqlType
 
 
-def constructed_hstore(arguments: Sequence[exp.Expr], position: int | None) -> exp.Expr:
+def constructed_hstore(arguments: Sequence[Scalar], position: int | None) -> Scalar:
     """Make hstore(…) of bound arguments.  For one text it is a cast.  Raises SqlErrors."""
     if len(arguments) != 1 or type_of(arguments[0]).is_array:
         return make_call("hstore", arguments, position)
@@ -30,7 +28,7 @@ def constructed_hstore(arguments: Sequence[exp.Expr], position: int | None) -> e
     return coerce(arguments[0], HSTORE, CastContext.EXPLICIT) if is_cast else make_call("hstore", arguments, position)
 
 
-def populated_row(arguments: Sequence[exp.Expr], position: int | None) -> exp.Expr:
+def populated_row(arguments: Sequence[Scalar], position: int | None) -> Scalar:
     """Make populate_record(…) of bound arguments.  Raises SqlErrors."""
     if len(arguments) != 2 or not (is_unknown(arguments[1]) or type_of(arguments[1]) == HSTORE):
         types = ", ".join([str(type_of(argument)) for argument in arguments])

@@ -1,8 +1,8 @@
 """Binds CALL."""
 
 import msgspec
-from sqlglot import exp
 
+from dsdb.sql.bind.bound import Scalar
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.routines.calls import resolve_call
 from dsdb.sql.bind.scalars.binder import Binder
@@ -16,7 +16,7 @@ class ProcedureCall(msgspec.Struct, frozen=True):
     """A bound CALL.  arguments: a scalar for each input; columns: one for each output."""
 
     call: RoutineCall
-    arguments: tuple[exp.Expr, ...]
+    arguments: tuple[Scalar, ...]
     columns: tuple[ResultColumn, ...]
 
 

@@ -77,7 +77,6 @@ from dsdb.sql.types.sql_type import (
     TIMESTAMP,
     TIMESTAMPTZ,
     SqlType,
-    TypeName,
     array_of,
 )
 from dsdb.sql.types.text_format import parse_text
@@ -193,10 +192,10 @@ def _bind_as_cast(node: exp.Expr, arguments: list[exp.Expr], target: SqlType) ->
     types = [type_of(argument) for argument in arguments]
     if target.subtype is not None and (made := constructed(target, arguments)) is not None:
         return made
-    if target.name in (TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ) and len(arguments) == 2:
+    if target.plain in (TIMESTAMP, TIMESTAMPTZ) and len(arguments) == 2:
         time = arguments[1] if types[1] == TIMETZ and target == TIMESTAMPTZ else coerce(arguments[1], TIME)
         arguments = [make_call("+", [coerce(arguments[0], DATE), time], position_of(node))]
-    elif len(types) != 1 or types[0].name is TypeName.RECORD or not (is_unknown(arguments[0]) or cast_context(types[0], target)):
+    elif len(types) != 1 or types[0].is_row or not (is_unknown(arguments[0]) or cast_context(types[0], target)):
         raise UndefinedFunctionError(f"function {node.this}({', '.join(map(str, types))}) does not exist", position=position_of(node))
     return cast_to(arguments[0], target)
 
@@ -222,7 +221,7 @@ def _bind_date_part(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -
     if not is_constant(field):
         raise FeatureNotSupportedError("the field of date_part() must be a literal", position=position_of(node))
     source, name, position = binder.bind(arguments[1]), str(constant_of(field)).lower(), position_of(node)
-    if name in ZONE_FIELDS and type_of(source).name is TypeName.TIMESTAMPTZ:
+    if name in ZONE_FIELDS and type_of(source).plain == TIMESTAMPTZ:
         return coerce(zone_field(name, source, lambda called, nodes: make_call(called, nodes, position)), DOUBLE)
     return make_call("date_part", [constant(name, TEXT), source], position)
 

@@ -6,9 +6,7 @@ json_to_record and json_to_recordset in FROM are the same, for a NULL of the row
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import constant, declared_type, mark, type_of
+from dsdb.sql.bind.bound import Scalar, constant, declared_type, mark, type_of
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.domains import checked
 from dsdb.sql.bind.scalars.row_values import make_row
@@ -22,7 +20,7 @@ RECORD_FUNCTIONS = ("json_populate_record", "jsonb_populate_record")
 RECORD_SET_FUNCTIONS = ("json_populate_recordset", "jsonb_populate_recordset")
 
 
-def populated(name: str, arguments: Sequence[exp.Expr], position: int | None) -> exp.Expr:
+def populated(name: str, arguments: Sequence[Scalar], position: int | None) -> Scalar:
     """Make the row of such a call, or the array of its rows, from its bound arguments.  Raises SqlErrors."""
     document = JSONB if name.startswith("jsonb") else JSON
     if len(arguments) != 2 or not (is_unknown(arguments[1]) or type_of(arguments[1]) == document):

@@ -5,9 +5,7 @@ int4range(a, b)  ─▶  RANGE_OF(a, b, '[)')              int4multirange(r, s) 
 
 from collections.abc import Sequence
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import call_by_key, constant, nullable_of, type_of
+from dsdb.sql.bind.bound import Scalar, call_by_key, constant, nullable_of, type_of
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.overloads import make_call
@@ -18,7 +16,7 @@ from dsdb.sql.types.builtin.ranges import family_of
 from dsdb.sql.types.sql_type import TEXT, SqlType, array_of
 
 
-def constructed(target: SqlType, arguments: Sequence[exp.Expr]) -> exp.Expr | None:
+def constructed(target: SqlType, arguments: Sequence[Scalar]) -> Scalar | None:
     """Call the constructor of a range or multirange type with bound arguments; None if it does not take them.  Raises SqlErrors."""
     family = family_of(target)
     if target.definition.is_multirange:
@@ -41,13 +39,13 @@ def constructed(target: SqlType, arguments: Sequence[exp.Expr]) -> exp.Expr | No
     return multirange_of(array_of_items(given, None, lambda item: item), target)
 
 
-def multirange_of(ranges: exp.Expr, target: SqlType) -> exp.Expr:
+def multirange_of(ranges: Scalar, target: SqlType) -> Scalar:
     """Make the union of a bound array of ranges."""
     given = coerce(ranges, array_of(family_of(target).single))
     return call_by_key("MULTIRANGE_OF(each)", [given], target, nullable=nullable_of(given))
 
 
-def as_array_of_ranges(node: exp.Expr) -> exp.Expr:
+def as_array_of_ranges(node: Scalar) -> Scalar:
     """Convert a bound multirange to the array of its ranges.  Other values stay as they are."""
     if not type_of(node).definition.is_multirange:
         return node

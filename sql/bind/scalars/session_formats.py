@@ -20,9 +20,7 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Any
 
-from sqlglot import exp
-
-from dsdb.sql.bind.bound import call_by_key, constant, constant_of, is_constant, nullable_of, type_of
+from dsdb.sql.bind.bound import Scalar, call_by_key, constant, constant_of, is_constant, nullable_of, type_of
 from dsdb.sql.functions.casts import cast_context, cast_function, chained
 from dsdb.sql.functions.rows.casts import row_cast
 from dsdb.sql.functions.rows.general import define_of_rows
@@ -67,11 +65,11 @@ def session_zone() -> TimeZone | None:
     return None if zone.is_utc else zone
 
 
-def _name(zone: TimeZone) -> exp.Expr:
+def _name(zone: TimeZone) -> Scalar:
     return constant(f":{zone.name}", TEXT)
 
 
-def to_local(node: exp.Expr, zone: TimeZone) -> exp.Expr:
+def to_local(node: Scalar, zone: TimeZone) -> Scalar:
     """Convert a TIMESTAMPTZ node to a TIMESTAMP in the zone."""
     if is_constant(node):
         value = constant_of(node)
@@ -79,7 +77,7 @@ def to_local(node: exp.Expr, zone: TimeZone) -> exp.Expr:
     return call_by_key("timezone(text,timestamptz)", [_name(zone), node], TIMESTAMP, nullable=nullable_of(node))
 
 
-def to_moment(node: exp.Expr, zone: TimeZone) -> exp.Expr:
+def to_moment(node: Scalar, zone: TimeZone) -> Scalar:
     """Convert a TIMESTAMP node in the zone to a TIMESTAMPTZ."""
     if is_constant(node):
         value = constant_of(node)
@@ -121,7 +119,7 @@ def _formatted_cast(source: SqlType, target: SqlType) -> Callable[[Any], Any] | 
     return None if convert is None else chained(convert, cast_function(TEXT if target.is_text else target.plain, target, explicit=False))
 
 
-def cast_in_formats(node: exp.Expr, target: SqlType, cast: Callable[[exp.Expr, SqlType], exp.Expr]) -> exp.Expr | None:
+def cast_in_formats(node: Scalar, target: SqlType, cast: Callable[[Scalar, SqlType], Scalar]) -> Scalar | None:
     """Cast a node in the present formats; None if the cast does not depend on them.  cast: the cast in the defaults."""
     formats, source = _formats.get(), type_of(node)
     if formats == DEFAULT_FORMATS:
@@ -138,7 +136,7 @@ def cast_in_formats(node: exp.Expr, target: SqlType, cast: Callable[[exp.Expr, S
     return made if wide == target else cast(made, target)
 
 
-def formatted_call(name: str, node: exp.Expr, result: SqlType) -> exp.Expr:
+def formatted_call(name: str, node: Scalar, result: SqlType) -> Scalar:
     """Make a call of a function of `define_formatted`."""
     arguments = [node, constant("|".join(_formats.get()), TEXT)]
     return call_by_key(f"{name}(each,text)", arguments, result, nullable=nullable_of(node))
@@ -208,7 +206,7 @@ def _zone_cast(before: SqlType, after: SqlType, zone: TimeZone) -> Callable[[Any
     return partial(cast_items, cast, f":{zone.name}") if before.is_array else partial(cast, f":{zone.name}")
 
 
-def _cast_in_zone(node: exp.Expr, target: SqlType, zone: TimeZone, cast: Callable[[exp.Expr, SqlType], exp.Expr]) -> exp.Expr | None:
+def _cast_in_zone(node: Scalar, target: SqlType, zone: TimeZone, cast: Callable[[Scalar, SqlType], Scalar]) -> Scalar | None:
     """Cast a node to or from TIMESTAMPTZ or its array; None for a cast that does not depend on the zone.  cast: the cast without a zone."""
     way = _way_through_zone(type_of(node), target)
     if way is None:
@@ -224,16 +222,16 @@ def _cast_in_zone(node: exp.Expr, target: SqlType, zone: TimeZone, cast: Callabl
     return cast(call_by_key(key, [_name(zone), node], after, nullable=nullable_of(node)), target)
 
 
-MakeCall = Callable[[str, Sequence[exp.Expr]], exp.Expr]
+MakeCall = Callable[[str, Sequence[Scalar]], Scalar]
 """Binds a call of a function."""
 
 
-def zone_field(field: str, moment: exp.Expr, make: MakeCall) -> exp.Expr:
+def zone_field(field: str, moment: Scalar, make: MakeCall) -> Scalar:
     """Return the call that computes one of ZONE_FIELDS for a TIMESTAMPTZ node."""
     return make("ZONE_FIELD", [constant(field, TEXT), _name(_formats.get().zone), moment])
 
 
-def call_in_zone(key: str, arguments: Sequence[exp.Expr], zone: TimeZone, make: MakeCall) -> exp.Expr | None:
+def call_in_zone(key: str, arguments: Sequence[Scalar], zone: TimeZone, make: MakeCall) -> Scalar | None:
     """Return the call of an overload in the zone; None if it does not depend on it."""
     name = key.split("(")[0]
     match key:

@@ -9,8 +9,8 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 import msgspec
-from sqlglot import exp
 
+from dsdb.sql.bind.bound import Scalar
 from dsdb.sql.bind.queries.scope import QueryScope, Relation
 from dsdb.sql.bind.stored.reading import own_columns, stored_tree, trigger_condition
 from dsdb.sql.bind.writes.target_table import TableBinder, Target
@@ -29,7 +29,7 @@ class BoundTrigger(NamedTuple):
     descriptor: TriggerDescriptor
     command: str
     call: RoutineCall | None
-    condition: exp.Expr | None
+    condition: Scalar | None
 
 
 class BoundTriggers(NamedTuple):
@@ -110,7 +110,7 @@ def call_of_trigger(trigger: TriggerDescriptor, catalog: CatalogSnapshot) -> Rou
     return RoutineCall(routine, (), routine.result)
 
 
-def _condition(table: TableDescriptor, trigger: TriggerDescriptor, scope: QueryScope, binder: TableBinder) -> exp.Expr | None:
+def _condition(table: TableDescriptor, trigger: TriggerDescriptor, scope: QueryScope, binder: TableBinder) -> Scalar | None:
     if trigger.condition is None:
         return None
     return binder.bind_condition(trigger_condition(table, trigger, binder.names), scope, Use.TRIGGER.value)

@@ -20,9 +20,8 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, conjuncts_of
+from dsdb.sql.bind.bound import Scalar, column, conjuncts_of
 from dsdb.sql.bind.implication import follows
 from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
@@ -57,10 +56,10 @@ class IndexPath(msgspec.Struct, frozen=True, kw_only=True):
     access: KeyAccess
     columns: Mapping[str, int]
     row_key: tuple[int, ...]
-    expressions: tuple[tuple[exp.Expr, exp.Expr], ...]
-    predicate: tuple[exp.Expr, ...]
+    expressions: tuple[tuple[Scalar, Scalar], ...]
+    predicate: tuple[Scalar, ...]
     inputs: Mapping[str, ColumnDescriptor]
-    row_conditions: tuple[exp.Expr, ...]
+    row_conditions: tuple[Scalar, ...]
 
     @property
     def is_narrowed(self) -> bool:
@@ -72,13 +71,13 @@ class IndexPath(msgspec.Struct, frozen=True, kw_only=True):
         """Whether its expressions or its predicate call a user's function that is not inlined."""
         return not all(map(_is_immediate, [*self.predicate, *[expression for expression, _ in self.expressions]]))
 
-    def translated(self, node: exp.Expr) -> exp.Expr:
+    def translated(self, node: Scalar) -> Scalar:
         """Return a bound expression with columns of the index in place of its expressions."""
         return _with_columns(node, self.expressions) if self.expressions else node
 
 
 def index_paths(
-    table: TableDescriptor, conjuncts: Sequence[exp.Expr], positions: Mapping[str, int], names: Names | None = None
+    table: TableDescriptor, conjuncts: Sequence[Scalar], positions: Mapping[str, int], names: Names | None = None
 ) -> list[IndexPath]:
     """Return the paths by a table's indexes for bound conditions, also those that the conditions do not narrow.
 
@@ -87,7 +86,7 @@ def index_paths(
     return [path for index in table.indexes if (path := _path(table, index, conjuncts, positions, names)) is not None]
 
 
-def _bound(text: str, use: Use, table: TableDescriptor, scope: QueryScope, names: Names | None) -> exp.Expr:
+def _bound(text: str, use: Use, table: TableDescriptor, scope: QueryScope, names: Names | None) -> Scalar:
     """Bind an expression of an index in UTC, in which its entries are computed.
 
     Released versions allowed expressions that depend on the time zone.  In another zone, no condition of a query equals such a one.
@@ -101,12 +100,12 @@ def _bound(text: str, use: Use, table: TableDescriptor, scope: QueryScope, names
 class BoundIndex(NamedTuple):
     """An index in terms of a query.  keys: its expressions; predicate: conditions that all its rows satisfy."""
 
-    keys: Sequence[exp.Expr] = ()
-    predicate: Sequence[exp.Expr] = ()
+    keys: Sequence[Scalar] = ()
+    predicate: Sequence[Scalar] = ()
 
 
 def bound_index(
-    table: TableDescriptor, index: IndexDescriptor, conjuncts: Sequence[exp.Expr], positions: Mapping[str, int], names: Names | None
+    table: TableDescriptor, index: IndexDescriptor, conjuncts: Sequence[Scalar], positions: Mapping[str, int], names: Names | None
 ) -> BoundIndex | None:
     """Bind the expressions of an index.  Return None if it may lack rows that satisfy some conditions."""
     if index.state is not IndexState.PUBLIC or is_outdated(index) or has_other_version(index):
@@ -124,7 +123,7 @@ def bound_index(
 
 
 def _path(
-    table: TableDescriptor, index: IndexDescriptor, conjuncts: Sequence[exp.Expr], positions: Mapping[str, int], names: Names | None
+    table: TableDescriptor, index: IndexDescriptor, conjuncts: Sequence[Scalar], positions: Mapping[str, int], names: Names | None
 ) -> IndexPath | None:
     if index.method or (bound := bound_index(table, index, conjuncts, positions, names)) is None:
         return None
@@ -156,14 +155,14 @@ def _path(
     )
 
 
-def _is_immediate(node: exp.Expr) -> bool:
+def _is_immediate(node: Scalar) -> bool:
     return not any(map(is_effect, walk(node)))
 
 
-def _with_columns(node: exp.Expr, expressions: Sequence[tuple[exp.Expr, exp.Expr]]) -> exp.Expr:
+def _with_columns(node: Scalar, expressions: Sequence[tuple[Scalar, Scalar]]) -> Scalar:
     """Return a bound condition with columns in place of expressions.  expressions: each with its column."""
 
-    def replace(current: exp.Expr) -> exp.Expr | None:
+    def replace(current: Scalar) -> Scalar | None:
         return next((copy_of(found) for expression, found in expressions if is_same(expression, current)), None)
 
     return rewritten(node, replace)

@@ -12,10 +12,8 @@ from collections import ChainMap
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from sqlglot import exp
-
 import dsdb.sql.plan.operators as ops
-from dsdb.sql.bind.bound import routine_of
+from dsdb.sql.bind.bound import Scalar, routine_of
 from dsdb.sql.bind.queries.state import UserName
 from dsdb.sql.catalog.descriptors import IndexDescriptor
 from dsdb.sql.plan.access.index_paths import index_paths
@@ -90,7 +88,7 @@ class Describer:
 
         return ScalarPrinter(ChainMap(dict(own), self._columns), parameters, name_subplan)
 
-    def _define(self, columns: Sequence[str], values: Sequence[exp.Expr], printer: ScalarPrinter) -> None:
+    def _define(self, columns: Sequence[str], values: Sequence[Scalar], printer: ScalarPrinter) -> None:
         """Let the last columns stand for the scalars that compute them, unless the user has named them."""
         for name, value in zip(columns[len(columns) - len(values) :], values):
             self._columns.setdefault(name, printer.text(value))
@@ -246,7 +244,7 @@ class Describer:
         facts = {"Node Type": "Custom Scan", "Custom Plan Provider": "Engine"}
         return self._above("Custom Scan (Engine)", [step.source], parameters, facts)
 
-    def _with_keys(self, node: Node, name: str, keys: Sequence[exp.Expr], parameters: Parameters) -> Node:
+    def _with_keys(self, node: Node, name: str, keys: Sequence[Scalar], parameters: Parameters) -> Node:
         node.details |= {name: list(map(self._printer(node, parameters).text, keys))} if keys else {}
         return node
 

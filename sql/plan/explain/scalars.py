@@ -9,6 +9,7 @@ from typing import TypeAlias
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import arguments_of, call_of, constant_of, is_constant, is_distinct, routine_of, type_of
+from dsdb.sql.bind.call_clauses import order_by_of
 from dsdb.sql.bind.facts import COMPUTED_VALUE, OUTER_COLUMN, PARAMETER
 from dsdb.sql.bind.relational import SubQueryKind
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
@@ -101,7 +102,7 @@ class ScalarPrinter(ExpressionPrinter):
             return f"ARRAY[{_cut(', '.join(arguments))}]"
         if name.isidentifier() or len(arguments) > 2:
             listed = ", ".join(arguments) or ("*" if name == "count" else "")
-            order = f" {self.text(node.args['order'])}" if node.args.get("order") else ""
+            order = f" ORDER BY {self.listed(order_by_of(node))}" if order_by_of(node) else ""
             return f"{name.lower()}({'DISTINCT ' if is_distinct(node) else ''}{listed}{order})"
         if name.endswith(("ANY", "ALL")):
             return f"({arguments[0]} {name[:-3]} {name[-3:]} ({arguments[1]}))"

@@ -17,8 +17,8 @@ from functools import partial
 from typing import Any, assert_never
 
 import msgspec
-from sqlglot import exp
 
+from dsdb.sql.bind.bound import Scalar
 from dsdb.sql.bind.large_values import large_values_as_tables
 from dsdb.sql.bind.queries.change_functions import with_change
 from dsdb.sql.bind.rewriting import column_names
@@ -89,7 +89,7 @@ class StageLines(msgspec.Struct, kw_only=True):
 
 
 def unusable_indexes(
-    table: TableDescriptor, paths: Sequence[IndexPath], conditions: Sequence[exp.Expr], positions: Mapping[str, int]
+    table: TableDescriptor, paths: Sequence[IndexPath], conditions: Sequence[Scalar], positions: Mapping[str, int]
 ) -> tuple[tuple[str, str], ...]:
     """Return the indexes that may lack rows of a query, each with the reason.  paths: by the usable ones.
 

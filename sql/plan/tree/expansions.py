@@ -3,8 +3,7 @@
 The estimate does not depend on the arguments.  A run sees how many values they give before it makes any, and leaves many to the engine.
 """
 
-from sqlglot import exp
-
+from dsdb.sql.bind.bound import Scalar
 from dsdb.sql.bind.relational import Expansion
 from dsdb.sql.bind.rewriting import column_names, has_volatile, rewritten
 from dsdb.sql.plan.operators import Estimate, Operator, ProjectSet
@@ -25,7 +24,7 @@ def plan_expansion(expansion: Expansion, scope: Scope, request: Request) -> Oper
     pushed = [each for each in request.conditions if may_push and scope.names_in(each).isdisjoint(calls)]
     source = plan_from(expansion, scope, Request(tuple(pushed), request.order, request.rows))
 
-    def planned(call: exp.Expr) -> exp.Expr:
+    def planned(call: Scalar) -> Scalar:
         return rewritten(call, lambda part: None if part is call else plan_scalar(part, source.columns, scope))
 
     planned_calls = tuple(map(planned, calls.values()))

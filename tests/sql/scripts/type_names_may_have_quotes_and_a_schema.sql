@@ -32,3 +32,14 @@ SELECT 'calm'::pg_catalog."Mood";
 SELECT 1::public."No";
 ---
 42704 type "public.No" does not exist
+
+# The name of the database may come first.
+CREATE TYPE side AS ENUM ('left');
+---
+CREATE TYPE
+
+SELECT 'left'::defaultdb.public.side;
+---
+side
+left
+SELECT 1
