@@ -13,7 +13,7 @@ from dsdb.sql.catalog.code.routines import ArgumentMode
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.parse.dialect.cursor import NO_FUNCTION, NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
-from dsdb.sql.parse.phrases import NO_ROLE, take_dotted
+from dsdb.sql.parse.phrases import take_dotted
 
 
 class Naming(enum.Enum):
@@ -76,7 +76,7 @@ def take_object_name(parser: Parser, kind: str) -> ObjectName:
     """Take the name of an object of a kind."""
     match NAMINGS[kind]:
         case Naming.PLAIN:
-            return ObjectName(kind=kind, parts=(parser.word(NO_ROLE),))
+            return ObjectName(kind=kind, parts=(parser.word(NO_FUNCTION),))
         case Naming.DOTTED:
             return ObjectName(kind=kind, parts=parser.name(NO_FUNCTION))
         case Naming.SIGNATURE:

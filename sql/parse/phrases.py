@@ -10,7 +10,7 @@ from dsdb.sql.parse.dialect.cursor import NO_FUNCTION, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.text.keywords import RESERVED
 
-NO_ROLE = NO_FUNCTION - {"CURRENT_USER", "SESSION_USER"}
+NO_ROLE = (NO_FUNCTION | {"ALL", "IN", "TO"}) - {"CURRENT_USER", "SESSION_USER"}
 """The words that stand for no role."""
 SWITCHES = {"TRUE": True, "ON": True, "1": True, "FALSE": False, "OFF": False, "0": False}
 """The values of a Boolean option."""

@@ -111,9 +111,9 @@ def _action(parser: Parser, kind: str) -> AlterAction:
             action = DropConstraint if parser.take_one("CONSTRAINT", "COLUMN") == "CONSTRAINT" else DropColumn
             return action(if_exists=parser.take("IF", "EXISTS"), name=parser.word(), cascade=take_cascade(parser))
         if parser.take("VALIDATE", "CONSTRAINT"):
-            return ValidateConstraint(name=parser.word(NO_NAME))
+            return ValidateConstraint(name=parser.word())
         if parser.take("ALTER", "CONSTRAINT"):
-            name, timing = parser.word(NO_NAME), timing_of(take_marks(parser, "FOREIGN KEY", DEFERRABLE))
+            name, timing = parser.word(), timing_of(take_marks(parser, "FOREIGN KEY", DEFERRABLE))
             return AlterConstraint(name=name, is_deferrable=timing.is_deferrable, is_deferred=timing.is_deferred)
         if (switch := _switch(parser)) is not None:
             return switch

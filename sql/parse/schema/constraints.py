@@ -15,8 +15,11 @@ from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import take_columns
 from dsdb.sql.parse.schema.indexes import ColumnName, take_hash, take_included, take_index_key, take_key_columns, take_nulls_distinct
 from dsdb.sql.parse.schema.storage import StorageParameter, take_tablespace, take_with
+from dsdb.sql.text.keywords import word_set
 
 NOT_VALID, NO_INHERIT, DEFERRABLE = "NOT VALID", "NO INHERIT", "DEFERRABLE"
+_NO_CONSTRAINT = word_set("CHECK CONSTRAINT DEFAULT NOT NULL SELECT UNIQUE")
+"""Lenient: all other reserved words may name a constraint.  With these, the name was forgotten."""
 _DEFERRED = "INITIALLY DEFERRED"
 _TIMINGS = (DEFERRABLE, "NOT DEFERRABLE", _DEFERRED, "INITIALLY IMMEDIATE")
 
@@ -78,16 +81,16 @@ Constraint: TypeAlias = Unique | Check | ForeignKey | Exclusion
 
 
 def is_constraint(parser: Parser) -> bool:
-    """Tell whether the next element of a table is a constraint.  Lenient: a column may have most of these words as its name."""
+    """Tell whether the next element of a table is a constraint.  Lenient: CHECK, PRIMARY and FOREIGN may name a column."""
     word, following = parser.peek(), parser.after(1)
-    if word in ("CHECK", "UNIQUE", "EXCLUDE"):
-        return following in ("(", "NULLS", "USING", "KEY", "INDEX")
-    return word == "CONSTRAINT" or (word in ("PRIMARY", "FOREIGN") and following == "KEY")
+    if word in ("CHECK", "EXCLUDE"):
+        return following in ("(", "USING")
+    return word in ("CONSTRAINT", "UNIQUE") or (word in ("PRIMARY", "FOREIGN") and following == "KEY")
 
 
 def take_constraint_name(parser: Parser) -> str | None:
     """Take `[CONSTRAINT name]`."""
-    return parser.word(NO_NAME) if parser.take("CONSTRAINT") else None
+    return parser.word(_NO_CONSTRAINT) if parser.take("CONSTRAINT") else None
 
 
 def take_constraint(parser: Parser, name: str | None, column: ColumnName | None = None) -> Constraint:

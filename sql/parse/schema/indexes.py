@@ -100,8 +100,9 @@ def parse_create_index(parser: Parser, *, is_unique: bool = False) -> CreateInde
 
 def take_index_key(parser: Parser) -> IndexKey:
     """Take `value [COLLATE name] [class [(options)]] [ASC | DESC] [NULLS FIRST | LAST]`.  Lenient: an expression needs no parentheses."""
-    value = exp.Column(this=parser.identifier()) if parser.after(1) in (",", ")", "ASC", "DESC") else parser.scalar()
-    operator_class = parser.name()[-1] if parser.is_name() and parser.peek() != "NULLS" else ""
+    is_one_token = parser.after(1) in (",", ")", "ASC", "DESC") and parser.peek() != "("
+    value = exp.Column(this=parser.identifier()) if is_one_token else parser.scalar()
+    operator_class = parser.name()[-1] if parser.is_name() and parser.after(1) not in ("FIRST", "LAST") else ""
     options = take_parameters(parser) if operator_class and parser.peek() == "(" else ()
     is_descending = parser.take_one("ASC", "DESC") == "DESC"
     has_other_nulls = parser.take("NULLS") and (parser.expect_one("FIRST", "LAST") == "FIRST") != is_descending

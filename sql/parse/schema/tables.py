@@ -20,8 +20,11 @@ from dsdb.sql.parse.schema.constraints import Constraint, is_constraint, take_co
 from dsdb.sql.parse.schema.indexes import ColumnName
 from dsdb.sql.parse.schema.sequences import SequenceOptions, take_always, take_identity
 from dsdb.sql.parse.schema.storage import Persistence, StorageParameter, take_access_method, take_tablespace, take_with, take_with_data
+from dsdb.sql.text.keywords import word_set
 
 _LIKE_OPTIONS = ("COMMENTS", "COMPRESSION", "CONSTRAINTS", "DEFAULTS", "GENERATED", "IDENTITY", "INDEXES", "STATISTICS", "STORAGE")
+_NO_COLUMN = word_set("ANY CASE CONSTRAINT FROM LIKE NOT SELECT UNIQUE VARIADIC")
+"""Lenient: all other reserved words may name a new column."""
 _ON_COMMIT = {"PRESERVE": "", "DELETE": "delete rows", "DROP": "drop"}
 _MISSING_HINTS = {"INHERITS": INHERITANCE_HINT, "PARTITION": PARTITION_HINT, "OF": None}
 
@@ -131,7 +134,7 @@ def parse_create_table(parser: Parser, persistence: Persistence) -> CreateTableS
 def _new_name(parser: Parser) -> str:
     if parser.peek() == "''":
         raise parser.error()
-    return take_text(parser, ())
+    return take_text(parser, _NO_COLUMN)
 
 
 def _on_commit(parser: Parser, *, is_temporary: bool) -> str:
@@ -174,7 +177,11 @@ def take_element(parser: Parser) -> TableElement:
 
 def take_column_definition(parser: Parser) -> ColumnDefinition:
     """Take the definition of a column."""
-    position, name, type_ = parser.position(), _new_name(parser), parser.type_name()
+    begin, position, name, type_ = parser.index, parser.position(), _new_name(parser), parser.type_name()
+    if parser.words[begin] == "REFERENCES" and type_.this is exp.DType.USERDEFINED:
+        # A foreign key with a comma before it must not become a column of the parent's row type.
+        parser.index = begin
+        raise parser.error()
     compression = parser.word() if parser.take("COMPRESSION") else None
     collation, clauses = take_collation(parser), list[ColumnClause]()
     while parser.peek() not in (",", ")", ""):

@@ -13,7 +13,7 @@ import msgspec
 
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
-from dsdb.sql.parse.dialect.cursor import TableName
+from dsdb.sql.parse.dialect.cursor import NO_FUNCTION, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import take_as_of, take_before_name, take_relation
 
@@ -80,7 +80,7 @@ def parse_end(parser: Parser, word: str) -> TransactionStatement:
     parser.take_one("TRANSACTION", "WORK")
     if word == "ROLLBACK" and parser.take("TO"):
         take_before_name(parser, "SAVEPOINT")
-        return TransactionStatement(verb=Verb.ROLLBACK_TO, tag=word, name=parser.word())
+        return TransactionStatement(verb=Verb.ROLLBACK_TO, tag=word, name=parser.word(NO_FUNCTION))
     if parser.take("AND", "CHAIN"):
         raise FeatureNotSupportedError(f"{word} AND CHAIN is not supported", hint="Send BEGIN after it.")
     parser.take("AND", "NO", "CHAIN")
@@ -90,13 +90,13 @@ def parse_end(parser: Parser, word: str) -> TransactionStatement:
 
 def parse_savepoint(parser: Parser) -> TransactionStatement:
     """Parse SAVEPOINT."""
-    return TransactionStatement(verb=Verb.SAVEPOINT, tag="SAVEPOINT", name=parser.word())
+    return TransactionStatement(verb=Verb.SAVEPOINT, tag="SAVEPOINT", name=parser.word(NO_FUNCTION))
 
 
 def parse_release(parser: Parser) -> TransactionStatement:
     """Parse RELEASE."""
     take_before_name(parser, "SAVEPOINT")
-    return TransactionStatement(verb=Verb.RELEASE, tag="RELEASE", name=parser.word())
+    return TransactionStatement(verb=Verb.RELEASE, tag="RELEASE", name=parser.word(NO_FUNCTION))
 
 
 def parse_set_transaction(parser: Parser) -> TransactionStatement | None:

@@ -93,7 +93,7 @@ def _parse(parser: Parser) -> CopyCommand:
     parser.expect("COPY")
     table, query, columns = "", "", tuple[str, ...]()
     if parser.peek() == "(":
-        # The query is parsed when it runs, behind the limits on its depth.
+        # The query is parsed when it runs.
         begin, depth = parser.index, 0
         while parser.peek() and (depth or parser.index == begin):
             depth += {"(": 1, ")": -1}.get(parser.peek(), 0)

@@ -21,8 +21,7 @@ class Theirs:
     """PostgreSQL, within one transaction that never commits."""
 
     def __init__(self, target: str) -> None:
-        # A changed loop or recursion may never end.
-        self._connection = psycopg.connect(target, autocommit=True, options="-c statement_timeout=500")
+        self._connection = psycopg.connect(target, autocommit=True)
         self._run("BEGIN; SAVEPOINT kept")
 
     def parse(self, text: str) -> Outcome:

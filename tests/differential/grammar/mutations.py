@@ -23,7 +23,7 @@ _BEGINS_CLAUSE = re.compile(
     r"|UNION|OVER|FILTER|INTO|TO|DEFAULT|NOT|CHECK|PRIMARY|UNIQUE|REFERENCES|CONSTRAINT|COLLATE|GENERATED|INCLUDE|INITIALLY|LANGUAGE"
 )
 _ONLY_PARSED = re.compile(
-    r"(?i)(BEGIN|START|COMMIT|END|ROLLBACK|ABORT|SAVEPOINT|RELEASE|COPY|VACUUM|DISCARD|SET|RESET|SHOW|EXECUTE|DEALLOCATE|\w+ DATABASE)\b"
+    r"(?i)(BEGIN|START|COMMIT|END|ROLLBACK|ABORT|SAVEPOINT|RELEASE|COPY|VACUUM|DISCARD|SET|RESET|EXECUTE|DEALLOCATE|\w+ DATABASE)\b"
 )
 """Statements that would disturb the transaction in which mutants run."""
 _READS = re.compile(r"(?i)(SELECT|VALUES|EXPLAIN|TABLE)\b")
@@ -71,6 +71,7 @@ async def faults_in(script: Path, postgres: str, seed: int, count: int, counts: 
     """Try `count` mutants of each statement of a script.  counts: gets the numbers of valid and invalid ones."""
     faults: list[str] = []
     async with empty_databases(postgres) as (theirs, ours):
+        theirs.keep("SET statement_timeout = 1000")  # a changed loop or recursion may never end
         for statement in statements_of(script):
             chance, tokens = random.Random(f"{seed} {statement}"), tokens_of(statement)
             runs = not _ONLY_PARSED.match(statement)
@@ -93,7 +94,9 @@ async def _compare(text: str, theirs: Theirs, ours: Ours, counts: Counter[str], 
     counts["invalid" if expected.sqlstate == SYNTAX else "valid"] += 1
     if found.sqlstate == INTERNAL:
         return [f"internal error: {text}\n    {found.message}"]
-    if found.sqlstate == SYNTAX and not expected.sqlstate:
+    # PostgreSQL finds a wrong option only when the statement runs, and has its object.
+    has_checked = (runs and "IF EXISTS" not in text) or found.message.startswith("syntax error")
+    if found.sqlstate == SYNTAX and not expected.sqlstate and has_checked:
         return [f"valid, but refused: {text}\n    {found.message}"]
     if expected.sqlstate == SYNTAX and not found.sqlstate:
         if all(ask(each).sqlstate == SYNTAX for each in in_postgres_forms(text)):
