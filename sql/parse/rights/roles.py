@@ -83,7 +83,7 @@ RoleStatement: TypeAlias = CreateRoleStatement | AlterRoleStatement | DropRoleSt
 
 def parse_create_role(parser: Parser, *, can_login: bool) -> CreateRoleStatement:
     """Parse CREATE ROLE, USER or GROUP.  can_login: the default."""
-    if_not_exists, name, options = parser.take("IF", "NOT", "EXISTS"), parser.word(NO_ROLE), _options(parser)
+    if_not_exists, name, options = parser.take("IF", "NOT", "EXISTS"), parser.word(NO_ROLE), _options(parser, is_new=True)
     options.flags.setdefault("can_login", can_login)
     return CreateRoleStatement(name=name, options=options, if_not_exists=if_not_exists)
 
@@ -98,7 +98,7 @@ def parse_alter_role(parser: Parser) -> AlterRoleStatement:
         return AlterRoleStatement(name=name, database=database, setting=take_setting_clause(parser))
     if parser.take("RENAME", "TO"):
         return AlterRoleStatement(name=name, new_name=parser.word(NO_ROLE))
-    return AlterRoleStatement(name=name, options=_options(parser))
+    return AlterRoleStatement(name=name, options=_options(parser, is_new=False))
 
 
 def parse_alter_group(parser: Parser) -> AlterRoleStatement | GrantRoleStatement:
@@ -115,10 +115,10 @@ def parse_drop_role(parser: Parser) -> DropRoleStatement:
     return DropRoleStatement(if_exists=parser.take("IF", "EXISTS"), names=take_roles(parser))
 
 
-def _options(parser: Parser) -> RoleOptions:
+def _options(parser: Parser, *, is_new: bool) -> RoleOptions:
     parser.take("WITH")
     given: dict[str, Any] = {}
-    while parser.peek():
+    while parser.peek() and (is_new or parser.peek() not in ("IN", "ROLE", "ADMIN", "SYSID")):
         position, (field, value) = parser.position(), _option(parser)
         if field in given:
             raise repeated_option(position)

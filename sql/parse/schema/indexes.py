@@ -11,7 +11,7 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.dialect.cursor import NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import switch_of, take_cascade, take_options, take_relation
@@ -102,6 +102,8 @@ def take_index_key(parser: Parser) -> IndexKey:
     """Take `value [COLLATE name] [class [(options)]] [ASC | DESC] [NULLS FIRST | LAST]`.  Lenient: an expression needs no parentheses."""
     is_one_token = parser.after(1) in (",", ")", "ASC", "DESC") and parser.peek() != "("
     value = exp.Column(this=parser.identifier()) if is_one_token else parser.scalar()
+    if isinstance(value, exp.Collate) and isinstance(value.this, exp.Collate):
+        raise SqlSyntaxError("multiple COLLATE clauses not allowed", position=parser.position())
     operator_class = parser.name()[-1] if parser.is_name() and parser.after(1) not in ("FIRST", "LAST") else ""
     options = take_parameters(parser) if operator_class and parser.peek() == "(" else ()
     is_descending = parser.take_one("ASC", "DESC") == "DESC"

@@ -31,7 +31,7 @@ class Theirs:
 
     def attempt(self, text: str) -> Outcome:
         outcome = self._run(text)
-        self._run("ROLLBACK TO kept; DEALLOCATE ALL")
+        assert not self._run("ROLLBACK TO kept; DEALLOCATE ALL").sqlstate, f"the transaction has ended: {text}"
         return outcome
 
     def keep(self, text: str) -> None:

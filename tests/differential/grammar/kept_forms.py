@@ -6,6 +6,8 @@ A form excuses a statement only if PostgreSQL parses the statement once that for
 import re
 from collections.abc import Iterator
 
+from dsdb.sql.text.keywords import COLUMN_NAMES, TOLERATED
+
 _FORMS = (
     (r"\bIN \( \)", "IN (NULL)"),
     (r"(?<!ARRAY )\[", "ARRAY ["),
@@ -28,6 +30,13 @@ _FORMS = (
     (r"\bINSERT (?!INTO)", "INSERT INTO "),
     (r"\bVALUES ([^( ]+|\( \))", "VALUES ( 1 )"),
     (r"\( \) (VALUES|SELECT)\b", r"\1"),
+    (r"^(CREATE .*?TABLE .*?) ((?:\( )?SELECT)\b", r"\1 AS \2"),
+    (r"\bGENERATED AS IDENTITY\b", "GENERATED ALWAYS AS IDENTITY"),
+    (r"(\bON (?:DELETE|UPDATE) (?:SET |NO )?\w+) (MATCH \w+)", r"\2 \1"),
+    (r"((?:NOT )?DEFERRABLE|INITIALLY \w+|NOT VALID) (ON (?:DELETE|UPDATE) (?:SET |NO )?\w+)", r"\2 \1"),
+    (r"^(CREATE (?:UNIQUE )?INDEX [^(]*)(\(.*?\))(?= WHERE| WITH| INCLUDE| NULLS|$)", r"\1( ( ROW \2 ) )"),
+    (r"\) USING HASH\b", ")"),
+    (r"^VACUUM ANALYZE VERBOSE\b", "VACUUM"),
 )
 """Patterns over tokens with single blanks between them, and their replacements."""
 
@@ -37,3 +46,10 @@ def in_postgres_forms(text: str) -> Iterator[str]:
     for pattern, replacement in _FORMS:
         for found in re.finditer(pattern, text, re.IGNORECASE):
             yield text[: found.start()] + found.expand(replacement) + text[found.end() :]
+
+
+def with_quoted_names(text: str) -> Iterator[str]:
+    """Yield the text with one keyword in quotes, for each that dsdb may take as a name.  This excuses it only if PostgreSQL runs it."""
+    for found in re.finditer(r"\w+", text):
+        if found[0].upper() in TOLERATED | COLUMN_NAMES:
+            yield f'{text[: found.start()]}"{found[0].lower()}"{text[found.end() :]}'

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from dsdb.sql.text.scanner import masked, statement_spans
 from tests.differential.grammar.databases import CANCELLED, INTERNAL, SYNTAX, Ours, Theirs, empty_databases
-from tests.differential.grammar.kept_forms import in_postgres_forms
+from tests.differential.grammar.kept_forms import in_postgres_forms, with_quoted_names
 
 SCRIPTS = sorted((Path(__file__).parents[2] / "sql" / "scripts").glob("*.sql"))
 
@@ -23,7 +23,8 @@ _BEGINS_CLAUSE = re.compile(
     r"|UNION|OVER|FILTER|INTO|TO|DEFAULT|NOT|CHECK|PRIMARY|UNIQUE|REFERENCES|CONSTRAINT|COLLATE|GENERATED|INCLUDE|INITIALLY|LANGUAGE"
 )
 _ONLY_PARSED = re.compile(
-    r"(?i)(BEGIN|START|COMMIT|END|ROLLBACK|ABORT|SAVEPOINT|RELEASE|COPY|VACUUM|DISCARD|SET|RESET|EXECUTE|DEALLOCATE|\w+ DATABASE)\b"
+    r"(?i)(BEGIN|START|COMMIT|END|ROLLBACK|ABORT|SAVEPOINT|RELEASE|PREPARE TRANSACTION"
+    r"|COPY|VACUUM|DISCARD|SET|RESET|EXECUTE|DEALLOCATE|\w+ DATABASE)\b"
 )
 """Statements that would disturb the transaction in which mutants run."""
 _READS = re.compile(r"(?i)(SELECT|VALUES|EXPLAIN|TABLE)\b")
@@ -74,16 +75,21 @@ async def faults_in(script: Path, postgres: str, seed: int, count: int, counts: 
         theirs.keep("SET statement_timeout = 1000")  # a changed loop or recursion may never end
         for statement in statements_of(script):
             chance, tokens = random.Random(f"{seed} {statement}"), tokens_of(statement)
-            runs = not _ONLY_PARSED.match(statement)
+            runs = _may_run(statement)
             is_shared = not (theirs.attempt if runs else theirs.parse)(statement).sqlstate
             for text in dict.fromkeys(mutant(tokens, chance) for _ in range(count)):
                 if is_shared:
-                    faults += await _compare(text, theirs, ours, counts, runs=runs and not _ONLY_PARSED.match(text))
+                    faults += await _compare(text, theirs, ours, counts, runs=runs and _may_run(text))
                 elif (outcome := ours.parse(text)).sqlstate == INTERNAL:
                     faults.append(f"internal error: {text}\n    {outcome.message}")
             if is_shared and runs and not _READS.match(statement) and not (await ours.keep(statement)).sqlstate:
                 theirs.keep(statement)
     return faults
+
+
+def _may_run(text: str) -> bool:
+    """A mutant can be several statements: without BEGIN ATOMIC, the END of a body would commit."""
+    return not any(_ONLY_PARSED.match(text, start) for start, _ in statement_spans(text))
 
 
 async def _compare(text: str, theirs: Theirs, ours: Ours, counts: Counter[str], *, runs: bool) -> list[str]:
@@ -99,7 +105,8 @@ async def _compare(text: str, theirs: Theirs, ours: Ours, counts: Counter[str], 
     if found.sqlstate == SYNTAX and not expected.sqlstate and has_checked:
         return [f"valid, but refused: {text}\n    {found.message}"]
     if expected.sqlstate == SYNTAX and not found.sqlstate:
-        if all(ask(each).sqlstate == SYNTAX for each in in_postgres_forms(text)):
+        is_listed = any(ask(each).sqlstate != SYNTAX for each in in_postgres_forms(text))
+        if not is_listed and all(ask(each).sqlstate for each in with_quoted_names(text)):
             return [f"invalid, but ran: {text}\n    {expected.message}"]
         counts["kept forms"] += 1
     return []

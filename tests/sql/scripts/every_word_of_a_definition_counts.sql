@@ -84,6 +84,10 @@ CREATE ROLE IN ROLE root;
 ---
 42601 syntax error at or near "IN"
 
+ALTER ROLE root IN ROLE other;
+---
+42601 syntax error at or near "IN"
+
 SET search_path = one two;
 ---
 42601 syntax error at or near "two"
@@ -94,11 +98,11 @@ EXPLAIN (COSTS OFF ANALYZE) SELECT 1;
 
 # Rare forms of PostgreSQL.
 
-SET TIME ZONE INTERVAL '5' HOUR; SELECT TIMESTAMPTZ '2020-01-01 00:00Z' AS at; RESET TIME ZONE;
+SET TIME ZONE INTERVAL '5' HOUR; SELECT TIMESTAMPTZ '2020-01-01 00:00Z'::text AS at; RESET TIME ZONE;
 ---
 SET
 at
-2020-01-01 00:00:00+00
+2020-01-01 05:00:00+05
 SELECT 1
 RESET
 

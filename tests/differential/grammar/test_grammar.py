@@ -1,0 +1,48 @@
+"""One seed of both comparisons with PostgreSQL's grammar.  `make grammar` tries more."""
+
+import zlib
+from collections import Counter
+from collections.abc import Iterator
+
+import pytest
+import trio
+
+from dsdb.sql.parse.dialect.cursor import Cursor
+from tests.differential.grammar.keywords import PLACES, faults_of_names
+from tests.differential.grammar.mutations import SCRIPTS, faults_in
+from tests.differential.postgres import NoPostgresError, run_postgres
+
+PARTS = 8
+"""The scripts are divided by their names.  `make test` takes the first part."""
+
+
+@pytest.fixture(scope="module")
+def postgres() -> Iterator[str]:
+    try:
+        with run_postgres() as target:
+            yield target
+    except NoPostgresError as error:
+        pytest.skip(str(error))
+
+
+@pytest.mark.parametrize("part", [pytest.param(part, marks=pytest.mark.long if part else ()) for part in range(PARTS)])
+def test_changed_statements_are_valid_only_where_postgresql_agrees(part: int, postgres: str) -> None:
+    scripts, counts = [script for script in SCRIPTS if zlib.crc32(script.stem.encode()) % PARTS == part], Counter[str]()
+    faults = [fault for script in scripts for fault in trio.run(faults_in, script, postgres, 1, 3, counts)]
+    assert not faults, "\n".join(faults)
+    assert counts["invalid"] > 500
+    assert counts["valid"] > 100
+
+
+def test_a_parser_that_drops_the_last_words_is_found(postgres: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Cursor, "end", lambda _: None)
+    faults = trio.run(faults_in, SCRIPTS[0].with_name("user_is_the_user_of_the_session.sql"), postgres, 1, 10, Counter[str]())
+    assert any(fault.startswith("invalid, but ran") for fault in faults)
+
+
+@pytest.mark.parametrize(("parsed", "run"), [(10, 1), pytest.param(len(PLACES), 6, marks=pytest.mark.long)])
+def test_keywords_are_names_wherever_postgresql_allows_it(parsed: int, run: int, postgres: str) -> None:
+    counts = Counter[str]()
+    faults = trio.run(faults_of_names, postgres, 1, parsed, run, counts)
+    assert not faults, "\n".join(faults)
+    assert counts["names run"] > 400 * run
