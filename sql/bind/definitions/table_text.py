@@ -1,6 +1,8 @@
-"""SQL text for the definitions of tables, indexes and constraints: what SHOW prints and a dump stores.
+"""SQL text for the definitions of tables, views, sequences, indexes and constraints: what SHOW prints and a dump stores.
 
     table ─▶ CREATE TABLE … (columns, constraints) ─▶ CREATE INDEX … for each index that belongs to no constraint
+
+An identity or serial column creates its sequence.  A table gets any other by CREATE SEQUENCE and OWNED BY, as pg_dump writes them.
 
 Invariants:
 - The statements make an equal table, in any database.  Ids may differ.
@@ -12,10 +14,8 @@ from collections.abc import Iterator, Mapping
 import msgspec
 
 from dsdb.sql.bind.definitions.row_ttl import ttl_parameters
-from dsdb.sql.bind.definitions.sequence_text import SERIALS, create_sequence_text, declared_sequence, separate_sequences
 from dsdb.sql.bind.definitions.sequences import options_text
 from dsdb.sql.bind.definitions.trigger_text import timing_text, trigger_texts
-from dsdb.sql.bind.definitions.view_text import create_view_text, relation_name
 from dsdb.sql.bind.stored.showing import Display, display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
@@ -26,14 +26,17 @@ from dsdb.sql.catalog.descriptors import (
     IndexColumn,
     IndexDescriptor,
     IndexState,
+    SequenceDescriptor,
     TableDescriptor,
 )
 from dsdb.sql.catalog.kinds.named_types import named_type
 from dsdb.sql.catalog.options.storage_parameters import parameter_texts, with_clause
-from dsdb.sql.catalog.search_path import BUILT_IN_TYPE_NAMES, PUBLIC_SCHEMA, Names
-from dsdb.sql.catalog.sequence_owners import has_default_name
+from dsdb.sql.catalog.search_path import BUILT_IN_TYPE_NAMES, PUBLIC_SCHEMA, Names, schema_name
+from dsdb.sql.catalog.sequence_owners import has_default_name, owning_column
 from dsdb.sql.text.names import quoted_name, quoted_text
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.sql_type import SqlType, TypeName
+
+SERIALS = {TypeName.SMALLINT: "smallserial", TypeName.INT: "serial", TypeName.BIGINT: "bigserial"}
 
 
 class Constraint(msgspec.Struct, frozen=True, kw_only=True):
@@ -262,3 +265,46 @@ def foreign_key_text(table: TableDescriptor, key: ForeignKeyDescriptor, parent: 
     if key.delete_columns:
         text += f" ({_names(table, key.delete_columns)})"
     return text + timing_text(key)
+
+
+def create_view_text(view: TableDescriptor, catalog: Catalog) -> str:
+    """Return the CREATE statement for an equal view."""
+    kind = "MATERIALIZED VIEW" if view.is_materialized else "VIEW"
+    columns = ", ".join([quoted_name(column.name) for column in view.columns if not column.hidden])
+    ending = "" if view.is_populated else " WITH NO DATA"
+    query = display_for_dumps(catalog, view).query(view)
+    return f"CREATE {kind} {relation_name(view, catalog)} ({columns}){with_clause(view.parameters)} AS {query}{ending}"
+
+
+def relation_name(table: TableDescriptor | SequenceDescriptor, catalog: Catalog) -> str:
+    """Return the name of a table, view or sequence, with its schema unless that is `public`."""
+    schema = schema_name(catalog, table)
+    return quoted_name(table.name) if schema == PUBLIC_SCHEMA else f"{quoted_name(schema)}.{quoted_name(table.name)}"
+
+
+def declared_sequence(table: TableDescriptor, column: ColumnDescriptor, catalog: Catalog) -> SequenceDescriptor | None:
+    """Return the sequence that a column's definition creates, as an identity or as serial; None if it creates none."""
+    sequence = None if column.identity is None else catalog.sequence_by_id(column.identity.sequence_id)
+    if column.identity is None or sequence is None or column.nullable or column.type.name not in SERIALS:
+        return None
+    if owning_column(table, sequence) != column:
+        return None
+    is_serial = has_default_name(table, column, sequence) and not options_text(sequence, column.type) and not sequence.is_unlogged
+    return sequence if is_serial or not column.identity.is_default else None
+
+
+def separate_sequences(table: TableDescriptor, catalog: Catalog) -> list[tuple[SequenceDescriptor, str]]:
+    """Return the sequences that a table's columns own without creating them, each with the statement that says so."""
+    found = []
+    for sequence in catalog.owned_sequences(table.table_id):
+        column = owning_column(table, sequence)
+        if column is not None and not column.hidden and declared_sequence(table, column, catalog) != sequence:
+            owner = f"{relation_name(table, catalog)}.{quoted_name(column.name)}"
+            found.append((sequence, f"ALTER SEQUENCE {relation_name(sequence, catalog)} OWNED BY {owner}"))
+    return found
+
+
+def create_sequence_text(sequence: SequenceDescriptor, catalog: Catalog) -> str:
+    """Return the CREATE statement for an equal sequence without an owner."""
+    kind = "UNLOGGED SEQUENCE" if sequence.is_unlogged else "SEQUENCE"
+    return f"CREATE {kind} {relation_name(sequence, catalog)} {options_text(sequence)}".rstrip()

@@ -17,10 +17,18 @@ import msgspec
 
 from dsdb.sql.bind.definitions.domains import later_domain_texts
 from dsdb.sql.bind.definitions.row_ttl import ttl_parameters
-from dsdb.sql.bind.definitions.sequence_text import declared_sequence, separate_sequences
-from dsdb.sql.bind.definitions.table_text import comment_texts, constraints_of, create_table_text, index_texts, is_later
+from dsdb.sql.bind.definitions.table_text import (
+    comment_texts,
+    constraints_of,
+    create_table_text,
+    create_view_text,
+    declared_sequence,
+    index_texts,
+    is_later,
+    relation_name,
+    separate_sequences,
+)
 from dsdb.sql.bind.definitions.trigger_text import trigger_texts
-from dsdb.sql.bind.definitions.view_text import create_view_text, relation_name
 from dsdb.sql.bind.statements.session import current_database
 from dsdb.sql.bind.stored.showing import display_for_dumps
 from dsdb.sql.bind.stored.writing import without_path

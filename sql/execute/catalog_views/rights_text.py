@@ -5,7 +5,7 @@ Not here: roles, which belong to the cluster.
 
 from collections.abc import Iterator, Sequence
 
-from dsdb.sql.bind.definitions.view_text import relation_name
+from dsdb.sql.bind.definitions.table_text import relation_name
 from dsdb.sql.bind.stored.showing import display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor

@@ -5,7 +5,7 @@ from typing import Self, TypeVar
 
 import msgspec
 
-from dsdb.sql.bind.definitions.sequence_text import create_sequence_text
+from dsdb.sql.bind.definitions.table_text import create_sequence_text
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.named_types import named_types_of
