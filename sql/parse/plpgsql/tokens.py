@@ -1,5 +1,7 @@
 """Splits a body into tokens, and reads names and pieces of SQL from them.
 
+These tokens only delimit the SQL, which its own parser reads.  They differ from SQL's in `1..2`, and in `1THEN`, as in older bodies.
+
 Invariants:
 - The last token is END_OF_INPUT, and a reader never moves beyond it.
 - The position of an error is its offset in the body, plus 1.
