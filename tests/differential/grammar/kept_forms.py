@@ -30,7 +30,7 @@ _FORMS = (
     (r"\bINSERT (?!INTO)", "INSERT INTO "),
     (r"\bVALUES ([^( ]+|\( \))", "VALUES ( 1 )"),
     (r"\( \) (VALUES|SELECT)\b", r"\1"),
-    (r"^(CREATE .*?TABLE .*?) ((?:\( )?SELECT)\b", r"\1 AS \2"),
+    (r"(CREATE [\w ]*?TABLE [^;]*?) ((?:\( )?SELECT)\b", r"\1 AS \2"),
     (r"\bGENERATED AS IDENTITY\b", "GENERATED ALWAYS AS IDENTITY"),
     (r"(\bON (?:DELETE|UPDATE) (?:SET |NO )?\w+) (MATCH \w+)", r"\2 \1"),
     (r"((?:NOT )?DEFERRABLE|INITIALLY \w+|NOT VALID) (ON (?:DELETE|UPDATE) (?:SET |NO )?\w+)", r"\2 \1"),

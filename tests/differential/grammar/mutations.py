@@ -100,8 +100,8 @@ async def _compare(text: str, theirs: Theirs, ours: Ours, counts: Counter[str], 
     counts["invalid" if expected.sqlstate == SYNTAX else "valid"] += 1
     if found.sqlstate == INTERNAL:
         return [f"internal error: {text}\n    {found.message}"]
-    # PostgreSQL finds a wrong option only when the statement runs, and has its object.
-    has_checked = (runs and "IF EXISTS" not in text) or found.message.startswith("syntax error")
+    # PostgreSQL finds a wrong option only when the statement runs, and has its object, and so with an assignment without a value.
+    has_checked = (runs and not re.search("IF EXISTS|= ;", text)) or found.message.startswith("syntax error")
     if found.sqlstate == SYNTAX and not expected.sqlstate and has_checked:
         return [f"valid, but refused: {text}\n    {found.message}"]
     if expected.sqlstate == SYNTAX and not found.sqlstate:
