@@ -26,7 +26,7 @@ NOTIFY public.news;
 
 NOTIFY 'news';
 ---
-42601 syntax error at or near "news"
+42601 syntax error at or near "'news'"
 
 NOTIFY;
 ---

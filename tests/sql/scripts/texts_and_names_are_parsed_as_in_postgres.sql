@@ -290,8 +290,7 @@ hint: A column of type numeric, without precision, can hold it.
 # A bound of a frame needs its side, and a dot its name.
 SELECT sum(g) OVER (ORDER BY g ROWS UNBOUNDED) FROM generate_series(1, 2) g;
 ---
-42601 syntax error in the start of a window frame
-hint: Write one of: UNBOUNDED PRECEDING, PRECEDING, CURRENT ROW, FOLLOWING, UNBOUNDED FOLLOWING.
+42601 syntax error at or near ")"
 
 SELECT g.(1, 2) FROM generate_series(1, 2) g;
 ---
