@@ -19,6 +19,8 @@ _FORMS = (
     (r"(?<!IS )\bNOT NULL\b", "NOTNULL"),
     (r"\bAS '[^']*'", "AS a"),
     (r"(?<!AS )\b(YEAR|MONTH|DAY|HOUR|MINUTE|SECOND|FILTER|OVER|WITHIN|WITHOUT|PRECISION|VARYING|CHAR|CHARACTER)\b", r"AS \1"),
+    (r"(FROM|,) ROW \(", r"\1 coalesce ("),
+    (r"\bARRAY , \[", "AS a , ARRAY ["),
     (r"\bFILTER \(", "FILTER ( WHERE"),
     (r"\bJOIN\b", "CROSS JOIN"),
     (r"\b(FROM|JOIN) \( ((?:[^()]|\([^()]*\))*)\)", r"\1 \2"),
