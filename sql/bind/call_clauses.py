@@ -50,14 +50,9 @@ class WindowFrame(NamedTuple):
         return [end.offset for end in (self.start, self.end) if end.offset is not None]
 
 
-def sort_key(element: Scalar) -> SortKey:
-    """Read an element of a bound ORDER BY."""
-    return SortKey(element.this, bool(element.args.get("desc")), bool(element.args.get("nulls_first")))
-
-
 def sort_keys(elements: Iterable[Scalar]) -> list[SortKey]:
-    """Read all elements."""
-    return list(map(sort_key, elements))
+    """Read the elements of a bound ORDER BY."""
+    return [SortKey(each.this, bool(each.args.get("desc")), bool(each.args.get("nulls_first"))) for each in elements]
 
 
 def order_by_of(node: Scalar) -> list[Scalar]:

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of
-from dsdb.sql.bind.call_clauses import bare_call, frame_of, partition_of, sort_keys_of
+from dsdb.sql.bind.call_clauses import bare_call, frame_of, order_by_of, partition_of, sort_keys_of
 from dsdb.sql.bind.queries.group_by import GROUPING, grouping_sets, is_same
 from dsdb.sql.bind.relational import GroupElement, group_keys
 from dsdb.sql.bind.rewriting import columns_in, has_volatile, rewritten
@@ -69,15 +69,14 @@ def windowed(source: Operator, windows: Mapping[str, exp.Expr], scope: Scope) ->
             estimate=blocking(with_scalars(source.estimate, calls)),
             source=source,
             partition=tuple(partition_of(calls[0])),
-            order=tuple(calls[0].args["order"].expressions if calls[0].args.get("order") else ()),
+            order=tuple(order_by_of(calls[0])),
             calls=calls,
         )
     return source
 
 
 def _without_call(window: exp.Expr) -> exp.Expr:
-    order = window.args.get("order")
-    return exp.Window(partition_by=[copy_of(key) for key in partition_of(window)], order=order and copy_of(order))
+    return exp.Tuple(expressions=list(map(copy_of, [*partition_of(window), *order_by_of(window)])))
 
 
 def _is_by_rows(node: exp.Expr) -> bool:
@@ -88,7 +87,7 @@ def _is_by_rows(node: exp.Expr) -> bool:
 def _suits_rows(window: exp.Expr, scope: Scope) -> bool:
     """Tell whether the row executor takes a frame.  Folding a moving one takes quadratic time, so it needs the budget of a trial."""
     frame = frame_of(window)
-    offsets = [] if frame is None else [end.offset for end in (frame.start, frame.end) if end.offset is not None]
+    offsets = [] if frame is None else frame.offsets
     if frame is not None and offsets and (frame.unit == "RANGE" or not all(map(is_immediate, offsets))):
         return False
     is_moving = frame is not None or bool(sort_keys_of(window))
