@@ -308,6 +308,7 @@ def _define_patterns() -> None:
     for name, engine, ignore in (("~~", "LIKE", False), ("~~*", "ILIKE", True)):
         define(f"{name}(text, text) -> bool", engine=functools.partial(_engine_like, engine), evaluate=like(ignore))
         define(f"{name}(text, text, text) -> bool", engine=f"({{0}} {engine} {{1}} ESCAPE {{2}})", evaluate=like(ignore))
+    define("like(text, text) -> bool", engine=functools.partial(_engine_like, "LIKE"), evaluate=like(False), since=4)
     define(
         "~~(bytea, bytea) -> bool",
         engine="{udf}",

@@ -94,17 +94,21 @@ LATER_DEFINITIONS = (
     "ALTER TABLE plain ALTER s TYPE int USING hashtext(s)",
     "BEGIN; ALTER TABLE plain ADD CHECK (num_nulls(a) = 0); COMMIT",
 )
+LATER_SYNTAX = (
+    "CREATE VIEW later AS SELECT @ a AS size FROM plain",
+    "CREATE VIEW later AS SELECT count(*) OVER (ORDER BY a RANGE '1'::bigint PRECEDING) FROM plain",
+)
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("text", LATER_DEFINITIONS)
+@pytest.mark.parametrize("text", LATER_DEFINITIONS + LATER_SYNTAX)
 def test_later_functions_operators_and_types_raise_the_format(text: str, tmp_path: Path) -> None:
     subprocess.run(["tar", "-xf", str(STORE), "-C", str(tmp_path)], check=True)
     with dsdb.connect(tmp_path / "store", autocommit=True) as connection:
         connection.execute("CREATE TABLE plain (id serial PRIMARY KEY, a int CHECK (gcd(a, 2) % 2 = 0), s text)")
         assert connection.execute("SHOW CLUSTER SETTING version").fetchall() == [("2",)]
         connection.execute(text)
-        assert connection.execute("SHOW CLUSTER SETTING version").fetchall() == [("3",)]
+        assert connection.execute("SHOW CLUSTER SETTING version").fetchall() == [("4" if text in LATER_SYNTAX else "3",)]
 
 
 def test_a_new_function_declares_the_version_that_is_not_released_yet() -> None:

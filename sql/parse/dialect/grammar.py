@@ -1,7 +1,6 @@
 """The whole parser: adds INSERT, UPDATE, DELETE and MERGE to the grammar of queries."""
 
 from sqlglot import exp
-from sqlglot.tokenizer_core import TokenType
 
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.dialect.cursor import NO_NAME
@@ -35,7 +34,7 @@ class Parser(QueryGrammar):
         self.take("INTO")  # Lenient: without INTO, and with TABLE
         if self.is_name(ahead=1) and not self.is_query(1):
             self.take("TABLE")
-        table = self._relation() if self.kind() is TokenType.STRING else self.table_name()
+        table = self.table_name() if self.is_name(()) else self._relation()
         self._take_as_of()
         if self.take("AS"):
             table.set("alias", exp.TableAlias(this=self.identifier()))

@@ -107,10 +107,9 @@ class OperandGrammar(CallGrammar):
         if self._was_type(begin):
             self.index = begin
             return self._typed_literal()
-        if words[begin] == "LIKE" and len(node.expressions) == 2:
-            # Released versions took the pattern first.
-            text, pattern = node.expressions[:: -1 if self.is_stored else 1]
-            return exp.Like(this=text, expression=pattern)
+        if self.is_stored and words[begin] == "LIKE" and len(node.expressions) == 2:
+            # Released versions took the pattern first.  Newer stored texts have this name in quotes.
+            return exp.Like(this=node.expressions[1], expression=node.expressions[0])
         return node
 
     def _column(self, parts: list[exp.Expr]) -> exp.Expr:
