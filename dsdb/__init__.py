@@ -111,12 +111,10 @@ __all__ = [
     "IntegrityError",
     "InterfaceError",
     "InternalError",
-    "Multirange",
     "NotSupportedError",
     "OperationalError",
     "Pool",
     "ProgrammingError",
-    "Range",
     "SerializationFailure",
     "Time",
     "TimeFromTicks",
@@ -130,3 +128,6 @@ __all__ = [
     "paramstyle",
     "threadsafety",
 ]
+if TYPE_CHECKING:
+    # Only for type checkers: at run time, `from dsdb import *` would hide the `Range` of a released program, such as psycopg's.
+    __all__ += ["Multirange", "Range"]
