@@ -73,5 +73,6 @@ nav:
           - Storage: decisions/storage.md
           - Queries: decisions/queries.md
           - Dependencies: decisions/dependencies.md
+      - Working on dsdb: contributing.md
       - Testing: testing.md
       - Glossary: glossary.md

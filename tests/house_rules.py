@@ -72,7 +72,7 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.sql.catalog.port",), "the Protocol of the catalogue, in terms of descriptors"),
     (("dsdb.sql.catalog.descriptors",), "plain data about tables"),
     (("dsdb.sql.catalog.policies", "dsdb.sql.catalog.code"), "plain data about row-level security, functions and triggers"),
-    (("dsdb.sql.catalog.kinds.member", "dsdb.sql.catalog.kinds.named_types"), "what the descriptors of routines and types have in common"),
+    (("dsdb.sql.catalog.code.member", "dsdb.sql.catalog.code.named_types"), "what the descriptors of routines and types have in common"),
     (("dsdb.sql.catalog.roles", "dsdb.sql.catalog.references"), "plain data about roles, and about the names in stored queries"),
     (("dsdb.sql.ports",), "the Protocols of the layers below sql"),
     (("dsdb.sql",), "types, errors, limits and names"),
@@ -289,6 +289,23 @@ def imports_have_no_circle(tree: Tree) -> Iterator[Fault]:
         circle = error.args[1]
         do = "move what both need into a module below them"
         yield sources[circle[0]].fault(1, f"import circle {' → '.join(reversed(circle))}", do)
+
+
+def sibling_folders_have_no_circle(tree: Tree) -> Iterator[Fault]:
+    """No two folders of `sql` with the same parent import each other, not even through a third."""
+    folders = {source.module: source.path.split("/")[:-1] for source in tree.sources if source.path.startswith("sql/")}
+    graph: dict[str, dict[str, Source]] = {}
+    for source in tree.sources:
+        here = folders.get(source.module, [])
+        for _, module, _ in source.imports:
+            there = folders.get(module, [])
+            if depth := next((at for at, (one, other) in enumerate(zip(here, there), 1) if one != other), 0):
+                graph.setdefault("/".join(here[:depth]), {})["/".join(there[:depth])] = source
+    try:
+        graphlib.TopologicalSorter(graph).prepare()
+    except graphlib.CycleError as error:
+        circle = error.args[1][::-1]
+        yield graph[circle[0]][circle[1]].fault(1, f"folders import each other: {' → '.join(circle)}", "move what both need below them")
 
 
 def imports_are_spelled_in_full(tree: Tree) -> Iterator[Fault]:
@@ -649,6 +666,7 @@ def the_top_level_is_complete(tree: Tree) -> Iterator[Fault]:
 RULES: tuple[Rule, ...] = (
     imports_go_down,
     imports_have_no_circle,
+    sibling_folders_have_no_circle,
     imports_are_spelled_in_full,
     libraries_are_declared,
     execution_reads_no_parse_tree,

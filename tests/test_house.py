@@ -38,6 +38,7 @@ from tests.house_rules import (
     pauses_read_snapshots,
     read_tree,
     sets_are_sorted_before_use,
+    sibling_folders_have_no_circle,
     text_is_finished,
     the_top_level_is_complete,
     types_are_asked_not_named,
@@ -197,7 +198,15 @@ def test_a_correct_file_has_no_fault(rule: Rule, tmp_path: Path) -> None:
 
 
 def test_every_rule_has_a_planted_fault() -> None:
-    assert {rule for rule, *_ in PLANTED} == set(RULES)
+    assert {rule for rule, *_ in PLANTED} | {sibling_folders_have_no_circle} == set(RULES)
+
+
+def test_folders_that_import_each_other_are_found(tmp_path: Path) -> None:
+    plant(tmp_path, "sql/bind/one/a.py", "import dsdb.sql.bind.other.b")
+    (tmp_path / "sql/bind/other").mkdir()
+    for text, count in (("", 0), ("import dsdb.sql.bind.one.a", 1)):
+        (tmp_path / "sql/bind/other/b.py").write_text(text)
+        assert len(list(sibling_folders_have_no_circle(read_tree(tmp_path)))) == count
 
 
 def test_the_driver_may_import_a_node_inside_a_function(tmp_path: Path) -> None:

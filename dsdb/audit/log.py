@@ -19,7 +19,7 @@ import msgspec
 
 from dsdb.audit.chain import FIRST_HASH, chained
 from dsdb.sql.ports.cluster import AuditEvent
-from dsdb.sql.types.time_format import format_timestamp
+from dsdb.sql.types.times.time_format import format_timestamp
 
 FILES = 4
 RECENT_MAX = 1_000

@@ -14,11 +14,11 @@ import msgspec
 
 from dsdb.backup.new_ids import OBJECT_FIELDS, ROLE_FIELDS, ids_in
 from dsdb.sql.catalog.catalog import Catalog, key_of
+from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
-from dsdb.sql.catalog.kinds.member import Member
-from dsdb.sql.catalog.kinds.stored_kinds import AnyMember
 from dsdb.sql.catalog.rights import Access, Owned
 from dsdb.sql.catalog.stored.indexed_routines import routines_of_indexes
+from dsdb.sql.catalog.stored_kinds import AnyMember
 from dsdb.sql.catalog.transition import completed, decode_target, has_work
 from dsdb.storage import formats
 from dsdb.storage.timestamp import Timestamp

@@ -18,10 +18,10 @@ import trio
 from dsdb.backup.definitions import Definitions, Undo, definitions_of, undo_of
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, key_of
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
-from dsdb.sql.catalog.kinds.stored_kinds import MEMBER_KINDS
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.row_layouts import known_layouts
 from dsdb.sql.catalog.search_path import schema_name
+from dsdb.sql.catalog.stored_kinds import MEMBER_KINDS
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.keys import prefix_span, system_key

@@ -22,7 +22,7 @@ from dsdb.backup.restoring import index_writer, unfinished_warning
 from dsdb.backup.row_source import stored_values
 from dsdb.backup.table_files import read_rows
 from dsdb.backup.threads import in_thread
-from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor

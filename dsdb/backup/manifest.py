@@ -25,8 +25,8 @@ import msgspec
 from dsdb.backup.definitions import Definitions, Undo
 from dsdb.backup.folder import BackupFolder
 from dsdb.backup.threads import UndefinedFileError
-from dsdb.sql.catalog.change_feeds import ChangeFeed
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule
+from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.errors import DataCorruptedError, FeatureNotSupportedError
 from dsdb.sql.execute.catalog_views.create_database import CreateStatement

@@ -13,13 +13,13 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.kinds.member import Member
-from dsdb.sql.catalog.kinds.stored_kinds import MEMBER_KINDS
 from dsdb.sql.catalog.object_ids import descriptor_id
 from dsdb.sql.catalog.roles import OWNER_ID
 from dsdb.sql.catalog.stored import texts
 from dsdb.sql.catalog.stored.needed_ids import needed_ids
+from dsdb.sql.catalog.stored_kinds import MEMBER_KINDS
 from dsdb.sql.errors import DataCorruptedError
 
 T = TypeVar("T")

@@ -20,7 +20,7 @@ from dsdb.backup.manifest import OWN_NAME, Manifest, SavedColumn, SavedTable
 from dsdb.backup.old_statements import OldTable, mended_tables, position_of, search_path, sql_name, with_index_schemas
 from dsdb.backup.own_session import OwnSession
 from dsdb.backup.placing import warning
-from dsdb.sql.bind.statements.effects import catalog_change, must_be_alone
+from dsdb.sql.bind.context.effects import catalog_change, must_be_alone
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor

@@ -25,11 +25,11 @@ from dsdb.backup.new_ids import ROLE_FIELDS, NewIds, ids_in
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
+from dsdb.sql.catalog.code.member import Member
+from dsdb.sql.catalog.code.named_types import with_each_type
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
-from dsdb.sql.catalog.kinds.member import Member
-from dsdb.sql.catalog.kinds.named_types import with_each_type
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right, RoleDescriptor

@@ -13,8 +13,8 @@ Invariants:
 
 from collections.abc import Awaitable, Callable
 
-from dsdb.sql.catalog.change_feeds import change_feeds
 from dsdb.sql.catalog.jobs.backup_schedules import backup_schedules
+from dsdb.sql.catalog.jobs.change_feeds import change_feeds
 from dsdb.sql.catalog.temporary import all_listed
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp, from_milliseconds

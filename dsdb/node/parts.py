@@ -80,7 +80,7 @@ from dsdb.rpc import Peers, Registry, RpcError, RpcServer
 from dsdb.rpc.server import Hello
 from dsdb.session.limits import limits_of_node
 from dsdb.session.server import SessionServer
-from dsdb.sql.bind.stored.needed_format import format_of_texts
+from dsdb.sql.bind.definitions.needed_format import format_of_texts
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.context.services import Services

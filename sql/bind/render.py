@@ -67,7 +67,7 @@ from dsdb.sql.functions.decimals import (
     precision_and_scale,
     sum_aggregate_type,
 )
-from dsdb.sql.functions.domains.checks import TESTED_ITEMS
+from dsdb.sql.functions.domains import TESTED_ITEMS
 from dsdb.sql.functions.sort_keys import engine_equality_key, engine_first_of_keys, engine_sort_key
 from dsdb.sql.parse.dialect.nodes import COMPARISONS, SYMBOLS
 from dsdb.sql.types.sql_type import BYTEA, DOUBLE, INTERVAL, NUMERIC, SqlType, TypeName

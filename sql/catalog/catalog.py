@@ -15,6 +15,8 @@ from typing import Any, TypeAlias
 import msgspec
 
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
+from dsdb.sql.catalog.code.member import Member
+from dsdb.sql.catalog.code.named_types import types_within, with_each_type
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import (
     IMPLICIT_DATABASE,
@@ -24,11 +26,9 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
-from dsdb.sql.catalog.kinds.member import Member
-from dsdb.sql.catalog.kinds.named_types import types_within, with_each_type
-from dsdb.sql.catalog.kinds.stored_kinds import MEMBER_KINDS
 from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
 from dsdb.sql.catalog.stored.row_types import row_type_of
+from dsdb.sql.catalog.stored_kinds import MEMBER_KINDS
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage import formats
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp

@@ -26,6 +26,7 @@ import msgspec
 
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, Fence, IndexGarbage, TableWatch, VersionChange, schema_of
 from dsdb.sql.catalog.cluster_settings import NEW_CLUSTER_VALUES, SETTINGS_KEY
+from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.descriptors import (
     DEFAULT_DATABASE,
     FIRST_DATABASE_ID,
@@ -35,13 +36,12 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
-from dsdb.sql.catalog.kinds.member import Member
-from dsdb.sql.catalog.kinds.stored_kinds import MEMBER_KINDS
 from dsdb.sql.catalog.released.catalog_format import FIRST_FORMAT, check_format, needed_format
 from dsdb.sql.catalog.released.nul_characters import decode_without_nul
 from dsdb.sql.catalog.released.replaced_columns import with_present_columns
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.sequence_rows import delete_mark
+from dsdb.sql.catalog.stored_kinds import MEMBER_KINDS
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage import formats
 from dsdb.storage.errors import CorruptionError

@@ -22,6 +22,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
+from dsdb.sql.catalog.code.named_types import types_within
 from dsdb.sql.catalog.code.triggers import fire_alike
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
@@ -31,7 +32,6 @@ from dsdb.sql.catalog.descriptors import (
     IndexState,
     TableDescriptor,
 )
-from dsdb.sql.catalog.kinds.named_types import types_within
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.types.sql_type import SqlType
 

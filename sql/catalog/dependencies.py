@@ -11,8 +11,8 @@ from collections.abc import Iterable, Sequence
 from typing import Any, TypeVar
 
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
-from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.roles import RoleDescriptor
 
 T = TypeVar("T")

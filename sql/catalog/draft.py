@@ -19,11 +19,11 @@ from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, IndexGarba
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import write_changes
 from dsdb.sql.catalog.code.domains import DomainDescriptor
+from dsdb.sql.catalog.code.member import Member
+from dsdb.sql.catalog.code.named_types import types_within
 from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
 from dsdb.sql.catalog.compatibility import can_coexist, can_outlive, enforces
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
-from dsdb.sql.catalog.kinds.member import Member
-from dsdb.sql.catalog.kinds.named_types import types_within
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.rights import InSchema
 from dsdb.sql.catalog.roles import RoleDescriptor

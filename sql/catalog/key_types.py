@@ -1,7 +1,7 @@
 """Checks that the columns of keys and indexes have types whose values can be stored in order."""
 
+from dsdb.sql.catalog.code.named_types import types_within
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
-from dsdb.sql.catalog.kinds.named_types import types_within
 from dsdb.sql.catalog.options.vector_indexes import check_vector_index, finds_nearest
 from dsdb.sql.errors import FeatureNotSupportedError, UndefinedObjectError
 from dsdb.sql.types.sql_type import SqlType

@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from typing import Protocol
 
+from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, IndexDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
-from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.storage.timestamp import Timestamp
 

@@ -12,9 +12,9 @@ from collections.abc import Collection, Iterable
 from functools import cached_property
 from typing import TypeAlias
 
+from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.routines import UNTRUSTED_LANGUAGES
 from dsdb.sql.catalog.descriptors import IMPLICIT_DATABASE, DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
-from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT, Grant, Right, RoleDescriptor
 from dsdb.sql.errors import InsufficientPrivilegeError, InvalidAuthorizationError

@@ -17,17 +17,17 @@ from functools import lru_cache
 
 from dsdb.sql.catalog.code.collations import CollationDescriptor, of_stored_name
 from dsdb.sql.catalog.code.extensions import ExtensionDescriptor
+from dsdb.sql.catalog.code.member import Member
+from dsdb.sql.catalog.code.named_types import id_of_type, named_type
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
-from dsdb.sql.catalog.kinds.member import Member
-from dsdb.sql.catalog.kinds.named_types import id_of_type, named_type
 from dsdb.sql.catalog.object_ids import descriptor_id
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.rights import EVERY_RIGHT, Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.stored.row_types import row_type_of
-from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS, read_only_error
+from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS, read_only_error
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     FeatureNotSupportedError,

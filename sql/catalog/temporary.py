@@ -23,9 +23,9 @@ import msgspec
 
 from dsdb.sql.catalog.catalog import Catalog, Changes, IndexGarbage
 from dsdb.sql.catalog.catalog_rows import garbage_key
+from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.descriptors import SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft
-from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.sequence_rows import delete_mark
 from dsdb.sql.catalog.stored.type_copies import with_present_types
 from dsdb.sql.ports.transactions import Transaction

@@ -3,81 +3,22 @@
 Start with `registry`, which defines what an overload is.  Importing this package registers all overloads.
 """
 
-from dsdb.sql.functions import (
-    aggregates,
-    bit_strings,
-    conditional,
-    enums,
-    formatting,
-    from_char,
-    hashes,
-    json,
-    math,
-    number_format,
-    operators,
-    search,
-    sets,
-    strings,
-    texts,
-    time_zones,
-    times,
-    to_char,
-    vectors,
-)
-from dsdb.sql.functions.arrays import building as array_building
-from dsdb.sql.functions.arrays import quantified, subscripts
-from dsdb.sql.functions.arrays import search as array_search
-from dsdb.sql.functions.arrays import texts as array_texts
-from dsdb.sql.functions.clocks import timetz
-from dsdb.sql.functions.domains import checks
-from dsdb.sql.functions.extensions import accents, citext, digests, hstore, ltree, uuids
-from dsdb.sql.functions.network import inet, macaddr
-from dsdb.sql.functions.postgres_only import POSTGRES_FUNCTIONS
-from dsdb.sql.functions.ranges import operations as range_operations
-from dsdb.sql.functions.registry import BY_NAME, NOT_CONSTANT, OVERLOADS, TYPE_CODES, FunctionKind, Overload, Volatility, choose
-from dsdb.sql.functions.sessions import catalog_functions, effects, routines
+from importlib import import_module
 
-TABLES = (
-    enums,
-    operators,
-    math,
-    number_format,
-    strings,
-    texts,
-    hashes,
-    formatting,
-    from_char,
-    time_zones,
-    times,
-    timetz,
-    to_char,
-    conditional,
-    aggregates,
-    bit_strings,
-    inet,
-    macaddr,
-    range_operations,
-    vectors,
-    checks,
-    accents,
-    citext,
-    digests,
-    uuids,
-    catalog_functions,
-    json,
-    subscripts,
-    array_building,
-    array_search,
-    quantified,
-    array_texts,
-    effects,
-    search,
-    sets,
-    routines,
-    hstore,
-    ltree,
-)
-"""Importing these modules registers their overloads."""
+from dsdb.sql.functions.postgres_only import POSTGRES_FUNCTIONS
+from dsdb.sql.functions.registry import BY_NAME, NOT_CONSTANT, OVERLOADS, TYPE_CODES, FunctionKind, Overload, Volatility, choose
+
+_MODULES = """
+    aggregates texts.bit_strings conditional enums texts.formatting times.from_char texts.hashes json numbers.math numbers.number_format
+    operators search sets texts.strings texts.byte_strings texts.letter_cases texts.match_positions texts.similar texts.trigrams
+    texts.unicode_forms times.time_zones times.general times.to_char vectors arrays.building arrays.quantified arrays.subscripts
+    arrays.search arrays.texts times.timetz domains extensions.accents extensions.citext extensions.digests extensions.hstore
+    extensions.ltree extensions.uuids network.inet network.macaddr ranges.operations sessions.catalog_functions sessions.effects
+    sessions.routines
+"""
+"""The modules that define overloads.  Add a new one at the end, because the first of two equally good overloads wins."""
+for _module in _MODULES.split():
+    import_module(f"{__name__}.{_module}")
 
 
 def is_aggregate_name(name: str) -> bool:
@@ -95,7 +36,6 @@ __all__ = [
     "NOT_CONSTANT",
     "OVERLOADS",
     "POSTGRES_FUNCTIONS",
-    "TABLES",
     "TYPE_CODES",
     "FunctionKind",
     "Overload",

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from dsdb.sql.errors import DatetimeOverflowError
-from dsdb.sql.types.calendar import DATE_INFINITY, TIMESTAMP_INFINITY
+from dsdb.sql.types.times.calendar import DATE_INFINITY, TIMESTAMP_INFINITY
 
 INFINITIES = {"date": DATE_INFINITY, "timestamp": TIMESTAMP_INFINITY, "timestamptz": TIMESTAMP_INFINITY}
 """The value 'infinity' by type code."""

@@ -20,8 +20,8 @@ from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.result_length import concatenate
 from dsdb.sql.types.builtin.floats import round_real
 from dsdb.sql.types.builtin.numeric import EXACT
-from dsdb.sql.types.calendar import SECOND_MICROSECONDS, add_interval, check_date, check_interval, check_timestamp
 from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.times.calendar import SECOND_MICROSECONDS, add_interval, check_date, check_interval, check_timestamp
 from dsdb.storage.datum import DATE_MAX, DATE_MIN, DAY_MICROSECONDS, MONTH_DAYS, TIMESTAMP_MIN, Interval
 
 DAY_SECONDS = 86_400

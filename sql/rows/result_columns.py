@@ -8,7 +8,7 @@ import pyarrow as pa
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.catalog.row_layouts import layout_column
-from dsdb.sql.catalog.system_tables import is_virtual
+from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum

@@ -13,7 +13,7 @@ import pyarrow.compute as pc
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
 from dsdb.sql.types.sql_type import SqlType
-from dsdb.sql.types.time_zone import TimeZone
+from dsdb.sql.types.times.time_zone import TimeZone
 from dsdb.sql.types.usual_texts import parse_usual
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import datums_to_arrow, has_nul

@@ -1,4 +1,6 @@
-"""The encodings of texts that PostgreSQL has."""
+"""The encodings of texts that PostgreSQL has, and the decoding of what clients send."""
+
+from dsdb.sql.errors import CharacterError
 
 ENCODINGS = {
     **dict.fromkeys(("utf8", "unicode", "sqlascii"), "utf-8"),
@@ -21,3 +23,19 @@ ENCODINGS = {
 def python_encoding(name: str) -> str | None:
     """Return Python's name of an encoding, or None if PostgreSQL has none of this name."""
     return ENCODINGS.get("".join(filter(str.isalnum, name.lower())))
+
+
+def decode_value(data: bytes) -> str:
+    """Decode the text of a value.  Raises CharacterError."""
+    try:
+        text = data.decode()
+    except UnicodeDecodeError as error:
+        raise CharacterError(invalid_bytes(data[error.start : error.end])) from None
+    if "\0" in text:
+        raise CharacterError(invalid_bytes(b"\0"))
+    return text
+
+
+def invalid_bytes(data: bytes) -> str:
+    """Return the message for bytes that are no UTF-8."""
+    return f'invalid byte sequence for encoding "UTF8": {" ".join([f"0x{byte:02x}" for byte in data])}'

@@ -23,7 +23,7 @@ from typing import Any, NoReturn
 import msgspec
 
 from dsdb.sql.errors import InvalidTextError, NumericOutOfRangeError, StatementTooComplexError
-from dsdb.sql.types.json_errors import UnsupportedEscapeError
+from dsdb.sql.errors.values import UnsupportedEscapeError
 
 _BLANKS = " \t\n\r"
 _DIGITS_MAX = 1_000

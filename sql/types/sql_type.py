@@ -38,12 +38,12 @@ import msgspec
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.collation import Collation
+from dsdb.sql.types.encodings import decode_value
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.styles.formats import Formats
-from dsdb.sql.types.time_zone import TimeZone
+from dsdb.sql.types.times.time_zone import TimeZone
 from dsdb.sql.types.type_entry import read_entry
 from dsdb.sql.types.type_name import TypeName as TypeName
-from dsdb.sql.types.utf8 import decode_value
 from dsdb.storage.datum import Datum, Kind
 
 CLOCK_TYPES = frozenset({TypeName.TIME, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, TypeName.INTERVAL})

@@ -18,7 +18,7 @@ from dsdb.sql.types.builtin.floats import REAL_MAX
 from dsdb.sql.types.builtin.numeric import declared_digits, fitted_pattern
 from dsdb.sql.types.builtin.times import SECOND_DIGITS_MAX
 from dsdb.sql.types.sql_type import SqlType, TypeName
-from dsdb.sql.types.time_zone import TimeZone
+from dsdb.sql.types.times.time_zone import TimeZone
 from dsdb.storage.datum import DAY_MICROSECONDS
 from dsdb.storage.encoding.row_arrow import parts_of
 

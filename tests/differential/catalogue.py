@@ -18,8 +18,8 @@ import psycopg
 from psycopg.conninfo import make_conninfo
 
 from dsdb.node.embedded import open_embedded
-from dsdb.sql.catalog.information_schema import INFORMATION_TABLES
-from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES, FUNCTION_TABLES
+from dsdb.sql.catalog.virtual.information_schema import INFORMATION_TABLES
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, FUNCTION_TABLES
 from tests.differential.catalogue_differences import COLUMNS, ROWS, TABLES
 from tests.differential.postgres import run_postgres
 

@@ -16,7 +16,7 @@ from dsdb.driver.connection import Connection
 from dsdb.jobs import Cleanup, VersionCollector
 from dsdb.jobs.change_feeds import kafka_sink
 from dsdb.node.parts import NodeParts
-from dsdb.sql.catalog.change_feeds import change_feeds
+from dsdb.sql.catalog.jobs.change_feeds import change_feeds
 from tests.driver.test_changefeeds import Receiver, brokers, connection, receiver, wait_for
 from tests.jobs.test_cleanup import holds_of
 

@@ -26,7 +26,7 @@ from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
 from dsdb.sql.types.sql_type import NUMERIC, UNKNOWN, SqlType, TypeName
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 from dsdb.sql.types.text_format import parse_text
-from dsdb.sql.types.time_zone import UTC
+from dsdb.sql.types.times.time_zone import UTC
 from dsdb.sql.types.usual_texts import has_usual_texts, parse_usual
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import array_to_datums

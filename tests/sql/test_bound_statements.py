@@ -3,8 +3,8 @@
 import pytest
 import trio
 
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.bound_statement import bind_statement
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.errors import SqlError

@@ -94,7 +94,7 @@ def test_every_possible_cast_has_a_function() -> None:
 
 
 def test_like_is_fast_for_patterns_with_many_wildcards() -> None:
-    from dsdb.sql.functions.strings import like_pattern
+    from dsdb.sql.functions.texts.strings import like_pattern
 
     assert like_pattern("%a" * 50 + "b", "\\", False).fullmatch("a" * 3_000) is None
     for text, pattern, matches in (

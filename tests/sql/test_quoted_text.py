@@ -22,7 +22,7 @@ from dsdb.driver.parameters.names import with_numbers
 from dsdb.driver.statement_text import first_word, is_pipelined, is_read_only
 from dsdb.session.statement_statistics import form_of
 from dsdb.sql import parse
-from dsdb.sql.bind.scalars.type_names import type_from
+from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.parse.dialect.tokenizer import tokenize

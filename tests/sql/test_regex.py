@@ -3,7 +3,7 @@
 import pytest
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, InvalidRegularExpressionError, SqlError
-from dsdb.sql.functions.regex import regexp_like, regexp_replace, regexp_substring
+from dsdb.sql.functions.texts.regex import regexp_like, regexp_replace, regexp_substring
 
 
 @pytest.mark.parametrize(

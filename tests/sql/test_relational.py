@@ -10,10 +10,10 @@ import trio
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import column_for
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.relational import EngineRows, Query, Relational, TableInput
 from dsdb.sql.bind.rewriting import column_names, find_relations, nodes_in, relations_in, transformed, with_scalars_rewritten
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.bound_statement import bind_statement
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.parse.parser import parse_statements

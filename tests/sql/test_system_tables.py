@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from dsdb.sql.catalog.descriptors import FIRST_DATABASE_ID
-from dsdb.sql.catalog.system_tables import SYSTEM_TABLES
+from dsdb.sql.catalog.virtual.system_tables import SYSTEM_TABLES
 from dsdb.sql.errors import CannotConnectNowError, FeatureNotSupportedError
 from dsdb.sql.execute.connection.result import Parameter
 from dsdb.sql.execute.connection.session_state import SessionState

@@ -17,8 +17,8 @@ from dsdb.sql.errors import (
     SqlError,
     StringTruncationError,
 )
+from dsdb.sql.errors.values import IntervalOverflowError
 from dsdb.sql.types.builtin.floats import round_real
-from dsdb.sql.types.calendar import add_interval, civil_from_days, days_from_civil
 from dsdb.sql.types.sql_type import (
     BIGINT,
     BOOL,
@@ -39,7 +39,7 @@ from dsdb.sql.types.sql_type import (
     TypeName,
 )
 from dsdb.sql.types.text_format import format_text, parse_text
-from dsdb.sql.types.time_errors import IntervalOverflowError
+from dsdb.sql.types.times.calendar import add_interval, civil_from_days, days_from_civil
 
 SPELLINGS = [
     (BOOL, "yes", "t"),

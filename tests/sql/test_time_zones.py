@@ -3,9 +3,9 @@
 import pytest
 
 from dsdb.sql.errors import DatetimeOverflowError, InvalidParameterError
-from dsdb.sql.functions.time_zones import text_in_zone, truncate_in
-from dsdb.sql.types.time_format import parse_timestamp
-from dsdb.sql.types.time_zone import fixed_zone, named_zone, time_zone
+from dsdb.sql.functions.times.time_zones import text_in_zone, truncate_in
+from dsdb.sql.types.times.time_format import parse_timestamp
+from dsdb.sql.types.times.time_zone import fixed_zone, named_zone, time_zone
 from dsdb.storage.datum import TIMESTAMP_MAX, TIMESTAMP_MIN
 
 

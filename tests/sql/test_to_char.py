@@ -2,8 +2,8 @@
 
 import pytest
 
-from dsdb.sql.functions.to_char import to_char
-from dsdb.sql.types.time_format import parse_timestamp
+from dsdb.sql.functions.times.to_char import to_char
+from dsdb.sql.types.times.time_format import parse_timestamp
 
 
 @pytest.mark.parametrize(

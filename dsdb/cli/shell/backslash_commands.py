@@ -18,7 +18,7 @@ from dsdb.cli.shell.script_text import script_lines
 from dsdb.cli.shell.statement_help import OUTLINES, outline
 from dsdb.cli.shell.statement_text import QuitShell, describe_error
 from dsdb.driver.errors import DataError, Error
-from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA
+from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.schema.roles.passwords import make_verifier
 from dsdb.sql.text.names import quoted_name

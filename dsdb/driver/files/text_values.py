@@ -80,7 +80,7 @@ def _parser(column: WantedColumn) -> Callable[[str], Any]:
 
 def _object_parser(column: WantedColumn) -> Callable[[str], Any]:
     """Return the parser of rows, or of their arrays, that a file of JSON has as objects or as texts."""
-    from dsdb.sql.functions.rows.from_json import json_reader
+    from dsdb.sql.functions.json.to_rows import json_reader
     from dsdb.sql.types.json_text import parse_json
 
     read, parse = json_reader(column.type, lambda type_: _parser(column._replace(type=type_)), has_json_texts=True), _parser(column)

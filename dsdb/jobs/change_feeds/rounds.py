@@ -18,8 +18,8 @@ import pyarrow as pa
 
 from dsdb.protocol.messages import Column
 from dsdb.sql.catalog.catalog_rows import read_table
+from dsdb.sql.catalog.code.named_types import types_within
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
-from dsdb.sql.catalog.kinds.named_types import types_within
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import UndefinedTableError
 from dsdb.sql.execute.context.services import Services

@@ -26,7 +26,7 @@ from dsdb.jobs.change_feeds.http_sink import HttpSink
 from dsdb.jobs.change_feeds.kafka_sink import KafkaSink
 from dsdb.jobs.change_feeds.rounds import NO_ROUND, RefusedError, Round, SinkError
 from dsdb.protocol.messages import Column
-from dsdb.sql.catalog.change_feeds import ChangeFeed
+from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.execute.admin import feed_commands
 from dsdb.sql.execute.context.table_changes import ChangedRows

@@ -17,9 +17,9 @@ from typing import NamedTuple
 import trio
 from sqlglot import exp
 
+from dsdb.sql.bind.definitions.showing.display import display_for_dumps
 from dsdb.sql.bind.facts import SHOWS_HIDDEN
 from dsdb.sql.bind.queries.from_clause import hidden_name
-from dsdb.sql.bind.stored.showing import display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
 from dsdb.sql.errors import CannotConnectNowError, InsufficientPrivilegeError, SqlError

@@ -19,7 +19,7 @@ from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.jobs.job_loop import WHY_CHARS_MAX, Claim, JobLoop
 from dsdb.jobs.row_ttl.expired_rows import ExpiredRows
-from dsdb.sql.bind.definitions.table_text import relation_name
+from dsdb.sql.bind.definitions.showing.table_text import relation_name
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import read_version
 from dsdb.sql.catalog.jobs.ttl_jobs import TtlJob, put_ttl_job, ttl_jobs

@@ -14,8 +14,8 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 
 from dsdb.backup.outcomes import BackupOutcomes
 from dsdb.jobs.job_loop import Listing
-from dsdb.sql.catalog.change_feeds import ChangeFeed, FeedState
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule
+from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed, FeedState
 from dsdb.storage.timestamp import to_milliseconds
 
 if TYPE_CHECKING:

@@ -26,7 +26,7 @@ from dsdb.sql.errors import CharacterError, InvalidColumnReferenceError
 from dsdb.sql.parse.transfer.copy_command import CopyFormat
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.array_format import repeated
-from dsdb.sql.types.utf8 import decode_value
+from dsdb.sql.types.encodings import decode_value
 from dsdb.storage.encoding.row_arrow import parts_of
 
 PART_BYTES = 1 << 20

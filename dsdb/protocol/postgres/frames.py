@@ -8,7 +8,7 @@ Invariants:
 import struct
 
 from dsdb.protocol.errors import ProtocolError
-from dsdb.sql.types.utf8 import invalid_bytes
+from dsdb.sql.types.encodings import invalid_bytes
 
 _INT32, _HEAD = struct.Struct(">i"), struct.Struct(">Bi")
 HEAD_BYTES = 5

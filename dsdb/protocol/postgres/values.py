@@ -18,6 +18,7 @@ from dsdb.sql.catalog.object_ids import FIRST_OID, type_oid
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, ProtocolViolationError
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.array_format import check_dimensions, check_shape, text_of_items
+from dsdb.sql.types.encodings import decode_value
 from dsdb.sql.types.long_arrays import parse_long_array
 from dsdb.sql.types.record_format import row_writer
 from dsdb.sql.types.sql_type import (
@@ -35,7 +36,6 @@ from dsdb.sql.types.sql_type import (
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 from dsdb.sql.types.text_format import format_text, parse_text, text_reader, text_writer
 from dsdb.sql.types.type_ids import entry_of, type_modifier
-from dsdb.sql.types.utf8 import decode_value
 from dsdb.storage.arrays import firsts_of, lengths_of, make_array, map_items
 from dsdb.storage.datum import CALENDAR_BOUNDS, Datum, Kind
 

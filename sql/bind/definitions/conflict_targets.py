@@ -5,9 +5,9 @@ from collections.abc import Iterator, Sequence
 from sqlglot import exp
 
 from dsdb.sql.bind.definitions.standard_bodies import with_changed_body
-from dsdb.sql.bind.queries.references import reference_of
+from dsdb.sql.bind.definitions.stored_texts import identifier
 from dsdb.sql.bind.stored.reading import body_statements
-from dsdb.sql.bind.stored.writing import identifier
+from dsdb.sql.bind.stored.references import reference_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor

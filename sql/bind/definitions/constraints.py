@@ -16,11 +16,12 @@ from typing import assert_never
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import find_table, names_of
 from dsdb.sql.bind.definitions.default_names import default_name
 from dsdb.sql.bind.definitions.expressions import stored_expression
-from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.statements.session import find_table, names_of
 from dsdb.sql.catalog.catalog import Catalog, schema_of
+from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.catalog.code.triggers import Firing
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
@@ -31,7 +32,6 @@ from dsdb.sql.catalog.descriptors import (
     IndexDescriptor,
     TableDescriptor,
 )
-from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.catalog.options.storage_parameters import OF_INDEXES, with_parameters
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right

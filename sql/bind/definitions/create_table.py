@@ -5,11 +5,11 @@ Not here: its columns and constraints (`tables`).
 
 import msgspec
 
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.like_clause import LikeSource, expand_like
 from dsdb.sql.bind.definitions.row_ttl import divide_options
 from dsdb.sql.bind.definitions.tables import TableDefinition, check_storable, checked_parts, read_table, table_for_rows
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.options.storage_parameters import OF_TABLES, with_parameters
 from dsdb.sql.errors import SqlError, SqlSyntaxError
 from dsdb.sql.parse.dialect.cursor import TableName

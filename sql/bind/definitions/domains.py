@@ -5,15 +5,15 @@ from typing import assert_never
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.context.binder import StatementBinder, value_scope
 from dsdb.sql.bind.definitions.default_names import default_name
 from dsdb.sql.bind.definitions.expressions import text_to_store
+from dsdb.sql.bind.definitions.showing.display import Display
 from dsdb.sql.bind.queries.scope import QueryScope
-from dsdb.sql.bind.statements.binder import StatementBinder, value_scope
 from dsdb.sql.bind.stored.expression_printer import Level
-from dsdb.sql.bind.stored.showing import Display
 from dsdb.sql.catalog.code.domains import DomainCheck, DomainDescriptor
+from dsdb.sql.catalog.code.named_types import named_type
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
-from dsdb.sql.catalog.kinds.named_types import named_type
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.domain_defaults import domains_of, next_value_text
 from dsdb.sql.catalog.stored.texts import Use

@@ -6,7 +6,7 @@
 An expression is immutable if dsdb computes the same value in every session and at any time.  That includes some that PostgreSQL calls
 stable because of settings which dsdb lacks, such as concat(a, b) and the cast of a DATE to text.
 
-Not here: how a text is made (`dsdb.sql.bind.stored.writing`), and views and policies (`dsdb.sql.bind.definitions.queries`).
+Not here: how a text is made (`dsdb.sql.bind.definitions.stored_texts`), and views and policies (`dsdb.sql.bind.definitions.queries`).
 """
 
 from collections.abc import Mapping
@@ -15,11 +15,11 @@ from copy import copy
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, type_of
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.definitions.stored_texts import Bind, resolved, stored_text
 from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.queries.scope import QueryScope
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.stored.reading import stored_tree
-from dsdb.sql.bind.stored.writing import Bind, resolved, stored_text
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.stored.texts import StoredText, Use, texts_of

@@ -14,20 +14,20 @@ from functools import partial
 
 from sqlglot import exp
 
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.named_types import bind_stored, replace_idle
 from dsdb.sql.bind.definitions.standard_bodies import bind_stored_body, with_changed_body
+from dsdb.sql.bind.definitions.stored_texts import identifier
 from dsdb.sql.bind.queries.output_names import output_name
 from dsdb.sql.bind.queries.scope import QueryScope
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.stored.notes import noting
 from dsdb.sql.bind.stored.printer import exact_text, parse_query
 from dsdb.sql.bind.stored.reading import default_tree, field_selections
-from dsdb.sql.bind.stored.writing import identifier
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
+from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.stored.texts import Use, texts_of, with_texts
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import parse_expression

@@ -12,11 +12,11 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import type_of
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import find_table
 from dsdb.sql.bind.definitions.default_names import default_name, index_words
 from dsdb.sql.bind.definitions.expressions import key_type, stored_expression
 from dsdb.sql.bind.queries.output_names import output_name
-from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.statements.session import find_table
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.descriptors import IndexColumn, IndexDescriptor, IndexExpression, IndexState, TableDescriptor

@@ -15,16 +15,16 @@ from collections.abc import Callable, Sequence
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import Session
 from dsdb.sql.bind.definitions.expressions import enums_by_label
 from dsdb.sql.bind.definitions.queries import bind_alone, row_scope
-from dsdb.sql.bind.queries.references import named_tables
+from dsdb.sql.bind.definitions.stored_texts import resolved, stored_text
 from dsdb.sql.bind.queries.scope import QueryScope
-from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.statements.session import Session
 from dsdb.sql.bind.stored.object_names import used_types
 from dsdb.sql.bind.stored.printer import parse_query
 from dsdb.sql.bind.stored.reading import stored_tree, trigger_condition
-from dsdb.sql.bind.stored.writing import resolved, stored_text
+from dsdb.sql.bind.stored.references import named_tables
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.bind.writes.triggers import condition_scope
 from dsdb.sql.catalog.catalog_editor import CatalogEditor

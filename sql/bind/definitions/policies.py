@@ -11,6 +11,7 @@ from collections.abc import Iterator
 
 from sqlglot import exp
 
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.queries.expansion import is_set_call
 from dsdb.sql.bind.queries.query import bind_query
 from dsdb.sql.bind.queries.scope import QueryScope
@@ -19,7 +20,6 @@ from dsdb.sql.bind.queries.whole_query import query_state
 from dsdb.sql.bind.relational import Query, Select, own_nodes
 from dsdb.sql.bind.rewriting import nodes_in
 from dsdb.sql.bind.scalars.calls import contains_aggregate
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.errors import FeatureNotSupportedError, UndefinedColumnError, UndefinedTableError
 from dsdb.sql.parse.trees import copy_of, find
 

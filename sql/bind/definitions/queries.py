@@ -9,24 +9,24 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.expressions import text_to_store
 from dsdb.sql.bind.queries.change_functions import ChangesSource
 from dsdb.sql.bind.queries.query import bind_query
-from dsdb.sql.bind.queries.references import named_tables
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState
 from dsdb.sql.bind.queries.whole_query import query_state, used_columns
 from dsdb.sql.bind.relational import Output, Select
 from dsdb.sql.bind.scalars.coerce import coerce_condition
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.stored.notes import noting
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types
 from dsdb.sql.bind.stored.printer import parse_query
+from dsdb.sql.bind.stored.references import named_tables
 from dsdb.sql.bind.stored.routine_names import mark_stored_calls
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.references import ViewReference
-from dsdb.sql.catalog.system_tables import is_virtual, virtual_schema
+from dsdb.sql.catalog.virtual.system_tables import is_virtual, virtual_schema
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.parser import parse_expression, position_of
 from dsdb.sql.rows.client_tables import is_given

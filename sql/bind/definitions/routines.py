@@ -12,14 +12,14 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import type_of
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.expressions import text_to_store
 from dsdb.sql.bind.definitions.standard_bodies import with_sequence_ids
 from dsdb.sql.bind.queries.scope import QueryScope
-from dsdb.sql.bind.routines.polymorphism import COMPATIBLE_RANGES, SIMPLE_RANGES
 from dsdb.sql.bind.scalars.coerce import coerce
+from dsdb.sql.bind.scalars.routines.polymorphism import COMPATIBLE_RANGES, SIMPLE_RANGES
 from dsdb.sql.bind.scalars.scalar import bind_scalar
-from dsdb.sql.bind.scalars.type_names import type_from
-from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.catalog.code.routines import ArgumentMode, RoutineArgument, RoutineDescriptor
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import (

@@ -3,7 +3,7 @@
     f(a int) BEGIN ATOMIC UPDATE t SET b = a WHERE g(c); END
         ─▶  UPDATE public.t SET b = $1 WHERE pg_proc."58".g(t.c)          references: t = table 57 with columns 2 (b), 3 (c)
 
-Not here: reading it (`dsdb.sql.bind.stored.reading`), and showing it (`dsdb.sql.bind.stored.showing`).
+Not here: reading it (`dsdb.sql.bind.stored.reading`), and showing it (`dsdb.sql.bind.definitions.showing.display`).
 """
 
 from collections.abc import Callable, Mapping
@@ -11,24 +11,24 @@ from collections.abc import Callable, Mapping
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.effects import catalog_change
 from dsdb.sql.bind.definitions.queries import check_sources, references_in
+from dsdb.sql.bind.definitions.stored_texts import identifier, resolved, stored_text
 from dsdb.sql.bind.queries.query import bind_query
 from dsdb.sql.bind.queries.state import Environment, NamedTable, QueryState
 from dsdb.sql.bind.queries.whole_query import query_state
 from dsdb.sql.bind.rewriting import column_names
-from dsdb.sql.bind.routines.bodies import input_named, is_star_of_input
-from dsdb.sql.bind.routines.calls import Resolved
-from dsdb.sql.bind.routines.inlining import with_arguments
 from dsdb.sql.bind.scalars.binder import parameter_node
-from dsdb.sql.bind.scalars.type_names import type_node
-from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.statements.effects import catalog_change
+from dsdb.sql.bind.scalars.routines.bodies import input_named, is_star_of_input
+from dsdb.sql.bind.scalars.routines.calls import Resolved
+from dsdb.sql.bind.scalars.routines.inlining import with_arguments
 from dsdb.sql.bind.stored.notes import noting
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types
 from dsdb.sql.bind.stored.printer import exact_text, parse_query
 from dsdb.sql.bind.stored.reading import body_statements, with_present_types
 from dsdb.sql.bind.stored.routine_names import mark_stored_calls
-from dsdb.sql.bind.stored.writing import identifier, resolved, stored_text
+from dsdb.sql.bind.type_names import type_node
 from dsdb.sql.bind.writes.statement import bind_writing
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.references import ViewReference

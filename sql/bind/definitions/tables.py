@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.constraints import (
     add_constraint,
     primary_key_name,
@@ -21,7 +22,6 @@ from dsdb.sql.bind.definitions.constraints import (
 from dsdb.sql.bind.definitions.expressions import stored_expression
 from dsdb.sql.bind.definitions.indexes import read_storage
 from dsdb.sql.bind.definitions.sequences import column_sequence, row_id_sequence
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import (
     ColumnDescriptor,

@@ -2,8 +2,8 @@
 
 from sqlglot import exp
 
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.expressions import text_to_store
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.stored.reading import own_columns
 from dsdb.sql.bind.writes.triggers import condition_scope
 from dsdb.sql.catalog.code.triggers import (

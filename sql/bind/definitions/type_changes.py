@@ -4,10 +4,10 @@ from collections.abc import Mapping, Sequence
 
 from sqlglot import exp
 
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.facts import SHOWS_HIDDEN
 from dsdb.sql.bind.queries.from_clause import hidden_name
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.errors import DatatypeMismatchError

@@ -9,9 +9,9 @@ from functools import lru_cache, partial
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.definitions.stored_texts import identifier
 from dsdb.sql.bind.stored.printer import exact_text
 from dsdb.sql.bind.stored.reading import own_columns
-from dsdb.sql.bind.stored.writing import identifier
 from dsdb.sql.catalog.descriptors import CheckDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.stored.texts import StoredText, Use, with_texts
 from dsdb.sql.parse.parser import parse_expression

@@ -2,12 +2,12 @@
 
 import msgspec
 
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.queries import stored_query
 from dsdb.sql.bind.definitions.tables import check_storable
 from dsdb.sql.bind.queries.query import bind_query
 from dsdb.sql.bind.queries.state import Environment
 from dsdb.sql.bind.queries.whole_query import check_reads, query_state
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.errors import DuplicateColumnError, SqlSyntaxError

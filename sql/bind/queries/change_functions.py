@@ -19,7 +19,7 @@ from dsdb.sql.bind.queries.state import Clause, NamedTable, QueryState, refuse_c
 from dsdb.sql.bind.rewriting import has_effects, has_query
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
-from dsdb.sql.catalog.system_tables import is_virtual
+from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
     InsufficientPrivilegeError,

@@ -20,7 +20,6 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import conjunction, conjuncts_of, constant, constant_of, is_constant
 from dsdb.sql.bind.facts import EXACT_COLUMNS, SHOWS_HIDDEN
 from dsdb.sql.bind.queries.change_functions import bind_changes, is_change_function
-from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn, check_aliases
 from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState, refuse_clauses
 from dsdb.sql.bind.queries.table_functions import bind_table_function, named_table
@@ -32,6 +31,7 @@ from dsdb.sql.bind.scalars.coerce import coerce, common_type
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.stored.notes import JoinedColumn, UsingPair, note_since, sighting_of
+from dsdb.sql.bind.stored.references import reference_of
 from dsdb.sql.catalog.dependencies import whole_database
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import SELECT
@@ -39,7 +39,7 @@ from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names, schema_name
 from dsdb.sql.catalog.stored.indexed_routines import has_indexed_ids
-from dsdb.sql.catalog.system_tables import is_virtual, virtual_schema
+from dsdb.sql.catalog.virtual.system_tables import is_virtual, virtual_schema
 from dsdb.sql.errors import (
     AmbiguousColumnError,
     DuplicateColumnError,

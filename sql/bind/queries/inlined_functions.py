@@ -5,7 +5,7 @@ As in PostgreSQL, the function returns a set, is neither VOLATILE nor STRICT, an
 Invariants:
 - The query reads with the rights and policies of the user, also if a view calls the function.
 
-Not here: which bodies are simple, and functions in expressions (`dsdb.sql.bind.routines.inlining`).
+Not here: which bodies are simple, and functions in expressions (`dsdb.sql.bind.scalars.routines.inlining`).
 """
 
 from contextlib import suppress
@@ -16,10 +16,10 @@ from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.queries.scope import BoundQuery, PassedSource, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.state import Environment, QueryState
 from dsdb.sql.bind.relational import Select, outputs_of
-from dsdb.sql.bind.routines.bodies import result_form
-from dsdb.sql.bind.routines.calls import Resolved
-from dsdb.sql.bind.routines.inlining import inlining, is_plain, of_type, simple_query, with_arguments
 from dsdb.sql.bind.scalars.coerce import coerce
+from dsdb.sql.bind.scalars.routines.bodies import result_form
+from dsdb.sql.bind.scalars.routines.calls import Resolved
+from dsdb.sql.bind.scalars.routines.inlining import inlining, is_plain, of_type, simple_query, with_arguments
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.casts import CastContext

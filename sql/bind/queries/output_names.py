@@ -4,7 +4,7 @@ from sqlglot import exp
 from sqlglot.dialects.postgres import Postgres
 
 from dsdb.sql.bind.bound import call_of, type_of
-from dsdb.sql.bind.scalars.type_names import type_from
+from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import COMPUTED_NUMERIC, DEFINITIONS, NUMERIC, TypeName

@@ -18,12 +18,13 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import column, nullable_of, type_of
-from dsdb.sql.bind.cells.query import bind_cells
-from dsdb.sql.bind.cells.shapes import parsed_rows
+from dsdb.sql.bind.queries.cell_query import bind_cells
+from dsdb.sql.bind.queries.cell_shapes import parsed_rows
 from dsdb.sql.bind.queries.order_and_limit import ordered, with_limits
 from dsdb.sql.bind.queries.recursion import check_recursion, in_order_of_references, is_endless, references
 from dsdb.sql.bind.queries.row_locks import lock_words
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, Relation, RelationColumn, outputs_for
+from dsdb.sql.bind.queries.search_and_cycle import check_clauses, clauses_of, passing_on, with_added_columns
 from dsdb.sql.bind.queries.select import bind_select
 from dsdb.sql.bind.queries.spelled_sets import spelled_set_operation
 from dsdb.sql.bind.queries.state import Clause, Cte, Environment, QueryState, UserName, refuse_clauses
@@ -40,7 +41,6 @@ from dsdb.sql.bind.relational import (
     ValuesList,
     filler,
 )
-from dsdb.sql.bind.rewrites.search_and_cycle import check_clauses, clauses_of, passing_on, with_added_columns
 from dsdb.sql.bind.rewriting import find_relations, has_effects
 from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, refuse_equality, unify, without_fixed_length
 from dsdb.sql.bind.scalars.collations import CollationMismatchError, common_collation, refuse_conflict

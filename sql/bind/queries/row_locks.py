@@ -21,7 +21,7 @@ from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.catalog.policies import UPDATE
 from dsdb.sql.catalog.roles import Right
-from dsdb.sql.catalog.system_tables import is_virtual
+from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.errors import FeatureNotSupportedError, UndefinedTableError, WrongObjectTypeError
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.ports.transactions import LockStrength, RowWait

@@ -26,7 +26,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.row_types import row_type_of
-from dsdb.sql.catalog.system_tables import is_virtual
+from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.errors import (
     AmbiguousAliasError,
     AmbiguousColumnError,

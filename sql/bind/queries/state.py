@@ -18,7 +18,6 @@ from dsdb.sql.bind.bound import conjunction, mark, routine_of, type_of
 from dsdb.sql.bind.facts import IS_IN_POLICY
 from dsdb.sql.bind.queries.computed_values import with_computed_values
 from dsdb.sql.bind.queries.outer_aggregates import move_outer_aggregates
-from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.queries.row_comparisons import expand_rows
 from dsdb.sql.bind.queries.row_security import policy_of
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, QueryScope, Relation, RelationColumn, outputs_for
@@ -27,13 +26,14 @@ from dsdb.sql.bind.scalars.binder import BindContext, Scope
 from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.scalars.coerce import coerce_condition, common_type, unify
 from dsdb.sql.bind.scalars.scalar import bind_scalar
+from dsdb.sql.bind.stored.references import reference_of
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
-from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES, sequence_table
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import Names
-from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS, virtual_table
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, sequence_table
+from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS, virtual_table
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidObjectDefinitionError, SqlSyntaxError
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import find_all, walk

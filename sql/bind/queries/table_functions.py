@@ -20,19 +20,19 @@ from dsdb.sql.bind.queries.inlined_functions import inlined_query
 from dsdb.sql.bind.queries.scope import BoundQuery, FromItem, QueryScope, Relation, RelationColumn, function_relation, outputs_for
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
 from dsdb.sql.bind.relational import Select
-from dsdb.sql.bind.routines.arguments import call_in
-from dsdb.sql.bind.routines.calls import Resolved, call_node, resolve_function
-from dsdb.sql.bind.routines.inlining import bind_routine_call
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.calls import is_built_in
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.json_records import RECORD_FUNCTIONS, RECORD_SET_FUNCTIONS, populated
 from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.scalars.routines.arguments import call_in
+from dsdb.sql.bind.scalars.routines.calls import Resolved, call_node, resolve_function
+from dsdb.sql.bind.scalars.routines.inlining import bind_routine_call
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, UNNEST, Columns, ordinality, set_columns
-from dsdb.sql.bind.scalars.type_names import type_from
-from dsdb.sql.catalog.pg_catalog import CALLABLE_TABLES, PG_CATALOG
+from dsdb.sql.bind.type_names import type_from
+from dsdb.sql.catalog.virtual.pg_catalog import CALLABLE_TABLES, PG_CATALOG
 from dsdb.sql.errors import DuplicateColumnError, FeatureNotSupportedError, InvalidColumnReferenceError, SqlSyntaxError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import position_of

@@ -12,13 +12,7 @@ from dsdb.sql.bind.bound import call_of, case_of, constant, constant_of, declare
 from dsdb.sql.bind.call_clauses import bare_call, sort_keys_of
 from dsdb.sql.bind.facts import IS_DISTINCT
 from dsdb.sql.bind.relational import own_nodes
-from dsdb.sql.bind.rewrites.hstore_calls import constructed_hstore, populated_row
-from dsdb.sql.bind.rewrites.hypothetical_rows import as_counts, is_hypothetical
 from dsdb.sql.bind.rewriting import Tree, nodes_in
-from dsdb.sql.bind.routines.arguments import dotted_name
-from dsdb.sql.bind.routines.calls import Resolved, resolve_function
-from dsdb.sql.bind.routines.configured_calls import CONFIGURED_CALLS
-from dsdb.sql.bind.routines.inlining import bind_routine_call
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import (
     cast,
@@ -34,18 +28,24 @@ from dsdb.sql.bind.scalars.coerce import (
 from dsdb.sql.bind.scalars.conditions import negated, row_of
 from dsdb.sql.bind.scalars.derived_calls import DERIVED_CALLS
 from dsdb.sql.bind.scalars.evaluate import is_fixed
+from dsdb.sql.bind.scalars.hstore_calls import constructed_hstore, populated_row
+from dsdb.sql.bind.scalars.hypothetical_rows import as_counts, is_hypothetical
 from dsdb.sql.bind.scalars.json_building import JSON_AGGREGATES, JSON_CALLS, aggregate_pieces, distinct_aggregate
 from dsdb.sql.bind.scalars.json_records import RECORD_FUNCTIONS, populated
 from dsdb.sql.bind.scalars.overloads import make_call, without_longer_cast
 from dsdb.sql.bind.scalars.ranges import constructed
 from dsdb.sql.bind.scalars.records import bind_with_field, place_of_field
+from dsdb.sql.bind.scalars.routines.calls import Resolved, resolve_function
+from dsdb.sql.bind.scalars.routines.configured_calls import CONFIGURED_CALLS
+from dsdb.sql.bind.scalars.routines.inlining import bind_routine_call
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.session_formats import zone_field
 from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, bind_set_call, check_set_place
 from dsdb.sql.bind.scalars.special_syntax import cast_to, setting
-from dsdb.sql.bind.scalars.type_names import type_of_function
 from dsdb.sql.bind.scalars.variadic import listed_arguments
 from dsdb.sql.bind.scalars.window_frames import bind_frame
+from dsdb.sql.bind.stored.routine_names import dotted_name
+from dsdb.sql.bind.type_names import type_of_function
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
     GroupingError,
@@ -60,7 +60,7 @@ from dsdb.sql.functions import BY_NAME, OVERLOADS, FunctionKind, is_aggregate_na
 from dsdb.sql.functions.aggregates.general import OF_ARRAYS, ORDERED_SETS
 from dsdb.sql.functions.aggregates.statistics import SPREADS, is_exact_spread
 from dsdb.sql.functions.casts import CastContext, cast_context
-from dsdb.sql.functions.time_zones import ZONE_FIELDS
+from dsdb.sql.functions.times.time_zones import ZONE_FIELDS
 from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of

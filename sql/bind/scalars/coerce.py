@@ -47,7 +47,7 @@ from dsdb.sql.types.collation import Collation, merged, order_of
 from dsdb.sql.types.sql_type import BIT, BOOL, CLOCK_TYPES, INT, NUMERIC, RECORD, TEXT, UNKNOWN, VARBIT, SqlType, TypeName, array_of, row_of
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 from dsdb.sql.types.text_format import parse_text, text_reader
-from dsdb.sql.types.time_fields import clock_word
+from dsdb.sql.types.times.time_fields import clock_word
 
 
 class ParameterTypes:

@@ -40,7 +40,7 @@ from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.domain_defaults import domains_of
 from dsdb.sql.errors import FeatureNotSupportedError, StatementTooComplexError
-from dsdb.sql.functions.domains.checks import RULE, TESTED_ITEMS, TESTED_VALUE
+from dsdb.sql.functions.domains import RULE, TESTED_ITEMS, TESTED_VALUE
 from dsdb.sql.parse.trees import copy_of, find_all, walk
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType

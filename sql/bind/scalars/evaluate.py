@@ -39,7 +39,7 @@ from dsdb.sql.bind.scalars.inlining import Evaluator, column, constant, paramete
 from dsdb.sql.bind.volatile_values import with_draws_as_columns
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.functions.casts import cast_function, comparison_key
-from dsdb.sql.functions.domains.checks import TESTED_ITEMS
+from dsdb.sql.functions.domains import TESTED_ITEMS
 from dsdb.sql.parse.trees import find_all, walk
 from dsdb.storage.datum import Datum
 

@@ -13,7 +13,7 @@ from dsdb.sql.bind.scalars.row_values import make_row
 from dsdb.sql.bind.scalars.session_formats import define_formatted, formatted_call, text_parser
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidParameterError, UndefinedFunctionError
 from dsdb.sql.functions.json.access import elements, members
-from dsdb.sql.functions.rows.from_json import json_reader, object_members
+from dsdb.sql.functions.json.to_rows import json_reader, object_members
 from dsdb.sql.types.sql_type import JSON, JSONB, TEXT, SqlType, array_of
 
 RECORD_FUNCTIONS = ("json_populate_record", "jsonb_populate_record")

@@ -26,7 +26,7 @@ from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.sql_type import BOOL, DATE, INT, TEXT, UNKNOWN, SqlType
 from dsdb.sql.types.text_format import parse_text
-from dsdb.sql.types.time_fields import CLOCK_WORDS, clock_word
+from dsdb.sql.types.times.time_fields import CLOCK_WORDS, clock_word
 
 
 @rule(exp.Column)

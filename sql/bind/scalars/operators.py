@@ -18,7 +18,6 @@ from dsdb.sql.bind.bound import (
     type_of,
 )
 from dsdb.sql.bind.literal_parameters import SLOT, converted
-from dsdb.sql.bind.rewrites.hstore_calls import populated_row
 from dsdb.sql.bind.scalars.arrays import as_array
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import (
@@ -29,6 +28,7 @@ from dsdb.sql.bind.scalars.coerce import (
     with_blanks,
 )
 from dsdb.sql.bind.scalars.conditions import comparable, compare, negated, row_of
+from dsdb.sql.bind.scalars.hstore_calls import populated_row
 from dsdb.sql.bind.scalars.overloads import choose_overload, fit_arguments, fold_time, make_call
 from dsdb.sql.bind.scalars.row_values import check_comparable
 from dsdb.sql.bind.stored.notes import note_since

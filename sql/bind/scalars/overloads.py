@@ -42,7 +42,7 @@ from dsdb.sql.bind.scalars.coerce import (
 from dsdb.sql.bind.scalars.collations import common_collation, has_collation
 from dsdb.sql.bind.scalars.session_formats import call_in_zone, is_formatted, session_zone
 from dsdb.sql.bind.stored.notes import note_since
-from dsdb.sql.catalog.kinds.named_types import types_within
+from dsdb.sql.catalog.code.named_types import types_within
 from dsdb.sql.errors import AmbiguousFunctionError, DatatypeMismatchError, FeatureNotSupportedError, SqlError, UndefinedFunctionError
 from dsdb.sql.functions import BY_NAME, NOT_CONSTANT, OVERLOADS, POSTGRES_FUNCTIONS, TYPE_CODES, Overload, Volatility, choose
 from dsdb.sql.functions.casts import CastContext

@@ -10,9 +10,9 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_by_key, column, conjunction, constant, null_test, type_of
 from dsdb.sql.bind.facts import FIELD_PLACE, SELECTION
-from dsdb.sql.bind.routines.arguments import call_in
 from dsdb.sql.bind.scalars.binder import Binder, ScopeColumn, rule
 from dsdb.sql.bind.scalars.coerce import as_shown, coerce_exactly
+from dsdb.sql.bind.scalars.routines.arguments import call_in
 from dsdb.sql.bind.scalars.row_values import field_of, make_row, null_unless_joined
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.errors import (

@@ -24,12 +24,12 @@ from dsdb.sql.bind.bound import Scalar, call_by_key, constant, constant_of, is_c
 from dsdb.sql.functions.casts import cast_context, cast_function, chained
 from dsdb.sql.functions.rows.casts import row_cast
 from dsdb.sql.functions.rows.general import define_of_rows
-from dsdb.sql.functions.time_zones import ZONE_CASTS, cast_items
-from dsdb.sql.functions.to_char import shows_zone
+from dsdb.sql.functions.times.time_zones import ZONE_CASTS, cast_items
+from dsdb.sql.functions.times.to_char import shows_zone
 from dsdb.sql.types.sql_type import CASTS, TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName, array_of
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, FORMAT_SETTINGS, Formats
 from dsdb.sql.types.text_format import text_reader, text_writer
-from dsdb.sql.types.time_zone import TimeZone
+from dsdb.sql.types.times.time_zone import TimeZone
 from dsdb.storage.arrays import map_items
 from dsdb.storage.datum import Datum
 

@@ -59,7 +59,7 @@ from dsdb.sql.types.sql_type import (
     array_of,
     row_of,
 )
-from dsdb.sql.types.time_zone import TimeZone
+from dsdb.sql.types.times.time_zone import TimeZone
 from dsdb.sql.types.type_ids import short_name
 
 UNNEST, PAIRS, _RIGHTS = "unnest", "_pg_expandarray", "aclexplode"

@@ -4,14 +4,14 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import case_of, constant, constant_of, is_constant, is_literal, nullable_of, type_of
 from dsdb.sql.bind.facts import IS_COLLATED, PARAMETER
-from dsdb.sql.bind.routines.configured_calls import refuse_own_configuration
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, to_domain, unify
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.scalars.routines.configured_calls import refuse_own_configuration
 from dsdb.sql.bind.scalars.session_formats import zone_field
-from dsdb.sql.bind.scalars.type_names import type_from
+from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.catalog.search_path import find_collation
 from dsdb.sql.errors import (
     DatatypeMismatchError,
@@ -20,7 +20,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.decimals import decimal_of
-from dsdb.sql.functions.time_zones import ZONE_FIELDS
+from dsdb.sql.functions.times.time_zones import ZONE_FIELDS
 from dsdb.sql.parse.dialect.nodes import collation_parts
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of

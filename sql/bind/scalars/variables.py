@@ -1,4 +1,4 @@
-"""Binds the variables of routines, which are parameters of their statements (`dsdb.sql.bind.routines.nested`).
+"""Binds the variables of routines, which are parameters of their statements (`dsdb.sql.bind.statements.nested`).
 
 Invariants:
 - Only queries and changes of rows have variables, also within EXPLAIN, DECLARE, CALL and CREATE TABLE … AS.

@@ -17,7 +17,7 @@ from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.ranges import multirange_of
-from dsdb.sql.bind.scalars.type_names import type_of_function
+from dsdb.sql.bind.type_names import type_of_function
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import position_of

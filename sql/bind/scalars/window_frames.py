@@ -16,7 +16,7 @@ from dsdb.sql.bind.relational import own_nodes
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidColumnReferenceError, NullNotAllowedError, WindowingError
-from dsdb.sql.functions.aggregates.window_errors import FrameOffsetError
+from dsdb.sql.errors.values import FrameOffsetError
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.builtin.times import interval_span

@@ -17,17 +17,17 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import type_of
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTable, bind_create_table
 from dsdb.sql.bind.definitions.indexes import CreateIndex, bind_create_index
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.routines.procedure_call import ProcedureCall, bind_procedure_call
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.scalar import bind_scalar
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.named_objects import check_named_objects
+from dsdb.sql.bind.statements.procedure_call import ProcedureCall, bind_procedure_call
 from dsdb.sql.bind.stored.reading import with_present_types
-from dsdb.sql.catalog.system_tables import is_virtual
+from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, IndeterminateTypeError, UndefinedPreparedStatementError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.commands import Command

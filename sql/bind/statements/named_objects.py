@@ -12,7 +12,7 @@ Invariants:
 
 from collections.abc import Sequence
 
-from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import InsufficientPrivilegeError
 from dsdb.sql.parse.admin.analyze import AnalyzeStatement

@@ -14,8 +14,8 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.context.effects import catalog_change
 from dsdb.sql.bind.literal_parameters import literal_nodes
-from dsdb.sql.bind.statements.effects import catalog_change
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import ParsedStatement, parse_general, parse_statements
 from dsdb.sql.resources.sized_cache import SizedCache

@@ -17,8 +17,8 @@ from typing import NamedTuple
 from sqlglot import exp
 
 from dsdb.sql.bind.facts import IS_DOMAIN_VALUE, IS_JSON_PATH, OF_EXTENSION, QUALIFIERS
-from dsdb.sql.bind.scalars.type_names import type_from
-from dsdb.sql.catalog.kinds.named_types import id_of_type
+from dsdb.sql.bind.type_names import type_from
+from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.dialect.nodes import (
     COMPARISONS,

@@ -16,10 +16,10 @@ from typing import TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.bind.scalars.type_names import is_resolved, type_from, type_node
+from dsdb.sql.bind.type_names import is_resolved, type_from, type_node
 from dsdb.sql.catalog.code.collations import of_stored_name, stored_name
+from dsdb.sql.catalog.code.named_types import id_of_type, types_within
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.kinds.named_types import id_of_type, types_within
 from dsdb.sql.catalog.object_ids import descriptor_id
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.texts import LABEL_SCHEMA, TYPE_SCHEMA

@@ -11,10 +11,10 @@ from functools import lru_cache
 from sqlglot import exp
 
 from dsdb.sql.bind.facts import HAS_IDS, REFERENCE, REFERENCE_PLACE, SELECTION, TAKES_ZONE
-from dsdb.sql.bind.queries.references import named_tables
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types, used_types
 from dsdb.sql.bind.stored.printer import parse_query
+from dsdb.sql.bind.stored.references import named_tables
 from dsdb.sql.bind.stored.routine_names import mark_stored_calls
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor

@@ -9,11 +9,11 @@ A call without an id is one of a built-in function, whichever functions users cr
 from sqlglot import exp
 
 from dsdb.sql.bind.facts import IS_BUILT_IN, OF_EXTENSION
-from dsdb.sql.bind.routines.arguments import dotted_name
 from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.texts import ROUTINE_SCHEMA
+from dsdb.sql.parse.dialect.nodes import name_parts_of
 from dsdb.sql.parse.trees import find_all
 
 
@@ -74,3 +74,13 @@ def _keep_name(whole: exp.Expr, name: exp.Identifier) -> None:
             item.set("alias", exp.TableAlias(this=name, columns=item.args["alias"].columns if item.args.get("alias") else None))
     elif isinstance(whole.parent, exp.Select) and whole.arg_key == "expressions":
         whole.replace(exp.Alias(alias=name)).set("this", whole)
+
+
+def dotted_name(call: exp.Expr) -> tuple[str, ...]:
+    """Return the name of a call, with the schema that the node above it has."""
+    above = call.parent
+    if isinstance(above, exp.Dot) and call.arg_key == "expression":
+        return (*[part.name for part in name_parts_of(above.this)], call.name)
+    if isinstance(above, exp.Table):
+        return (*filter(None, (above.catalog, above.db)), call.name)
+    return (call.name,)

@@ -13,16 +13,16 @@ from typing import NamedTuple
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import column
-from dsdb.sql.bind.cells.shapes import CellColumn, parameter_table, parsed_rows
 from dsdb.sql.bind.facts import EXACT_COLUMNS
+from dsdb.sql.bind.queries.cell_shapes import CellColumn, parameter_table, parsed_rows
 from dsdb.sql.bind.queries.query import cast_query
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
 from dsdb.sql.bind.relational import Query, ValuesList, own_nodes
-from dsdb.sql.bind.routines.calls import may_return_set
 from dsdb.sql.bind.scalars.records import without_stars
+from dsdb.sql.bind.scalars.routines.calls import may_return_set
 from dsdb.sql.bind.scalars.set_functions import is_set_returning
-from dsdb.sql.bind.scalars.type_names import type_node
+from dsdb.sql.bind.type_names import type_node
 from dsdb.sql.bind.writes.actions import WriteBinder
 from dsdb.sql.bind.writes.assignments import assign_part, assigned, generated_always, is_default
 from dsdb.sql.bind.writes.bound_write import Action

@@ -22,7 +22,6 @@ from dsdb.sql.bind.scalars.domains import DomainBinder, bind_test, with_value
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.catalog.code.triggers import replaces_writes
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, IndexState, SequenceDescriptor, TableDescriptor
-from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
 from dsdb.sql.catalog.options.vector_indexes import finds_nearest
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.catalog.rights import Access
@@ -30,6 +29,7 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, refuse_system
 from dsdb.sql.catalog.stored.domain_defaults import with_domain_default
 from dsdb.sql.catalog.stored.texts import Use
+from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
 from dsdb.sql.errors import (
     CheckViolationError,
     DuplicateColumnError,

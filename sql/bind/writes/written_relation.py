@@ -19,7 +19,6 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import conjunction, conjuncts_of, type_of
 from dsdb.sql.bind.facts import SHOWS_HIDDEN
 from dsdb.sql.bind.queries.from_clause import base_source, rename_columns, with_hidden
-from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.queries.row_security import guarded
 from dsdb.sql.bind.queries.scope import BaseSource, FromItem, PassedSource, QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.queries.select import bind_outputs
@@ -29,6 +28,7 @@ from dsdb.sql.bind.relational import Output, Select
 from dsdb.sql.bind.rewriting import column_names, with_columns
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.stored.reading import view_query
+from dsdb.sql.bind.stored.references import reference_of
 from dsdb.sql.bind.writes.bound_write import MERGE
 from dsdb.sql.bind.writes.simple_views import why_read_only
 from dsdb.sql.bind.writes.target_table import find_relation

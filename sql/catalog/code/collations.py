@@ -13,7 +13,7 @@ from typing import ClassVar
 
 import msgspec
 
-from dsdb.sql.catalog.kinds.member import Member
+from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.types.collation import Collation
 
 COLLATION_SCHEMA = "pg_collation"

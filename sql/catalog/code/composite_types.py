@@ -2,7 +2,7 @@
 
 from typing import ClassVar
 
-from dsdb.sql.catalog.kinds.member import Member
+from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right
 from dsdb.sql.types.sql_type import RowFields, SqlType, TypeName
 

@@ -13,7 +13,7 @@ Not here: which objects use an extension (`dsdb.sql.execute.objects.extensions`)
 
 from typing import ClassVar, NamedTuple
 
-from dsdb.sql.catalog.kinds.member import Member
+from dsdb.sql.catalog.code.member import Member
 
 _OPTIONAL_FROM = 16_384
 """PostgreSQL's least oid of an object that is not built in."""

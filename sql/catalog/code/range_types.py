@@ -6,7 +6,7 @@ Invariants:
 
 from typing import ClassVar
 
-from dsdb.sql.catalog.kinds.member import Member
+from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right
 from dsdb.sql.types.sql_type import RangeName, RangeNames, SqlType, TypeName
 

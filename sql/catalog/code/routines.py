@@ -11,8 +11,8 @@ from typing import ClassVar, Self
 
 import msgspec
 
-from dsdb.sql.catalog.kinds.member import Member
-from dsdb.sql.catalog.kinds.named_types import id_of_type
+from dsdb.sql.catalog.code.member import Member
+from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right
 from dsdb.sql.types.sql_type import SqlType

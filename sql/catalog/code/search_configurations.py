@@ -2,7 +2,7 @@
 
 from typing import ClassVar
 
-from dsdb.sql.catalog.kinds.member import Member
+from dsdb.sql.catalog.code.member import Member
 
 
 class ConfigurationDescriptor(Member, frozen=True, kw_only=True):

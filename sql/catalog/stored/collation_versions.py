@@ -11,8 +11,8 @@ import re
 
 import msgspec
 
+from dsdb.sql.catalog.code.named_types import types_within
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
-from dsdb.sql.catalog.kinds.named_types import types_within
 from dsdb.sql.errors import FeatureNotSupportedError, ObjectNotInStateError
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types import collation

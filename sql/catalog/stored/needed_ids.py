@@ -2,9 +2,9 @@
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.collations import collation_ids_of
+from dsdb.sql.catalog.code.member import Member
+from dsdb.sql.catalog.code.named_types import id_of_type, type_ids_of
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.kinds.member import Member
-from dsdb.sql.catalog.kinds.named_types import id_of_type, type_ids_of
 from dsdb.sql.catalog.stored.texts import ids_in, texts_of
 
 

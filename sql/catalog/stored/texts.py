@@ -21,9 +21,9 @@ from typing import NamedTuple, TypeAlias, TypeVar, cast
 import msgspec
 
 from dsdb.sql.catalog.code.collations import COLLATION_SCHEMA
+from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, IndexDescriptor, TableDescriptor
-from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.object_ids import FIRST_OID, descriptor_id, object_oid
 from dsdb.sql.catalog.policies import PolicyDescriptor
 

@@ -1,8 +1,8 @@
 """Renews the copies of named types in a table's descriptor.  Each column has one, so that its readers can show its values."""
 
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.code.named_types import id_of_type, with_each_type
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.kinds.named_types import id_of_type, with_each_type
 
 
 def with_present_types(table: TableDescriptor, catalog: Catalog) -> TableDescriptor:

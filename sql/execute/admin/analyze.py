@@ -3,8 +3,8 @@
 Not here: how they are collected (`dsdb.sql.statistics`), shown (`show.statistics_rows`) and used (`dsdb.sql.plan.estimates.estimate`).
 """
 
-from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.statements.session import find_table
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import find_table
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.errors import UndefinedColumnError
 from dsdb.sql.execute.connection.result import Notice, Result

@@ -3,8 +3,8 @@
 from collections.abc import Awaitable
 from typing import TypeVar
 
-from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.statements.session import find_table
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import find_table
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.cluster_settings import ClusterSetting, cluster_setting
 from dsdb.sql.errors import InvalidParameterError, UnchangeableSettingError, UndefinedObjectError

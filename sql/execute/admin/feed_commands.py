@@ -5,11 +5,11 @@ from collections.abc import Mapping
 
 import msgspec
 
-from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.statements.session import find_table
-from dsdb.sql.catalog.change_feeds import ChangeFeed, FeedState, change_feed, feed_key, put_feed
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import find_table
 from dsdb.sql.catalog.cluster_settings import ClusterSetting, SettingKind
 from dsdb.sql.catalog.descriptors import TEMPORARY_PREFIX
+from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed, FeedState, change_feed, feed_key, put_feed
 from dsdb.sql.errors import (
     DuplicateObjectError,
     FeatureNotSupportedError,

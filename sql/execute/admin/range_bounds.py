@@ -1,8 +1,8 @@
 """SPLIT AT and UNSPLIT, of tables and of indexes."""
 
+from dsdb.sql.bind.context.binder import Compiled, StatementBinder
+from dsdb.sql.bind.context.session import find_table, names_of
 from dsdb.sql.bind.queries.scope import QueryScope
-from dsdb.sql.bind.statements.binder import Compiled, StatementBinder
-from dsdb.sql.bind.statements.session import find_table, names_of
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import (
     DatatypeMismatchError,

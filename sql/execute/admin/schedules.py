@@ -4,8 +4,8 @@ from datetime import UTC, datetime
 
 import msgspec
 
-from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.statements.session import find_table
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import find_table
 from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE
 from dsdb.sql.catalog.jobs.backup_schedules import (
     BackupSchedule,

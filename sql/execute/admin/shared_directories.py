@@ -6,7 +6,7 @@ It is no error, because released versions allowed it.  Object stores are not lis
 import posixpath
 import re
 
-from dsdb.sql.catalog.change_feeds import ChangeFeed, change_feeds
+from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed, change_feeds
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.ports.transactions import Transaction

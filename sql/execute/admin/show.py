@@ -2,16 +2,16 @@
 
 from collections.abc import Awaitable, Callable, Sequence
 
-from dsdb.sql.bind.definitions.table_text import constraints_of, create_index_text, create_table_text
-from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.statements.session import current_database, find_table, find_table_or_view
-from dsdb.sql.bind.stored.showing import display_for_dumps
-from dsdb.sql.bind.stored.writing import without_path
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import current_database, find_table, find_table_or_view
+from dsdb.sql.bind.definitions.showing.display import display_for_dumps
+from dsdb.sql.bind.definitions.showing.table_text import constraints_of, create_index_text, create_table_text
+from dsdb.sql.bind.definitions.stored_texts import without_path
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
-from dsdb.sql.catalog.system_tables import RANGE_NOTE_COLUMNS, STATISTICS_COLUMNS, SYSTEM_SCHEMA, SYSTEM_TABLES, system_table
+from dsdb.sql.catalog.virtual.system_tables import RANGE_NOTE_COLUMNS, STATISTICS_COLUMNS, SYSTEM_SCHEMA, SYSTEM_TABLES, system_table
 from dsdb.sql.execute.catalog_views.cluster_rows import job_rows
 from dsdb.sql.execute.catalog_views.create_database import STATEMENT_COLUMNS, statement_rows
 from dsdb.sql.execute.catalog_views.hidden_values import HIDDEN, Viewer

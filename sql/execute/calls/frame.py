@@ -11,13 +11,13 @@ from typing import Protocol, cast
 
 import msgspec
 
-from dsdb.sql.bind.routines.nested import NestedStatement, assignment_to
-from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.statements.nested import NestedStatement, assignment_to
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError, SerializationError, SqlError
 from dsdb.sql.errors.conditions import condition_error
-from dsdb.sql.errors.routine_calls import InvalidTransactionTerminationError
+from dsdb.sql.errors.routines import InvalidTransactionTerminationError
 from dsdb.sql.execute.calls.pauses import leave_catalog, yield_now
 from dsdb.sql.execute.calls.subtransactions import subtransaction
 from dsdb.sql.execute.connection.client_inputs import NO_INPUTS, StatementInputs

@@ -15,9 +15,11 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 import msgspec
 
+from dsdb.sql.bind.context.session import current_database
 from dsdb.sql.bind.definitions.domains import later_domain_texts
 from dsdb.sql.bind.definitions.row_ttl import ttl_parameters
-from dsdb.sql.bind.definitions.table_text import (
+from dsdb.sql.bind.definitions.showing.display import display_for_dumps
+from dsdb.sql.bind.definitions.showing.table_text import (
     comment_texts,
     constraints_of,
     create_table_text,
@@ -28,10 +30,8 @@ from dsdb.sql.bind.definitions.table_text import (
     relation_name,
     separate_sequences,
 )
-from dsdb.sql.bind.definitions.trigger_text import trigger_texts
-from dsdb.sql.bind.statements.session import current_database
-from dsdb.sql.bind.stored.showing import display_for_dumps
-from dsdb.sql.bind.stored.writing import without_path
+from dsdb.sql.bind.definitions.showing.trigger_text import trigger_texts
+from dsdb.sql.bind.definitions.stored_texts import without_path
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.storage_parameters import parameter_texts

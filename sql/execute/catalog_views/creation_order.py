@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 import msgspec
 
-from dsdb.sql.bind.definitions.table_text import declared_sequence
+from dsdb.sql.bind.definitions.showing.table_text import declared_sequence
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.stored.texts import ids_in

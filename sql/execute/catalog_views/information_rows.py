@@ -9,18 +9,19 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import cached_property
 
+from dsdb.sql.bind.context.session import current_database, names_of
 from dsdb.sql.bind.definitions.domains import check_text
-from dsdb.sql.bind.definitions.trigger_text import action_text
+from dsdb.sql.bind.definitions.showing.display import Display
+from dsdb.sql.bind.definitions.showing.trigger_text import action_text
 from dsdb.sql.bind.definitions.used_columns import columns_in
-from dsdb.sql.bind.statements.session import current_database, names_of
 from dsdb.sql.bind.stored.expression_printer import Style
-from dsdb.sql.bind.stored.showing import Display
 from dsdb.sql.bind.writes.simple_views import writable_columns
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.collations import CollationDescriptor
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.extensions import ExtensionDescriptor
+from dsdb.sql.catalog.code.named_types import named_type
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.triggers import TRUNCATE, replaces_writes
 from dsdb.sql.catalog.descriptors import (
@@ -32,18 +33,17 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
-from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
-from dsdb.sql.catalog.kinds.named_types import named_type
 from dsdb.sql.catalog.object_ids import DATABASE_OWNER, object_oid
 from dsdb.sql.catalog.options.storage_parameters import check_option_of
-from dsdb.sql.catalog.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.catalog.rights import EVERY_RIGHT, InSchema, role_ids
 from dsdb.sql.catalog.roles import OWNER_ID, PUBLIC_ID, ROOT_ID, Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.catalog.stored.domain_defaults import domains_of
 from dsdb.sql.catalog.stored.texts import ids_in
-from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA
+from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
+from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
+from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA
 from dsdb.sql.execute.catalog_views.show_sequences import owner_of, type_of_sequence
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.table.table_rows import Row

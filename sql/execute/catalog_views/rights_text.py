@@ -5,8 +5,8 @@ Not here: roles, which belong to the cluster.
 
 from collections.abc import Iterator, Sequence
 
-from dsdb.sql.bind.definitions.table_text import relation_name
-from dsdb.sql.bind.stored.showing import display_for_dumps
+from dsdb.sql.bind.definitions.showing.display import display_for_dumps
+from dsdb.sql.bind.definitions.showing.table_text import relation_name
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right

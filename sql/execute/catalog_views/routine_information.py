@@ -7,13 +7,13 @@ Invariants:
 from collections.abc import Callable, Iterator, Mapping
 from typing import TypeAlias
 
-from dsdb.sql.bind.definitions.routine_text import default_text
+from dsdb.sql.bind.definitions.showing.routine_text import default_text
 from dsdb.sql.catalog.code.routines import ArgumentMode, RoutineDescriptor
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
-from dsdb.sql.catalog.information_schema import INFORMATION_TABLES
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.needed_ids import needed_ids
+from dsdb.sql.catalog.virtual.information_schema import INFORMATION_TABLES
 from dsdb.sql.execute.catalog_views.information_rows import ShownDatabase, granted_rights, specific_name, type_names
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.table.table_rows import Row

@@ -1,7 +1,7 @@
 """SHOW SEQUENCES."""
 
+from dsdb.sql.bind.context.session import current_database
 from dsdb.sql.bind.definitions.sequences import options_text
-from dsdb.sql.bind.statements.session import current_database
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import Right

@@ -14,10 +14,10 @@ import msgspec
 import trio
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA
-from dsdb.sql.catalog.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.search_path import schema_name
-from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA, virtual_schema
+from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA
+from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
+from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, virtual_schema
 from dsdb.sql.execute.catalog_views.cluster_rows import cluster_setting_rows, job_rows, store_rows
 from dsdb.sql.execute.catalog_views.hidden_values import HIDDEN, Viewer
 from dsdb.sql.execute.catalog_views.information_rows import information_rows

@@ -21,11 +21,11 @@ from dsdb.sql.catalog.search_path import parse_search_path
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError
 from dsdb.sql.parse.session.transactions import LEVELS
 from dsdb.sql.text.names import name_parts, quoted_name
-from dsdb.sql.types.calendar import SECOND_MICROSECONDS
 from dsdb.sql.types.encodings import ENCODINGS
 from dsdb.sql.types.search.configurations import built_in_configuration
 from dsdb.sql.types.styles.formats import INTERVAL_STYLES, read_date_style
-from dsdb.sql.types.time_zone import fixed_zone, named_zone
+from dsdb.sql.types.times.calendar import SECOND_MICROSECONDS
+from dsdb.sql.types.times.time_zone import fixed_zone, named_zone
 
 INTEGER_MAX = 2**31 - 1
 ZONE_HOURS_END = 168

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
 
-from dsdb.sql.bind.statements.session import current_database
+from dsdb.sql.bind.context.session import current_database
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.context.lock_waits import ask_for, wait_granted

@@ -9,7 +9,7 @@ from contextlib import aclosing
 
 import pyarrow as pa
 
-from dsdb.sql.bind.statements.effects import table_names
+from dsdb.sql.bind.context.effects import table_names
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA

@@ -6,7 +6,7 @@ from functools import partial
 
 import trio
 
-from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.catalog.catalog import Catalog, TableWatch
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import read_watches
@@ -16,7 +16,7 @@ from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.options.storage_parameters import SECURITY_INVOKER, is_on
 from dsdb.sql.catalog.rights import Access, denied
 from dsdb.sql.catalog.roles import Right
-from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS, virtual_table
+from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS, virtual_table
 from dsdb.sql.errors import (
     CannotConnectNowError,
     FeatureNotSupportedError,

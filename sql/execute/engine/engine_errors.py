@@ -13,7 +13,7 @@ import duckdb
 
 from dsdb.sql import errors
 from dsdb.sql.errors.files import temporary_file_error
-from dsdb.sql.functions.aggregates.window_errors import FrameOffsetError, NtileError
+from dsdb.sql.errors.values import FrameOffsetError, NtileError
 from dsdb.sql.resources.memory_budget import MORE_MEMORY
 
 

@@ -12,7 +12,7 @@ import msgspec
 import trio
 
 from dsdb.sql.errors import InsufficientPrivilegeError, ObjectNotInStateError, ProgramLimitError, SqlError
-from dsdb.sql.errors.python import ExternalRoutineError, InsufficientResourcesError
+from dsdb.sql.errors.routines import ExternalRoutineError, InsufficientResourcesError
 from dsdb.sql.python.messages import Failure, ToNode, decode_to_node
 from dsdb.sql.python.port import WorkerLostError, WorkerProcess, Workers
 

@@ -21,7 +21,7 @@ import trio
 
 from dsdb.sql.errors import CharacterError, DatetimeOverflowError, FeatureNotSupportedError, QueryCanceledError, SqlError
 from dsdb.sql.execute.engine.python_pool import Worker, WorkerPool, error_of, read_message
-from dsdb.sql.functions.python.sources import CHECKED_TEXTS
+from dsdb.sql.functions.python_sources import CHECKED_TEXTS
 from dsdb.sql.python.messages import ArrowCall, ArrowSource, Failure, Returned, encode
 from dsdb.sql.python.port import WorkerLostError
 from dsdb.sql.python.vector_functions import VectorFunction

@@ -14,12 +14,12 @@ from typing import Any, ClassVar, Generic, NamedTuple, Self, TypeVar
 
 import msgspec
 
-from dsdb.sql.bind.statements.session import Session
+from dsdb.sql.bind.context.session import Session
 from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
 from dsdb.sql.catalog.grants.chains import with_new_owner
-from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.catalog.rights import Access, Owned
 from dsdb.sql.catalog.roles import Grant, Right

@@ -12,16 +12,16 @@ Invariants:
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import Session
 from dsdb.sql.bind.definitions.field_renames import bindings, may_name, rename_fields
 from dsdb.sql.bind.definitions.named_types import replace_idle
-from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.statements.session import Session
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
+from dsdb.sql.catalog.code.member import Member
+from dsdb.sql.catalog.code.named_types import contains_type, with_each_type
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.kinds.member import Member
-from dsdb.sql.catalog.kinds.named_types import contains_type, with_each_type
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.catalog.stored.texts import ids_in, texts_of
 from dsdb.sql.errors import (

@@ -5,11 +5,11 @@ from typing import Self
 
 import msgspec
 
-from dsdb.sql.bind.definitions.table_text import create_composite_text
+from dsdb.sql.bind.definitions.showing.table_text import create_composite_text
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.collations import collation_ids_of
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
-from dsdb.sql.catalog.kinds.named_types import id_of_type
+from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.execute.objects.catalog_object import INTERNAL, Address, CatalogObject, Need, Place, need_of
 from dsdb.sql.execute.objects.composite_changes import follow_row_change

@@ -12,7 +12,7 @@ from dsdb.sql.catalog.object_ids import PUBLIC_OID
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
-from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS
+from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import (
     DuplicateDatabaseError,
     DuplicateSchemaError,

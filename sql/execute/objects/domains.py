@@ -6,7 +6,7 @@ from typing import Self
 import msgspec
 
 from dsdb.sql.bind.definitions.domains import create_domain_text, unchecked_constraint_texts
-from dsdb.sql.bind.stored.writing import without_path
+from dsdb.sql.bind.definitions.stored_texts import without_path
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.domains import DomainCheck, DomainDescriptor
 from dsdb.sql.catalog.object_ids import domain_check_oids

@@ -9,13 +9,13 @@ from typing import Any, Self
 
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.extensions import EXTENSION_OF_CLASS, EXTENSION_OF_FUNCTION, EXTENSIONS, ExtensionDescriptor
+from dsdb.sql.catalog.code.named_types import types_within, with_each_type
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
 from dsdb.sql.catalog.descriptors import IndexDescriptor
-from dsdb.sql.catalog.kinds.named_types import types_within, with_each_type
 from dsdb.sql.catalog.options.operator_classes import class_names
-from dsdb.sql.catalog.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.objects.catalog_object import Address, CatalogObject, Need, Place
 from dsdb.sql.execute.objects.members import MemberObject

@@ -7,12 +7,12 @@ Invariants:
 from collections.abc import Iterator
 from functools import cached_property
 
-from dsdb.sql.bind.statements.session import Session, current_database, names_of
+from dsdb.sql.bind.context.session import Session, current_database, names_of
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
-from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS
+from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.execute.objects.catalog_object import NORMAL, CatalogObject, Place, check_schema_right
 from dsdb.sql.execute.objects.collations import UserCollation
 from dsdb.sql.execute.objects.composites import Attribute, Composite

@@ -3,14 +3,14 @@
 from collections.abc import Iterable, Iterator
 from typing import Any, ClassVar, Self, TypeVar
 
-from dsdb.sql.bind.definitions.routine_text import create_routine_text, routine_name
 from dsdb.sql.bind.definitions.routines import find_routine
+from dsdb.sql.bind.definitions.showing.display import Display
+from dsdb.sql.bind.definitions.showing.routine_text import create_routine_text, routine_name
 from dsdb.sql.bind.stored.expression_printer import Style
-from dsdb.sql.bind.stored.showing import Display
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.code.member import Member
+from dsdb.sql.catalog.code.named_types import named_types_of
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
-from dsdb.sql.catalog.kinds.member import Member
-from dsdb.sql.catalog.kinds.named_types import named_types_of
 from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right
 from dsdb.sql.catalog.stored.needed_ids import needed_ids
 from dsdb.sql.errors.definitions import DuplicateFunctionError

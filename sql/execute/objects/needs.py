@@ -10,9 +10,9 @@ import msgspec
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.code.member import Member
+from dsdb.sql.catalog.code.named_types import id_of_type, named_types_of
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
-from dsdb.sql.catalog.kinds.member import Member
-from dsdb.sql.catalog.kinds.named_types import id_of_type, named_types_of
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.stored.needed_ids import needed_ids, place_and_name

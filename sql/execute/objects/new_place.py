@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 import msgspec
 
+from dsdb.sql.bind.context.session import Session, names_of
 from dsdb.sql.bind.definitions.tables import TableDefinition
-from dsdb.sql.bind.statements.session import Session, names_of
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TEMPORARY_PREFIX, SchemaDescriptor, SequenceDescriptor

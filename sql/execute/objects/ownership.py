@@ -16,8 +16,8 @@ import msgspec
 
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
-from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.rights import Access, denied
 from dsdb.sql.catalog.roles import ROOT_ID, Grant, Right, RoleDescriptor
 from dsdb.sql.errors import InsufficientPrivilegeError

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from dsdb.sql.bind.definitions.domains import qualified_type
-from dsdb.sql.bind.stored.writing import without_path
+from dsdb.sql.bind.definitions.stored_texts import without_path
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.range_types import RangeTypeDescriptor
 from dsdb.sql.catalog.rights import Access

@@ -5,10 +5,10 @@ from typing import Self, TypeVar
 
 import msgspec
 
-from dsdb.sql.bind.definitions.table_text import create_sequence_text
+from dsdb.sql.bind.definitions.showing.table_text import create_sequence_text
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.code.named_types import named_types_of
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
-from dsdb.sql.catalog.kinds.named_types import named_types_of
 from dsdb.sql.catalog.rights import kind_of_owned
 from dsdb.sql.catalog.search_path import refuse_system
 from dsdb.sql.catalog.sequence_owners import owning_column

@@ -15,6 +15,7 @@ import msgspec
 from dsdb.sql.bind.definitions.used_columns import columns_in
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.collations import collation_ids_of
+from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
     ColumnDescriptor,
@@ -23,7 +24,6 @@ from dsdb.sql.catalog.descriptors import (
     IndexState,
     TableDescriptor,
 )
-from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.catalog.object_ids import default_oid, index_oid, object_oid, row_constraint_oids, rule_oid
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.rights import Access

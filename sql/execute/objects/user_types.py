@@ -10,12 +10,12 @@ from typing import Any, ClassVar, Self
 
 import msgspec
 
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.named_types import replace_idle, with_type_ids
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.stored.reading import uses_type
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.catalog.descriptors import TypeComment, TypeGrants, TypeOwner
-from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import TYPE_GRANTS

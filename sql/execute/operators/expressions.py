@@ -23,12 +23,12 @@ from dsdb.sql.bind.bound import (
     type_of,
     vector_function_of,
 )
+from dsdb.sql.bind.context.binder import Compiled
 from dsdb.sql.bind.facts import IS_IN_POLICY, ORIGIN
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.relational import SubQueryKind
 from dsdb.sql.bind.rewriting import is_effect, nodes_in, rewritten
 from dsdb.sql.bind.scalars.evaluate import compile_branch_number, compile_scalar, is_evaluable, pair_key
-from dsdb.sql.bind.statements.binder import Compiled
 from dsdb.sql.bind.volatile_values import with_draws_as_columns
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators.batching import call_in_step

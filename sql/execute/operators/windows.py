@@ -14,11 +14,11 @@ from typing import Any, NamedTuple, TypeAlias
 from dsdb.sql.bind.bound import Scalar, arguments_of, overload_of, type_of
 from dsdb.sql.bind.call_clauses import FrameEnd, SortKey, WindowFrame, bare_call, filter_of, frame_of, sort_keys
 from dsdb.sql.errors import NullNotAllowedError
+from dsdb.sql.errors.values import FrameOffsetError, NthValueError, NtileError
 from dsdb.sql.execute.operators.expressions import Compile, compile_awaited
 from dsdb.sql.execute.operators.groups import ROWS_AT_ONCE_MAX, sorter, with_keys
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
 from dsdb.sql.execute.operators.steps import equality_key, projecting
-from dsdb.sql.functions.aggregates.window_errors import FrameOffsetError, NthValueError, NtileError
 from dsdb.sql.functions.registry import Fold
 from dsdb.sql.plan.operators import Window
 from dsdb.sql.resources.worker_thread import evaluate_in_thread

@@ -13,8 +13,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from contextlib import aclosing
 
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.type_changes import column_value
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.loaded_upsert import upsert_statement
 from dsdb.sql.bind.writes.target_table import Target, check_default, check_write, find_written
 from dsdb.sql.catalog.descriptors import TableDescriptor

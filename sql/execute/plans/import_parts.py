@@ -15,7 +15,7 @@ import msgspec
 import pyarrow as pa
 import trio
 
-from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, find_written
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.roles import Right

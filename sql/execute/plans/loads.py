@@ -13,7 +13,7 @@ from typing import TypeAlias
 
 import pyarrow as pa
 
-from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.implied_writes import bind_load
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.errors import SqlError

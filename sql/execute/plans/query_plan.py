@@ -13,10 +13,10 @@ from typing import Any
 
 import pyarrow as pa
 
+from dsdb.sql.bind.context.binder import Compiled
 from dsdb.sql.bind.queries.whole_query import WholeQuery, with_limit
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
-from dsdb.sql.bind.statements.binder import Compiled
-from dsdb.sql.catalog.system_tables import is_virtual, shows_catalog
+from dsdb.sql.catalog.virtual.system_tables import is_virtual, shows_catalog
 from dsdb.sql.execute.catalog_views.pg_catalog.reader import FETCHING_FUNCTIONS, StatementReader
 from dsdb.sql.execute.connection.result import Result
 from dsdb.sql.execute.context.services import Execution

@@ -3,8 +3,8 @@
 Not here: the transactions of a procedure that commits (`procedure_run`).
 """
 
-from dsdb.sql.bind.routines.procedure_call import ProcedureCall
-from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.statements.procedure_call import ProcedureCall
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.connection.result import Result

@@ -1,6 +1,6 @@
 """LANGUAGE sql: a body is a list of statements, and the rows of the last one are the result.
 
-Not here: the bodies that are inlined, and never run by themselves (`dsdb.sql.bind.routines.inlining`).
+Not here: the bodies that are inlined, and never run by themselves (`dsdb.sql.bind.scalars.routines.inlining`).
 """
 
 from collections.abc import Sequence
@@ -8,11 +8,11 @@ from typing import Any
 
 import msgspec
 
-from dsdb.sql.bind.routines.bodies import InputName, ResultForm, input_named, result_form
-from dsdb.sql.bind.routines.nested import NestedStatement, nested_statement
-from dsdb.sql.bind.routines.polymorphism import is_polymorphic
-from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.scalars.routines.bodies import InputName, ResultForm, input_named, result_form
+from dsdb.sql.bind.scalars.routines.polymorphism import is_polymorphic
 from dsdb.sql.bind.statements.bound_statement import result_columns
+from dsdb.sql.bind.statements.nested import NestedStatement, nested_statement
 from dsdb.sql.bind.stored.reading import body_statements
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError

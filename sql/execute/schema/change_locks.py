@@ -23,10 +23,10 @@ import trio
 from dsdb.sql.catalog.catalog import AnyDescriptor, Changes, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
+from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.compatibility import can_outlive, enforces
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import takes_name
-from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.stored.needed_ids import needed_ids

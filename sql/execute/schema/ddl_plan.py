@@ -12,7 +12,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from dsdb.sql.bind.statements.effects import must_be_alone
+from dsdb.sql.bind.context.effects import must_be_alone
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.compatibility import can_coexist
 from dsdb.sql.catalog.descriptors import TableDescriptor

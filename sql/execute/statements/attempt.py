@@ -3,8 +3,8 @@
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 
+from dsdb.sql.bind.context.effects import is_always_serializable, only_validates
 from dsdb.sql.bind.scalars.session_formats import enter_formats, leave_formats
-from dsdb.sql.bind.statements.effects import is_always_serializable, only_validates
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import read_table
 from dsdb.sql.catalog.lock_modes import LockMode

@@ -7,7 +7,7 @@ A statement in a transaction is noted when it has run, whether or not the transa
 
 from collections.abc import Collection
 
-from dsdb.sql.bind.statements.effects import catalog_change
+from dsdb.sql.bind.context.effects import catalog_change
 from dsdb.sql.errors import InsufficientPrivilegeError, SqlError
 from dsdb.sql.execute.context.services import AuditSink, Execution
 from dsdb.sql.parse.parser import ParsedStatement

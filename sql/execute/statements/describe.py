@@ -2,7 +2,7 @@
 
 import msgspec
 
-from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement, describe_call, describe_general
 from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.plans.copy_from import copied_columns

@@ -13,7 +13,7 @@ from contextlib import aclosing
 
 import msgspec
 
-from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement, bind_argument
 from dsdb.sql.bind.statements.text_cache import exact
 from dsdb.sql.errors import (

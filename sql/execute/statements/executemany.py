@@ -17,7 +17,7 @@ from contextlib import suppress
 
 import trio
 
-from dsdb.sql.bind.statements.effects import only_writes
+from dsdb.sql.bind.context.effects import only_writes
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.connection.result import Result
 from dsdb.sql.execute.context.services import Execution, Plan, Services

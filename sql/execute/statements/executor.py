@@ -23,9 +23,9 @@ from functools import partial
 
 import trio
 
-from dsdb.sql.bind.routines import computed_calls
+from dsdb.sql.bind.context import computed_calls
+from dsdb.sql.bind.context.effects import ROW_STATEMENTS, check_reads_only, is_always_serializable, runs_in_block, writes_rows
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
-from dsdb.sql.bind.statements.effects import ROW_STATEMENTS, check_reads_only, is_always_serializable, runs_in_block, writes_rows
 from dsdb.sql.catalog.draft import OutdatedTableError, check_used
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import (

@@ -16,15 +16,15 @@ from weakref import WeakSet
 
 import msgspec
 
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.effects import catalog_change
+from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTable
 from dsdb.sql.bind.definitions.indexes import CreateIndex
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.routines.procedure_call import ProcedureCall
 from dsdb.sql.bind.scalars.session_formats import formats_of, in_formats, text_parser
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.bound_statement import BoundStatement, Declare, Explain, Prepare, PreparedStatement, bind_statement
-from dsdb.sql.bind.statements.effects import catalog_change
-from dsdb.sql.bind.statements.session import names_of
+from dsdb.sql.bind.statements.procedure_call import ProcedureCall
 from dsdb.sql.bind.statements.shared_plans import make_shared_plan, shared_plan
 from dsdb.sql.bind.statements.table_modes import table_modes
 from dsdb.sql.bind.statements.text_cache import TREE_BYTES_PER_CHAR, TextCache, exact, is_cached, parse_text

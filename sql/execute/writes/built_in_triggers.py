@@ -2,13 +2,13 @@
 
 from collections.abc import Sequence
 
-from dsdb.sql.bind.routines.configured_calls import configuration_in
-from dsdb.sql.bind.statements.session import names_of
+from dsdb.sql.bind.context.session import names_of
+from dsdb.sql.bind.scalars.routines.configured_calls import configuration_in
 from dsdb.sql.catalog.code.triggers import BEFORE, SEARCH_UPDATE, SUPPRESS_REDUNDANT_UPDATES, TriggerDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import UPDATE
 from dsdb.sql.errors import DatatypeMismatchError, InvalidParameterError, NullNotAllowedError, UndefinedColumnError
-from dsdb.sql.errors.triggers import TriggerProtocolError
+from dsdb.sql.errors.routines import TriggerProtocolError
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.functions.search.conversion import to_tsvector
 from dsdb.sql.table.table_rows import Row

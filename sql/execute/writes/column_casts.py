@@ -18,12 +18,12 @@ from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import DatatypeMismatchError, InvalidDataError, SqlError
 from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
 from dsdb.sql.functions.exact_casts import exact_cast
-from dsdb.sql.functions.rows.from_json import json_reader
+from dsdb.sql.functions.json.to_rows import json_reader
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, arrow_type
 from dsdb.sql.rows.text_columns import BULK_TEXTS_MIN, parse_column
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType, TypeName
-from dsdb.sql.types.time_zone import UTC
+from dsdb.sql.types.times.time_zone import UTC
 from dsdb.sql.types.vector_arrays import from_lists
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding import row_arrow

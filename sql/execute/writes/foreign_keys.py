@@ -23,8 +23,8 @@ from contextlib import aclosing
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.implied_writes import bind_key_action
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.catalog_rows import read_version

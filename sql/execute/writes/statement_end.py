@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 
 import trio
 
-from dsdb.sql.bind.statements.session import current_database
+from dsdb.sql.bind.context.session import current_database
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import NoActiveTransactionError, UndefinedObjectError, WrongObjectTypeError
 from dsdb.sql.execute.connection.result import Notice, Result

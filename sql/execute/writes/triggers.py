@@ -20,7 +20,7 @@ from dsdb.sql.bind.writes.triggers import BoundTrigger, BoundTriggers, call_of_t
 from dsdb.sql.catalog.code.triggers import AFTER, BEFORE, INSTEAD_OF, TRUNCATE
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.catalog.stored.row_types import row_type_of
-from dsdb.sql.errors.triggers import TriggerProtocolError
+from dsdb.sql.errors.routines import TriggerProtocolError
 from dsdb.sql.execute.calls.frame import TriggerEvent
 from dsdb.sql.execute.connection.client_inputs import NO_INPUTS, StatementInputs, inputs_of
 from dsdb.sql.execute.connection.result import Result

@@ -18,7 +18,7 @@ from operator import is_not
 import msgspec
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.errors.triggers import TriggeredChangeError
+from dsdb.sql.errors.routines import TriggeredChangeError
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run

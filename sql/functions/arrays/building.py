@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from dsdb.sql.errors import ArraySubscriptError, FeatureNotSupportedError, InvalidDataError, NullNotAllowedError
-from dsdb.sql.functions.aggregates import folds
+from dsdb.sql.functions import folds
 from dsdb.sql.functions.arrays.search import Types, engine_keys, item_key
 from dsdb.sql.functions.decimals import canonical
 from dsdb.sql.functions.python_udfs import define_udf

@@ -8,10 +8,10 @@ from typing import Any
 from dsdb.sql.errors import ArraySubscriptError, FeatureNotSupportedError, NullNotAllowedError
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.functions.python_udfs import define_udf
-from dsdb.sql.functions.regex import matches
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.sort_keys import engine_item_keys, engine_sort_key
-from dsdb.sql.functions.strings import like
+from dsdb.sql.functions.texts.regex import matches
+from dsdb.sql.functions.texts.strings import like
 from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType, array_of
 from dsdb.storage.arrays import Array, firsts_of, lengths_of
 

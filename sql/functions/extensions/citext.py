@@ -7,9 +7,9 @@ from typing import Any
 import msgspec
 
 from dsdb.sql.functions.arrays.texts import matches_text
-from dsdb.sql.functions.regex import regexp_match, regexp_replace, regexp_split
 from dsdb.sql.functions.registry import BY_NAME, OVERLOADS, define
-from dsdb.sql.functions.strings import upper
+from dsdb.sql.functions.texts.regex import regexp_match, regexp_replace, regexp_split
+from dsdb.sql.functions.texts.strings import upper
 from dsdb.sql.types.builtin.strings import lower
 
 IGNORING_CASE = {"~~": "~~*", "~": "~*"}

@@ -16,7 +16,7 @@ from typing import TypeAlias
 import msgspec
 
 from dsdb.sql.errors import InvalidTextError
-from dsdb.sql.types.json_errors import UnsupportedEscapeError
+from dsdb.sql.errors.values import UnsupportedEscapeError
 
 _members = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 _elements = msgspec.json.Decoder(list[msgspec.Raw]).decode

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from dsdb.sql.errors import ArraySubscriptError, InvalidParameterError, NullNotAllowedError
-from dsdb.sql.functions.aggregates import folds
+from dsdb.sql.functions import folds
 from dsdb.sql.functions.casts import CAST_UDFS
 from dsdb.sql.functions.json import access
 from dsdb.sql.functions.python_udfs import define_udf

@@ -22,11 +22,7 @@ from decimal import ROUND_CEILING, ROUND_FLOOR, Decimal
 from typing import Any, NamedTuple, TypeAlias
 
 from dsdb.sql.errors import DivisionByZeroError, InvalidTextError, NumericOutOfRangeError, UndefinedObjectError
-from dsdb.sql.functions.casts import cast_function
-from dsdb.sql.functions.decimals import check_digits, quotient, remainder
-from dsdb.sql.functions.regex import regexp_like
-from dsdb.sql.types.builtin.numeric import EXACT
-from dsdb.sql.types.json_errors import (
+from dsdb.sql.errors.values import (
     JsonPathError,
     MissingArrayError,
     MissingMemberError,
@@ -35,6 +31,10 @@ from dsdb.sql.types.json_errors import (
     NonNumericItemError,
     SubscriptError,
 )
+from dsdb.sql.functions.casts import cast_function
+from dsdb.sql.functions.decimals import check_digits, quotient, remainder
+from dsdb.sql.functions.texts.regex import regexp_like
+from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.json_text import json_typeof
 from dsdb.sql.types.sql_type import DOUBLE, NUMERIC
 from dsdb.sql.types.text_format import parse_text

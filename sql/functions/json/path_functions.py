@@ -7,10 +7,10 @@ from typing import Any
 import msgspec
 
 from dsdb.sql.errors import InvalidParameterError
+from dsdb.sql.errors.values import JsonPathError
 from dsdb.sql.functions.json.path import VALUE_ERRORS, Items, Run, exists, finds_any
 from dsdb.sql.functions.json.path_parser import parse_path
 from dsdb.sql.functions.registry import define
-from dsdb.sql.types.json_errors import JsonPathError
 from dsdb.sql.types.json_text import jsonb_text, value_of
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from dsdb.sql.errors import InvalidDataError, NullNotAllowedError, SqlSyntaxError
-from dsdb.sql.functions.aggregates.folds import of_values
+from dsdb.sql.functions.folds import of_values
 from dsdb.sql.functions.ranges.engine import with_own_sql
 from dsdb.sql.functions.ranges.signatures import MULTIRANGE, RANGE, SUBTYPE
 from dsdb.sql.functions.registry import Fold, FunctionKind, define

@@ -16,7 +16,7 @@ import msgspec
 from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.functions.extensions.accents import unaccent
 from dsdb.sql.functions.search.tokens import BLANK, TAG, TOKEN_TYPES, stretches_of, tokens_of
-from dsdb.sql.functions.strings import lower
+from dsdb.sql.functions.texts.strings import lower
 from dsdb.sql.types.search.configurations import CONFIGURATIONS, SIMPLE
 from dsdb.sql.types.search.documents import LEXEME_BYTES_MAX
 

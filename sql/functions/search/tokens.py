@@ -12,7 +12,7 @@ import unicodedata
 from collections.abc import Iterator
 from functools import lru_cache
 
-from dsdb.sql.types.search.unicode_letters import OTHER_LETTERS
+from dsdb.sql.types.unicode_letters import OTHER_LETTERS
 
 TOKEN_TYPES = {
     "asciiword": "Word, all ASCII",

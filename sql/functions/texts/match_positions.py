@@ -5,7 +5,9 @@ from itertools import islice
 from typing import Any
 
 from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.functions.regex import (
+from dsdb.sql.functions.registry import define
+from dsdb.sql.functions.result_length import check_length
+from dsdb.sql.functions.texts.regex import (
     Options,
     check_groups,
     compile_pattern,
@@ -14,8 +16,6 @@ from dsdb.sql.functions.regex import (
     single_options,
     template_of,
 )
-from dsdb.sql.functions.registry import define
-from dsdb.sql.functions.result_length import check_length
 
 _NO_MATCH = (-1, -1)
 

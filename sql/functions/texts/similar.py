@@ -7,8 +7,8 @@ from functools import lru_cache
 from typing import Any
 
 from dsdb.sql.errors import InvalidEscapeError, SqlError
-from dsdb.sql.functions.regex import Options, compile_pattern
 from dsdb.sql.functions.registry import define
+from dsdb.sql.functions.texts.regex import Options, compile_pattern
 
 _PATTERNS_CACHED_MAX = 256
 _SPECIAL = {"%": ".*", "_": ".", "(": "(?:", ".": "\\.", "^": "\\^", "$": "\\$", "\\": "\\\\"}

@@ -8,7 +8,7 @@ import numpy as np
 import pyarrow as pa
 
 from dsdb.sql.errors import NumericOutOfRangeError
-from dsdb.sql.functions.aggregates import folds
+from dsdb.sql.functions import folds
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import FunctionKind, define
 from dsdb.sql.functions.vectors.distances import check_same_dimensions

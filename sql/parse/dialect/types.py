@@ -8,7 +8,7 @@ from dsdb.sql.parse.dialect.cursor import Cursor
 from dsdb.sql.parse.trees import at_position
 from dsdb.sql.text.keywords import RESERVED, word_set
 from dsdb.sql.types.styles.interval_fields import ALL_DIGITS, FIELD_MASKS, IntervalFields
-from dsdb.sql.types.time_format import format_interval
+from dsdb.sql.types.times.time_format import format_interval
 
 _SPELLINGS = {
     "BOOL": "BOOLEAN", "INT2": "SMALLINT", "INT4": "INT", "INTEGER": "INT", "INT8": "BIGINT", "REAL": "FLOAT", "FLOAT4": "FLOAT",

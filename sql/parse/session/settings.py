@@ -11,8 +11,8 @@ from dsdb.sql.parse.phrases import SWITCHES, take_before_name, take_dotted, take
 from dsdb.sql.parse.session.transactions import TransactionStatement, parse_set_transaction
 from dsdb.sql.text.keywords import word_set
 from dsdb.sql.text.names import quoted_name
-from dsdb.sql.types.calendar import HOUR_MICROSECONDS
 from dsdb.sql.types.styles.interval_fields import IntervalFields
+from dsdb.sql.types.times.calendar import HOUR_MICROSECONDS
 
 _PHRASES = {
     ("TIME", "ZONE"): "timezone",

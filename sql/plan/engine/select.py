@@ -33,7 +33,7 @@ from dsdb.sql.bind.relational import Output, Query, Select, TableInput
 from dsdb.sql.bind.rewriting import column_names, has_window, is_volatile, written_order
 from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.system_tables import is_virtual
+from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.parse.trees import walk
 from dsdb.sql.plan.access.index_paths import IndexPath, index_paths
 from dsdb.sql.plan.access.spans import KeyAccess, key_access, key_direction

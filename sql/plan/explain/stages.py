@@ -28,7 +28,7 @@ from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.released.corrected_functions import is_outdated
 from dsdb.sql.catalog.stored.collation_versions import has_other_version
 from dsdb.sql.catalog.stored.texts import Use
-from dsdb.sql.catalog.system_tables import virtual_schema
+from dsdb.sql.catalog.virtual.system_tables import virtual_schema
 from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.plan.access.index_paths import IndexPath
 from dsdb.sql.plan.engine.join_keys import KeyEdge

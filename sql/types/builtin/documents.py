@@ -10,6 +10,7 @@ from typing import Any
 
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.types.builtin.integers import NUMBERS
+from dsdb.sql.types.encodings import decode_value
 from dsdb.sql.types.json_text import json_typeof, normalised, parse_json, sort_key, value_of
 from dsdb.sql.types.sql_type import (
     CASTS,
@@ -23,7 +24,6 @@ from dsdb.sql.types.sql_type import (
     define_casts,
     define_types,
 )
-from dsdb.sql.types.utf8 import decode_value
 from dsdb.storage.datum import Datum
 
 _JSONB_VERSION = b"\x01"

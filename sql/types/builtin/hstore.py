@@ -16,9 +16,9 @@ from itertools import accumulate
 from typing import Any, TypeAlias
 
 from dsdb.sql.errors import ArraySubscriptError, InvalidParameterError, NullNotAllowedError, SqlSyntaxError
+from dsdb.sql.types.encodings import decode_value
 from dsdb.sql.types.json_text import normalised, quoted
 from dsdb.sql.types.sql_type import Cast, CastContext, Conversion, SqlType, TypeDefinition, TypeName, define_casts, define_types
-from dsdb.sql.types.utf8 import decode_value
 from dsdb.storage.arrays import Array, lengths_of
 
 Pairs: TypeAlias = dict[str, str | None]

@@ -16,9 +16,9 @@ from typing import Any, NamedTuple
 
 from dsdb.sql.errors import NameTooLongError, ProgramLimitError, SqlSyntaxError
 from dsdb.sql.types.builtin.strings import lower
-from dsdb.sql.types.search.unicode_letters import OTHER_LETTERS
+from dsdb.sql.types.encodings import decode_value
 from dsdb.sql.types.sql_type import SqlType, TypeDefinition, TypeName, define_types
-from dsdb.sql.types.utf8 import decode_value
+from dsdb.sql.types.unicode_letters import OTHER_LETTERS
 
 LEVELS_MAX = 65_535
 _LABEL_CHARS_MAX = 1_000

@@ -28,7 +28,7 @@ from dsdb.sql.types.sql_type import (
     define_types,
     invalid_text,
 )
-from dsdb.sql.types.time_fields import BLANKS
+from dsdb.sql.types.times.time_fields import BLANKS
 from dsdb.storage.datum import Datum, Kind
 
 DIGITS_MAX = 1_000

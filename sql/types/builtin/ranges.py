@@ -9,7 +9,6 @@ from typing import Any, NamedTuple
 
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.text.names import quoted_name
-from dsdb.sql.types.calendar import DATE_INFINITY, check_date
 from dsdb.sql.types.ranges.forms import RangeForms
 from dsdb.sql.types.ranges.values import EMPTY
 from dsdb.sql.types.sql_type import (
@@ -31,6 +30,7 @@ from dsdb.sql.types.sql_type import (
     define_types,
 )
 from dsdb.sql.types.styles.formats import Formats
+from dsdb.sql.types.times.calendar import DATE_INFINITY, check_date
 from dsdb.storage.datum import INT32_MAX, INT64_MAX, Datum
 
 MULTIRANGE_READER = 4231

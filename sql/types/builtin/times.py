@@ -16,7 +16,6 @@ from dsdb.sql.errors import (
     DatetimeOverflowError,
     InvalidParameterError,
 )
-from dsdb.sql.types.calendar import DATE_INFINITY, TIMESTAMP_INFINITY, check_date, check_timestamp, is_infinite_timestamp
 from dsdb.sql.types.sql_type import (
     Cast,
     CastContext,
@@ -32,7 +31,8 @@ from dsdb.sql.types.styles.date_styles import iso_in_zone, styled_date, styled_t
 from dsdb.sql.types.styles.formats import Formats
 from dsdb.sql.types.styles.interval_fields import ALL_DIGITS, ALL_FIELDS, FIELD_MASKS, IntervalFields, fields_of
 from dsdb.sql.types.styles.interval_styles import INTERVAL_WRITERS
-from dsdb.sql.types.time_format import (
+from dsdb.sql.types.times.calendar import DATE_INFINITY, TIMESTAMP_INFINITY, check_date, check_timestamp, is_infinite_timestamp
+from dsdb.sql.types.times.time_format import (
     format_date,
     format_interval,
     format_time,

@@ -14,8 +14,8 @@ from functools import partial
 from typing import Any
 
 from dsdb.sql.errors import DatetimeOverflowError
+from dsdb.sql.errors.values import ZoneOffsetError
 from dsdb.sql.types.builtin.times import SECOND_DIGITS_MAX
-from dsdb.sql.types.calendar import HOUR_MICROSECONDS, SECOND_MICROSECONDS, is_infinite_timestamp
 from dsdb.sql.types.sql_type import (
     Cast,
     CastContext,
@@ -28,9 +28,9 @@ from dsdb.sql.types.sql_type import (
     define_types,
 )
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
-from dsdb.sql.types.time_errors import ZoneOffsetError
-from dsdb.sql.types.time_format import format_time, read_time, rounded
-from dsdb.sql.types.time_zone import UTC, TimeZone, offset_text
+from dsdb.sql.types.times.calendar import HOUR_MICROSECONDS, SECOND_MICROSECONDS, is_infinite_timestamp
+from dsdb.sql.types.times.time_format import format_time, read_time, rounded
+from dsdb.sql.types.times.time_zone import UTC, TimeZone, offset_text
 from dsdb.storage.datum import DAY_MICROSECONDS, Datum
 
 TIMETZ = SqlType(TypeName.TIMETZ)

@@ -26,7 +26,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.types.builtin.floats import format_real
 from dsdb.sql.types.sql_type import Cast, CastContext, Conversion, SqlType, TypeDefinition, TypeName, define_casts, define_types
-from dsdb.sql.types.time_fields import BLANKS
+from dsdb.sql.types.times.time_fields import BLANKS
 from dsdb.storage.arrays import ShapedArray
 from dsdb.storage.datum import Datum, Kind
 

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
 from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError
+from dsdb.sql.types.encodings import decode_value
 from dsdb.sql.types.sql_type import SqlType, TypeDefinition, TypeName, define_types
-from dsdb.sql.types.utf8 import decode_value
 from dsdb.storage.datum import Datum
 
 Place: TypeAlias = tuple[int, int]

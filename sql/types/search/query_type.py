@@ -5,11 +5,11 @@ import zlib
 from collections.abc import Callable
 from typing import Any
 
+from dsdb.sql.types.encodings import decode_value
 from dsdb.sql.types.search.documents import LEXEME_BYTES_MAX
 from dsdb.sql.types.search.queries import AND, NOT, OR, PHRASE, Query, Term, items_of, joined, negation, query_text, terms_of
 from dsdb.sql.types.search.query_syntax import query_of, read_query
 from dsdb.sql.types.sql_type import SqlType, TypeDefinition, TypeName, define_types
-from dsdb.sql.types.utf8 import decode_value
 from dsdb.storage.datum import Datum
 
 _TERM, _OPERATOR = 1, 2

@@ -11,7 +11,7 @@ import zlib
 from functools import lru_cache
 
 from dsdb.sql.types.builtin.strings import lower
-from dsdb.sql.types.search.unicode_letters import OTHER_LETTERS
+from dsdb.sql.types.unicode_letters import OTHER_LETTERS
 
 _HASHES_MAX = 1 << 16
 """Trigrams whose hashes are cached."""

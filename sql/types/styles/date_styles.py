@@ -5,13 +5,13 @@
     Postgres    12-17-1997    Wed Dec 17 07:37:16 1997 PST        with DMY   17-12-1997    Wed 17 Dec 07:37:16 1997 PST
     German      17.12.1997    17.12.1997 07:37:16 PST
 
-Not here: input, which takes all styles (`dsdb.sql.types.moment_input`).
+Not here: input, which takes all styles (`dsdb.sql.types.times.moment_input`).
 """
 
-from dsdb.sql.types.calendar import DATE_INFINITY, civil_from_days, is_infinite_timestamp
-from dsdb.sql.types.time_fields import DAY_NAMES, MONTH_NAMES
-from dsdb.sql.types.time_format import format_date, format_time, format_timestamp
-from dsdb.sql.types.time_zone import TimeZone, offset_text
+from dsdb.sql.types.times.calendar import DATE_INFINITY, civil_from_days, is_infinite_timestamp
+from dsdb.sql.types.times.time_fields import DAY_NAMES, MONTH_NAMES
+from dsdb.sql.types.times.time_format import format_date, format_time, format_timestamp
+from dsdb.sql.types.times.time_zone import TimeZone, offset_text
 from dsdb.storage.datum import DAY_MICROSECONDS
 
 _SEPARATORS = {"SQL": "/", "Postgres": "-", "German": "."}

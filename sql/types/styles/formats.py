@@ -9,7 +9,7 @@ Not here: which types depend on them (`TypeDefinition.writer_in` and `reader_in`
 from typing import NamedTuple
 
 from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.types.time_zone import UTC, TimeZone, time_zone
+from dsdb.sql.types.times.time_zone import UTC, TimeZone, time_zone
 
 FORMAT_SETTINGS = ("timezone", "bytea_output", "datestyle", "intervalstyle")
 """In the order of the fields of `Formats`."""

@@ -6,8 +6,8 @@ A value loses the units below the last field.  The first field only tells that 1
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from dsdb.sql.types.calendar import HOUR_MICROSECONDS, MINUTE_MICROSECONDS, check_interval
-from dsdb.sql.types.time_format import parse_interval, rounded
+from dsdb.sql.types.times.calendar import HOUR_MICROSECONDS, MINUTE_MICROSECONDS, check_interval
+from dsdb.sql.types.times.time_format import parse_interval, rounded
 from dsdb.storage.datum import Interval
 
 _BITS = {"year": 1 << 2, "month": 1 << 1, "day": 1 << 3, "hour": 1 << 10, "minute": 1 << 11, "second": 1 << 12}

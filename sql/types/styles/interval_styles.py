@@ -5,13 +5,13 @@
     sql_standard        1-2                3 4:05:06                          -1-2 +3 -4:05:06
     iso_8601            P1Y2M              P3DT4H5M6S                         P-1Y-2M3DT-4H-5M-6S
 
-Not here: input, which takes all styles (`dsdb.sql.types.interval_input`).
+Not here: input, which takes all styles (`dsdb.sql.types.times.interval_input`).
 """
 
 from collections.abc import Callable, Mapping
 
-from dsdb.sql.types.calendar import HOUR_MICROSECONDS, MINUTE_MICROSECONDS, SECOND_MICROSECONDS
-from dsdb.sql.types.time_format import format_time
+from dsdb.sql.types.times.calendar import HOUR_MICROSECONDS, MINUTE_MICROSECONDS, SECOND_MICROSECONDS
+from dsdb.sql.types.times.time_format import format_time
 from dsdb.storage.datum import Interval
 
 

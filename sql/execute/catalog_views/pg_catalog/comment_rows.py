@@ -6,7 +6,7 @@ from typing import TypeAlias
 from dsdb.sql.catalog.code.extensions import EXTENSIONS
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import object_oid, role_oid, row_constraint_oids, schema_oid
-from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.execute.catalog_views.pg_catalog.composite_rows import composites
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import PG_CLASS, PG_CONSTRAINT, Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, Wanted, relation_oid

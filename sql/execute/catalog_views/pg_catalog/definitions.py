@@ -11,8 +11,8 @@ Not here: the statements that SHOW prints and dumps contain (`execute.objects`).
 
 from msgspec.structs import replace
 
-from dsdb.sql.bind.definitions.table_text import foreign_key_text, index_text, key_constraint_text, key_text
-from dsdb.sql.bind.definitions.trigger_text import timing_text
+from dsdb.sql.bind.definitions.showing.table_text import foreign_key_text, index_text, key_constraint_text, key_text
+from dsdb.sql.bind.definitions.showing.trigger_text import timing_text
 from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.bind.stored.printer import expression_text, parse_query
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ForeignKeyDescriptor, TableDescriptor

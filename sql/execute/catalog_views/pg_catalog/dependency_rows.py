@@ -13,11 +13,11 @@ Invariants:
 from collections.abc import Iterator
 
 from dsdb.sql.bind.definitions.conflict_targets import conflict_targets
-from dsdb.sql.bind.stored.needed_keys import tables_of_needed_keys
+from dsdb.sql.bind.definitions.needed_keys import tables_of_needed_keys
 from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS
 from dsdb.sql.catalog.object_ids import index_oid, object_oid, role_oid, rule_oid, type_oid
-from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.execute.catalog_views.pg_catalog.extension_rows import members_of
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows, parent_index
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, Wanted, relation_oid

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from dsdb.sql.catalog.code.extensions import EXTENSIONS, SYSTEM_EXTENSION, Extension
 from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS
 from dsdb.sql.catalog.object_ids import role_oid
-from dsdb.sql.catalog.pg_catalog import PG_CATALOG
-from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES
+from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
+from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
 from dsdb.sql.types.sql_type import DEFINITIONS

@@ -15,7 +15,7 @@ from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import DATABASE_OWNER, FIRST_OID, PUBLIC_OID, descriptor_id, type_id_of
 from dsdb.sql.catalog.rights import EVERY_RIGHT, Access, role_ids
 from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right, RoleDescriptor
-from dsdb.sql.catalog.system_tables import is_virtual
+from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.errors import InvalidCatalogNameError, InvalidParameterError, UndefinedColumnError, UndefinedObjectError
 from dsdb.sql.execute.catalog_views.pg_catalog.names import read_object
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import SCHEMA_OIDS, USER_OID, Relation, Shown

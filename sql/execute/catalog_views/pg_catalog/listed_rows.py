@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.catalog.roles import Right
-from dsdb.sql.catalog.system_tables import is_virtual
+from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.execute.catalog_views.pg_catalog.definitions import index_definition
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, Wanted, relation_oid

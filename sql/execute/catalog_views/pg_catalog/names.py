@@ -8,9 +8,9 @@ Invariants:
 
 from collections.abc import Callable
 
-from dsdb.sql.bind.scalars.type_names import built_in_type
+from dsdb.sql.bind.type_names import built_in_type
 from dsdb.sql.catalog.object_ids import object_oid, role_oid, type_oid
-from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS, virtual_table
+from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS, virtual_table
 from dsdb.sql.errors import InvalidSchemaNameError, SqlError, UndefinedObjectError
 from dsdb.sql.execute.catalog_views.pg_catalog.composite_rows import composites
 from dsdb.sql.execute.catalog_views.pg_catalog.definitions import short_name

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from typing import TypeAlias
 
+from dsdb.sql.bind.definitions.showing.display import Display
 from dsdb.sql.bind.definitions.used_columns import columns_in_order
-from dsdb.sql.bind.stored.showing import Display
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
@@ -31,8 +31,8 @@ from dsdb.sql.catalog.object_ids import (
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.catalog.options.operator_classes import class_oids, shown_method
 from dsdb.sql.catalog.options.storage_parameters import TOAST_PREFIX
-from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES, sequence_table
-from dsdb.sql.catalog.system_tables import is_virtual
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, sequence_table
+from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.execute.catalog_views.pg_catalog.access_lists import shown_list
 from dsdb.sql.execute.catalog_views.pg_catalog.composite_rows import composite_class, composites
 from dsdb.sql.execute.catalog_views.pg_catalog.domain_rows import domain_constraint_rows

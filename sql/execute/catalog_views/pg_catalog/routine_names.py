@@ -1,11 +1,11 @@
 """Converts between the names and oids of functions and procedures, for regproc and regprocedure."""
 
-from dsdb.sql.bind.definitions import routine_text
 from dsdb.sql.bind.definitions.routines import signature_in
+from dsdb.sql.bind.definitions.showing import routine_text
 from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.object_ids import descriptor_id, object_oid, type_oid
-from dsdb.sql.catalog.pg_catalog import PG_CATALOG
+from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.errors import AmbiguousFunctionError, UndefinedFunctionError
 from dsdb.sql.execute.catalog_views.pg_catalog.functions_table import FUNCTION_ENTRIES, FUNCTION_NAMES, FunctionEntry, function_oid
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown

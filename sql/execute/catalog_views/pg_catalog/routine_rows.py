@@ -1,16 +1,16 @@
 """Functions and procedures in the catalogue: pg_proc, pg_language, and the pg_get_function…() functions.
 
-Not here: the oids of built-in functions (`functions_table`), and the texts of definitions (`dsdb.sql.bind.definitions.routine_text`).
+Not here: the oids of built-in functions (`functions_table`), and the texts of definitions (`bind.definitions.showing.routine_text`).
 """
 
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 
-from dsdb.sql.bind.definitions import routine_text
-from dsdb.sql.bind.stored.showing import Display
+from dsdb.sql.bind.definitions.showing import routine_text
+from dsdb.sql.bind.definitions.showing.display import Display
 from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS, ArgumentMode, RoutineDescriptor
 from dsdb.sql.catalog.object_ids import ROOT_OID, object_oid, role_oid, schema_oid, type_oid
-from dsdb.sql.catalog.pg_catalog import PG_CATALOG
+from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.catalog_views.pg_catalog.access_lists import object_list
 from dsdb.sql.execute.catalog_views.pg_catalog.functions_table import FUNCTION_ENTRIES, KINDS, FunctionEntry

@@ -8,16 +8,15 @@ from dsdb.sql.catalog.code.collations import CollationDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
 from dsdb.sql.catalog.object_ids import DATABASE_OWNER, PUBLIC_OID, ROOT_OID, object_oid, role_oid, schema_oid
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
-from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right
-from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
+from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA
 from dsdb.sql.execute.catalog_views.pg_catalog.access_lists import shown_list
 from dsdb.sql.execute.catalog_views.pg_catalog.functions_table import FUNCTION_ENTRIES, OPERATOR_ENTRIES
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
 from dsdb.sql.functions import FunctionKind
 from dsdb.sql.text.names import KEYWORDS
-from dsdb.sql.types.calendar import SECOND_MICROSECONDS
 from dsdb.sql.types.collation import (
     DEFAULT_NAME,
     DEFAULT_OID,
@@ -29,6 +28,7 @@ from dsdb.sql.types.collation import (
     order_of,
 )
 from dsdb.sql.types.sql_type import TypeName
+from dsdb.sql.types.times.calendar import SECOND_MICROSECONDS
 from dsdb.sql.types.type_ids import TYPE_ENTRIES, TYPE_IDS
 
 _DATABASE_GRANTS = DatabaseDescriptor(database_id=0, name="").grants

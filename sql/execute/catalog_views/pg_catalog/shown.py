@@ -10,9 +10,9 @@ from typing import TypeAlias
 
 import msgspec
 
-from dsdb.sql.bind.statements.session import current_database, names_of
+from dsdb.sql.bind.context.session import current_database, names_of
+from dsdb.sql.bind.definitions.showing.display import Display
 from dsdb.sql.bind.stored.expression_printer import Style
-from dsdb.sql.bind.stored.showing import Display
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
@@ -22,7 +22,6 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
-from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
 from dsdb.sql.catalog.object_ids import (
     DATABASE_OWNER,
     FIRST_OID,
@@ -38,11 +37,12 @@ from dsdb.sql.catalog.object_ids import (
     type_id_of,
     type_oid,
 )
-from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES, FUNCTION_TABLES, PG_CATALOG
 from dsdb.sql.catalog.rights import Access, Owned
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT, ROOT_ID, RoleDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
-from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES, is_virtual, virtual_schema
+from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, FUNCTION_TABLES, PG_CATALOG
+from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES, is_virtual, virtual_schema
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.objects.catalog_object import Place
 from dsdb.sql.execute.objects.domains import DomainConstraint

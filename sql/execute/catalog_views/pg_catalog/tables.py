@@ -13,7 +13,7 @@ from weakref import WeakKeyDictionary
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.pg_catalog import TABLE_OID
+from dsdb.sql.catalog.virtual.pg_catalog import TABLE_OID
 from dsdb.sql.execute.catalog_views.pg_catalog import (
     activity_rows,
     comment_rows,

@@ -7,7 +7,7 @@ from dsdb.sql.catalog.object_ids import ROOT_OID, label_oid, object_oid, role_oi
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.catalog.options.operator_classes import OPERATOR_CLASSES, ordering_class
 from dsdb.sql.catalog.stored.row_types import row_type_of
-from dsdb.sql.catalog.system_tables import is_virtual
+from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.execute.catalog_views.pg_catalog.access_lists import object_list
 from dsdb.sql.execute.catalog_views.pg_catalog.composite_rows import composites
 from dsdb.sql.execute.catalog_views.pg_catalog.domain_rows import domain_fields, domains

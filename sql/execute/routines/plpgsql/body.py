@@ -7,8 +7,8 @@ Invariants:
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from dsdb.sql.bind.routines.polymorphism import example_of, is_polymorphic
-from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.scalars.routines.polymorphism import example_of, is_polymorphic
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError, StatementTooComplexError

@@ -2,8 +2,8 @@
 
 from functools import lru_cache, partial
 
-from dsdb.sql.bind.scalars.type_names import type_from
-from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError, SqlSyntaxError, UndefinedTableError
 from dsdb.sql.execute.routines.plpgsql.scopes import Scope

@@ -10,7 +10,7 @@ from contextlib import aclosing
 from functools import lru_cache, partial
 from typing import Any, NamedTuple, TypeVar
 
-from dsdb.sql.bind.routines.nested import NestedStatement, for_variables, nested_statements
+from dsdb.sql.bind.statements.nested import NestedStatement, for_variables, nested_statements
 from dsdb.sql.errors import CardinalityViolationError, NullNotAllowedError, SqlError, SqlSyntaxError, UndefinedParameterError
 from dsdb.sql.errors.conditions import condition_error
 from dsdb.sql.execute.connection.cursor import Cursor

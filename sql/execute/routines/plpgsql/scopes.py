@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.execute.connection.result import Notice

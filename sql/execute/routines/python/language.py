@@ -15,7 +15,7 @@ from dsdb.sql.execute.context.services import BlockNeededError, Execution
 from dsdb.sql.execute.engine.python_vectors import call_for_rows
 from dsdb.sql.execute.routines.python.conversation import call_in_worker, check_in_worker
 from dsdb.sql.execute.routines.python.values import from_python, shape_of, to_python, without_domains
-from dsdb.sql.functions.python.sources import digest_of, source_of, vector_function
+from dsdb.sql.functions.python_sources import digest_of, source_of, vector_function
 from dsdb.sql.python.messages import Call, Check
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.table.table_rows import Row

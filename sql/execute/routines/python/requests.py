@@ -10,7 +10,7 @@ from functools import lru_cache
 from itertools import count
 from typing import Any
 
-from dsdb.sql.bind.routines.nested import NestedStatement, nested_statements
+from dsdb.sql.bind.statements.nested import NestedStatement, nested_statements
 from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.errors import SqlSyntaxError, UndefinedParameterError
 from dsdb.sql.execute.calls.frame import Frame

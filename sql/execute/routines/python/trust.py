@@ -13,11 +13,11 @@ from collections.abc import Sequence
 
 from dsdb.sql.catalog.code.routines import UNTRUSTED_LANGUAGES, RoutineDescriptor
 from dsdb.sql.errors import DiskFullError, InsufficientPrivilegeError
-from dsdb.sql.errors.python import InsufficientResourcesError
+from dsdb.sql.errors.routines import InsufficientResourcesError
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.engine.python_pool import CREATE_AGAIN
-from dsdb.sql.functions.python.sources import digest_of
+from dsdb.sql.functions.python_sources import digest_of
 from dsdb.storage.errors import full_disk_reason
 
 

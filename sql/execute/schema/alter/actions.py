@@ -13,9 +13,9 @@ from collections.abc import Sequence
 from functools import partial
 from typing import assert_never
 
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import find_table
 from dsdb.sql.bind.definitions.constraints import add_constraint
-from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.statements.session import find_table
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.transition import Work, WorkKind
 from dsdb.sql.errors import CheckViolationError, NotNullViolationError, UndefinedTableError, WrongObjectTypeError

@@ -5,8 +5,8 @@ Not here: comments on other objects (`objects.kind_plans`).
 
 import msgspec
 
-from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.statements.session import find_table_or_view
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import find_table_or_view
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.errors import UndefinedColumnError, UndefinedObjectError, UndefinedTableError, WrongObjectTypeError

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 import msgspec
 
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.conflict_targets import conflict_targets
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.errors import DependentObjectsError, FeatureNotSupportedError, GroupingError, SqlError

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from dsdb.sql.bind.statements.session import names_of
+from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.catalog.catalog import schema_of
 from dsdb.sql.catalog.descriptors import SequenceDescriptor
 from dsdb.sql.errors import DuplicateTableError

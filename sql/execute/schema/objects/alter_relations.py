@@ -8,8 +8,8 @@ Not here: tables (`dsdb.sql.execute.schema.alter`).
 
 import msgspec
 
-from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.statements.session import names_of
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.writes.simple_views import check_options
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor

@@ -2,8 +2,8 @@
 
 import msgspec
 
-from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.statements.session import current_database
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import current_database
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.collations import CollationDescriptor
 from dsdb.sql.catalog.search_path import Names

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 
 import msgspec
 
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.definitions.tables import check_storable
-from dsdb.sql.bind.scalars.type_names import type_from
-from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.statements.session import names_of
+from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.rights import Access

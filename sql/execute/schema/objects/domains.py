@@ -16,8 +16,8 @@ from collections.abc import Sequence
 import msgspec
 
 from dsdb.sql.bind.bound import TESTED
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.domains import changed_domain, new_domain
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.domains import DomainCheck, DomainDescriptor

@@ -14,8 +14,8 @@ from collections.abc import Callable
 
 import msgspec
 
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.named_types import check_indexes, replace_idle, with_type_ids
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import TYPE_GRANTS

@@ -3,12 +3,12 @@
 Not here: DROP, COMMENT ON and SET SCHEMA, which all kinds of objects share (`kinds.extensions`).
 """
 
-from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.extensions import EXTENSIONS, Extension, ExtensionDescriptor
-from dsdb.sql.catalog.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.errors import DuplicateObjectError, FeatureNotSupportedError, InsufficientPrivilegeError
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.objects.catalog_object import Place

@@ -8,7 +8,7 @@ Not here: GRANT (`roles.grants`); ALTER and COMMENT ON of tables and their colum
 
 import msgspec
 
-from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right

@@ -11,10 +11,10 @@ from functools import partial
 import msgspec
 import pyarrow as pa
 
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTable
 from dsdb.sql.bind.definitions.like_clause import with_copies
 from dsdb.sql.bind.definitions.row_ttl import with_ttl
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.execute.connection.result import Notice, Result

@@ -3,10 +3,10 @@
 Not here: DROP, RENAME TO and the other statements that all kinds of objects share (`dsdb.sql.execute.objects`).
 """
 
-from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.catalog.code.range_types import RangeTypeDescriptor
-from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.catalog.options.operator_classes import ordering_class
 from dsdb.sql.errors import (
     DatatypeMismatchError,

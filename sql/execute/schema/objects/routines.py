@@ -11,9 +11,9 @@ from functools import partial
 
 import msgspec
 
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.routines import bind_signature, find_routine, named_type
 from dsdb.sql.bind.definitions.standard_bodies import with_stored_body
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.routines import DEFAULT_ROWS, LANGUAGE_OIDS, RoutineDescriptor, type_key
 from dsdb.sql.catalog.rights import Access

@@ -7,7 +7,7 @@ from functools import partial
 
 import msgspec
 
-from dsdb.sql.bind.statements.session import names_of
+from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor
 from dsdb.sql.catalog.rights import Access

@@ -6,7 +6,7 @@ Invariants:
 Not here: DROP, COMMENT ON, RENAME and the like, which all kinds of objects share (`kinds.search_configurations`).
 """
 
-from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
 from dsdb.sql.catalog.rights import Access

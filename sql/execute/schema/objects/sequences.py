@@ -9,10 +9,10 @@ from collections.abc import Sequence
 
 import msgspec
 
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.definitions.sequences import check_within, new_sequence, with_options
 from dsdb.sql.bind.definitions.tables import checked_parts
-from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import SequenceDescriptor
 from dsdb.sql.catalog.search_path import Names

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from typing import Any, assert_never
 
-from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.execute.context.services import Plan
 from dsdb.sql.execute.schema.backups import BackupPlan
 from dsdb.sql.execute.schema.objects.collations import plan_collation

@@ -8,9 +8,9 @@ Not here: DROP TRIGGER, ALTER TRIGGER and COMMENT ON TRIGGER (`dsdb.sql.execute.
 
 import msgspec
 
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.constraints import constraint_names
 from dsdb.sql.bind.definitions.triggers import read_trigger
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.triggers import TRIGGERS_MAX, Firing
 from dsdb.sql.catalog.descriptors import ColumnDescriptor

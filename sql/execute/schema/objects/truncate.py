@@ -4,8 +4,8 @@ from functools import partial
 
 import msgspec
 
-from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.statements.session import find_table
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import find_table
 from dsdb.sql.bind.writes.triggers import bind_triggers
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection
 
-from dsdb.sql.bind.scalars.type_names import built_in_type
+from dsdb.sql.bind.type_names import built_in_type
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import PUBLIC_ID
 from dsdb.sql.catalog.search_path import Names

@@ -5,7 +5,7 @@ Not here: giving them to new objects (`ownership`).
 
 import msgspec
 
-from dsdb.sql.bind.statements.session import names_of
+from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.rights import Access, role_ids
 from dsdb.sql.catalog.roles import PUBLIC_ID, DefaultGrant, Grant, Right

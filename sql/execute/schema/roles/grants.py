@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from dsdb.sql.bind.statements.session import Session
+from dsdb.sql.bind.context.session import Session
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.grants.chains import grantable, supported
 from dsdb.sql.catalog.rights import Access

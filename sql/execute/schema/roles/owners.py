@@ -4,7 +4,7 @@ Invariants:
 - A role gives an object only to itself or to a role that it is a member of, so nobody gets objects against his will.
 """
 
-from dsdb.sql.bind.statements.session import Session
+from dsdb.sql.bind.context.session import Session
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.grants.chains import supported

@@ -9,14 +9,14 @@ Not here: what policies do to statements (`dsdb.sql.bind.queries.row_security`).
 
 import msgspec
 
+from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import find_table
 from dsdb.sql.bind.definitions.policies import independent_condition
 from dsdb.sql.bind.definitions.queries import row_scope, stored_query
 from dsdb.sql.bind.queries.from_clause import base_source
 from dsdb.sql.bind.queries.scope import QueryScope, Relation
 from dsdb.sql.bind.queries.state import Clause
 from dsdb.sql.bind.queries.whole_query import query_state
-from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.statements.session import find_table
 from dsdb.sql.bind.stored.reading import own_columns, stored_tree
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor

@@ -51,8 +51,8 @@ from dsdb.sql.parse.rights.roles import (
     RoleStatement,
 )
 from dsdb.sql.parse.session.settings import SetStatement
-from dsdb.sql.types.time_format import parse_timestamp
-from dsdb.sql.types.time_zone import time_zone
+from dsdb.sql.types.times.time_format import parse_timestamp
+from dsdb.sql.types.times.time_zone import time_zone
 
 _RESERVED = frozenset({"public", "none", "current_user", "session_user", "current_role", "user"})
 _FIRST_ROLE = Notice(

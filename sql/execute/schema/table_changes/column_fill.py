@@ -17,7 +17,7 @@ from functools import partial
 
 import pyarrow as pa
 
-from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_generated, compile_default
 from dsdb.sql.execute.context.services import Services
 from dsdb.sql.execute.operators import bulk_limits

@@ -17,7 +17,7 @@ from functools import partial
 
 import pyarrow as pa
 
-from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_index
 from dsdb.sql.catalog.options.vector_indexes import finds_nearest
 from dsdb.sql.errors import UniqueViolationError

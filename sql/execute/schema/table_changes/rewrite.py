@@ -15,9 +15,9 @@ from collections.abc import Set
 
 import msgspec
 
+from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.type_changes import bind_old_rows
 from dsdb.sql.bind.definitions.used_columns import columns_in
-from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.code.triggers import Firing
 from dsdb.sql.catalog.descriptors import TableDescriptor

@@ -1,4 +1,4 @@
-"""Runs the functions of CHECK, generated columns and indexes at once, in any thread (`dsdb.sql.bind.routines.computed_calls`).
+"""Runs the functions of CHECK, generated columns and indexes at once, in any thread (`dsdb.sql.bind.context.computed_calls`).
 
 The compiled body is the usual one.  Its frame plans each query for the row executor, and has neither a transaction nor a client.  Such
 coroutines never wait, so they are driven here, and not by trio.
@@ -12,13 +12,13 @@ from collections.abc import AsyncGenerator, Coroutine, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import Any, NamedTuple, cast
 
+from dsdb.sql.bind.context.binder import Compiled, StatementBinder
+from dsdb.sql.bind.context.session import Session
 from dsdb.sql.bind.facts import Compute
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.routines.nested import NestedStatement
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
-from dsdb.sql.bind.statements.binder import Compiled, StatementBinder
 from dsdb.sql.bind.statements.bound_statement import bind_statement
-from dsdb.sql.bind.statements.session import Session
+from dsdb.sql.bind.statements.nested import NestedStatement
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.rights import Access

@@ -19,12 +19,12 @@ from typing import cast
 
 import pyarrow as pa
 
-from dsdb.sql.bind.routines.nested import KnownScalar, NestedStatement, nested_statements
+from dsdb.sql.bind.context.effects import catalog_change, check_reads_only, may_use_rows, must_be_alone
 from dsdb.sql.bind.scalars.session_formats import enter_formats, leave_formats
-from dsdb.sql.bind.statements.effects import catalog_change, check_reads_only, may_use_rows, must_be_alone
+from dsdb.sql.bind.statements.nested import KnownScalar, NestedStatement, nested_statements
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.errors import ActiveTransactionError, FeatureNotSupportedError, ReadOnlyTransactionError, SqlError
-from dsdb.sql.errors.routine_calls import TableInUseError
+from dsdb.sql.errors.routines import TableInUseError
 from dsdb.sql.execute.calls.frame import WORK_MAX, Frame, no_query
 from dsdb.sql.execute.calls.pauses import commits_with_catalog, follow_catalog, leave_catalog, yield_now
 from dsdb.sql.execute.calls.restricted import check_unrestricted

@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 
-from dsdb.sql.bind.statements.effects import may_use_rows
-from dsdb.sql.bind.statements.session import names_of
+from dsdb.sql.bind.context.effects import may_use_rows
+from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import read_version

@@ -21,7 +21,7 @@ from copy import copy
 import trio
 from msgspec.structs import replace
 
-from dsdb.sql.bind.statements.effects import catalog_change
+from dsdb.sql.bind.context.effects import catalog_change
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.compatibility import can_repeat
 from dsdb.sql.catalog.draft import OutdatedTableError

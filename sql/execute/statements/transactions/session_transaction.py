@@ -21,7 +21,7 @@ from collections.abc import Sequence
 
 import trio
 
-from dsdb.sql.bind.statements.effects import catalog_change, check_reads_only, is_always_serializable, must_be_alone
+from dsdb.sql.bind.context.effects import catalog_change, check_reads_only, is_always_serializable, must_be_alone
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft, OutdatedTableError, check_used

@@ -1,0 +1,285 @@
+"""Binds the parts of a statement for the plans: names to tables, expressions to compiled functions, queries to bound queries.
+
+Invariants:
+- One StatementBinder binds one statement.  The first context that needs a parameter's type decides it.
+"""
+
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from copy import copy
+from typing import TypeAlias
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import TESTED, type_of
+from dsdb.sql.bind.context.computed_calls import with_computed_calls
+from dsdb.sql.bind.context.session import Session, current_database, names_of
+from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
+from dsdb.sql.bind.queries.whole_query import WholeQuery, bind_whole_query, query_state
+from dsdb.sql.bind.scalars.binder import BindContext, Scope
+from dsdb.sql.bind.scalars.coerce import ParameterTypes, coerce, coerce_condition
+from dsdb.sql.bind.scalars.domains import checking_domains
+from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
+from dsdb.sql.bind.scalars.scalar import bind_scalar
+from dsdb.sql.bind.scalars.session_formats import formats_of, in_formats
+from dsdb.sql.bind.stored.reading import stored_tree, view_query
+from dsdb.sql.bind.type_names import type_from
+from dsdb.sql.bind.writes.assignments import assigned
+from dsdb.sql.bind.writes.statement import bind_writing
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.code.domains import VALUE
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.roles import ROOT, Right
+from dsdb.sql.catalog.stored.texts import Use
+from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
+from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedTableError
+from dsdb.sql.parse.dialect.nodes import without_parentheses
+from dsdb.sql.parse.parser import ParsedStatement, position_of
+from dsdb.sql.rows.client_tables import by_key
+from dsdb.sql.text.names import name_parts
+from dsdb.sql.types.sql_type import DATE, TEXT, TIMESTAMP, TIMESTAMPTZ, UNKNOWN, SqlType, plain_type
+from dsdb.sql.types.styles.formats import Formats
+from dsdb.storage.datum import Datum
+
+Compiled: TypeAlias = Callable[[Sequence[Datum], Sequence[Datum]], Datum]
+"""Function of (row, parameters) that returns a datum."""
+
+SERIAL_SEQUENCE = "pg_get_serial_sequence"
+_FIXED = (Use.GENERATED, Use.INDEX_KEY, Use.INDEX_PREDICATE)
+"""The expressions whose values the row alone decides."""
+
+
+class StatementBinder:
+    """Binds the parts of one statement."""
+
+    def __init__(self, catalog: Catalog, session: Session, declared: Sequence[SqlType], parameter_count: int) -> None:
+        self.catalog = catalog
+        self.session = session
+        self.database: DatabaseDescriptor = current_database(catalog, session)
+        self.names = names_of(catalog, session)
+        self.access = Access(catalog, session.current_user)
+        if session.current_user == session.user:
+            self.access.check_database(self.database)
+        self.parameter_types = ParameterTypes(declared)
+        self.parameter_count = parameter_count
+        self._fixed_formats: Formats | None = None
+        self.context = BindContext(
+            parameters=self.parameter_types,
+            parameter_count=parameter_count,
+            given=by_key(session.given_tables),
+            search_path=self.names.path,
+            has_schema=lambda name: name in VIRTUAL_SCHEMAS or self.names.schema_id(name) is not None,
+            settings=self._session_values,
+            find_type=self._find_type,
+            access=self.access,
+            is_seeded=session.random_values is not None,
+            names=self.names,
+        )
+
+    def _find_type(self, parts: Sequence[str]) -> SqlType | None:
+        """Find a type that the statement names.  Stored texts have ids instead.  Raises InsufficientPrivilegeError."""
+        self.names.check_usage(parts, self.access)
+        return self.names.type(parts)
+
+    def _session_values(self) -> Mapping[str, str | None]:
+        """Return the values of current_database, current_user and the like."""
+        session, schemas = self.session, self.names.current_schemas()
+        return {
+            "current_database": session.database,
+            "current_catalog": session.database,
+            "current_schema": self.names.current_schema(),
+            "current_schemas": array_text(schemas),
+            "all_schemas": array_text([*self.names.implicit_schemas(), *schemas]),
+            "current_user": session.current_user,
+            "session_user": session.user,
+            "user": session.current_user,
+            "row_security": session.settings["row_security"],
+            "version": f"PostgreSQL {session.settings['server_version']} dialect, {session.product}",
+        }
+
+    @property
+    def is_replica(self) -> bool:
+        """Whether the session's writes skip foreign keys and ordinary triggers."""
+        return self.session.settings["session_replication_role"] == "replica"
+
+    def for_catalog(self, catalog: Catalog) -> "StatementBinder":
+        """Return a binder of the same statement for another version of the catalogue."""
+        binder = copy(self)
+        binder.catalog = catalog
+        binder.names = names_of(catalog, self.session)
+        binder.context = copy(self.context)
+        binder.context.settings = binder._session_values
+        binder.context.find_type, binder.context.names = binder._find_type, binder.names
+        binder.access = binder.context.access = Access(catalog, self.session.current_user)
+        return binder
+
+    def for_session(self, session: Session, catalog: Catalog) -> "StatementBinder":
+        """Return a binder of the same statement for the present role and settings of a session."""
+        binder = copy(self)
+        binder.session = session
+        return binder.for_catalog(catalog)
+
+    def check_calls(self, start: int = 0) -> None:
+        """Check that the user may execute the functions that were bound without rights, from a place in `context.called` on."""
+        for routine in self.context.called[start:]:
+            self.access.check_reached(routine, Right.EXECUTE)
+
+    def as_root(self) -> "StatementBinder":
+        """Return a binder of the same statement for work on all rows of a table, which policies would hide from its owner."""
+        binder = copy(self)
+        binder.context = copy(self.context)
+        binder.access = binder.context.access = Access(self.catalog, ROOT.name, ROOT)
+        return binder
+
+    def in_zone(self, zone: str) -> "StatementBinder":
+        """Return a binder of the same statement whose expressions take a time zone, instead of the session's settings."""
+        binder = copy(self)
+        binder._fixed_formats = Formats(zone)
+        return binder
+
+    def sequence(self, sequence_id: int) -> SequenceDescriptor:
+        """Return a sequence by its id.  Raises UndefinedTableError."""
+        found = self.catalog.sequence_by_id(sequence_id)
+        if found is None:
+            raise UndefinedTableError(f"sequence {sequence_id} does not exist")
+        return found
+
+    def sequence_named(self, parts: Sequence[str]) -> SequenceDescriptor:
+        """Return a sequence by its dotted name.  Raises UndefinedTableError, WrongObjectTypeError."""
+        return self.names.sequence(parts)
+
+    def sequence_call(self, node: exp.Expr) -> SequenceDescriptor | None:
+        """Return the sequence of an expression `nextval('name')`; None for any other expression."""
+        node = without_parentheses(node)
+        if not isinstance(node, exp.Anonymous) or node.name != "nextval" or len(node.expressions) != 1:
+            return None
+        found = self.sequence_of(node.expressions[0])
+        self.access.check(found, Right.USAGE | Right.UPDATE)
+        return found
+
+    def sequence_of(self, node: exp.Expr) -> SequenceDescriptor:
+        """Return the sequence that an argument of nextval and its relatives names.  Raises UndefinedTableError, WrongObjectTypeError."""
+        if isinstance(node, exp.Cast):
+            node = node.this
+        if isinstance(node, exp.Anonymous) and node.name == SERIAL_SEQUENCE:
+            found = self.serial_sequence(node)
+            if found is None:
+                raise UndefinedTableError("the column has no sequence of its own", position=position_of(node))
+            return found
+        if not isinstance(node, exp.Literal) or not node.is_string:
+            raise FeatureNotSupportedError("a sequence is named by text in quotes", position=position_of(node))
+        return self.sequence_named(name_parts(node.this))
+
+    def serial_sequence(self, call: exp.Anonymous) -> SequenceDescriptor | None:
+        """Return the sequence that pg_get_serial_sequence('table', 'column') names: of an identity, or owned by the column."""
+        arguments = [each.this if isinstance(each, exp.Cast) else each for each in call.expressions]
+        if len(arguments) != 2 or not all(isinstance(each, exp.Literal) and each.is_string for each in arguments):
+            raise FeatureNotSupportedError(f"{SERIAL_SEQUENCE} takes a table and a column in quotes", position=position_of(call))
+        table = self.names.table(name_parts(arguments[0].this), position=position_of(call))
+        return self.names.serial_sequence(table, arguments[1].this)
+
+    def type_named(self, node: exp.DataType) -> SqlType:
+        """Return the type of a column's declaration.  Raises UndefinedObjectError, FeatureNotSupportedError."""
+        type_ = type_from(node, self.context.find_type)
+        return type_ if type_.is_pseudo else plain_type(type_)
+
+    def bind_scalar(self, node: exp.Expr, scope: Scope, clause: str) -> exp.Expr:
+        """Bind an expression.  If its type stays unknown, it is text."""
+        with self.formats():
+            bound = bind_scalar(node, scope, self.context.within(clause))
+            return coerce(bound, TEXT) if type_of(bound).name is UNKNOWN.name else bound
+
+    def bind_condition(self, node: exp.Expr, scope: Scope, clause: str) -> exp.Expr:
+        """Bind an expression of type boolean."""
+        with self.formats():
+            return coerce_condition(bind_scalar(node, scope, self.context.within(clause)), clause)
+
+    def bind_assignment(self, node: exp.Expr, scope: Scope, column: ColumnDescriptor, clause: str) -> exp.Expr:
+        """Bind an expression, and cast it to the type of the column that it is assigned to.  Raises DatatypeMismatchError."""
+        with self.formats():
+            bound = bind_scalar(node, scope, self.context.within(clause))
+            return assigned(bound, node, column)
+
+    def bind_stored(self, text: str, use: Use, table: TableDescriptor, scope: Scope, column: ColumnDescriptor | None = None) -> exp.Expr:
+        """Bind a stored expression of a table.  column: the one that gets its value.
+
+        Indexes and generated columns are computed in UTC, so that all sessions compute the same values.  That matters for those of
+        released versions, which allowed them to depend on the time zone.
+        """
+        return (self.in_zone("UTC") if use in _FIXED else self).bind_for(stored_tree(text, use, table, self.names), use, scope, column)
+
+    def bind_for(self, node: exp.Expr, use: Use, scope: Scope, column: ColumnDescriptor | None = None) -> exp.Expr:
+        """Bind an expression that is stored, or going to be."""
+        if use in _FIXED and not self.context.is_fixed:
+            fixed = copy(self)
+            fixed.context = copy(self.context)
+            fixed.context.is_fixed, fixed.context.access = True, None
+            return fixed.bind_for(node, use, scope, column)
+        if column is not None:
+            return self.bind_assignment(node, scope, column, use.value)
+        if use is Use.TTL:
+            return _as_expiry(self.bind_scalar(node, scope, use.value))
+        return (self.bind_scalar if use is Use.INDEX_KEY else self.bind_condition)(node, scope, use.value)
+
+    def bind_domain_check(self, text: str, value: SqlType) -> exp.Expr:
+        """Bind the stored text of a domain's constraint, in which the value is the column TESTED of a type."""
+        return self.bind_condition(stored_tree(text, Use.CHECK, None, self.names), value_scope(value), Use.CHECK.value)
+
+    @contextmanager
+    def formats(self) -> Iterator[None]:
+        """Bind with the session's time zone and format of BYTEA, or with those of `in_zone`, and with the constraints of domains."""
+        with in_formats(self._fixed_formats or formats_of(self.session.settings)), checking_domains(self):
+            yield
+
+    def computed(self, bound: exp.Expr) -> exp.Expr:
+        """Return an expression whose calls of users' functions need not be awaited.  Raises FeatureNotSupportedError."""
+        return with_computed_calls(bound, self.catalog, self.session) if self.context.called else bound
+
+    def compile(self, bound: exp.Expr, columns: Mapping[str, int]) -> Compiled:
+        """Compile a bound expression.  columns: position in the row by engine name.  Raises FeatureNotSupportedError."""
+        bound = self.computed(bound)
+        if not is_evaluable(bound):
+            raise FeatureNotSupportedError("this expression is only supported in queries", position=position_of(bound))
+        return compile_scalar(bound, columns)
+
+    def type_of(self, bound: exp.Expr) -> SqlType:
+        """Return the type of a bound expression."""
+        return type_of(bound)
+
+    def bind_query(self, node: exp.Expr) -> WholeQuery:
+        """Bind a query."""
+        with self.formats():
+            return bind_whole_query(node, self.catalog, self.database.database_id, self.context)
+
+    def bind_writing(self, statement: ParsedStatement) -> WholeQuery:
+        """Bind a statement that changes rows."""
+        with self.formats():
+            return bind_writing(statement, query_state(self.catalog, self.database.database_id, self.context), self)
+
+    def bind_view(self, view: TableDescriptor) -> WholeQuery:
+        """Bind the query of a materialised view."""
+        with self.formats():
+            context = self.context.within("this clause")
+            context.access = None if self.context.access is None else self.context.access.of_role(view.owner_id)
+            return bind_whole_query(view_query(view, self.names), self.catalog, self.database.database_id, context)
+
+
+def value_scope(type_: SqlType) -> QueryScope:
+    """Return the scope of a domain's constraint, which has only the value.  As in PostgreSQL, that lacks the domain's collation."""
+    columns = (RelationColumn(name=VALUE, engine_name=TESTED, type=type_.with_collation(None)),)
+    return QueryScope((Relation(alias="", columns=columns),), columns)
+
+
+def array_text(names: Sequence[str]) -> str:
+    """Return names as PostgreSQL spells an array of them."""
+    quoted = ['"' + re.sub(r'(["\\])', r"\\\1", name) + '"' if re.search(r'[\s{},"\\]|^$', name) else name for name in names]
+    return "{" + ",".join(quoted) + "}"
+
+
+def _as_expiry(bound: exp.Expr) -> exp.Expr:
+    """Check that the expression of a row TTL gives a point in time.  Raises DatatypeMismatchError."""
+    if (type_ := type_of(bound).base).name not in (TIMESTAMPTZ.name, TIMESTAMP.name, DATE.name):
+        raise DatatypeMismatchError(f"{Use.TTL.value} must be of type timestamp with time zone, timestamp or date, not {type_}")
+    return bound

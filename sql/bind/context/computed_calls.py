@@ -1,0 +1,136 @@
+"""Calls of users' functions where nothing can wait: in CHECK, generated columns and indexes.
+
+Such a function is inlined, or else *computed*: its body runs at once, without a transaction.  So it may do nothing but compute.
+
+Not here: how it runs (`dsdb.sql.execute.statements.nested.computed`).
+"""
+
+from collections.abc import Callable, Iterator
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import routine_of
+from dsdb.sql.bind.context.session import Session, names_of
+from dsdb.sql.bind.facts import COMPUTE, IS_FIXED, Compute
+from dsdb.sql.bind.stored.routine_names import dotted_name, routine_id_of
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
+from dsdb.sql.catalog.dependencies import whole_database
+from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.catalog.stored.indexed_routines import fixed_names
+from dsdb.sql.errors import FeatureNotSupportedError, SqlError
+from dsdb.sql.functions import BY_NAME, Volatility
+from dsdb.sql.parse.parser import parse_body
+from dsdb.sql.parse.plpgsql import syntax
+from dsdb.sql.parse.plpgsql.statements import parse_program
+from dsdb.sql.parse.trees import copy_of, find, find_all, walk
+
+BODY_CHARS_MAX = 20_000
+
+COMPUTERS: list[Callable[[RoutineCall, Catalog, Session | None], Compute]] = []
+"""The one that the executor registers.  It gets no session for a call whose result is stored."""
+
+_WAITING = (
+    syntax.Dynamic,
+    syntax.BoundCursor,
+    syntax.OverCursor,
+    syntax.Call,
+    syntax.Open,
+    syntax.Fetch,
+    syntax.Close,
+    syntax.EndTransaction,
+)
+_CLOCKS = (exp.CurrentDate, exp.CurrentTime, exp.CurrentTimestamp, exp.Localtime, exp.Localtimestamp)
+_CLOCK_CALLS = frozenset({"now", "transaction_timestamp", "statement_timestamp"})
+
+
+def with_computed_calls(bound: exp.Expr, catalog: Catalog, session: Session) -> exp.Expr:
+    """Return a bound expression whose calls of users' functions the evaluator can make.  Raises FeatureNotSupportedError."""
+    root = copy_of(bound)
+    for node in walk(root):
+        if (called := routine_of(node)) is None:
+            continue
+        is_fixed = IS_FIXED.is_on(node)
+        catalog = whole_database(catalog, called.routine.database_id)
+        _Check(catalog, None if is_fixed else names_of(catalog, session)).routine(called.routine)
+        COMPUTE.set(node, COMPUTERS[0](called, catalog, None if is_fixed else session))
+    return root
+
+
+class _Check:
+    """Finds what keeps a function from being computed.  names: None if its results are stored, so that it must also be immutable."""
+
+    def __init__(self, catalog: Catalog, names: Names | None) -> None:
+        self._catalog = catalog
+        self._names = names
+        self._seen: set[int] = set()
+
+    def routine(self, routine: RoutineDescriptor) -> None:
+        """Check a function, and those that it may call.  Raises FeatureNotSupportedError."""
+        if routine.routine_id in self._seen:
+            return
+        self._seen.add(routine.routine_id)
+        if routine.language not in ("sql", "plpgsql"):
+            raise _refusal(routine, f"is written in {routine.language}")
+        if len(routine.body) > BODY_CHARS_MAX:
+            raise _refusal(routine, f"has more than {BODY_CHARS_MAX} characters")
+        names = self._names if self._names is not None and "search_path" not in dict(routine.settings) else None
+        for tree in _trees(routine):
+            if not isinstance(tree, exp.Query | exp.Values) or find(tree, exp.Lock, exp.Insert, exp.Update, exp.Delete, exp.Merge):
+                raise _refusal(routine, "has other statements than queries")
+            own = {cte.alias for cte in find_all(tree, exp.CTE)}
+            for table in find_all(tree, exp.Table):
+                if isinstance(table.this, exp.Identifier) and table.name not in own:
+                    raise _refusal(routine, f'reads "{table.name}"')
+            if self._names is None and find(tree, *_CLOCKS):
+                raise _refusal(routine, "reads the clock")
+            for call in find_all(tree, exp.Anonymous):
+                self._call(call, routine, names or fixed_names(routine, self._catalog))
+
+    def _call(self, call: exp.Expr, caller: RoutineDescriptor, names: Names) -> None:
+        number, overloads = routine_id_of(call), BY_NAME.get(call.name, ())
+        found = names.routines(dotted_name(call)) if number is None else [self._catalog.routine_by_id(number)]
+        for routine in filter(None, found):
+            self.routine(routine)
+        if found:
+            return
+        is_changing = call.name in _CLOCK_CALLS or (overloads and all(each.volatility is not Volatility.IMMUTABLE for each in overloads))
+        if any(each.has_effect for each in overloads) or (is_changing and self._names is None):
+            raise _refusal(caller, f"calls {call.name}()")
+
+
+def _refusal(routine: RoutineDescriptor, reason: str) -> FeatureNotSupportedError:
+    return FeatureNotSupportedError(
+        f"function {routine.signature} is not supported in this expression, because it {reason}",
+        hint="In constraints, generated columns and indexes, functions can only compute from their arguments.  A trigger can do more.",
+    )
+
+
+def _trees(routine: RoutineDescriptor) -> Iterator[object]:
+    """Yield the parsed statements of a body, with a query for each expression; None for what has no such tree."""
+    for text in [routine.body] if routine.language == "sql" else _texts(parse_program(routine.body)):
+        try:
+            yield from [None] if text is None else [statement.tree for statement in parse_body(text)]
+        except SqlError:
+            continue  # a call that reaches it gets the error
+
+
+def _texts(part: object) -> Iterator[str | None]:
+    """Yield the SQL in a part of a body in PL/pgSQL."""
+    match part:
+        case _ if isinstance(part, _WAITING):
+            yield None
+        case syntax.Command(query=syntax.Sql() as query) | syntax.Perform(query=query):
+            yield query.text
+        case syntax.OverRows(query=syntax.Sql() as query) | syntax.ReturnQuery(query=syntax.Sql() as query):
+            yield query.text
+        case syntax.Variable():
+            yield from _texts(part.default)
+        case syntax.Sql():
+            yield f"SELECT {part.text}"
+        case msgspec.Struct():
+            yield from _texts(msgspec.structs.astuple(part))
+        case tuple():
+            for item in part:
+                yield from _texts(item)

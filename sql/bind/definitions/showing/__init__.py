@@ -1,0 +1,1 @@
+"""Shows definitions as SQL, for dumps and clients.  Start with `display`."""

@@ -1,0 +1,417 @@
+"""Shows stored expressions and queries as SQL with the present names of all objects.
+
+    stored            SELECT t.a FROM public.t
+    t renamed         SELECT u.a FROM public.u
+    a renamed, too    SELECT u.b AS a FROM public.u
+    the same with USING, NATURAL, or a text of a released version:     SELECT a FROM (SELECT u.b AS a FROM public.u) AS t
+
+Invariants:
+- A shown text defines an equal expression or query, in a session with the search_path that it was shown for.
+- A query that is created from the text for a dump is shown as the same text.
+"""
+
+import contextlib
+import re
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+from sqlglot import exp
+
+from dsdb.sql.bind.context.binder import StatementBinder, value_scope
+from dsdb.sql.bind.context.session import Session
+from dsdb.sql.bind.definitions.queries import bind_alone, row_scope
+from dsdb.sql.bind.definitions.showing.extension_members import mark_extension_members, write_out_operators
+from dsdb.sql.bind.definitions.showing.implicit_casts import put_implicit_casts
+from dsdb.sql.bind.definitions.showing.operand_types import watch
+from dsdb.sql.bind.definitions.showing.written_tables import put_written_names
+from dsdb.sql.bind.definitions.standard_bodies import bind_body_statement
+from dsdb.sql.bind.definitions.stored_texts import identifier
+from dsdb.sql.bind.facts import IS_DOMAIN_VALUE, IS_JSON_PATH, OF_EXTENSION, QUALIFIERS, TAKES_JSON_PATH
+from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
+from dsdb.sql.bind.queries.scope import QueryScope
+from dsdb.sql.bind.scalars.binder import Scope
+from dsdb.sql.bind.scalars.routines.arguments import call_in
+from dsdb.sql.bind.stored.expression_printer import Level, Style
+from dsdb.sql.bind.stored.object_names import (
+    put_collation_names,
+    put_constant_names,
+    put_type_names,
+    type_of_name,
+)
+from dsdb.sql.bind.stored.printer import expression_text, query_text
+from dsdb.sql.bind.stored.reading import (
+    body_statements,
+    default_tree,
+    own_columns,
+    policy_condition,
+    stored_tree,
+    trigger_condition,
+    view_query,
+    with_present_types,
+)
+from dsdb.sql.bind.stored.references import reference_of
+from dsdb.sql.bind.stored.routine_names import put_routine_names
+from dsdb.sql.bind.writes.target_table import Target
+from dsdb.sql.bind.writes.triggers import condition_scope
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.code.domains import VALUE
+from dsdb.sql.catalog.code.extensions import EXTENSION_OF_CLASS, EXTENSION_OF_FUNCTION, EXTENSION_OF_OPERATOR
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.catalog.code.triggers import TriggerDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.policies import PolicyDescriptor
+from dsdb.sql.catalog.references import ViewReference
+from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
+from dsdb.sql.catalog.stored.texts import Use
+from dsdb.sql.errors import SqlError
+from dsdb.sql.functions.times.time_zones import moment_in_zone, text_in_zone
+from dsdb.sql.parse.dialect.nodes import PrefixOperator, symbol_of
+from dsdb.sql.parse.dialect.printing import sql_of
+from dsdb.sql.parse.parser import parse_expression
+from dsdb.sql.parse.trees import copy_of, find, find_all, walk
+from dsdb.sql.parse.writes import WRITES
+from dsdb.sql.text.names import quoted_name, quoted_text
+from dsdb.sql.types.sql_type import DEFINITIONS, TEXT, TIMESTAMPTZ, SqlType
+from dsdb.sql.types.times.time_fields import clock_word
+
+_WITHOUT_OPERANDS = (exp.Column, exp.Identifier, exp.Literal, exp.Boolean, exp.Cast, exp.DataType)
+"""Most defaults and keys have only these nodes, and need no binding."""
+_EXTENSION_OF_NAME = {
+    "regtype": {each.entry.name: each.extension for each in DEFINITIONS.values() if each.extension},
+    "regproc": EXTENSION_OF_FUNCTION,
+    "regdictionary": {"unaccent": "unaccent"},
+}
+"""The extensions of the objects that constants of these types can name."""
+_MEMBER_NAME = re.compile(r"(?P<name>\w+)(?:\[\])?")
+_Bind = Callable[[exp.Expr, StatementBinder], object]
+"""Binds a tree in the context of its definition."""
+
+
+class Display(NamedTuple):
+    """Shows texts to one client.
+
+    names: objects that its search_path finds have no schema; zone: the time zone of constants; session: PostgreSQL's styles need one, to
+    bind the texts.
+    """
+
+    names: Names
+    style: Style = Style.PLAIN
+    zone: str = "UTC"
+    session: Session | None = None
+
+    def expression(self, text: str, table: TableDescriptor, level: Level = Level.OR) -> str:
+        """Show an expression of a table, in parentheses unless it binds as tightly as `level`."""
+        return expression_text(self._named(stored_tree(text, Use.DEFAULT, table, self.names), _in_row_of(table)), self.style, level)
+
+    def free_expression(self, text: str) -> str:
+        """Show an expression that belongs to no table, such as the default of an argument."""
+        return expression_text(self._named(default_tree(text, self.names), _in_scope(QueryScope((), ()))), self.style)
+
+    def of_domain(self, text: str, base: SqlType, level: Level = Level.OR) -> str:
+        """Show the default or a constraint of a domain over a type."""
+        tree = self._named(stored_tree(text, Use.DEFAULT, None, self.names), _in_scope(value_scope(base)))
+        for column in find_all(tree, exp.Column):
+            IS_DOMAIN_VALUE.set(column, column.name == VALUE)
+        return expression_text(tree, self.style, level)
+
+    def default(self, column: ColumnDescriptor, table: TableDescriptor) -> str | None:
+        """Show the DEFAULT of a column, or the sequence of its identity; None if it has neither."""
+        if column.identity is None:
+            # After DEFAULT, PostgreSQL's grammar has no conditions.
+            level = Level.SUM if self.style is Style.PLAIN else Level.OR
+            return None if column.default is None else self.expression(column.default, table, level)
+        sequence = self.names.catalog.sequence_by_id(column.identity.sequence_id)
+        if sequence is None:
+            return None
+        schema = self.names.schema_of(sequence)
+        is_visible = schema == PUBLIC_SCHEMA if self.style is Style.PLAIN else self.names.relation((sequence.name,)) == sequence
+        name = quoted_text(".".join(map(quoted_name, [sequence.name] if is_visible else [schema, sequence.name])))
+        return f"nextval({name})" if self.style is Style.PLAIN else f"nextval({name}::regclass)"
+
+    def listed_default(self, column: ColumnDescriptor, table: TableDescriptor) -> str | None:
+        """Show a DEFAULT in the spelling that programs know from SHOW COLUMNS: `LOWER('X')`, without types that literals get anyway."""
+        if column.identity is not None or column.default is None:
+            return self.default(column, table)
+        root = exp.Paren(this=self._named(stored_tree(column.default, Use.DEFAULT, table, self.names), _in_row_of(table)))
+        for cast in list(find_all(root, exp.Cast)):
+            is_implied = cast.parent is root or cast.to.sql().lower() in ("text", "regclass")
+            if cast.this.is_string and is_implied and not find(cast.to, exp.DataTypeParam):
+                cast.replace(cast.this)
+        exact = expression_text(root.this)
+        text = sql_of(root.this)
+        with contextlib.suppress(SqlError):
+            # sqlglot's generator changes the meaning of some trees.
+            if expression_text(parse_expression(text)) == exact:
+                return text
+        return exact
+
+    def key(self, text: str, table: TableDescriptor) -> str:
+        """Show an expression as a key of an index, where PostgreSQL puts all but calls into parentheses."""
+        tree, shown = stored_tree(text, Use.DEFAULT, table, self.names), self.expression(text, table)
+        if isinstance(tree, exp.Collate) and isinstance(tree.this, exp.Column):
+            return shown.removeprefix("(").removesuffix(")")
+        is_call = call_in(tree) is not None
+        return shown if is_call and self.style is not Style.PLAIN else f"({shown})"
+
+    def operator_class(self, name: str) -> str:
+        """Show the name of an operator class, with the schema of its extension where PostgreSQL needs that."""
+        qualifiers = () if self.style is Style.PLAIN else self.names.extension_qualifiers(EXTENSION_OF_CLASS.get(name))
+        return ".".join([*map(quoted_name, qualifiers), name])
+
+    def policy(self, table: TableDescriptor, policy: PolicyDescriptor, *, of_new_rows: bool) -> str | None:
+        """Show USING or WITH CHECK of a policy; None without the clause."""
+        if (policy.check if of_new_rows else policy.using) is None:
+            return None
+        tree = policy_condition(table, policy, self.names, of_new_rows=of_new_rows)
+        return expression_text(self._named(tree, lambda copy, binder: bind_alone(copy, row_scope(table, binder), binder)), self.style)
+
+    def trigger_condition(self, table: TableDescriptor, trigger: TriggerDescriptor) -> str:
+        """Show WHEN of a trigger."""
+        return expression_text(self._named(trigger_condition(table, trigger, self.names), _in_scope(condition_scope(table))), self.style)
+
+    def query(self, view: TableDescriptor) -> str:
+        """Show the query of a view."""
+        tree = self._named(view_query(view, self.names), lambda copy, binder: bind_alone(copy, None, binder))
+        return query_text(tree if self.style is Style.PLAIN else _with_output_names(tree, view), self.style)
+
+    def body(self, routine: RoutineDescriptor) -> str:
+        """Show a standard body: RETURN … or BEGIN ATOMIC … END."""
+        trees = [each.tree for each in body_statements(routine.body, routine.references) if isinstance(each.tree, exp.Expr)]
+        for at, tree in enumerate(trees):
+            tree = with_present_types(tree, self.names)
+            self._watch(tree, lambda copy, binder: bind_body_statement(copy, routine, binder), [each.type for each in routine.inputs])
+            put_written_names(tree, self.names)
+            trees[at] = _with_argument_names(self._named(tree, None), routine)
+        if routine.is_return_body:
+            return f"RETURN {expression_text(trees[0].expressions[0].unalias(), self.style)}"
+        return "BEGIN ATOMIC\n" + "".join([f" {query_text(tree, self.style).lstrip()};\n" for tree in trees]) + "END"
+
+    def _watch(self, tree: exp.Expr, bind: _Bind, parameters: Sequence[SqlType] = ()) -> None:
+        """Find the types of a tree's operands, if the style needs them."""
+        session = self.session
+        if self.style is Style.PLAIN or session is None or all(isinstance(node, _WITHOUT_OPERANDS) for node in walk(tree)):
+            return
+
+        def bind_copy(copy: exp.Expr) -> None:
+            assert isinstance(self.names.catalog, Catalog), "a session sees a whole catalogue"
+            bind(copy, StatementBinder(self.names.catalog, session, (), 0).as_root())
+
+        watch(tree, bind_copy, parameters)
+
+    def _named(self, tree: exp.Expr, bind: _Bind | None) -> exp.Expr:
+        """Prepare a tree for the printer.  bind: None if the tree is watched already."""
+        if bind is not None:
+            self._watch(tree, bind)
+        root = exp.Paren(this=tree)
+        if self.style is not Style.PLAIN:
+            for item in [item for select in find_all(root, exp.Select) for item in select.expressions]:
+                if not isinstance(item, exp.Column | exp.Alias | exp.Star) and (name := output_name(item, None)) != UNNAMED:
+                    alias = item.replace(exp.Alias(alias=identifier(name)))
+                    alias.set("this", item)
+            mark_extension_members(root)
+            write_out_operators(root, self.names)
+            put_implicit_casts(root)
+        put_routine_names(root, self.names)
+        tree = next(root.iter_expressions()).pop()
+        for cast in find_all(tree, exp.Cast) if self.zone != "UTC" else ():
+            if cast.this.is_string and type_of_name(cast.to) == TIMESTAMPTZ and clock_word(cast.this.name) is None:
+                cast.this.set("this", text_in_zone(f":{self.zone}", moment_in_zone(":UTC", cast.this.name)))
+        put_constant_names(tree, self.names)
+        put_type_names(tree, self.names)
+        put_collation_names(tree, self.names)
+        _Tables(tree, self.names).put_names()
+        if self.style is not Style.PLAIN:
+            _cast_json_paths(tree)
+            _qualify_extensions(tree, self.names)
+        return tree
+
+
+def _in_scope(scope: Scope) -> _Bind:
+    return lambda tree, binder: binder.bind_scalar(tree, scope, "a definition")
+
+
+def _in_row_of(table: TableDescriptor) -> _Bind:
+    return lambda tree, binder: binder.bind_scalar(tree, Target(table, binder.database.name).stored_scope, "a definition")
+
+
+def _qualify_extensions(tree: exp.Expr, names: Names) -> None:
+    """Give the types and operators of extensions their schemas, where PostgreSQL needs them."""
+    for node in [node for node in walk(tree) if OF_EXTENSION.is_on(node)]:
+        QUALIFIERS.set(node, names.extension_qualifiers(OF_EXTENSION.of(node)))
+    for node in find_all(tree, exp.DataType, exp.Operator, PrefixOperator):
+        if not isinstance(node, exp.DataType):
+            extension = OF_EXTENSION.get(node) or EXTENSION_OF_OPERATOR.get(symbol_of(node))
+            QUALIFIERS.set(node, names.extension_qualifiers(extension))
+        elif (type_ := type_of_name(node)) is not None:
+            QUALIFIERS.set(node, names.extension_qualifiers(type_.definition.extension))
+    for cast in [cast for cast in find_all(tree, exp.Cast) if cast.this.is_string]:
+        _qualify_constant(cast, names)
+
+
+def _qualify_constant(cast: exp.Cast, names: Names) -> None:
+    """Put the schema into a constant that names a type, a function or a dictionary of an extension."""
+    call, type_, literal = cast.parent, type_of_name(cast.to), cast.this
+    kind = "" if type_ is None else str(type_)
+    if isinstance(call, exp.Anonymous) and call.name in ("ts_lexize", "unaccent") and (cast.index, len(call.expressions)) == (0, 2):
+        # In dsdb this argument is a text, which PostgreSQL would refuse.  Both take a literal without a type.
+        kind = "regdictionary"
+        cast.replace(literal)
+    if kind in _EXTENSION_OF_NAME and (found := _MEMBER_NAME.fullmatch(literal.name)):
+        qualifiers = names.extension_qualifiers(_EXTENSION_OF_NAME[kind].get(found["name"]))
+        literal.set("this", ".".join([*map(quoted_name, qualifiers), literal.name]))
+
+
+def _cast_json_paths(tree: exp.Expr) -> None:
+    """Give the paths of JSON functions and operators PostgreSQL's type.  In dsdb they are texts, which PostgreSQL would refuse."""
+    paths = [node.expression for node in find_all(tree, exp.Operator) if symbol_of(node) == "@?"]
+    paths += [node.expression for node in find_all(tree, exp.Operator) if TAKES_JSON_PATH.get(node)]
+    paths += [path for node in find_all(tree, exp.Anonymous) if node.name.startswith("jsonb_path_") for path in node.expressions[1:2]]
+    for path in paths:
+        if not isinstance(path, exp.Kwarg):
+            is_text = isinstance(path, exp.Cast) and type_of_name(path.to) == TEXT
+            cast = path if is_text else path.replace(exp.Cast(this=copy_of(path), to=exp.DataType.build("text")))
+            IS_JSON_PATH.put(cast.args["to"])
+
+
+def _with_argument_names(tree: exp.Expr, routine: RoutineDescriptor) -> exp.Expr:
+    """Put the names of a routine's arguments in the place of `$1` and its like; with the routine's name if there are columns too."""
+    items = [each.alias_or_name for each in find_all(tree, exp.Table, exp.TableAlias)]
+    for node in [] if routine.name in items else list(find_all(tree, exp.Parameter)):
+        name = routine.inputs[int(node.name) - 1].name
+        if name and node.find_ancestor(exp.Order, exp.Group, exp.Distinct) is None:
+            node.replace(_column(routine.name, name) if items else exp.Column(this=identifier(name)))
+    return tree
+
+
+def display_for_dumps(catalog: Catalog, table: TableDescriptor) -> Display:
+    """Return the display for SQL that any session can run: each object has its schema."""
+    database = catalog.descriptor("database", table.database_id)
+    # System tables are in no database.
+    return Display(Names(catalog, table.database_id, "" if database is None else database.name, ()))
+
+
+class _Tables:
+    """Gives the tables of a stored tree, and their columns, their present names."""
+
+    def __init__(self, tree: exp.Expr, names: Names) -> None:
+        self._tree = tree
+        self._names = names
+        self._own = set() if isinstance(tree, (exp.Query, exp.Values, *WRITES)) else set(map(id, own_columns(tree)))
+        self._columns = [node for node in find_all(tree, exp.Column) if id(node) not in self._own]
+        self._bare = self._bare_names(tree)
+        self._ctes = {cte.alias for cte in find_all(tree, exp.CTE)}
+        self._aliases = {alias.name for alias in find_all(tree, exp.TableAlias)}
+
+    def put_names(self) -> None:
+        """Change the tree in place."""
+        by_name: dict[str, list[exp.Table]] = {}
+        for node in find_all(self._tree, exp.Table):
+            by_name.setdefault(node.alias_or_name, []).append(node)
+        taken = {*by_name, *self._aliases, *self._bare}
+        for name, nodes in by_name.items():
+            references = [reference_of(node) for node in nodes]
+            others = sum(alias.name == name for alias in find_all(self._tree, exp.TableAlias)) - sum(bool(node.alias) for node in nodes)
+            # Then `name.column` certainly is a column of this table.
+            is_sure = not others and len({each and each.table_id for each in references}) == 1
+            qualified = [column for column in self._columns if column.table == name and not column.is_star] if is_sure else None
+            found = [(node, each, table) for node, each in zip(nodes, references) if each and (table := self._table_of(each))]
+            if found and qualified is not None and not any(self._is_misread(*each) for each in found):
+                table = found[0][2]
+                is_free = not any(node.alias for node in nodes) and table.name not in taken and name not in self._bare
+                taken.add(table.name)
+                renames = {old: table.column_by_id(number).name for _, each, _ in found for number, old in each.columns}
+                for column in qualified:
+                    _rename(column, table.name if is_free else name, renames.get(column.name, column.name))
+                for node in nodes:
+                    self._put_name(node, table, alias=None if is_free else name)
+            else:
+                for node, reference, table in found:
+                    self._put_columns(node, reference, table)
+
+    def _table_of(self, reference: ViewReference) -> TableDescriptor | None:
+        return self._names.catalog.table_by_id(reference.table_id)
+
+    def _bare_names(self, tree: exp.Expr) -> set[str]:
+        """Return the names without a table, which could stand for the column of any table."""
+        names = {node.name for node in find_all(tree, exp.Column) if not node.table and id(node) not in self._own}
+        return names | {name.name for join in find_all(tree, exp.Join) for name in join.args.get("using") or ()}
+
+    def _is_misread(self, node: exp.Table, reference: ViewReference, table: TableDescriptor) -> bool:
+        """Tell whether renamed or unused columns may change the meaning of a query, even if its qualified names follow them."""
+        present = {(column.column_id, column.name) for column in table.columns if not column.hidden}
+        changed = {name for _, name in present.symmetric_difference(reference.columns)}
+        reader = node.find_ancestor(exp.Select) or self._tree
+        takes_all = any(join.args.get("method") for join in find_all(reader, exp.Join)) or any(
+            item.is_star for select in find_all(reader, exp.Select) for item in select.expressions
+        )
+        return bool(changed and (takes_all or node.alias_column_names or changed & self._bare_names(reader)))
+
+    def _put_name(self, node: exp.Table, table: TableDescriptor, *, alias: str | None) -> None:
+        if alias not in (None, table.name) and not node.alias:
+            node.set("alias", exp.TableAlias(this=copy_of(node.this)))
+        if node.name != table.name:
+            node.set("this", identifier(table.name))
+        is_visible = self._names.relation((table.name,)) == table and table.name not in self._ctes
+        node.set("db", None if is_visible else identifier(self._names.schema_of(table)))
+
+    def _put_columns(self, node: exp.Table, reference: ViewReference, table: TableDescriptor) -> None:
+        """Name a table, in a sub-query that has its columns under their stored names if these have changed."""
+        is_renamed = any(table.column_by_id(number).name != old for number, old in reference.columns)
+        if not is_renamed and not self._is_misread(node, reference, table):
+            self._put_name(node, table, alias=node.alias_or_name)
+            return
+        alias, joins = node.args.get("alias") or exp.TableAlias(this=copy_of(node.this)), node.args.get("joins")
+        inner = exp.Table(this=copy_of(node.this), sample=node.args.get("sample"))
+        self._put_name(inner, table, alias=None)
+        outputs = [_aliased(_column(table.name, table.column_by_id(number).name), old) for number, old in reference.columns]
+        select = exp.Select(expressions=outputs or [exp.Literal.number(1)], from_=exp.From(this=inner))
+        node.replace(exp.Subquery(this=select, alias=alias, joins=joins))
+
+
+def _rename(column: exp.Column, table: str, name: str) -> None:
+    """Give a column other names.  As an output of a query it keeps its old one."""
+    old = column.name
+    if column.table != table:
+        column.set("table", identifier(table))
+    column.set("db", None)
+    column.set("catalog", None)
+    if name == old:
+        return
+    item: exp.Expr = column
+    while item.parent is not None and not isinstance(item.parent, exp.Select):
+        item = item.parent
+    before = output_name(item, None) if item.arg_key == "expressions" else None
+    column.set("this", identifier(name))
+    if before is not None and output_name(item, None) != before:
+        item.replace(_aliased(copy_of(item), before))
+
+
+def _with_output_names(tree: exp.Expr, view: TableDescriptor) -> exp.Expr:
+    """Return a view's query whose columns have the view's names, as pg_dump expects."""
+    names, first = [column.name for column in view.columns if not column.hidden], tree
+    while isinstance(first, exp.SetOperation | exp.Subquery):
+        first = first.this
+    items = first.expressions if isinstance(first, exp.Select) else []
+    if len(items) != len(names) or any(item.is_star for item in items):
+        is_same = isinstance(first, exp.Values) and names == [f"column{number}" for number in range(1, len(names) + 1)]
+        return tree if is_same else _wrapped(tree, view, names)
+    bare = {node.name for node in find_all(tree, exp.Column) if not node.table and node.find_ancestor(exp.Order, exp.Group, exp.Distinct)}
+    changes = [(old, new) for item, new in zip(items, names) if (old := output_name(item, None)) not in (new, UNNAMED)]
+    if any(bare.intersection(pair) for pair in changes):
+        return _wrapped(tree, view, names)
+    first.set("expressions", [_aliased(item.unalias(), name) for item, name in zip(items, names)])
+    return tree
+
+
+def _wrapped(tree: exp.Expr, view: TableDescriptor, names: list[str]) -> exp.Expr:
+    alias = exp.TableAlias(this=identifier(view.name), columns=list(map(identifier, names)))
+    outputs = [_column(view.name, name) for name in names]
+    return exp.Select(expressions=outputs, from_=exp.From(this=exp.Subquery(this=tree, alias=alias)))
+
+
+def _column(table: str, name: str) -> exp.Column:
+    return exp.Column(this=identifier(name), table=identifier(table))
+
+
+def _aliased(item: exp.Expr, name: str) -> exp.Expr:
+    return item if isinstance(item, exp.Column) and item.name == name else exp.Alias(this=item, alias=identifier(name))

@@ -1,0 +1,310 @@
+"""SQL text for the definitions of tables, views, sequences, indexes and constraints: what SHOW prints and a dump stores.
+
+    table ─▶ CREATE TABLE … (columns, constraints) ─▶ CREATE INDEX … for each index that belongs to no constraint
+
+An identity or serial column creates its sequence.  A table gets any other by CREATE SEQUENCE and OWNED BY, as pg_dump writes them.
+
+Invariants:
+- The statements make an equal table, in any database.  Ids may differ.
+- What a running schema change has not finished is left out.
+"""
+
+from collections.abc import Iterator, Mapping
+
+import msgspec
+
+from dsdb.sql.bind.definitions.row_ttl import ttl_parameters
+from dsdb.sql.bind.definitions.sequences import options_text
+from dsdb.sql.bind.definitions.showing.display import Display, display_for_dumps
+from dsdb.sql.bind.definitions.showing.trigger_text import timing_text, trigger_texts
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
+from dsdb.sql.catalog.code.named_types import named_type
+from dsdb.sql.catalog.descriptors import (
+    ColumnDescriptor,
+    ForeignKeyAction,
+    ForeignKeyDescriptor,
+    IndexColumn,
+    IndexDescriptor,
+    IndexState,
+    SequenceDescriptor,
+    TableDescriptor,
+)
+from dsdb.sql.catalog.options.storage_parameters import parameter_texts, with_clause
+from dsdb.sql.catalog.search_path import BUILT_IN_TYPE_NAMES, PUBLIC_SCHEMA, Names, schema_name
+from dsdb.sql.catalog.sequence_owners import has_default_name, owning_column
+from dsdb.sql.text.names import quoted_name, quoted_text
+from dsdb.sql.types.sql_type import SqlType, TypeName
+
+SERIALS = {TypeName.SMALLINT: "smallserial", TypeName.INT: "serial", TypeName.BIGINT: "bigserial"}
+
+
+class Constraint(msgspec.Struct, frozen=True, kw_only=True):
+    """A constraint of a table.  kind: as in PostgreSQL's information_schema; definition: SQL text that follows its name."""
+
+    name: str
+    kind: str
+    definition: str
+    is_valid: bool = True
+    storage: str = ""
+    """SQL text that follows the definition of a key: its storage parameters, and whether it is deferrable."""
+
+
+def create_table_text(table: TableDescriptor, catalog: Catalog, *, is_first: bool = False) -> str:
+    """Return the CREATE statement for an equal table or view, and those for its sequences, indexes, comments and triggers.
+
+    is_first: only what can precede the rows of all tables, for a dump.
+    """
+    if table.query is not None:
+        first = create_view_text(table, catalog)
+    else:
+        lines = [_column_text(table, column, catalog) for column in table.columns if not column.hidden]
+        lines += [
+            f"CONSTRAINT {quoted_name(found.name)} {found.definition}{found.storage}"
+            for found in constraints_of(table, catalog)
+            if not (is_first and is_later(found))
+        ]
+        body = ",\n".join(f"    {line}" for line in lines)
+        kind = "UNLOGGED TABLE" if table.is_unlogged else "TABLE"
+        parameters = [*table.parameters, *([] if is_first else ttl_parameters(table, catalog))]
+        first = f"CREATE {kind} {relation_name(table, catalog)} (\n{body}\n){with_clause(parameters)}"
+    texts = [first, *index_texts(table, catalog), *storage_texts(table, catalog)]
+    if not is_first:
+        separate = separate_sequences(table, catalog)
+        texts = [*[create_sequence_text(each, catalog) for each, _ in separate], *texts, *[owned_by for _, owned_by in separate]]
+        texts += [*comment_texts(table, catalog), *trigger_texts(table, catalog)]
+    return ";\n".join(texts)
+
+
+def is_later(constraint: Constraint) -> bool:
+    """Tell whether a dump adds a constraint after the rows: a foreign key, or one that some rows may violate."""
+    return constraint.kind == "FOREIGN KEY" or not constraint.is_valid
+
+
+def index_texts(table: TableDescriptor, catalog: Catalog) -> list[str]:
+    """Return the CREATE INDEX statements of a table."""
+    return [create_index_text(table, index, catalog) for index in shown_indexes(table) if not index.is_constraint]
+
+
+def storage_texts(table: TableDescriptor, catalog: Catalog) -> list[str]:
+    """Return the ALTER statement for the settings that CREATE has no clause for, if the table has any.  It needs the indexes."""
+    actions: list[str] = []
+    for column in table.columns:
+        settings = [f"STATISTICS {column.statistics_target}"] if column.statistics_target >= 0 else []
+        settings += [f"{word} {name}" for word, name in (("STORAGE", column.storage), ("COMPRESSION", column.compression)) if name]
+        settings += [f"({text})" for text in parameter_texts(column.parameters)]
+        actions += [f"ALTER {quoted_name(column.name)} SET {setting}" for setting in settings if not column.hidden]
+    for index in (table.primary, *shown_indexes(table)):
+        actions += [f"CLUSTER ON {quoted_name(index.name)}"] if index.is_clustered else []
+        actions += [f"REPLICA IDENTITY USING INDEX {quoted_name(index.name)}"] if index.is_replica_identity else []
+    if table.replica_identity in ("f", "n"):
+        actions.append(f"REPLICA IDENTITY {'FULL' if table.replica_identity == 'f' else 'NOTHING'}")
+    return [f"ALTER TABLE {relation_name(table, catalog)} {', '.join(actions)}"] if actions else []
+
+
+def comment_texts(table: TableDescriptor, catalog: Catalog) -> Iterator[str]:
+    """Yield the COMMENT statements of a table and its parts."""
+    name, schema = relation_name(table, catalog), catalog.schema_by_id(table.schema_id)
+    place = "" if schema is None else f"{quoted_name(schema.name)}."
+    kind = "TABLE" if table.query is None else "MATERIALIZED VIEW" if table.is_materialized else "VIEW"
+    found = [(f"{kind} {name}", table.comment)]
+    found += [(f"COLUMN {name}.{quoted_name(column.name)}", column.comment) for column in table.columns]
+    for index in (table.primary, *table.indexes):
+        is_index = index is not table.primary and not index.is_constraint
+        own = quoted_name(index.name)
+        found.append((f"INDEX {place}{own}" if is_index else f"CONSTRAINT {own} ON {name}", index.comment))
+        found.append((f"INDEX {place}{own}", index.index_comment))
+    found += [(f"CONSTRAINT {quoted_name(each.name)} ON {name}", each.comment) for each in table.row_constraints]
+    yield from (f"COMMENT ON {what} IS {quoted_text(text)}" for what, text in found if text is not None)
+
+
+def shown_indexes(table: TableDescriptor) -> list[IndexDescriptor]:
+    """Return the secondary indexes that statements can use."""
+    return [index for index in table.indexes if index.state is IndexState.PUBLIC]
+
+
+def type_name(type_: SqlType, catalog: Catalog) -> str:
+    """Return a type as SQL text.  A user's type has the name of its schema, unless that is `public` and no built-in type has its name."""
+    if type_.element is not None and type_.domain is None:
+        return f"{type_name(type_.element, catalog)}[]"
+    named = named_type(catalog.present_type(type_))
+    if named is None:
+        return str(type_)
+    schema = catalog.schema_by_id(named.schema_id)
+    if schema is None and named.name not in BUILT_IN_TYPE_NAMES:
+        return quoted_name(named.name)
+    return f"{PUBLIC_SCHEMA if schema is None else quoted_name(schema.name)}.{quoted_name(named.name)}"
+
+
+def create_composite_text(composite: CompositeDescriptor, catalog: Catalog) -> str:
+    """Return the statement that creates a composite type."""
+    names = Names(catalog, composite.database_id, "", ())
+    attributes = [
+        f"{quoted_name(name)} {type_name(type_, catalog)}{names.collate_clause(type_)}"
+        for name, type_ in zip(composite.names, composite.types)
+    ]
+    return f"CREATE TYPE {type_name(composite.defined_type, catalog)} AS ({', '.join(attributes)})"
+
+
+def _column_text(table: TableDescriptor, column: ColumnDescriptor, catalog: Catalog) -> str:
+    sequence = declared_sequence(table, column, catalog)
+    is_serial = sequence is not None and column.identity is not None and column.identity.is_default
+    words = [quoted_name(column.name), SERIALS[column.type.name] if is_serial else type_name(column.type, catalog)]
+    display = display_for_dumps(catalog, table)
+    words[-1] += display.names.collate_clause(column.type)
+    if not column.nullable:
+        words.append("NOT NULL")
+    default = display.default(column, table)
+    if sequence is not None and not is_serial:
+        always = column.identity is not None and column.identity.always
+        options = options_text(sequence, column.type)
+        if not has_default_name(table, column, sequence):
+            options = f"SEQUENCE NAME {quoted_name(sequence.name)} {options}".rstrip()
+        words.append(f"GENERATED {'ALWAYS' if always else 'BY DEFAULT'} AS IDENTITY{f' ({options})' if options else ''}")
+    elif default is not None and not is_serial:
+        words.append(f"DEFAULT {default}")
+    if column.generated is not None:
+        words.append(f"GENERATED ALWAYS AS ({display.expression(column.generated, table)}) STORED")
+    return " ".join(words)
+
+
+# ---- Indexes ----
+
+
+def create_index_text(table: TableDescriptor, index: IndexDescriptor, catalog: Catalog) -> str:
+    """Return the CREATE INDEX statement for an equal index."""
+    using = f" USING {index.method}" if index.method else " USING HASH" if index.buckets else ""
+    return index_text(table, index, relation_name(table, catalog) + using, display_for_dumps(catalog, table))
+
+
+def index_text(table: TableDescriptor, index: IndexDescriptor, place: str, display: Display) -> str:
+    """Return the CREATE INDEX statement for an index.  place: the table's name and the method, as SQL."""
+    unique = "UNIQUE " if index.refuses_duplicates else ""
+    text = f"CREATE {unique}INDEX {quoted_name(index.name)} ON {place} ({keys_text(table, index, display)})"
+    if index.stored:
+        text += f" INCLUDE ({_names(table, index.stored)})"
+    if index.refuses_duplicates and not index.nulls_distinct:
+        text += " NULLS NOT DISTINCT"
+    text += _with_text(index)
+    return text if index.predicate is None else f"{text} WHERE {display.expression(index.predicate, table)}"
+
+
+def _with_text(index: IndexDescriptor) -> str:
+    parameters = [*([f"buckets = {index.buckets}"] if index.buckets else []), *parameter_texts(index.parameters)]
+    return f" WITH ({', '.join(parameters)})" if parameters else ""
+
+
+def keys_text(table: TableDescriptor, index: IndexDescriptor, display: Display) -> str:
+    """Return the key of an index as SQL, without its parentheses."""
+    expressions = {found.column_id: display.key(found.text, table) for found in index.expressions}
+    classes = [display.operator_class(name) for name in index.operator_classes] or [""] * len(index.columns)
+    texts = [key_text(table, part, expressions, name) for part, name in zip(index.columns, classes)]
+    for at in index.other_nulls:
+        texts[at] += " NULLS LAST" if index.columns[at].descending else " NULLS FIRST"
+    return ", ".join(texts)
+
+
+def key_text(table: TableDescriptor, part: IndexColumn, expressions: Mapping[int, str], operator_class: str = "") -> str:
+    """Return a part of an index key as SQL.  expressions: those of the index as SQL, by column id."""
+    found = expressions.get(part.column_id)
+    text = quoted_name(table.column_by_id(part.column_id).name) if found is None else found
+    text = f"{text} {operator_class}" if operator_class else text
+    return f"{text} DESC" if part.descending else text
+
+
+def _names(table: TableDescriptor, column_ids: tuple[int, ...]) -> str:
+    return ", ".join([quoted_name(table.column_by_id(column_id).name) for column_id in column_ids])
+
+
+# ---- Constraints ----
+
+
+def constraints_of(table: TableDescriptor, catalog: Catalog) -> Iterator[Constraint]:
+    """Yield the constraints of a table, but not NOT NULL."""
+    primary, display = table.primary, display_for_dumps(catalog, table)
+    if table.query is None and not any(table.column_by_id(part.column_id).hidden for part in primary.columns):
+        # Buckets belong to the definition, because they have an effect.
+        hashed, storage = (f" USING HASH{_with_text(primary)}", "") if primary.buckets else ("", _with_text(primary))
+        definition = key_constraint_text(table, primary, display, is_primary=True) + hashed
+        yield Constraint(name=primary.name, kind="PRIMARY KEY", definition=definition, storage=storage)
+    for index in shown_indexes(table):
+        if index.is_constraint:
+            definition = key_constraint_text(table, index, display, is_primary=index.is_key)
+            kind, storage = "PRIMARY KEY" if index.is_key else "UNIQUE", with_clause(index.parameters)
+            yield Constraint(name=index.name, kind=kind, definition=definition, storage=storage + timing_text(index))
+    for check in table.checks:
+        if check.not_null is None:
+            definition = f"CHECK ({display.expression(check.expression, table)})"
+            yield Constraint(name=check.name, kind="CHECK", definition=definition, is_valid=check.is_valid)
+    for key in table.foreign_keys:
+        parent = table if key.parent_id == table.table_id else catalog.table_by_id(key.parent_id)
+        if parent is not None:
+            yield Constraint(
+                name=key.name,
+                kind="FOREIGN KEY",
+                definition=foreign_key_text(table, key, parent, relation_name(parent, catalog)),
+                is_valid=key.is_valid,
+            )
+
+
+def key_constraint_text(table: TableDescriptor, index: IndexDescriptor, display: Display, *, is_primary: bool) -> str:
+    """Return the text that follows the name of a PRIMARY KEY or UNIQUE constraint, without its storage."""
+    kind = "PRIMARY KEY" if is_primary else "UNIQUE" if index.nulls_distinct else "UNIQUE NULLS NOT DISTINCT"
+    included = f" INCLUDE ({_names(table, index.stored)})" if index.stored else ""
+    return f"{kind} ({keys_text(table, index, display)}){included}"
+
+
+def foreign_key_text(table: TableDescriptor, key: ForeignKeyDescriptor, parent: TableDescriptor, parent_name: str) -> str:
+    """Return the text that follows the name of a foreign key.  parent_name: as SQL."""
+    text = f"FOREIGN KEY ({_names(table, key.columns)}) REFERENCES {parent_name}({_names(parent, key.parent_columns)})"
+    if key.is_full:
+        text += " MATCH FULL"
+    for event, action in (("UPDATE", key.on_update), ("DELETE", key.on_delete)):
+        if action is not ForeignKeyAction.NO_ACTION:
+            text += f" ON {event} {action.value}"
+    if key.delete_columns:
+        text += f" ({_names(table, key.delete_columns)})"
+    return text + timing_text(key)
+
+
+def create_view_text(view: TableDescriptor, catalog: Catalog) -> str:
+    """Return the CREATE statement for an equal view."""
+    kind = "MATERIALIZED VIEW" if view.is_materialized else "VIEW"
+    columns = ", ".join([quoted_name(column.name) for column in view.columns if not column.hidden])
+    ending = "" if view.is_populated else " WITH NO DATA"
+    query = display_for_dumps(catalog, view).query(view)
+    return f"CREATE {kind} {relation_name(view, catalog)} ({columns}){with_clause(view.parameters)} AS {query}{ending}"
+
+
+def relation_name(table: TableDescriptor | SequenceDescriptor, catalog: Catalog) -> str:
+    """Return the name of a table, view or sequence, with its schema unless that is `public`."""
+    schema = schema_name(catalog, table)
+    return quoted_name(table.name) if schema == PUBLIC_SCHEMA else f"{quoted_name(schema)}.{quoted_name(table.name)}"
+
+
+def declared_sequence(table: TableDescriptor, column: ColumnDescriptor, catalog: Catalog) -> SequenceDescriptor | None:
+    """Return the sequence that a column's definition creates, as an identity or as serial; None if it creates none."""
+    sequence = None if column.identity is None else catalog.sequence_by_id(column.identity.sequence_id)
+    if column.identity is None or sequence is None or column.nullable or column.type.name not in SERIALS:
+        return None
+    if owning_column(table, sequence) != column:
+        return None
+    is_serial = has_default_name(table, column, sequence) and not options_text(sequence, column.type) and not sequence.is_unlogged
+    return sequence if is_serial or not column.identity.is_default else None
+
+
+def separate_sequences(table: TableDescriptor, catalog: Catalog) -> list[tuple[SequenceDescriptor, str]]:
+    """Return the sequences that a table's columns own without creating them, each with the statement that says so."""
+    found = []
+    for sequence in catalog.owned_sequences(table.table_id):
+        column = owning_column(table, sequence)
+        if column is not None and not column.hidden and declared_sequence(table, column, catalog) != sequence:
+            owner = f"{relation_name(table, catalog)}.{quoted_name(column.name)}"
+            found.append((sequence, f"ALTER SEQUENCE {relation_name(sequence, catalog)} OWNED BY {owner}"))
+    return found
+
+
+def create_sequence_text(sequence: SequenceDescriptor, catalog: Catalog) -> str:
+    """Return the CREATE statement for an equal sequence without an owner."""
+    kind = "UNLOGGED SEQUENCE" if sequence.is_unlogged else "SEQUENCE"
+    return f"CREATE {kind} {relation_name(sequence, catalog)} {options_text(sequence)}".rstrip()

@@ -1,0 +1,216 @@
+"""Makes the stored text of a new expression or query.  It binds the tree once, and writes what the binder has decided into it.
+
+    in Asia/Tokyo      m = 'calm' AND t.at > '2020-01-01'
+    stored             m = '8589934592'::pg_enum."57" AND at > '2019-12-31 15:00:00+00'::timestamp with time zone
+
+Invariants:
+- A stored text means the same in every session.  Only calls and casts of stable functions, such as now(), current_setting() and
+  `at::date`, depend on the session that runs them, as in PostgreSQL.
+- In a query, `*` is expanded, and tables and columns are qualified.
+
+Not here: which expressions a clause allows (`dsdb.sql.bind.definitions.expressions`).
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+
+from sqlglot import exp
+from sqlglot.dialects.dialect import Dialect
+
+from dsdb.sql.bind.queries.output_names import UNNAMED
+from dsdb.sql.bind.queries.scope import QueryScope
+from dsdb.sql.bind.queries.state import NamedTable
+from dsdb.sql.bind.scalars.binder import BindContext
+from dsdb.sql.bind.scalars.evaluate import compile_scalar
+from dsdb.sql.bind.scalars.scalar import bind_scalar
+from dsdb.sql.bind.stored.expression_printer import is_keyword_value
+from dsdb.sql.bind.stored.notes import Notes, noting
+from dsdb.sql.bind.stored.object_names import put_collation_ids, put_ids, put_type_names, resolve_types
+from dsdb.sql.bind.stored.printer import exact_text
+from dsdb.sql.bind.stored.reading import own_columns
+from dsdb.sql.bind.stored.routine_names import put_routine_id
+from dsdb.sql.bind.type_names import type_node
+from dsdb.sql.catalog.code.named_types import id_of_type
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.object_ids import object_oid
+from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
+from dsdb.sql.catalog.stored.texts import OID_END
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
+from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
+from dsdb.sql.errors import FeatureNotSupportedError, SqlError
+from dsdb.sql.parse.parser import parse_type
+from dsdb.sql.parse.trees import START, copy_of, without_positions
+from dsdb.sql.text.names import name_parts, quoted_name
+from dsdb.sql.types.search.configurations import REGCONFIG
+from dsdb.sql.types.sql_type import BOOL, INT, OBJECT_NAMES, SqlType, TypeName
+from dsdb.sql.types.text_format import format_text
+from dsdb.sql.types.times.time_fields import clock_word
+
+Bind = Callable[[exp.Expr], Mapping[int, NamedTable] | None]
+"""Binds a tree in its context.  Returns the tables that it names, by their positions."""
+
+_KEYWORDS = Dialect.get_or_raise("postgres").tokenizer_class.KEYWORDS
+_UNNAMED_TYPES = frozenset({TypeName.CHAR, TypeName.BIT, TypeName.RECORD, TypeName.UNKNOWN})
+"""Types that no cast can name without a length, or at all.  Their literals mean the same everywhere."""
+
+
+def resolved(
+    tree: exp.Expr,
+    bind: Bind,
+    names: Names,
+    now: int | None,
+    *,
+    is_query: bool = False,
+    only_enums: bool = False,
+    keeps_qualifiers: bool = False,
+) -> exp.Expr:
+    """Return a copy of a tree in which literals have types and final values, and names are resolved.  Raises the errors of `bind`.
+
+    now: the time for 'now' and 'today'; None leaves these words to each run.  only_enums: leave other literals and all columns alone.
+    keeps_qualifiers: the expression has two rows of its table, OLD and NEW.
+    """
+    root = exp.Paren(this=copy_of(tree))
+    nodes = list(root.dfs())
+    for number, node in enumerate(nodes):
+        START.set(node, number)
+    try:
+        with noting() as notes:
+            tables = bind(copy_of(root.this)) or {}
+    except SqlError:
+        bind(copy_of(tree))  # the same error, with its true position
+        raise
+    own = set() if is_query else set(map(id, own_columns(root)))
+    # A star of fields copies its row, so it comes after the row's parts.
+    order = sorted(enumerate(nodes, start=1), key=lambda each: -each[0] if each[0] in notes.fields else -len(nodes) - 1)
+    for position, node in order:
+        if node.is_string and len(types := notes.types.get(position, set())) == 1:
+            [type_] = types
+            if not only_enums or (type_.element or type_).labels is not None:
+                _put_type(node, type_, names, now)
+        elif position in notes.routines and isinstance(node, exp.Anonymous):
+            put_routine_id(node, notes.routines[position])
+        elif only_enums or keeps_qualifiers:
+            continue
+        elif id(node) in own:
+            _refuse_whole_row(node, position, notes)
+            node.replace(exp.Column(this=node.this))
+        elif isinstance(node, exp.Column | exp.Star):
+            _put_columns(node, position, notes)
+        elif isinstance(node, exp.Dot) and position in notes.fields:
+            _put_fields(node, notes.fields[position])
+        elif isinstance(node, exp.Dot):
+            _put_columns(node, position, notes)
+        elif isinstance(node, exp.Table) and position in tables:
+            node.set("catalog", None)
+            node.set("db", identifier(names.schema_of(tables[position].table)))
+    resolve_types(root, names.type)
+    put_collation_ids(root, names)
+    without_positions(root)
+    found: exp.Expr = root.this.pop()
+    return found
+
+
+def stored_text(tree: exp.Expr, names: Names, *, has_ids: bool, is_query: bool = False) -> str:
+    """Print a resolved tree to be stored.  has_ids: False while nodes may run that only read names.  Raises FeatureNotSupportedError."""
+    tree = copy_of(tree)
+    if has_ids:
+        put_ids(tree)
+    else:
+        put_type_names(tree, without_path(names))
+    return exact_text(tree, is_query=is_query)
+
+
+def without_path(names: Names) -> Names:
+    """Return the names of the same database without a search_path, so that each object needs its schema."""
+    return Names(names.catalog, names.database_id, names.database, ())
+
+
+def _refuse_whole_row(node: exp.Expr, position: int, notes: Notes) -> None:
+    """Refuse the row of a table in its own definition, where each new column would change it.  Released versions took it for JSON."""
+    if position in notes.rows and not (isinstance(node.parent, exp.Anonymous) and "json" in node.parent.name):
+        raise FeatureNotSupportedError("the definition of a table cannot use its whole row", hint="Name the columns, as in ROW(a, b).")
+
+
+def _put_type(literal: exp.Expr, type_: SqlType, names: Names, now: int | None) -> None:
+    """Give a literal its type, and the text that PostgreSQL shows for its value."""
+    if (type_.element or type_).name in _UNNAMED_TYPES and not id_of_type(type_):
+        return
+    literal.set("this", _final_text(literal.name, type_, names, now))
+    outer = literal
+    while isinstance(outer.parent, exp.Paren) and outer.parent.parent is not None:
+        outer = outer.parent
+    if isinstance(outer.parent, exp.Cast):
+        return
+    typed: exp.Expr
+    if type_ == BOOL:
+        typed = exp.Boolean(this=literal.name == "t")
+    elif type_ == INT and literal.name.isdigit():
+        typed = exp.Literal.number(literal.name)
+    else:
+        typed = exp.Cast(this=exp.Literal.string(literal.name), to=_type_node(type_))
+    # The type would give a column of a query another name.
+    outer.replace(exp.alias_(typed, UNNAMED, quoted=True) if isinstance(outer.parent, exp.Select) else typed)
+
+
+def _type_node(type_: SqlType) -> exp.DataType:
+    return type_node(type_) if id_of_type(type_) else parse_type(str(type_))
+
+
+def _final_text(text: str, type_: SqlType, names: Names, now: int | None) -> str:
+    if type_ == REGCONFIG and (found := names.configuration_in_text(text)) is not None:
+        return str(object_oid(found.configuration_id))
+    if type_.name in OBJECT_NAMES:
+        return text if text.isdecimal() or text == "-" else _object_text(text, type_, names)
+    if type_.is_text or type_ != type_.shown or (now is None and clock_word(text) is not None):
+        return text
+    value = compile_scalar(bind_scalar(exp.Literal.string(text), QueryScope((), ()), BindContext(), expected=type_), {})((), (now, 0))
+    return format_text(value, type_)
+
+
+def _object_text(text: str, type_: SqlType, names: Names) -> str:
+    """Return the oid of an object of a user; for other objects, a name that needs no search_path.  Raises UndefinedTableError."""
+    parts, number = name_parts(text), None
+    if type_.name is TypeName.REGTYPE and (found := names.type(parts)) is not None and found.labels is not None:
+        number = found.labels.type_id
+    elif type_.name is TypeName.REGNAMESPACE and parts[-1] != PUBLIC_SCHEMA:
+        number = names.schema_id(parts[-1])
+    elif type_.name is TypeName.REGCLASS and set(parts[-2:-1]).isdisjoint(VIRTUAL_SCHEMAS):
+        if (index := names.index(parts)) is not None:
+            return f"{quoted_name(names.schema_of(index[0]))}.{quoted_name(index[1].name)}"
+        relation = names.relation(parts)
+        if relation is not None or parts[-1] not in CATALOG_TABLES:
+            relation = relation or names.table(parts)
+            number = relation.table_id if isinstance(relation, TableDescriptor) else relation.sequence_id
+    return text if number is None or not 0 < object_oid(number) < OID_END else str(object_oid(number))
+
+
+def _put_columns(node: exp.Expr, position: int, notes: Notes) -> None:
+    """Replace a name or `*` of a query by the qualified columns that it stands for."""
+    found = notes.columns.get(position)
+    if not found or None in found or is_keyword_value(node):
+        return
+    columns = [
+        exp.Column(this=identifier(parts[-1], is_free=len(parts) > 1), table=identifier(parts[0]) if len(parts) > 1 else None)
+        for parts in found
+        if parts is not None
+    ]
+    if node.is_star:
+        assert node.parent is not None, "an item of a SELECT"
+        assert node.index is not None, "an item of a SELECT"
+        items = node.parent.expressions
+        node.parent.set("expressions", [*items[: node.index], *columns, *items[node.index + 1 :]])
+    else:
+        columns[0].this.set("quoted", (node.expression if isinstance(node, exp.Dot) else node.this).args.get("quoted"))
+        node.replace(columns[0])
+
+
+def _put_fields(node: exp.Expr, names: Sequence[str]) -> None:
+    """Replace `(row).*` in a list by the fields that it stands for."""
+    assert node.parent is not None, "an item of a list"
+    assert node.index is not None, "an item of a list"
+    items, fields = node.parent.expressions, [exp.Dot(this=copy_of(node.this), expression=identifier(name, is_free=True)) for name in names]
+    node.parent.set("expressions", [*items[: node.index], *fields, *items[node.index + 1 :]])
+
+
+def identifier(name: str, *, is_free: bool = False) -> exp.Identifier:
+    """Make an identifier, in quotes if it is a keyword to released versions.  is_free: it follows a dot, where keywords are names."""
+    return exp.Identifier(this=name, quoted=not is_free and name.upper() in _KEYWORDS)

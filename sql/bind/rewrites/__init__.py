@@ -1,1 +1,0 @@
-"""Clauses that the binder writes with other SQL, so that no executor knows them."""

@@ -1,0 +1,126 @@
+"""Reads the name and the arguments of a parsed call: by position, by name, and after VARIADIC.
+
+make_interval(days => 2)   ─▶   make_interval(0, 0, 0, 2, 0, 0, 0)       for built-in functions, which take arguments by position only
+"""
+
+from typing import ClassVar, NamedTuple
+
+from sqlglot import exp
+
+from dsdb.sql.bind.scalars.binder import Binder, rule
+from dsdb.sql.bind.stored.routine_names import dotted_name
+from dsdb.sql.errors import SqlSyntaxError
+from dsdb.sql.functions import BY_NAME
+from dsdb.sql.parse.parser import parse_expression, position_of
+from dsdb.sql.parse.trees import copy_of, walk, without_positions
+
+_PATH = "target path vars='{}' silent=false"
+_MOMENT = "year month mday hour min sec"
+_ARGUMENTS = {
+    "make_interval": "years=0 months=0 weeks=0 days=0 hours=0 mins=0 secs=0",
+    "make_date": "year month day",
+    "make_time": "hour min sec",
+    "make_timestamp": _MOMENT,
+    "make_timestamptz": f"{_MOMENT} timezone",
+    "jsonb_set": "jsonb_in path replacement create_if_missing=true",
+    "jsonb_set_lax": "jsonb_in path replacement create_if_missing=true null_value_treatment='use_json_null'",
+    "jsonb_insert": "jsonb_in path replacement insert_after=false",
+    "parse_ident": "str strict=true",
+    **{f"jsonb_path_{name}": _PATH for name in ("exists", "match", "query", "query_array", "query_first")},
+    **{
+        f"{code}_{name}{suffix}": arguments
+        for code in ("json", "jsonb")
+        for name, arguments in (("each", "from_json"), ("array_elements", "from_json"), ("extract_path", "from_json path_elems"))
+        for suffix in ("", "_text")
+    },
+}
+
+ARGUMENT_NAMES: dict[str, dict[str, str | None]] = {
+    function: {name: default or None for name, _, default in (argument.partition("=") for argument in arguments.split())}
+    for function, arguments in _ARGUMENTS.items()
+}
+"""For each built-in function, PostgreSQL's names of its arguments in their order, each with the text of its default if it has one."""
+
+
+class WrittenCall(NamedTuple):
+    """A parsed call.  parts: its dotted name; names: of the last arguments; is_variadic: the last argument follows VARIADIC."""
+
+    node: exp.Expr
+    parts: tuple[str, ...]
+    arguments: tuple[exp.Expr, ...]
+    names: tuple[str, ...]
+    is_variadic: bool
+
+    @property
+    def position(self) -> int | None:
+        """Its position in the text."""
+        return position_of(self.node)
+
+    @property
+    def unnamed(self) -> int:
+        """The number of arguments that are given by position."""
+        return len(self.arguments) - len(self.names)
+
+
+def call_in(node: exp.Expr) -> exp.Expr | None:
+    """Return the call that a node is, with or without a schema; None if it is no call."""
+    if isinstance(node, exp.Dot) and all(isinstance(part, exp.Dot | exp.Identifier) for part in walk(node.this)):
+        node = node.expression
+    return node if isinstance(node, exp.Anonymous) else None
+
+
+def written_call(node: exp.Expr) -> WrittenCall:
+    """Read the name and the arguments of a call.  Raises SqlSyntaxError."""
+    arguments, names, is_variadic = list[exp.Expr](), list[str](), False
+    for argument in node.expressions:
+        if is_variadic:
+            raise SqlSyntaxError(
+                'syntax error at or near ","', hint="VARIADIC stands before the last argument.", position=position_of(node)
+            )
+        if isinstance(argument, exp.Kwarg):
+            if argument.name in names:
+                raise SqlSyntaxError(f'argument name "{argument.name}" used more than once', position=position_of(argument))
+            names.append(argument.name)
+            argument = argument.expression
+        elif names:
+            raise SqlSyntaxError("positional argument cannot follow named argument", position=position_of(argument))
+        is_variadic = isinstance(argument, exp.Variadic)
+        arguments.append(argument.this if is_variadic else argument)
+    return WrittenCall(node, dotted_name(node), tuple(arguments), tuple(names), is_variadic)
+
+
+def by_position(call: WrittenCall) -> list[exp.Expr] | None:
+    """Return the arguments for a built-in function in their order, with the defaults that it needs; None if it lacks one of the names."""
+    arguments = [*call.arguments[:-1], exp.Variadic(this=copy_of(call.arguments[-1]))] if call.is_variadic else list(call.arguments)
+    function = call.parts[-1]
+    named, arguments = dict(zip(call.names, arguments[call.unnamed :])), arguments[: call.unnamed]
+    for name, default in list(ARGUMENT_NAMES.get(function, {}).items())[call.unnamed :]:
+        if name in named:
+            arguments.append(named.pop(name))
+        elif default is not None and (named or (function in BY_NAME and not any(each.takes(len(arguments)) for each in BY_NAME[function]))):
+            arguments.append(without_positions(parse_expression(default)))
+        else:
+            break
+    return None if named else arguments
+
+
+class AlreadyBound(exp.Expression, exp.Func):
+    """A leaf of a parsed tree that stands for a bound value.  It holds the value in a tuple, which hides it from walks."""
+
+    arg_types: ClassVar = {}
+
+    @property
+    def value(self) -> exp.Expr:
+        """The bound value."""
+        value: exp.Expr = self.this[0]
+        return value
+
+
+def standing_for(bound: exp.Expr) -> exp.Expr:
+    """Return a parsed node that is bound as a copy of a bound one."""
+    return AlreadyBound(this=(bound,))
+
+
+@rule(AlreadyBound)
+def _bind_again(node: AlreadyBound, _: Binder) -> exp.Expr:
+    return copy_of(node.value)

@@ -1,0 +1,212 @@
+"""Binds a call that may mean a user's routine: finds the routine, and gives it a value for each input.
+
+    f(1, c => 'x')     ─▶   RoutineCall(f(a bigint, b int = 7, c date)),   1::bigint, 7, 'x'::date
+
+Invariants:
+- A name that no user's routine has in the search path costs one look-up for each schema, which the plan then depends on.
+- A call in a stored text means the same function in every session: a user's by its id, else the built-in one.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import call, declared_type, type_of
+from dsdb.sql.bind.facts import IS_BUILT_IN, ORIGIN, ROUTINE
+from dsdb.sql.bind.scalars.arrays import array_of_items
+from dsdb.sql.bind.scalars.binder import BindContext, Binder
+from dsdb.sql.bind.scalars.coerce import coerce, in_order_of, is_text_list
+from dsdb.sql.bind.scalars.collations import common_collation, has_collation
+from dsdb.sql.bind.scalars.routines.arguments import ARGUMENT_NAMES, WrittenCall, by_position, call_in, standing_for, written_call
+from dsdb.sql.bind.scalars.routines.polymorphism import choice_for, is_polymorphic, item_type
+from dsdb.sql.bind.scalars.routines.resolution import Candidate, call_text, choose_candidate, no_such_routine, parameters
+from dsdb.sql.bind.stored.notes import current_notes
+from dsdb.sql.bind.stored.reading import default_tree
+from dsdb.sql.bind.stored.routine_names import dotted_name, routine_id_of
+from dsdb.sql.catalog.code.extensions import CITEXT_FUNCTIONS, EXTENSION_OF_FUNCTION
+from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
+from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
+from dsdb.sql.errors import (
+    DatatypeMismatchError,
+    FeatureNotSupportedError,
+    InvalidSchemaNameError,
+    SqlError,
+    UndefinedObjectError,
+    WrongObjectTypeError,
+)
+from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.functions.sessions.routines import routine_key
+from dsdb.sql.parse.dialect.nodes import CatalogCall
+from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import START, at_position, find
+from dsdb.sql.types.sql_type import RECORD, TRIGGER, UNKNOWN, SqlType, array_of
+
+_IN_ANY_SCHEMA = frozenset({*EXTENSION_OF_FUNCTION, "gen_random_uuid", "_pg_expandarray"})
+"""Built-in functions that PostgreSQL also has outside pg_catalog."""
+
+
+class Resolved(NamedTuple):
+    """A call of a user's routine, with a bound value for each of its inputs."""
+
+    call: RoutineCall
+    arguments: list[exp.Expr]
+
+
+def resolve_call(node: exp.Expr, binder: Binder, *, is_procedure: bool = False) -> Resolved:
+    """Resolve a parsed call, with or without a schema, that only a user's routine can match.  Raises SqlErrors."""
+    written = written_call(call_in(node) or node)
+    resolved = _resolve(written, routines_for(written.node, binder.context), binder, has_built_in=False, is_procedure=is_procedure)
+    assert isinstance(resolved, Resolved), "no built-in function was among the candidates"
+    return resolved
+
+
+def routines_for(node: exp.Expr, context: BindContext) -> Sequence[RoutineDescriptor]:
+    """Return the users' routines that a call may mean.  Raises InvalidSchemaNameError."""
+    names, parts = context.names, dotted_name(node)
+    if (number := routine_id_of(node)) is not None:
+        found = None if names is None else names.catalog.routine_by_id(number)
+        # A check of the whole cluster binds the stored texts of other databases.
+        if names is None or found is None or (found.database_id != names.database_id and not _is_marked(node)):
+            raise UndefinedObjectError(f"function {number}, which a stored expression uses, does not exist")
+        return (found,)
+    if names is None or _is_marked(node):
+        return ()
+    if len(parts) > 1 and not context.has_schema(parts[-2]):
+        raise InvalidSchemaNameError(f'schema "{parts[-2]}" does not exist', position=position_of(node.parent))
+    return names.routines(parts)
+
+
+def _is_marked(node: exp.Expr) -> bool:
+    """Tell whether a call has the schema pg_catalog, or stands in a stored text."""
+    return isinstance(node, CatalogCall) or IS_BUILT_IN.is_on(node)
+
+
+def may_return_set(node: exp.Expr, context: BindContext) -> bool:
+    """Tell whether a parsed node may call a user's function that returns a set.  Raises InvalidSchemaNameError."""
+    return isinstance(node, exp.Anonymous) and any(each.returns_set for each in routines_for(node, context))
+
+
+def resolve_function(node: exp.Expr, binder: Binder, is_built_in: Callable[[str], bool]) -> Resolved | list[exp.Expr]:
+    """Resolve the call of a function.  For a built-in one, return its parsed arguments by position.  Raises SqlErrors."""
+    routines, parts = routines_for(node, binder.context), dotted_name(node)
+    is_plain = len(parts) == 1 or parts[-2] == PG_CATALOG or parts[-1] in _IN_ANY_SCHEMA
+    # A user's function of such a name hides the one of the extension.
+    is_plain |= parts[-1] in CITEXT_FUNCTIONS and not routines
+    has_names = node.name in ARGUMENT_NAMES or any(isinstance(each, exp.Kwarg) for each in node.expressions)
+    if is_plain and not routines and not has_names:
+        return list(node.expressions)
+    modified = next((each for each in node.expressions if isinstance(each, exp.Distinct | exp.Order | exp.Star)), None)
+    has_built_in = is_plain and is_built_in(parts[-1])
+    if modified is not None and has_built_in:
+        return list(node.expressions)
+    written = written_call(node)
+    if modified is not None:
+        words = f"{parts[-1]}(*)" if isinstance(modified, exp.Star) else "ORDER BY" if isinstance(modified, exp.Order) else "DISTINCT"
+        raise WrongObjectTypeError(f"{words} specified, but {parts[-1]} is not an aggregate function", position=written.position)
+    return _resolve(written, routines, binder, has_built_in=has_built_in, is_procedure=False)
+
+
+def _resolve(
+    written: WrittenCall, routines: Sequence[RoutineDescriptor], binder: Binder, *, has_built_in: bool, is_procedure: bool
+) -> Resolved | list[exp.Expr]:
+    names, kind = binder.context.names, "procedure" if is_procedure else "function"
+    if has_built_in and not routines and (arguments := by_position(written)) is not None:
+        return arguments
+    bound = list(map(binder.bind, written.arguments))
+    given = list(map(declared_type, bound))
+    if names is None:
+        raise no_such_routine(written, given, kind)
+    try:
+        chosen = choose_candidate(written, given, routines, names, has_built_in=has_built_in, kind=kind)
+    except SqlError:
+        # A client's list of texts may stand for an array of any type, as a text does for any value.
+        given = [UNKNOWN if is_text_list(each) else declared_type(each) for each in bound]
+        if given == list(map(declared_type, bound)):
+            raise
+        chosen = choose_candidate(written, given, routines, names, has_built_in=has_built_in, kind=kind)
+    if chosen.routine is None:
+        # Binding an argument with calls again would double the work at each level.
+        kept = [standing_for(value) if find(node, exp.Anonymous, exp.Query) else node for node, value in zip(written.arguments, bound)]
+        if (arguments := by_position(written._replace(arguments=tuple(kept)))) is None:
+            raise no_such_routine(written, given, kind)
+        return arguments
+    if chosen.routine.is_procedure is not is_procedure:
+        hint = "To call a function, use SELECT." if is_procedure else "To call a procedure, use CALL."
+        message = f"{call_text(written, given)} is {'not ' if is_procedure else ''}a procedure"
+        raise WrongObjectTypeError(message, hint=hint, position=written.position)
+    _note_call(written, chosen.routine, binder.context)
+    return _fitted(chosen.routine, chosen, bound, binder)
+
+
+def _note_call(written: WrittenCall, routine: RoutineDescriptor, context: BindContext) -> None:
+    """Check that a routine may be called, and note it for the plan or for the text that is going to be stored."""
+    notes, access = current_notes(), context.access
+    if access is not None and len(written.parts) > 1 and not _is_marked(written.node):
+        access.check_schema(routine)
+    # As in PostgreSQL, the users of a definition need the right, and not its author.
+    if access is not None and notes is None:
+        access.check_reached(routine, Right.EXECUTE)
+    if routine.result == TRIGGER:
+        raise FeatureNotSupportedError("trigger functions can only be called as triggers")
+    if notes is not None and written.position is not None:
+        if not START.is_on(written.node):
+            hint = f"Write {routine.name}(...)."
+            raise FeatureNotSupportedError("a stored definition cannot call a function as if it were a column", hint=hint)
+        notes.routines[written.position] = routine
+    context.called.append(routine)
+
+
+def _fitted(routine: RoutineDescriptor, chosen: Candidate, bound: Sequence[exp.Expr], binder: Binder) -> Resolved:
+    """Add the defaults, decide the polymorphic types, and convert the arguments."""
+    wanted = parameters(routine)
+    omitted = [at for at in range(len(wanted)) if at not in chosen.places]
+    values = [*bound, *[_default(wanted[at].default, binder) for at in omitted]]
+    choice = choice_for([*chosen.types, *[wanted[at].type for at in omitted]], list(map(type_of, values)))
+    if choice is None:
+        raise DatatypeMismatchError("arguments declared with polymorphic types are not all alike")
+    arguments = []
+    for at, parameter in enumerate(wanted):
+        if not parameter.is_input:
+            continue
+        own = [value for place, value in zip((*chosen.places, *omitted), values) if place == at]
+        if chosen.is_expanded and at == len(wanted) - 1:
+            item = choice.actual(item_type(parameter.type))
+            own = [coerce(array_of_items([_converted(each, item) for each in own], None, lambda each: each), array_of(item))]
+        arguments.append(_converted(own[0], choice.actual(parameter.type)))
+    inputs = iter(arguments)
+    # A parameter of the type `record` has the fields of its value.
+    types = [(next(inputs) if each.is_input else None, choice.actual(each.type)) for each in routine.arguments]
+    actual = tuple([type_of(value) if value is not None and type_ == RECORD else type_ for value, type_ in types])
+    resolved = Resolved(RoutineCall(routine, actual, choice.actual(routine.result)), arguments)
+    return _with_collation(resolved) if has_collation(arguments) else resolved
+
+
+def _with_collation(resolved: Resolved) -> Resolved:
+    """Give the inputs and the result of a call the collation of its arguments.  Raises CollationMismatchError."""
+    call, collation = resolved.call, common_collation(resolved.arguments)
+    types = [type_.with_collation(collation) if each.is_input else type_ for each, type_ in zip(call.routine.arguments, call.types)]
+    collated = RoutineCall(call.routine, tuple(types), call.result.with_collation(collation))
+    return Resolved(collated, in_order_of(collation, resolved.arguments))
+
+
+def _converted(value: exp.Expr, type_: SqlType) -> exp.Expr:
+    assert not is_polymorphic(type_), type_
+    return value if type_ == RECORD and type_of(value).is_row else coerce(value, type_, CastContext.ASSIGNMENT)
+
+
+def _default(text: str | None, binder: Binder) -> exp.Expr:
+    assert text is not None, "the candidate has a default for each omitted argument"
+    assert binder.context.names is not None, "they have found the routine"
+    return binder.bind(default_tree(text, binder.context.names))
+
+
+def call_node(resolved: Resolved, position: int | None, *, is_set: bool = False) -> exp.Expr:
+    """Make the node that the row executor awaits.  is_set: it is a set-returning call, with one value if the function returns no set."""
+    routine = resolved.call.routine
+    # The id makes calls of different routines unequal, and keeps their names apart from those of built-in functions.
+    node = exp.Anonymous(this=f"{routine.name}#{routine.routine_id}", expressions=resolved.arguments)
+    call(node, routine_key(routine.volatility, is_set=is_set), resolved.call.result, nullable=True)
+    ROUTINE.set(node, resolved.call)
+    return at_position(ORIGIN.set(node, object()), position)

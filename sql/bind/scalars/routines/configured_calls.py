@@ -1,0 +1,81 @@
+"""Binds the argument of a function of full-text search that names a user's configuration.
+
+    to_tsvector('fr', body)                ─▶  to_tsvector(<the mapping of fr>, body)
+    to_tsvector(language::regconfig, body) ─▶  to_tsvector(CONFIGURATION(language, <all mappings by name>), body)
+
+So neither the engine nor other nodes need the catalogue.
+
+Invariants:
+- Only these arguments have a mapping as their value.  It is never stored or shown.
+"""
+
+from collections.abc import Sequence
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import constant, constant_of, is_constant, type_of
+from dsdb.sql.bind.scalars.binder import Binder
+from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
+from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.stored.notes import note_type
+from dsdb.sql.bind.type_names import type_from
+from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.functions import BY_NAME
+from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.functions.search.conversion import CONFIGURATION_CALL
+from dsdb.sql.functions.search.dictionaries import value_of_mapping
+from dsdb.sql.parse.parser import position_of
+from dsdb.sql.text.names import name_parts, quoted_name
+from dsdb.sql.types.search.configurations import REGCONFIG, configuration_named
+from dsdb.sql.types.sql_type import TEXT
+
+
+def configuration_in(names: Names, text: str) -> str:
+    """Return the value that functions take for the name of any configuration.  Raises UndefinedObjectError."""
+    found = names.configuration_in_text(text)
+    return configuration_named(text) if found is None else value_of_mapping(found.mapping)
+
+
+def refuse_own_configuration(value: exp.Expr, binder: Binder) -> None:
+    """Check that a bound operand of a cast to REGCONFIG is not the name of a user's configuration.  Raises FeatureNotSupportedError."""
+    names = binder.context.names
+    if names is not None and names.configurations() and is_constant(value) and names.configuration_in_text(str(constant_of(value))):
+        message = "a text search configuration that is not built in can only be the first argument of a function"
+        raise FeatureNotSupportedError(message, position=position_of(value))
+
+
+def _bind_configuration(node: exp.Expr, binder: Binder) -> exp.Expr:
+    names, inner = binder.context.names, node.unnest() if isinstance(node, exp.Paren) else node
+    if names is None:
+        return binder.bind(node)
+    is_cast = isinstance(inner, exp.Cast) and type_from(inner.args["to"], binder.context.find_type) == REGCONFIG
+    value = binder.bind(inner.this if is_cast else node)
+    is_name = is_unknown(value) or (is_cast and type_of(value).is_text)
+    if is_constant(value) and (is_name or type_of(value).is_integer):
+        if (found := names.configuration_in_text(text := str(constant_of(value) or ""))) is not None:
+            names.check_usage(() if text.isdecimal() else name_parts(text), binder.context.access)
+            note_type(position_of(value), REGCONFIG)
+            return constant(value_of_mapping(found.mapping), REGCONFIG)
+    elif is_name and not binder.context.is_fixed and (own := names.configurations()):
+        values = {f"{quoted_name(names.schema_of(each))}.{quoted_name(each.name)}": value_of_mapping(each.mapping) for each in own}
+        values |= {quoted_name(each.name): value_of_mapping(each.mapping) for each in own if names.configuration((each.name,)) == each}
+        return make_call(CONFIGURATION_CALL, [coerce(value, TEXT), constant(msgspec.json.encode(values).decode(), TEXT)], None)
+    return coerce(value, REGCONFIG, CastContext.EXPLICIT) if is_cast else value
+
+
+def _bind_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) -> exp.Expr:
+    rest = [binder.bind(argument) for argument in arguments[1:]]
+    firsts = {each.arguments[0] for each in BY_NAME[node.name] if each.takes(len(arguments))}
+    # With three arguments, ts_headline() has either a configuration or options.
+    is_named = firsts == {"regconfig"} or ("regconfig" in firsts and not (type_of(rest[-1]).is_text or is_unknown(rest[-1])))
+    first = [_bind_configuration(each, binder) if is_named else binder.bind(each) for each in arguments[:1]]
+    return make_call(node.name, [*first, *rest], position_of(node))
+
+
+CONFIGURED_CALLS = {
+    CONFIGURATION_CALL: lambda _, arguments, binder: _bind_configuration(arguments[0], binder),
+    **{name: _bind_call for name, overloads in BY_NAME.items() if any(each.arguments[:1] == ("regconfig",) for each in overloads)},
+}
+"""Binds the parsed calls of these functions."""

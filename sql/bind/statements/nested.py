@@ -1,0 +1,89 @@
+"""The statements in the body of a routine, with its variables as their parameters.
+
+    SELECT a FROM t WHERE b = x + new.c      ─▶      SELECT a FROM t WHERE b = $1 + $2      variables: (x,), (new, c)
+
+A name stays in the tree, with the number of its parameter, because only the binder knows whether it is also a column.
+
+Invariants:
+- Statements share plans only if they have the same text and the same variables.
+"""
+
+from collections.abc import Callable, Sequence
+from functools import lru_cache
+from typing import Any, TypeAlias
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.context.binder import Compiled
+from dsdb.sql.bind.scalars.variables import assignment_query, keeping_oids, mark_variables
+from dsdb.sql.parse.parser import ParsedStatement, parse_body, parse_general
+from dsdb.sql.types.sql_type import SqlType
+from dsdb.storage.datum import Datum
+
+VariableName: TypeAlias = tuple[str, ...]
+"""A dotted name as it is written: ("x",), ("new", "id"), ("rec", "*"), ("$1",)."""
+
+ASSIGNMENTS_MAX = 1_024
+"""Size of the cache of `assignment_to`."""
+
+
+class KnownScalar(msgspec.Struct, frozen=True):
+    """The plan with which a statement was evaluated, and all that this depends on: the settings also stand for their session.
+
+    compute: None if it is no quick expression; values: returns the plan's parameters (`CachedPlan.values`).
+    """
+
+    settings: object
+    context: tuple[object, ...]
+    type: SqlType
+    compute: Compiled | None
+    values: Callable[[Sequence[Any], tuple[Datum, ...]], tuple[Datum, ...]]
+
+
+class NestedStatement(msgspec.Struct, eq=False):
+    """A statement of a routine.  variables: the names whose values are its parameters, in their order."""
+
+    parsed: ParsedStatement
+    variables: tuple[VariableName, ...]
+    last_scalar: KnownScalar | None = None
+    """Spares the next evaluation the look-up in the cache of plans, which takes longer than most expressions."""
+
+    @property
+    def text(self) -> str:
+        """Its text, with the names of the variables."""
+        return self.parsed.text
+
+    @property
+    def is_query(self) -> bool:
+        """Whether it is a SELECT, VALUES or TABLE."""
+        return isinstance(self.parsed.tree, exp.Query | exp.Values)
+
+
+def nested_statements(
+    text: str, *, is_variable: Callable[[VariableName], bool], conflict: str = "error", is_stored: bool = False
+) -> tuple[NestedStatement, ...]:
+    """Parse the statements of a text.  Raises as `parse_statements` does, and UndefinedParameterError.
+
+    conflict: the meaning of a name that is both a variable and a column: `error`, `use_variable` or `use_column`.
+    is_stored: the text is a part of a stored routine.
+    """
+    return tuple([nested_statement(parsed, is_variable, conflict) for parsed in (parse_body if is_stored else parse_general)(text)])
+
+
+def nested_statement(parsed: ParsedStatement, is_variable: Callable[[VariableName], bool], conflict: str = "error") -> NestedStatement:
+    """Do the same as `nested_statements` for a parsed statement, whose tree this changes."""
+    marked, variables = mark_variables(parsed, is_variable, conflict)
+    return NestedStatement(msgspec.structs.replace(marked, key=(parsed.text, variables, conflict)), variables)
+
+
+def for_variables(statement: NestedStatement) -> NestedStatement:
+    """Return a statement whose results keep types such as regclass, which clients get as text.  Use the given one no more."""
+    return NestedStatement(keeping_oids(statement.parsed), statement.variables)
+
+
+@lru_cache(maxsize=ASSIGNMENTS_MAX)
+def assignment_to(target: SqlType) -> NestedStatement:
+    """Return the query that converts its parameter as PL/pgSQL does: by an assignment cast, or else through its text."""
+    parsed = ParsedStatement(text=f"SELECT $1::{target}", tree=assignment_query(target), parameters=1, key=("assignment", target))
+    return NestedStatement(parsed, (("$1",),))

@@ -1,1 +1,0 @@
-"""The kinds of descriptors that the catalogue stores in one common way."""

@@ -1,0 +1,31 @@
+"""The list of all kinds of members."""
+
+import functools
+import operator
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, TypeAlias
+
+from dsdb.sql.catalog.code.collations import CollationDescriptor
+from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
+from dsdb.sql.catalog.code.domains import DomainDescriptor
+from dsdb.sql.catalog.code.extensions import ExtensionDescriptor
+from dsdb.sql.catalog.code.member import Member
+from dsdb.sql.catalog.code.range_types import RangeTypeDescriptor
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
+
+_DESCRIPTORS: tuple[type[Member], ...] = (
+    CollationDescriptor,
+    CompositeDescriptor,
+    ConfigurationDescriptor,
+    DomainDescriptor,
+    ExtensionDescriptor,
+    RangeTypeDescriptor,
+    RoutineDescriptor,
+)  # fmt: skip
+MEMBER_KINDS: Mapping[str, type[Member]] = {descriptor.KIND: descriptor for descriptor in _DESCRIPTORS}
+if TYPE_CHECKING:
+    AnyMember: TypeAlias = Member
+else:
+    AnyMember = functools.reduce(operator.or_, _DESCRIPTORS)
+    """The union of all kinds, for fields that are decoded."""

@@ -1,0 +1,1 @@
+"""The names and columns of the virtual tables."""

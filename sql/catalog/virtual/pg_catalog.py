@@ -1,0 +1,302 @@
+"""The virtual tables of schema `pg_catalog`: PostgreSQL's names, columns, types and oids.
+
+Invariants:
+- They show the session's database at the statement's version of the catalogue.
+- A table about something that dsdb lacks, such as pg_trigger, exists and is empty.
+- A user's table of the same name comes first, unless the schema is named.
+
+Not here: their rows (`execute.pg_catalog`), the oids of what users create (`object_ids`).
+"""
+
+from collections.abc import Iterator
+
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.virtual.information_schema import described, virtual_table_of
+from dsdb.sql.types.sql_type import (
+    BIGINT,
+    BOOL,
+    BYTEA,
+    DOUBLE,
+    INT,
+    INT2VECTOR,
+    INTERNAL_CHAR,
+    INTERVAL,
+    NAME,
+    NUMERIC,
+    OID,
+    OIDVECTOR,
+    REAL,
+    REGPROC,
+    REGTYPE,
+    SMALLINT,
+    TEXT,
+    TIMESTAMPTZ,
+    array_of,
+)
+
+PG_CATALOG = "pg_catalog"
+TABLE_OID = "tableoid"
+"""A column of all these tables that is not in `*`: the table's own oid."""
+
+_TYPES = {
+    "bool": BOOL,
+    "bool[]": array_of(BOOL),
+    "bytea": BYTEA,
+    "char": INTERNAL_CHAR,
+    "float4": REAL,
+    "float8": DOUBLE,
+    "float4[]": array_of(REAL),
+    "int2": SMALLINT,
+    "int2[]": array_of(SMALLINT),
+    "int2vector": INT2VECTOR,
+    "int4": INT,
+    "int8": BIGINT,
+    "interval": INTERVAL,
+    "name": NAME,
+    "numeric": NUMERIC,
+    "oid": OID,
+    "oid[]": array_of(OID),
+    "oidvector": OIDVECTOR,
+    "regproc": REGPROC,
+    "regtype": REGTYPE,
+    "regtype[]": array_of(REGTYPE),
+    "text[]": array_of(TEXT),
+    "timestamptz": TIMESTAMPTZ,
+}
+
+_COLUMNS = {
+    "pg_aggregate 2600": """
+        aggfnoid:regproc aggkind:char aggnumdirectargs:int2 aggtransfn:regproc aggfinalfn:regproc aggcombinefn:regproc
+        aggserialfn:regproc aggdeserialfn:regproc aggmtransfn:regproc aggminvtransfn:regproc aggmfinalfn:regproc aggfinalextra:bool
+        aggmfinalextra:bool aggfinalmodify:char aggmfinalmodify:char aggsortop:oid aggtranstype:oid aggtransspace:int4
+        aggmtranstype:oid aggmtransspace:int4 agginitval aggminitval""",
+    "pg_am 2601": "oid:oid amname:name amhandler:regproc amtype:char",
+    "pg_amop 2602": """
+        oid:oid amopfamily:oid amoplefttype:oid amoprighttype:oid amopstrategy:int2 amoppurpose:char amopopr:oid amopmethod:oid
+        amopsortfamily:oid""",
+    "pg_amproc 2603": "oid:oid amprocfamily:oid amproclefttype:oid amprocrighttype:oid amprocnum:int2 amproc:regproc",
+    "pg_attrdef 2604": "oid:oid adrelid:oid adnum:int2 adbin",
+    "pg_attribute 1249": """
+        attrelid:oid attname:name atttypid:oid attstattarget:int4 attlen:int2 attnum:int2 attndims:int4 attcacheoff:int4
+        atttypmod:int4 attbyval:bool attalign:char attstorage:char attcompression:char attnotnull:bool atthasdef:bool
+        atthasmissing:bool attidentity:char attgenerated:char attisdropped:bool attislocal:bool attinhcount:int4 attcollation:oid
+        attacl:text[] attoptions:text[] attfdwoptions:text[] attmissingval""",
+    "pg_auth_members 1261": "roleid:oid member:oid grantor:oid admin_option:bool",
+    "pg_authid 1260": """
+        oid:oid rolname:name rolsuper:bool rolinherit:bool rolcreaterole:bool rolcreatedb:bool rolcanlogin:bool
+        rolreplication:bool rolbypassrls:bool rolconnlimit:int4 rolpassword rolvaliduntil:timestamptz""",
+    "pg_available_extension_versions 12085": """
+        name:name version installed:bool superuser:bool trusted:bool relocatable:bool schema:name requires:text[] comment""",
+    "pg_available_extensions 12081": "name:name default_version installed_version comment",
+    "pg_cast 2605": "oid:oid castsource:oid casttarget:oid castfunc:oid castcontext:char castmethod:char",
+    "pg_class 1259": """
+        oid:oid relname:name relnamespace:oid reltype:oid reloftype:oid relowner:oid relam:oid relfilenode:oid reltablespace:oid
+        relpages:int4 reltuples:float4 relallvisible:int4 reltoastrelid:oid relhasindex:bool relisshared:bool relpersistence:char
+        relkind:char relnatts:int2 relchecks:int2 relhasrules:bool relhastriggers:bool relhassubclass:bool relrowsecurity:bool
+        relforcerowsecurity:bool relispopulated:bool relreplident:char relispartition:bool relrewrite:oid relfrozenxid:int8
+        relminmxid:int8 relacl:text[] reloptions:text[] relpartbound""",
+    "pg_collation 3456": """
+        oid:oid collname:name collnamespace:oid collowner:oid collprovider:char collisdeterministic:bool collencoding:int4
+        collcollate collctype colliculocale collversion""",
+    "pg_constraint 2606": """
+        oid:oid conname:name connamespace:oid contype:char condeferrable:bool condeferred:bool convalidated:bool conrelid:oid
+        contypid:oid conindid:oid conparentid:oid confrelid:oid confupdtype:char confdeltype:char confmatchtype:char
+        conislocal:bool coninhcount:int4 connoinherit:bool conkey:int2[] confkey:int2[] conpfeqop:oid[] conppeqop:oid[]
+        conffeqop:oid[] confdelsetcols:int2[] conexclop:oid[] conbin""",
+    "pg_conversion 2607": """
+        oid:oid conname:name connamespace:oid conowner:oid conforencoding:int4 contoencoding:int4 conproc:regproc condefault:bool""",
+    "pg_cursors 12077": "name statement is_holdable:bool is_binary:bool is_scrollable:bool creation_time:timestamptz",
+    "pg_database 1262": """
+        oid:oid datname:name datdba:oid encoding:int4 datlocprovider:char datistemplate:bool datallowconn:bool datconnlimit:int4
+        datfrozenxid:int8 datminmxid:int8 dattablespace:oid datcollate datctype daticulocale datcollversion datacl:text[]""",
+    "pg_db_role_setting 2964": "setdatabase:oid setrole:oid setconfig:text[]",
+    "pg_default_acl 826": "oid:oid defaclrole:oid defaclnamespace:oid defaclobjtype:char defaclacl:text[]",
+    "pg_depend 2608": "classid:oid objid:oid objsubid:int4 refclassid:oid refobjid:oid refobjsubid:int4 deptype:char",
+    "pg_description 2609": "objoid:oid classoid:oid objsubid:int4 description",
+    "pg_enum 3501": "oid:oid enumtypid:oid enumsortorder:float4 enumlabel:name",
+    "pg_event_trigger 3466": "oid:oid evtname:name evtevent:name evtowner:oid evtfoid:oid evtenabled:char evttags:text[]",
+    "pg_extension 3079": """
+        oid:oid extname:name extowner:oid extnamespace:oid extrelocatable:bool extversion extconfig:oid[] extcondition:text[]""",
+    "pg_foreign_data_wrapper 2328": "oid:oid fdwname:name fdwowner:oid fdwhandler:oid fdwvalidator:oid fdwacl:text[] fdwoptions:text[]",
+    "pg_foreign_server 1417": "oid:oid srvname:name srvowner:oid srvfdw:oid srvtype srvversion srvacl:text[] srvoptions:text[]",
+    "pg_foreign_table 3118": "ftrelid:oid ftserver:oid ftoptions:text[]",
+    "pg_group 12010": "groname:name grosysid:oid grolist:oid[]",
+    "pg_get_keywords 1686": "word catcode:char barelabel:bool catdesc baredesc",
+    "pg_index 2610": """
+        indexrelid:oid indrelid:oid indnatts:int2 indnkeyatts:int2 indisunique:bool indnullsnotdistinct:bool indisprimary:bool
+        indisexclusion:bool indimmediate:bool indisclustered:bool indisvalid:bool indcheckxmin:bool indisready:bool indislive:bool
+        indisreplident:bool indkey:int2vector indcollation:oidvector indclass:oidvector indoption:int2vector indexprs indpred""",
+    "pg_indexes 12043": "schemaname:name tablename:name indexname:name tablespace:name indexdef",
+    "pg_inherits 2611": "inhrelid:oid inhparent:oid inhseqno:int4 inhdetachpending:bool",
+    "pg_init_privs 3394": "objoid:oid classoid:oid objsubid:int4 privtype:char initprivs:text[]",
+    "pg_language 2612": """
+        oid:oid lanname:name lanowner:oid lanispl:bool lanpltrusted:bool lanplcallfoid:oid laninline:oid lanvalidator:oid
+        lanacl:text[]""",
+    "pg_largeobject_metadata 2995": "oid:oid lomowner:oid lomacl:text[]",
+    "pg_locks 12073": """
+        locktype database:oid relation:oid page:int4 tuple:int2 virtualxid transactionid:int8 classid:oid objid:oid objsubid:int2
+        virtualtransaction pid:int4 mode granted:bool fastpath:bool waitstart:timestamptz""",
+    "pg_matviews 12038": """
+        schemaname:name matviewname:name matviewowner:name tablespace:name hasindexes:bool ispopulated:bool definition""",
+    "pg_namespace 2615": "oid:oid nspname:name nspowner:oid nspacl:text[]",
+    "pg_opclass 2616": """
+        oid:oid opcmethod:oid opcname:name opcnamespace:oid opcowner:oid opcfamily:oid opcintype:oid opcdefault:bool
+        opckeytype:oid""",
+    "pg_operator 2617": """
+        oid:oid oprname:name oprnamespace:oid oprowner:oid oprkind:char oprcanmerge:bool oprcanhash:bool oprleft:oid oprright:oid
+        oprresult:oid oprcom:oid oprnegate:oid oprcode:regproc oprrest:regproc oprjoin:regproc""",
+    "pg_opfamily 2753": "oid:oid opfmethod:oid opfname:name opfnamespace:oid opfowner:oid",
+    "pg_parameter_acl 6243": "oid:oid parname paracl:text[]",
+    "pg_partitioned_table 3350": """
+        partrelid:oid partstrat:char partnatts:int2 partdefid:oid partattrs:int2vector partclass:oidvector partcollation:oidvector
+        partexprs""",
+    "pg_policies 12018": "schemaname:name tablename:name policyname:name permissive roles:text[] cmd qual with_check",
+    "pg_policy 3256": """
+        oid:oid polname:name polrelid:oid polcmd:char polpermissive:bool polroles:oid[] polqual polwithcheck""",
+    "pg_prepared_statements 12095": """
+        name statement prepare_time:timestamptz parameter_types:regtype[] from_sql:bool generic_plans:int8 custom_plans:int8""",
+    "pg_prepared_xacts 12090": "transaction:int8 gid prepared:timestamptz owner:name database:name",
+    "pg_proc 1255": """
+        oid:oid proname:name pronamespace:oid proowner:oid prolang:oid procost:float4 prorows:float4 provariadic:oid
+        prosupport:regproc prokind:char prosecdef:bool proleakproof:bool proisstrict:bool proretset:bool provolatile:char
+        proparallel:char pronargs:int2 pronargdefaults:int2 prorettype:oid proargtypes:oidvector proallargtypes:oid[]
+        proargmodes:text[] proargnames:text[] proargdefaults protrftypes:oid[] prosrc probin prosqlbody proconfig:text[]
+        proacl:text[]""",
+    "pg_publication 6104": """
+        oid:oid pubname:name pubowner:oid puballtables:bool pubinsert:bool pubupdate:bool pubdelete:bool pubtruncate:bool
+        pubviaroot:bool""",
+    "pg_publication_namespace 6237": "oid:oid pnpubid:oid pnnspid:oid",
+    "pg_publication_rel 6106": "oid:oid prpubid:oid prrelid:oid prqual prattrs:int2vector",
+    "pg_publication_tables 12068": "pubname:name schemaname:name tablename:name attnames:text[] rowfilter",
+    "pg_range 3541": """
+        rngtypid:oid rngsubtype:oid rngmultitypid:oid rngcollation:oid rngsubopc:oid rngcanonical:regproc rngsubdiff:regproc""",
+    "pg_replication_slots 12257": """
+        slot_name:name plugin:name slot_type datoid:oid database:name temporary:bool active:bool active_pid:int4 xmin:int8
+        catalog_xmin:int8 restart_lsn confirmed_flush_lsn wal_status safe_wal_size:int8 two_phase:bool""",
+    "pg_rewrite 2618": "oid:oid rulename:name ev_class:oid ev_type:char ev_enabled:char is_instead:bool ev_qual ev_action",
+    "pg_roles 12000": """
+        rolname:name rolsuper:bool rolinherit:bool rolcreaterole:bool rolcreatedb:bool rolcanlogin:bool rolreplication:bool
+        rolconnlimit:int4 rolpassword rolvaliduntil:timestamptz rolbypassrls:bool rolconfig:text[] oid:oid""",
+    "pg_rules 12023": "schemaname:name tablename:name rulename:name definition",
+    "pg_seclabel 3596": "objoid:oid classoid:oid objsubid:int4 provider label",
+    "pg_seclabels 12099": "objoid:oid classoid:oid objsubid:int4 objtype objnamespace:oid objname provider label",
+    "pg_sequence 2224": """
+        seqrelid:oid seqtypid:oid seqstart:int8 seqincrement:int8 seqmax:int8 seqmin:int8 seqcache:int8 seqcycle:bool""",
+    "pg_sequences 12048": """
+        schemaname:name sequencename:name sequenceowner:name data_type:regtype start_value:int8 min_value:int8 max_value:int8
+        increment_by:int8 cycle:bool cache_size:int8 last_value:int8""",
+    "pg_settings 12104": """
+        name setting unit category short_desc extra_desc context vartype source min_val max_val enumvals:text[] boot_val reset_val
+        sourcefile sourceline:int4 pending_restart:bool""",
+    "pg_shadow 12005": """
+        usename:name usesysid:oid usecreatedb:bool usesuper:bool userepl:bool usebypassrls:bool passwd valuntil:timestamptz
+        useconfig:text[]""",
+    "pg_shdepend 1214": "dbid:oid classid:oid objid:oid objsubid:int4 refclassid:oid refobjid:oid deptype:char",
+    "pg_shdescription 2396": "objoid:oid classoid:oid description",
+    "pg_shseclabel 3592": "objoid:oid classoid:oid provider label",
+    "pg_stat_activity 12222": """
+        datid:oid datname:name pid:int4 leader_pid:int4 usesysid:oid usename:name application_name client_addr client_hostname
+        client_port:int4 backend_start:timestamptz xact_start:timestamptz query_start:timestamptz state_change:timestamptz
+        wait_event_type wait_event state backend_xid:int8 backend_xmin:int8 query_id:int8 query backend_type""",
+    "pg_stat_all_indexes 12183": """
+        relid:oid indexrelid:oid schemaname:name relname:name indexrelname:name idx_scan:int8 idx_tup_read:int8 idx_tup_fetch:int8""",
+    "pg_stat_all_tables 12142": """
+        relid:oid schemaname:name relname:name seq_scan:int8 seq_tup_read:int8 idx_scan:int8 idx_tup_fetch:int8 n_tup_ins:int8
+        n_tup_upd:int8 n_tup_del:int8 n_tup_hot_upd:int8 n_live_tup:int8 n_dead_tup:int8 n_mod_since_analyze:int8
+        n_ins_since_vacuum:int8 last_vacuum:timestamptz last_autovacuum:timestamptz last_analyze:timestamptz
+        last_autoanalyze:timestamptz vacuum_count:int8 autovacuum_count:int8 analyze_count:int8 autoanalyze_count:int8""",
+    "pg_stat_database 12266": """
+        datid:oid datname:name numbackends:int4 xact_commit:int8 xact_rollback:int8 blks_read:int8 blks_hit:int8 tup_returned:int8
+        tup_fetched:int8 tup_inserted:int8 tup_updated:int8 tup_deleted:int8 conflicts:int8 temp_files:int8 temp_bytes:int8
+        deadlocks:int8 checksum_failures:int8 checksum_last_failure:timestamptz blk_read_time:float8 blk_write_time:float8
+        session_time:float8 active_time:float8 idle_in_transaction_time:float8 sessions:int8 sessions_abandoned:int8
+        sessions_fatal:int8 sessions_killed:int8 stats_reset:timestamptz""",
+    "pg_stat_gssapi 12253": "pid:int4 gss_authenticated:bool principal encrypted:bool",
+    "pg_stat_replication 12227": """
+        pid:int4 usesysid:oid usename:name application_name client_addr client_hostname client_port:int4 backend_start:timestamptz
+        backend_xmin:int8 state sent_lsn write_lsn flush_lsn replay_lsn write_lag:interval flush_lag:interval replay_lag:interval
+        sync_priority:int4 sync_state reply_time:timestamptz""",
+    "pg_stat_ssl 12249": "pid:int4 ssl:bool version cipher bits:int4 client_dn client_serial:numeric issuer_dn",
+    "pg_stat_statements 12900": """
+        userid:oid dbid:oid toplevel:bool queryid:int8 query plans:int8 total_plan_time:float8 min_plan_time:float8 max_plan_time:float8
+        mean_plan_time:float8 stddev_plan_time:float8 calls:int8 total_exec_time:float8 min_exec_time:float8 max_exec_time:float8
+        mean_exec_time:float8 stddev_exec_time:float8 rows:int8 shared_blks_hit:int8 shared_blks_read:int8 shared_blks_dirtied:int8
+        shared_blks_written:int8 local_blks_hit:int8 local_blks_read:int8 local_blks_dirtied:int8 local_blks_written:int8
+        temp_blks_read:int8 temp_blks_written:int8 blk_read_time:float8 blk_write_time:float8 temp_blk_read_time:float8
+        temp_blk_write_time:float8 wal_records:int8 wal_fpi:int8 wal_bytes:numeric""",
+    "pg_stat_user_indexes 12192": """
+        relid:oid indexrelid:oid schemaname:name relname:name indexrelname:name idx_scan:int8 idx_tup_read:int8 idx_tup_fetch:int8""",
+    "pg_stat_user_tables 12161": """
+        relid:oid schemaname:name relname:name seq_scan:int8 seq_tup_read:int8 idx_scan:int8 idx_tup_fetch:int8 n_tup_ins:int8
+        n_tup_upd:int8 n_tup_del:int8 n_tup_hot_upd:int8 n_live_tup:int8 n_dead_tup:int8 n_mod_since_analyze:int8
+        n_ins_since_vacuum:int8 last_vacuum:timestamptz last_autovacuum:timestamptz last_analyze:timestamptz
+        last_autoanalyze:timestamptz vacuum_count:int8 autovacuum_count:int8 analyze_count:int8 autoanalyze_count:int8""",
+    "pg_statio_all_tables 12170": """
+        relid:oid schemaname:name relname:name heap_blks_read:int8 heap_blks_hit:int8 idx_blks_read:int8 idx_blks_hit:int8
+        toast_blks_read:int8 toast_blks_hit:int8 tidx_blks_read:int8 tidx_blks_hit:int8""",
+    "pg_statio_user_tables 12179": """
+        relid:oid schemaname:name relname:name heap_blks_read:int8 heap_blks_hit:int8 idx_blks_read:int8 idx_blks_hit:int8
+        toast_blks_read:int8 toast_blks_hit:int8 tidx_blks_read:int8 tidx_blks_hit:int8""",
+    "pg_statistic_ext 3381": """
+        oid:oid stxrelid:oid stxname:name stxnamespace:oid stxowner:oid stxstattarget:int4 stxkeys:int2vector stxkind:text[]
+        stxexprs""",
+    "pg_stats 12053": """
+        schemaname:name tablename:name attname:name inherited:bool null_frac:float4 avg_width:int4 n_distinct:float4
+        most_common_vals most_common_freqs:float4[] histogram_bounds correlation:float4 most_common_elems
+        most_common_elem_freqs:float4[] elem_count_histogram:float4[]""",
+    "pg_subscription 6100": """
+        oid:oid subdbid:oid subskiplsn:pg_lsn subname:name subowner:oid subenabled:bool subbinary:bool substream:bool
+        subtwophasestate:char subdisableonerr:bool subconninfo subslotname:name subsynccommit subpublications:text[]""",
+    "pg_tables 12033": """
+        schemaname:name tablename:name tableowner:name tablespace:name hasindexes:bool hasrules:bool hastriggers:bool
+        rowsecurity:bool""",
+    "pg_tablespace 1213": "oid:oid spcname:name spcowner:oid spcacl:text[] spcoptions:text[]",
+    "pg_timezone_names 12126": "name abbrev utc_offset:interval is_dst:bool",
+    "pg_transform 3576": "oid:oid trftype:oid trflang:oid trffromsql:regproc trftosql:regproc",
+    "pg_trigger 2620": """
+        oid:oid tgrelid:oid tgparentid:oid tgname:name tgfoid:oid tgtype:int2 tgenabled:char tgisinternal:bool tgconstrrelid:oid
+        tgconstrindid:oid tgconstraint:oid tgdeferrable:bool tginitdeferred:bool tgnargs:int2 tgattr:int2vector tgargs:bytea
+        tgqual tgoldtable:name tgnewtable:name""",
+    "pg_ts_config 3602": "oid:oid cfgname:name cfgnamespace:oid cfgowner:oid cfgparser:oid",
+    "pg_ts_config_map 3603": "mapcfg:oid maptokentype:int4 mapseqno:int4 mapdict:oid",
+    "pg_ts_dict 3600": "oid:oid dictname:name dictnamespace:oid dictowner:oid dicttemplate:oid dictinitoption",
+    "pg_ts_parser 3601": """
+        oid:oid prsname:name prsnamespace:oid prsstart:regproc prstoken:regproc prsend:regproc prsheadline:regproc
+        prslextype:regproc""",
+    "pg_ts_template 3764": "oid:oid tmplname:name tmplnamespace:oid tmplinit:regproc tmpllexize:regproc",
+    "pg_type 1247": """
+        oid:oid typname:name typnamespace:oid typowner:oid typlen:int2 typbyval:bool typtype:char typcategory:char
+        typispreferred:bool typisdefined:bool typdelim:char typrelid:oid typsubscript:regproc typelem:oid typarray:oid
+        typinput:regproc typoutput:regproc typreceive:regproc typsend:regproc typmodin:regproc typmodout:regproc
+        typanalyze:regproc typalign:char typstorage:char typnotnull:bool typbasetype:oid typtypmod:int4 typndims:int4
+        typcollation:oid typdefaultbin typdefault typacl:text[]""",
+    "pg_user 12014": """
+        usename:name usesysid:oid usecreatedb:bool usesuper:bool userepl:bool usebypassrls:bool passwd valuntil:timestamptz
+        useconfig:text[]""",
+    "pg_user_mapping 1418": "oid:oid umuser:oid umserver:oid umoptions:text[]",
+    "pg_user_mappings 12327": "umid:oid srvid:oid srvname:name umuser:oid usename:name umoptions:text[]",
+    "pg_views 12028": "schemaname:name viewname:name viewowner:name definition",
+}
+"""Columns by the table's name and oid.  A column without a type is text."""
+
+
+def _tables() -> Iterator[TableDescriptor]:
+    for key, text in _COLUMNS.items():
+        name, oid = key.split()
+        words = [word.partition(":") for word in text.split()]
+        columns = [ColumnDescriptor(column_id=at, name=word, type=_TYPES.get(type_, TEXT)) for at, (word, _, type_) in enumerate(words, 1)]
+        columns.append(ColumnDescriptor(column_id=len(columns) + 1, name=TABLE_OID, type=OID, hidden=True))
+        yield virtual_table_of(int(oid), name, columns)
+
+
+FUNCTION_TABLES = frozenset({"pg_get_keywords"})
+"""The tables that are written as calls of a function without arguments."""
+CALLABLE_TABLES = FUNCTION_TABLES | {"pg_available_extensions", "pg_timezone_names"}
+"""These, and the tables that can also be written so."""
+CATALOG_TABLES = {table.name: table for table in _tables()}
+"""By name."""
+
+
+def sequence_table(sequence: SequenceDescriptor) -> TableDescriptor:
+    """Return a sequence as a table with one row."""
+    return described(-sequence.sequence_id, sequence.name, "last_value% log_cnt% is_called?")

@@ -1,1 +1,0 @@
-"""Functions and operators of times of day with a zone."""

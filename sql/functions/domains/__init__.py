@@ -1,1 +1,0 @@
-"""The functions by which bound expressions check the values of domains (`checks`)."""

@@ -1,0 +1,1 @@
+"""Mathematical functions, and the formats of numbers."""

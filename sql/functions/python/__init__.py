@@ -1,1 +1,0 @@
-"""Users' functions in Python, as workers and the engine get them."""

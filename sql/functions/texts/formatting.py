@@ -1,0 +1,152 @@
+"""Functions that format values as text for people or for SQL: format(), quote_ident(), pg_size_pretty().
+
+parse_ident() takes a quoted name apart.
+"""
+
+import re
+from collections.abc import Sequence
+
+from dsdb.sql.errors import InvalidParameterError, InvalidTextError, NullNotAllowedError
+from dsdb.sql.functions.python_udfs import define_udf
+from dsdb.sql.functions.registry import define
+from dsdb.sql.functions.result_length import check_length
+from dsdb.sql.functions.texts.strings import quote_literal
+from dsdb.sql.text.names import quoted_name
+from dsdb.sql.types.sql_type import TEXT, SqlType
+
+_SPECIFIER = re.compile(r"(?:(\d+)\$)?(-*)(?:(\d+)|(\*)(?:(\d+)\$)?)?(.?)", re.DOTALL)
+_HINT = 'For a single "%" use "%%".'
+
+
+def _format(template: str | None, *values: str | None) -> str | None:
+    """Put values into a template: %s as they are, %I as names, %L as literals."""
+    if template is None:
+        return None
+    parts: list[str] = []
+    at, used = 0, 0
+
+    def value(position: str | None) -> str | None:
+        nonlocal used
+        used = int(position) if position else used + 1
+        if not used:
+            raise InvalidParameterError("format specifies argument 0, but arguments are numbered from 1")
+        if used > len(values):
+            raise InvalidParameterError("too few arguments for format()")
+        return values[used - 1]
+
+    while (begin := template.find("%", at)) >= 0:
+        parts.append(template[at:begin])
+        found = _SPECIFIER.match(template, begin + 1)
+        assert found is not None, "every part is optional"
+        at = found.end()
+        position, minus, width_text, star, star_position, kind = found.groups()
+        if kind == "%":
+            parts.append("%")
+            continue
+        if not kind:
+            raise InvalidParameterError("unterminated format() type specifier", hint=_HINT)
+        width = _width(value(star_position)) if star else int(width_text or 0)
+        if kind not in "sIL":
+            raise InvalidParameterError(f'unrecognized format() type specifier "{kind}"', hint=_HINT)
+        shown = _shown(kind, value(position))
+        check_length(abs(width))
+        parts.append(shown.ljust(abs(width)) if minus or width < 0 else shown.rjust(width))
+    text = "".join([*parts, template[at:]])
+    check_length(len(text))
+    return text
+
+
+def _width(text: str | None) -> int:
+    if text is None:
+        return 0
+    if not re.fullmatch(r"\s*[+-]?\d{1,9}\s*", text):
+        raise InvalidTextError(f'invalid input syntax for type integer: "{text}"')
+    return int(text)
+
+
+def _shown(kind: str, value: str | None) -> str:
+    if kind == "I":
+        if value is None:
+            raise NullNotAllowedError("null values cannot be formatted as an SQL identifier")
+        return quoted_name(value)
+    if kind == "L":
+        return "NULL" if value is None else quote_literal(value)
+    return value or ""
+
+
+def _encoded(argument: str) -> str:
+    """Print SQL that gives a text, or a NULL, as text with its length before it."""
+    return f"(CASE WHEN {argument} IS NULL THEN '-' ELSE length({argument}) || ':' || {argument} END)"
+
+
+def _decoded(text: str) -> list[str | None]:
+    values: list[str | None] = []
+    at = 0
+    while at < len(text):
+        if text[at] == "-":
+            values.append(None)
+            at += 1
+        else:
+            end = text.index(":", at)
+            length = int(text[at:end])
+            values.append(text[end + 1 : end + 1 + length])
+            at = end + 1 + length
+    return values
+
+
+_ENGINE_FORMAT = define_udf("format(text,text)", [TEXT, TEXT], TEXT, lambda template, values: _format(template, *_decoded(values)))
+
+
+def _engine_format(arguments: Sequence[str], _: Sequence[SqlType], __: SqlType) -> str:
+    # The engine calls Python functions with a fixed number of arguments, so all values are in one text.
+    return f"{_ENGINE_FORMAT}({arguments[0]}, concat('', {', '.join(map(_encoded, arguments[1:])) or chr(39) * 2}))"
+
+
+_NAME = re.compile(r'\s*(?:"((?:[^"]|"")*)"|([A-Za-z_\x80-\U0010ffff][\w$\x80-\U0010ffff]*))\s*', re.ASCII)
+_CAPITALS = {capital: capital + 32 for capital in range(ord("A"), ord("Z") + 1)}
+
+
+def _parsed_name(text: str, is_strict: bool = True) -> tuple[str, ...]:
+    """Return the parts of a qualified name.  is_strict: nothing may follow it."""
+    parts: list[str] = []
+    at = 0
+    while (found := _NAME.match(text, at)) and found[1] != "":
+        quoted, plain = found.groups()
+        parts.append(plain.translate(_CAPITALS) if quoted is None else quoted.replace('""', '"'))
+        at = found.end()
+        if text[at : at + 1] != ".":
+            if is_strict and at < len(text):
+                break
+            return tuple(parts)
+        at += 1
+    raise InvalidParameterError(f'string is not a valid identifier: "{text}"')
+
+
+_UNITS = ("kB", "MB", "GB", "TB", "PB")
+
+
+def _pretty_size(size: int) -> str:
+    """Print a number of bytes with a unit in which it is less than 10,240, as Postgres rounds it."""
+    if abs(size) < 10_240:
+        return f"{size} bytes"
+    sign, halves, unit = (-1 if size < 0 else 1), abs(size) >> 9, 0
+    while halves >= 20_479 and unit < len(_UNITS) - 1:
+        halves, unit = halves >> 10, unit + 1
+    return f"{sign * ((halves + 1) // 2)} {_UNITS[unit]}"
+
+
+define("format(text) -> text", engine=_engine_format, evaluate=_format, since=2)
+define("format(text, text...) -> text", engine=_engine_format, evaluate=_format, strict=False, since=2)
+define("FORMAT_ITEMS(text, text[]) -> text", engine="{udf}", evaluate=lambda text, items: _format(text, *(items or ())), strict=False)
+define("quote_ident(text) -> text", engine="{udf}", evaluate=quoted_name, since=2)
+define("parse_ident(text) -> text[]", engine="{udf}", evaluate=_parsed_name)
+define("parse_ident(text, bool) -> text[]", engine="{udf}", evaluate=_parsed_name)
+define(
+    "quote_nullable(text) -> text",
+    engine="{udf}",
+    evaluate=lambda text: "NULL" if text is None else quote_literal(text),
+    strict=False,
+    never_null=True,
+    since=2,
+)
+define("pg_size_pretty(int8) -> text", engine="{udf}", evaluate=_pretty_size, since=2)

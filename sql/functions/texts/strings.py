@@ -1,0 +1,381 @@
+"""Functions of text and bytea, LIKE, and the functions that use regular expressions.
+
+Positions and lengths count code points.
+
+Not here: how regular expressions are matched (`regex`).
+"""
+
+import base64
+import binascii
+import functools
+import hashlib
+import re
+from collections.abc import Callable, Sequence
+
+from dsdb.sql.errors import (
+    InvalidEscapeError,
+    InvalidParameterError,
+    InvalidTextError,
+    ProgramLimitError,
+    SubstringError,
+)
+from dsdb.sql.functions.python_udfs import define_udf
+from dsdb.sql.functions.registry import define
+from dsdb.sql.functions.result_length import RESULT_CHARS_MAX, check_length
+from dsdb.sql.functions.texts.regex import Options, matches, read_options, regexp_like, regexp_replace, regexp_substring, translate
+from dsdb.sql.types.builtin.bytea import escaped
+from dsdb.sql.types.builtin.strings import lower as lower
+from dsdb.sql.types.sql_type import BOOL, BYTEA, TEXT, SqlType
+from dsdb.sql.types.text_format import parse_text
+
+
+def upper(text: str) -> str:
+    """Convert to upper case character by character, as Postgres does: ß has no capital of one character, so it stays."""
+    changed = text.upper()
+    # If the length is the same, no letter has a capital of several characters.
+    return changed if len(changed) == len(text) else "".join(map(_capital, text))
+
+
+def _capital(char: str) -> str:
+    changed = char.upper()
+    if len(changed) > 1:
+        # ᾳ has an upper case form of two characters, but a title case form of one.
+        changed = char.title()
+    return changed if len(changed) == 1 else char
+
+
+def _initcap(text: str) -> str:
+    return re.sub(r"[^\W_]+", lambda word: upper(word[0][:1]) + lower(word[0][1:]), text)
+
+
+def _pad(text: str, length: int, fill: str, *, left: bool) -> str:
+    length = max(length, 0)
+    check_length(length)
+    if len(text) >= length or not fill:
+        return text[:length]
+    missing = length - len(text)
+    padding = (fill * (missing // len(fill) + 1))[:missing]
+    return padding + text if left else text + padding
+
+
+def _repeat(text: str, count: int) -> str:
+    check_length(len(text) * max(count, 0))
+    return text * max(count, 0)
+
+
+def _substring(text: str, start: int, length: int | None = None) -> str:
+    if length is None:
+        return text[max(start - 1, 0) :]
+    if length < 0:
+        raise SubstringError("negative substring length not allowed")
+    return text[max(start - 1, 0) : max(start - 1 + length, 0)]
+
+
+def _like_escape(pattern: str, escape: str) -> str:
+    """Return a pattern of LIKE with the backslash in place of another escape character, or of none."""
+    if len(escape) > 1:
+        raise InvalidEscapeError("invalid escape string", hint="Escape string must be empty or one character.")
+    special = rf"{re.escape(escape)}(.?)|\\" if escape else r"\\"
+    return re.sub(special, lambda found: "\\" + (found[1] if found.lastindex else "\\"), pattern, flags=re.DOTALL)
+
+
+def _engine_like(operator: str, arguments: Sequence[str], _: Sequence[SqlType], __: SqlType) -> str:
+    """Print LIKE or ILIKE.  Only without ESCAPE does the engine search for the parts of a constant pattern, which is much faster."""
+    escape = "" if re.fullmatch(r"'[^'\\]*'", arguments[1]) else " ESCAPE '\\'"
+    return f"({arguments[0]} {operator} {arguments[1]}{escape})"
+
+
+def _split_part(text: str, delimiter: str, field: int) -> str:
+    if field == 0:
+        raise InvalidParameterError("field position must not be zero")
+    parts = text.split(delimiter) if delimiter else [text]
+    index = field - 1 if field > 0 else field
+    return parts[index] if -len(parts) <= index < len(parts) else ""
+
+
+def _overlay(text: str, new: str, start: int, count: int | None = None) -> str:
+    if start <= 0:
+        raise SubstringError("negative substring length not allowed")
+    count = len(new) if count is None else count
+    return text[: start - 1] + new + text[max(start - 1 + count, 0) :]
+
+
+def _translate(text: str, source: str, target: str) -> str:
+    table: dict[int, str | None] = {}
+    for index, char in enumerate(source):
+        table.setdefault(ord(char), target[index] if index < len(target) else None)
+    return text.translate(table)
+
+
+def _chr(code: int) -> str:
+    if code == 0:
+        raise ProgramLimitError("null character not permitted")
+    if code < 0:
+        raise InvalidParameterError("character number must be positive")
+    if not 0 < code < 0x110000 or 0xD800 <= code < 0xE000:
+        raise ProgramLimitError(f"requested character not valid for encoding: {code}")
+    return chr(code)
+
+
+def _replace(text: str, old: str, new: str) -> str:
+    if not old:
+        return text
+    if len(new) > len(old) and len(text) * len(new) > RESULT_CHARS_MAX:
+        check_length(len(text) + text.count(old) * (len(new) - len(old)))
+    return text.replace(old, new)
+
+
+def _concat(*values: str | None) -> str:
+    return _join("", [value for value in values if value is not None])
+
+
+def _concat_ws(separator: str | None, *values: str | None) -> str | None:
+    return None if separator is None else _join(separator, [value for value in values if value is not None])
+
+
+def _join(separator: str, texts: Sequence[str]) -> str:
+    check_length(sum(map(len, texts)) + len(separator) * len(texts))
+    return separator.join(texts)
+
+
+def _encode(data: bytes, form: str) -> str:
+    if form == "hex":
+        return data.hex()
+    if form == "base64":
+        text = base64.b64encode(data).decode()
+        return "\n".join(text[start : start + 76] for start in range(0, len(text), 76))
+    if form == "escape":
+        return "".join("\\\\" if byte == 92 else f"\\{byte:03o}" if byte == 0 or byte >= 128 else chr(byte) for byte in data)
+    raise InvalidParameterError(f'unrecognized encoding: "{form}"')
+
+
+def _decode(text: str, form: str) -> bytes:
+    if form == "escape" and not text.startswith("\\x"):
+        data = parse_text(text, BYTEA)
+        assert isinstance(data, bytes)
+        return data
+    try:
+        if form == "hex":
+            return bytes.fromhex(text)
+        if form == "base64":
+            return base64.b64decode("".join(text.split()), validate=True)
+    except (ValueError, binascii.Error):
+        raise InvalidParameterError(f"invalid {form} text") from None
+    if form == "escape":
+        raise InvalidTextError("invalid input syntax for type bytea")
+    raise InvalidParameterError(f'unrecognized encoding: "{form}"')
+
+
+def quote_literal(text: str) -> str:
+    """Return a text as an SQL literal, with E before it if it has a backslash."""
+    quoted = text.replace("'", "''").replace("\\", "\\\\")
+    return f"E'{quoted}'" if "\\" in text else f"'{quoted}'"
+
+
+@functools.lru_cache(maxsize=256)
+def like_pattern(pattern: str, escape: str, ignore_case: bool) -> re.Pattern[str]:
+    """Compile a LIKE pattern.  ignore_case: the pattern is folded, and the caller must fold the text with `lower`.
+
+    Raises: InvalidEscapeError.
+    """
+    fold = lower if ignore_case else str
+    # The first match of the part between two % is always a valid choice.  The atomic groups (?>…) prevent backtracking, which would take
+    # far too long for a pattern with many %.
+    pieces: list[list[str]] = [[]]
+    index = 0
+    while index < len(pattern):
+        parts = pieces[-1]
+        char = pattern[index]
+        if escape and char == escape:
+            index += 1
+            if index == len(pattern):
+                raise InvalidEscapeError("LIKE pattern must not end with escape character")
+            parts.append(re.escape(fold(pattern[index])))
+        elif char == "%":
+            pieces.append([])
+        else:
+            parts.append("." if char == "_" else re.escape(fold(char)))
+        index += 1
+    first, *between = ("".join(parts) for parts in pieces)
+    last = f".*{between.pop()}" if between else ""
+    return re.compile(first + "".join(f"(?>.*?{piece})" for piece in between if piece) + last, re.DOTALL)
+
+
+def like(ignore_case: bool) -> Callable[..., bool]:
+    """Return the function of LIKE, or ILIKE if the case is ignored."""
+
+    def evaluate(text: str, pattern: str, escape: str = "\\") -> bool:
+        return like_pattern(pattern, escape, ignore_case).fullmatch(lower(text) if ignore_case else text) is not None
+
+    return evaluate
+
+
+_INLINE_CHARS_MAX = 16_384
+"""Longest result that the engine's own repeat, lpad and replace build, for 2,048 rows at a time.  Longer ones use the Python UDF, which
+checks limits.  The engine also computes branches of CASE that are not taken if they are constant, so they must be harmless too."""
+_IS_SHORT = f"strlen({{0}}) * CAST({{1}} AS BIGINT) <= {_INLINE_CHARS_MAX}"
+_REPEAT = f"(CASE WHEN {_IS_SHORT} THEN repeat({{0}}, CASE WHEN {_IS_SHORT} THEN {{1}} END) ELSE {{udf}} END)"
+_GROWS = f"strlen({{2}}) > strlen({{1}}) AND strlen({{0}}) * strlen({{2}}) > {_INLINE_CHARS_MAX}"
+_REPLACE = f"(CASE WHEN {{1}} = '' OR {_GROWS} THEN {{udf}} ELSE replace({{0}}, {{1}}, CASE WHEN NOT ({_GROWS}) THEN {{2}} END) END)"
+
+
+def _define_measures() -> None:
+    for name in ("length", "char_length", "character_length"):
+        define(f"{name}(text) -> int4", engine="CAST(length({0}) AS INTEGER)", evaluate=len)
+    define("length(bytea) -> int4", engine="CAST(octet_length({0}) AS INTEGER)", evaluate=len)
+    define("WITH_BLANKS(bpchar) -> text", engine="{0}", evaluate=lambda text: text)
+    for code in ("text", "bpchar"):
+        define(f"octet_length({code}) -> int4", engine="CAST(strlen({0}) AS INTEGER)", evaluate=lambda text: len(text.encode()))
+    define("octet_length(bytea) -> int4", engine="CAST(octet_length({0}) AS INTEGER)", evaluate=len)
+    define("bit_length(text) -> int4", engine="CAST(bit_length({0}) AS INTEGER)", evaluate=lambda text: len(text.encode()) * 8)
+    define(
+        "ascii(text) -> int4", engine="(CASE WHEN {0} = '' THEN 0 ELSE unicode({0}) END)", evaluate=lambda text: ord(text[0]) if text else 0
+    )
+    define("chr(int4) -> text", engine="(CASE WHEN {0} BETWEEN 1 AND 55295 THEN chr({0}) ELSE {udf} END)", evaluate=_chr)
+    for name in ("strpos", "position"):
+        define(f"{name}(text, text) -> int4", engine="CAST(strpos({0}, {1}) AS INTEGER)", evaluate=lambda text, part: text.find(part) + 1)
+    define("starts_with(text, text) -> bool", engine="starts_with({0}, {1})", evaluate=str.startswith)
+    define("^@(text, text) -> bool", engine="starts_with({0}, {1})", evaluate=str.startswith)
+
+
+def _define_changes() -> None:
+    define("lower(text) -> text", engine="lower({0})", evaluate=lower)
+    define("upper(text) -> text", engine="(CASE WHEN contains({0}, 'ß') THEN {udf} ELSE upper({0}) END)", evaluate=upper)
+    define("initcap(text) -> text", engine="{udf}", evaluate=_initcap)
+    # The engine keeps what looks like one character together: a letter and its accent, a flag.
+    define(
+        "reverse(text) -> text",
+        engine="(CASE WHEN strlen({0}) = length({0}) THEN reverse({0}) ELSE {udf} END)",
+        evaluate=lambda text: text[::-1],
+    )
+    define("replace(text, text, text) -> text", engine=_REPLACE, evaluate=_replace)
+    define("translate(text, text, text) -> text", engine="translate({0}, {1}, {2})", evaluate=_translate)
+    define("repeat(text, int4) -> text", engine=_REPEAT, evaluate=_repeat)
+    for name, engine, strip in (("btrim", "trim", str.strip), ("ltrim", "ltrim", str.lstrip), ("rtrim", "rtrim", str.rstrip)):
+        define(f"{name}(text) -> text", engine=f"{engine}({{0}}, ' ')", evaluate=lambda text, strip=strip: strip(text, " "))
+        define(
+            f"{name}(text, text) -> text",
+            engine=f"(CASE WHEN {{1}} = '' THEN {{0}} ELSE {engine}({{0}}, {{1}}) END)",
+            evaluate=lambda text, chars, strip=strip: strip(text, chars) if chars else text,
+        )
+    define("trim(text) -> text", engine="trim({0}, ' ')", evaluate=lambda text: text.strip(" "))
+    for name, left in (("lpad", True), ("rpad", False)):
+        is_short, short = f"{{1}} BETWEEN 0 AND {_INLINE_CHARS_MAX}", f"least({{1}}, {_INLINE_CHARS_MAX})"
+        define(
+            f"{name}(text, int4) -> text",
+            engine=f"(CASE WHEN {is_short} THEN {name}({{0}}, {short}, ' ') ELSE {{udf}} END)",
+            evaluate=lambda text, length, left=left: _pad(text, length, " ", left=left),
+        )
+        define(
+            f"{name}(text, int4, text) -> text",
+            engine=f"(CASE WHEN {is_short} AND {{2}} <> '' THEN {name}({{0}}, {short}, {{2}}) ELSE {{udf}} END)",
+            evaluate=lambda text, length, fill, left=left: _pad(text, length, fill, left=left),
+        )
+
+
+def _define_parts() -> None:
+    define("left(text, int4) -> text", engine="left({0}, {1})", evaluate=lambda text, count: text[:count])
+    define(
+        "right(text, int4) -> text",
+        engine="right({0}, {1})",
+        evaluate=lambda text, count: text[-count:] if count > 0 else text[min(-count, len(text)) :] if count else "",
+    )
+    for name in ("substring", "substr"):
+        define(f"{name}(text, int4) -> text", engine="substr({0}, greatest({1}, {1} * 0 + 1))", evaluate=_substring)
+        define(
+            f"{name}(text, int4, int4) -> text",
+            engine="(CASE WHEN {1} > 0 AND {2} >= 0 THEN substr({0}, {1}, {2}) ELSE {udf} END)",
+            evaluate=_substring,
+        )
+        define(f"{name}(bytea, int4) -> bytea", engine="{udf}", evaluate=_substring)
+        define(f"{name}(bytea, int4, int4) -> bytea", engine="{udf}", evaluate=_substring)
+    define("substring(text, text) -> text", engine="{udf}", evaluate=regexp_substring)
+    define(
+        "split_part(text, text, int4) -> text",
+        engine="(CASE WHEN {1} <> '' AND {2} <> 0 THEN split_part({0}, {1}, {2}) ELSE {udf} END)",
+        evaluate=_split_part,
+    )
+    define("overlay(text, text, int4) -> text", engine="{udf}", evaluate=_overlay)
+    define("overlay(text, text, int4, int4) -> text", engine="{udf}", evaluate=_overlay)
+
+
+def _define_joins() -> None:
+    define("concat(text...) -> text", engine="concat({all})", evaluate=_concat, strict=False, never_null=True)
+    define("concat_ws(text, text...) -> text", engine="concat_ws({all})", evaluate=_concat_ws, strict=False)
+
+
+def _define_patterns() -> None:
+    for name, engine, ignore in (("~~", "LIKE", False), ("~~*", "ILIKE", True)):
+        define(f"{name}(text, text) -> bool", engine=functools.partial(_engine_like, engine), evaluate=like(ignore))
+        define(f"{name}(text, text, text) -> bool", engine=f"({{0}} {engine} {{1}} ESCAPE {{2}})", evaluate=like(ignore))
+    define("like(text, text) -> bool", engine=functools.partial(_engine_like, "LIKE"), evaluate=like(False), since=4)
+    define(
+        "~~(bytea, bytea) -> bool",
+        engine="{udf}",
+        evaluate=lambda *given: like(False)(*[data.decode("latin-1") for data in given]),
+        since=3,
+    )
+    # PostgreSQL prints ESCAPE with this function.
+    define("like_escape(text, text) -> text", engine="{udf}", evaluate=_like_escape, since=3)
+    define("~(text, text) -> bool", engine=_engine_matches, evaluate=matches(ignores_case=False))
+    define("~*(text, text) -> bool", engine=_engine_matches_any_case, evaluate=matches(ignores_case=True))
+    define("regexp_like(text, text) -> bool", engine=_engine_matches, evaluate=regexp_like)
+    define("regexp_like(text, text, text) -> bool", engine="{udf}", evaluate=regexp_like, since=2)
+    define("regexp_replace(text, text, text) -> text", engine=_engine_replace, evaluate=regexp_replace)
+    define("regexp_replace(text, text, text, text) -> text", engine=_engine_replace, evaluate=regexp_replace)
+
+
+def _engine_pattern(udf: str, options: Options) -> Callable[[Sequence[str], Sequence[SqlType], SqlType], str]:
+    """Print a match.  A constant pattern is translated now and matched by the engine's RE2; others use the Python UDF `udf`."""
+
+    def printed(arguments: Sequence[str], _: Sequence[SqlType], __: SqlType) -> str:
+        text, pattern = arguments
+        known = _literal(pattern)
+        return f"{udf}({text}, {pattern})" if known is None else f"regexp_matches({text}, {_quoted(translate(known, options).text)})"
+
+    return printed
+
+
+def _literal(printed: str) -> str | None:
+    """Return the text of a printed string literal, or None for another expression."""
+    return printed[1:-1].replace("''", "'") if re.fullmatch(r"'(?:[^']|'')*'", printed) else None
+
+
+def _quoted(text: str) -> str:
+    return "'" + text.replace("'", "''") + "'"
+
+
+def _engine_replace(arguments: Sequence[str], _: Sequence[SqlType], __: SqlType) -> str:
+    pattern, replacement, letters = (_literal(argument) for argument in (*arguments, "''")[1:4])
+    if pattern is not None and replacement is not None and letters is not None and "\\" not in replacement:
+        options = read_options(letters)
+        translated = translate(pattern, options._replace(is_global=False))
+        if translated.is_plain:
+            return f"regexp_replace({arguments[0]}, {_quoted(translated.text)}, {arguments[2]}, '{'g' * options.is_global}')"
+    return f"{_REPLACE_UDFS[len(arguments) - 3]}({', '.join(arguments)})"
+
+
+_REPLACE_UDFS = tuple(define_udf(f"regexp_replace({','.join(['text'] * count)})", [TEXT] * count, TEXT, regexp_replace) for count in (3, 4))
+_engine_matches = _engine_pattern(define_udf("~(text,text)", [TEXT, TEXT], BOOL, matches(ignores_case=False)), Options())
+_engine_matches_any_case = _engine_pattern(
+    define_udf("~*(text,text)", [TEXT, TEXT], BOOL, matches(ignores_case=True)), Options(ignores_case=True)
+)
+
+
+def _define_digests() -> None:
+    define("md5(text) -> text", engine="md5({0})", evaluate=lambda text: hashlib.md5(text.encode(), usedforsecurity=False).hexdigest())
+    define("md5(bytea) -> text", engine="md5({0})", evaluate=lambda data: hashlib.md5(data, usedforsecurity=False).hexdigest())
+    define("sha256(bytea) -> bytea", engine="unhex(sha256({0}))", evaluate=lambda data: hashlib.sha256(data).digest())
+    # Gateways of version 86c58855 send it.
+    define("ESCAPED(bytea) -> text", engine="{udf}", evaluate=escaped)
+    define("encode(bytea, text) -> text", engine="(CASE WHEN {1} = 'hex' THEN lower(hex({0})) ELSE {udf} END)", evaluate=_encode)
+    define("decode(text, text) -> bytea", engine="{udf}", evaluate=_decode)
+    define("quote_literal(text) -> text", engine="{udf}", evaluate=quote_literal)
+
+
+_define_measures()
+_define_changes()
+_define_parts()
+_define_joins()
+_define_patterns()
+_define_digests()

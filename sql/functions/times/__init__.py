@@ -1,0 +1,1 @@
+"""Functions of dates, times and intervals.  Start with `general`."""

@@ -1,0 +1,353 @@
+"""to_char() for timestamps and intervals.
+
+    'FMMonth DD, YYYY'  ─▶  Month without padding │ ' ' │ DD │ ', ' │ YYYY
+
+A format consists of Postgres's template patterns ("words" here), and other text, which is copied, as is text in double quotes.  Each word
+has an implementation as engine SQL over a TIMESTAMP {0}, and one in Python over (days since 1970-01-01, microseconds of the day).
+The engine calls Python for formats that are not constant or have rare words.
+"""
+
+import math
+import re
+from collections.abc import Callable, Sequence
+from functools import lru_cache, partial
+from typing import NamedTuple
+
+from dsdb.sql.errors import InvalidDatetimeError
+from dsdb.sql.functions.python_udfs import define_udf
+from dsdb.sql.functions.registry import define
+from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType
+from dsdb.sql.types.times.calendar import (
+    HOUR_MICROSECONDS,
+    JULIAN_EPOCH,
+    MINUTE_MICROSECONDS,
+    SECOND_MICROSECONDS,
+    civil_from_days,
+    days_from_civil,
+    is_infinite_timestamp,
+    iso_week,
+)
+from dsdb.storage.datum import DAY_MICROSECONDS, Interval
+
+_MONTHS = ("January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December")
+_DAYS = ("Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday")
+_NAME_WIDTH = 9
+"""Length of the longest name of a month or day.  Shorter names are padded with blanks."""
+
+
+class _Number(NamedTuple):
+    """A word that prints a number, with leading zeros up to `width` digits."""
+
+    width: int
+    engine: str
+    value: Callable[[int, int], int]
+
+
+def _printed_year(year: int) -> int:
+    """Convert an astronomical year, in which 0 is 1 BC, to the number that is printed."""
+    return year if year > 0 else 1 - year
+
+
+def _year(days: int) -> int:
+    return _printed_year(civil_from_days(days)[0])
+
+
+def _day_of_year(days: int) -> int:
+    return days - days_from_civil(civil_from_days(days)[0], 1, 1) + 1
+
+
+_PRINTED_YEAR = "(CASE WHEN {year} > 0 THEN {year} ELSE 1 - {year} END)"
+_YEAR, _ISO_YEAR = _PRINTED_YEAR.replace("{year}", "year({0})"), _PRINTED_YEAR.replace("{year}", "isoyear({0})")
+_NUMBERS = {
+    "YYYY": _Number(4, _YEAR, lambda days, _: _year(days)),
+    "YYY": _Number(3, _YEAR + " % 1000", lambda days, _: _year(days) % 1000),
+    "YY": _Number(2, _YEAR + " % 100", lambda days, _: _year(days) % 100),
+    "Y": _Number(1, _YEAR + " % 10", lambda days, _: _year(days) % 10),
+    "IYYY": _Number(4, _ISO_YEAR, lambda days, _: _printed_year(iso_week(days)[0])),
+    "IW": _Number(2, "week({0})", lambda days, _: iso_week(days)[1]),
+    "Q": _Number(1, "quarter({0})", lambda days, _: (civil_from_days(days)[1] + 2) // 3),
+    "MM": _Number(2, "month({0})", lambda days, _: civil_from_days(days)[1]),
+    "DDD": _Number(3, "dayofyear({0})", lambda days, _: _day_of_year(days)),
+    "DD": _Number(2, "day({0})", lambda days, _: civil_from_days(days)[2]),
+    "D": _Number(1, "dayofweek({0}) + 1", lambda days, _: (days + 4) % 7 + 1),
+    "ID": _Number(1, "isodow({0})", lambda days, _: (days + 3) % 7 + 1),
+    "WW": _Number(2, "(dayofyear({0}) - 1) // 7 + 1", lambda days, _: (_day_of_year(days) - 1) // 7 + 1),
+    "W": _Number(1, "(day({0}) - 1) // 7 + 1", lambda days, _: (civil_from_days(days)[2] - 1) // 7 + 1),
+    "J": _Number(1, f"date_diff('day', DATE '1970-01-01', CAST({{0}} AS DATE)) + {JULIAN_EPOCH}", lambda days, _: days + JULIAN_EPOCH),
+    "HH24": _Number(2, "hour({0})", lambda _, clock: clock // HOUR_MICROSECONDS),
+    "HH12": _Number(2, "(hour({0}) + 11) % 12 + 1", lambda _, clock: (clock // HOUR_MICROSECONDS + 11) % 12 + 1),
+    "MI": _Number(2, "minute({0})", lambda _, clock: clock // MINUTE_MICROSECONDS % 60),
+    "SSSS": _Number(1, "hour({0}) * 3600 + minute({0}) * 60 + second({0})", lambda _, clock: clock // SECOND_MICROSECONDS),
+    "SS": _Number(2, "second({0})", lambda _, clock: clock // SECOND_MICROSECONDS % 60),
+    "MS": _Number(3, "microsecond({0}) % 1000000 // 1000", lambda _, clock: clock % SECOND_MICROSECONDS // 1000),
+    "US": _Number(6, "microsecond({0}) % 1000000", lambda _, clock: clock % SECOND_MICROSECONDS),
+}
+
+
+def _some_digits(number: _Number, count: int, dropped: int = 0) -> _Number:
+    """Return the word for `count` digits of a number, without its last `dropped` ones."""
+    unit, end = 10**dropped, 10**count
+    return _Number(count, f"({number.engine}) // {unit} % {end}", lambda days, clock: number.value(days, clock) // unit % end)
+
+
+_NUMBERS |= {"HH": _NUMBERS["HH12"], "SSSSS": _NUMBERS["SSSS"]}
+_NUMBERS |= {"IYYY"[:count]: _some_digits(_NUMBERS["IYYY"], count) for count in (1, 2, 3)}
+_NUMBERS |= {f"FF{count}": _some_digits(_NUMBERS["US"], count, 6 - count) for count in range(1, 7)}
+_NUMBERS["IDDD"] = _Number(3, "(week({0}) - 1) * 7 + isodow({0})", lambda days, _: (iso_week(days)[1] - 1) * 7 + (days + 3) % 7 + 1)
+_FRACTIONS = ("MS", "US", *(f"FF{count}" for count in range(1, 7)))
+"""Words that keep their leading zeros after FM."""
+
+
+class _Name(NamedTuple):
+    """A word that prints a name: its first `letters` letters, or all of it, padded, if that is None."""
+
+    engine: str
+    value: Callable[[int, int], str]
+    letters: int | None
+    case: Callable[[str], str]
+    engine_case: str
+
+
+def _either(first: str, second: str, engine: str, is_first: Callable[[int, int], bool]) -> _Name:
+    """Return a word that prints one of two names.  engine: the condition for the first one."""
+    text = f"CASE WHEN {engine} THEN '{first}' ELSE '{second}' END"
+    return _Name(text, lambda days, clock: first if is_first(days, clock) else second, len(first), str, "{0}")
+
+
+def _names() -> dict[str, _Name]:
+    found = {}
+    for word, engine, value, letters in (
+        ("Month", "monthname({0})", lambda days, _: _MONTHS[civil_from_days(days)[1] - 1], None),
+        ("Mon", "monthname({0})", lambda days, _: _MONTHS[civil_from_days(days)[1] - 1], 3),
+        ("Day", "dayname({0})", lambda days, _: _DAYS[(days + 4) % 7], None),
+        ("Dy", "dayname({0})", lambda days, _: _DAYS[(days + 4) % 7], 3),
+    ):
+        found[word] = _Name(engine, value, letters, str, "{0}")
+        found[word.upper()] = _Name(engine, value, letters, str.upper, "upper({0})")
+        found[word.lower()] = _Name(engine, value, letters, str.lower, "lower({0})")
+    for names, engine, is_first in (
+        (("AM", "PM"), "hour({0}) < 12", lambda _, clock: clock < DAY_MICROSECONDS // 2),
+        (("BC", "AD"), "year({0}) <= 0", lambda days, _: civil_from_days(days)[0] <= 0),
+    ):
+        for pair in (names, tuple(f"{name[0]}.{name[1]}." for name in names)):
+            for first, second in (pair, map(str.lower, pair)):
+                found[first] = found[second] = _either(first, second, engine, is_first)
+    return found
+
+
+class ShownZone(NamedTuple):
+    """What a format can print of a time zone.  offset: in microseconds east of Greenwich."""
+
+    abbreviation: str
+    offset: int
+
+
+_NO_ZONE, _IN_UTC = ShownZone("", 0), ShownZone("UTC", 0)
+
+
+class _Zone(NamedTuple):
+    """A word that prints something of the time zone."""
+
+    value: Callable[[ShownZone], str]
+
+
+def _zone_hours(zone: ShownZone) -> str:
+    return f"{'-' if zone.offset < 0 else '+'}{abs(zone.offset) // HOUR_MICROSECONDS:02d}"
+
+
+def _zone_minutes(zone: ShownZone) -> str:
+    return f"{abs(zone.offset) // MINUTE_MICROSECONDS % 60:02d}"
+
+
+def _zone_offset(zone: ShownZone) -> str:
+    minutes = _zone_minutes(zone)
+    return _zone_hours(zone) + ("" if minutes == "00" else f":{minutes}")
+
+
+_ZONES = {
+    "TZ": _Zone(lambda zone: zone.abbreviation.upper()),
+    "tz": _Zone(lambda zone: zone.abbreviation.lower()),
+    **dict.fromkeys(("OF", "of"), _Zone(_zone_offset)),
+    **dict.fromkeys(("TZH", "tzh"), _Zone(_zone_hours)),
+    **dict.fromkeys(("TZM", "tzm"), _Zone(_zone_minutes)),
+}
+
+_ROMAN_MONTHS = ("I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII")
+
+
+class _Rare(NamedTuple):
+    """A word without engine SQL.  value: its text for (year, month, whether it is padded), where the month of an interval may be 0."""
+
+    value: Callable[[int, int, bool], str]
+    is_number: bool = True
+
+
+def _century(year: int, _: int, is_filled: bool) -> str:
+    century = (year - 1) // 100 + 1 if year > 0 else _whole(year, 100) - 1
+    return f"{century:0{2 + (century < 0) if is_filled else 0}d}"
+
+
+def _roman_month(_: int, month: int, is_filled: bool) -> str:
+    return _ROMAN_MONTHS[month - 1].ljust(4 * is_filled) if month else ""
+
+
+_RARE = {
+    **dict.fromkeys(("CC", "cc"), _Rare(_century)),
+    **dict.fromkeys(("Y,YYY", "y,yyy"), _Rare(lambda year, *_: "{},{:03d}".format(*divmod(_printed_year(year), 1000)))),
+    **dict.fromkeys(("FX", "fx"), _Rare(lambda *_: "", False)),
+    "RM": _Rare(_roman_month, False),
+    "rm": _Rare(lambda *given: _roman_month(*given).lower(), False),
+}
+
+_WORDS: dict[str, _Number | _Name | _Zone | _Rare] = {
+    **_RARE,
+    **_NUMBERS,
+    **{word.lower(): number for word, number in _NUMBERS.items()},
+    **_names(),
+    **_ZONES,
+}
+_TOKEN = re.compile(
+    r'"(?P<quoted>(?:[^"\\]|\\.)*)"?|(?P<prefix>FM|fm|TM|tm)?(?:(?P<word>'
+    + "|".join(re.escape(word) for word in sorted(_WORDS, key=lambda word: (-len(word), word)))
+    + r')(?P<suffix>TH|th|SP)?|(?:\\(?="))?(?P<other>.)|$)',
+    re.DOTALL,
+)
+
+
+class _Piece(NamedTuple):
+    """A part of a format: text, or a word, of which `text` is the name, and whether its output is padded.  suffix: TH, th or empty."""
+
+    text: str
+    word: _Number | _Name | _Zone | _Rare | None
+    is_filled: bool
+    suffix: str = ""
+
+
+@lru_cache(maxsize=256)
+def _pieces(pattern: str) -> tuple[_Piece, ...]:
+    """Parse a format."""
+    pieces = []
+    for match in _TOKEN.finditer(pattern):
+        name, prefix = match["word"], (match["prefix"] or "").upper()
+        if name is None:
+            text = (match["other"] or "") if match["quoted"] is None else re.sub(r"\\(.)", r"\1", match["quoted"], flags=re.DOTALL)
+            pieces.append(_Piece(text, None, False))
+            continue
+        word = _WORDS[name]
+        # TM asks for the names of the locale, which are the English ones without padding.
+        is_bare = (prefix == "FM" and name.upper() not in _FRACTIONS) or (prefix == "TM" and isinstance(word, _Name))
+        is_number = isinstance(word, _Number) or (isinstance(word, _Rare) and word.is_number)
+        pieces.append(_Piece(name.upper(), word, not is_bare, match["suffix"] if is_number and match["suffix"] in ("TH", "th") else ""))
+    return tuple(pieces)
+
+
+def _ordinal(digits: str, suffix: str) -> str:
+    """Add st, nd, rd or th to a number, in the case of the suffix."""
+    letters = "th" if digits[-2:-1] == "1" else {"1": "st", "2": "nd", "3": "rd"}.get(digits[-1], "th")
+    return digits + (letters.upper() if suffix == "TH" else letters)
+
+
+def shows_zone(pattern: str) -> bool:
+    """Tell whether a format prints something of the time zone."""
+    return any(isinstance(piece.word, _Zone) for piece in _pieces(pattern))
+
+
+def to_char(value: int, pattern: str, zone: ShownZone = _NO_ZONE) -> str:
+    """Format a timestamp, in microseconds since 1970-01-01."""
+    days, clock = divmod(value, DAY_MICROSECONDS)
+    shown = []
+    for text, word, is_filled, suffix in _pieces(pattern):
+        if isinstance(word, _Number):
+            text = str(word.value(days, clock)).rjust(word.width if is_filled else 0, "0")
+        elif isinstance(word, _Zone):
+            text = word.value(zone)
+        elif isinstance(word, _Rare):
+            text = word.value(*civil_from_days(days)[:2], is_filled)
+        elif word is not None:
+            text = word.case(word.value(days, clock)[: word.letters])
+            text = text.ljust(_NAME_WIDTH) if is_filled and word.letters is None else text
+        shown.append(_ordinal(text, suffix) if suffix else text)
+    return "".join(shown)
+
+
+_SPANS: dict[str, Callable[[Interval], int]] = {
+    "YYYY": lambda span: _whole(span[0], 12),
+    "MM": lambda span: span[0] - _whole(span[0], 12) * 12,
+    "DD": lambda span: span[1],
+    "HH24": lambda span: _whole(span[2], HOUR_MICROSECONDS),
+    "MI": lambda span: _whole(span[2], MINUTE_MICROSECONDS) - _whole(span[2], HOUR_MICROSECONDS) * 60,
+    "SS": lambda span: _whole(span[2], SECOND_MICROSECONDS) - _whole(span[2], MINUTE_MICROSECONDS) * 60,
+    "MS": lambda span: _whole(span[2] - _whole(span[2], SECOND_MICROSECONDS) * SECOND_MICROSECONDS, 1_000),
+    "US": lambda span: span[2] - _whole(span[2], SECOND_MICROSECONDS) * SECOND_MICROSECONDS,
+}
+"""The words that have a meaning for an interval."""
+_SPANS |= {f"FF{count}": partial(lambda unit, span: _whole(_SPANS["US"](span), unit), 10 ** (6 - count)) for count in range(1, 7)}
+_SPANS |= {"Y" * count: partial(lambda end, span: int(math.fmod(_SPANS["YYYY"](span), end)), 10**count) for count in (1, 2, 3)}
+_SPANS |= dict.fromkeys(("HH12", "HH"), lambda span: int(math.fmod(_SPANS["HH24"](span), 12)) or 12)
+
+
+_WIDENED = frozenset({"YYYY", "YYY", "YY", "MM", "HH24", "HH12", "HH", "MI", "SS"})
+"""The words whose width does not include a minus sign."""
+
+
+def _whole(value: int, unit: int) -> int:
+    """Divide towards zero."""
+    return value // unit if value >= 0 else -(-value // unit)
+
+
+def _interval_to_char(span: Interval, pattern: str) -> str:
+    """Format an interval.  Raises InvalidDatetimeError for words that only times have."""
+    shown = []
+    for text, word, is_filled, suffix in _pieces(pattern):
+        if isinstance(word, _Number) and text in _SPANS:
+            value = _SPANS[text](span)
+            text = f"{value:0{word.width + (value < 0 and text in _WIDENED) if is_filled else 0}d}"
+        elif isinstance(word, _Name) and text in ("AM", "PM", "A.M.", "P.M."):
+            text = word.value(0, max(span[2], 0) % DAY_MICROSECONDS)
+        elif isinstance(word, _Rare) and not word.is_number:
+            # Negative months count back from December, and whole years are a December or a January.
+            years, months = _SPANS["YYYY"](span), _SPANS["MM"](span)
+            text = word.value(years, months + 13 * (months < 0) or (12 if years > 0 else 1 if years else 0), is_filled)
+        elif word is not None:
+            hint = "Intervals are not tied to specific calendar dates."
+            raise InvalidDatetimeError("invalid format specification for an interval value", hint=hint)
+        shown.append(_ordinal(text, suffix) if suffix else text)
+    return "".join(shown)
+
+
+def _finite_to_char(zone: ShownZone, value: int, pattern: str) -> str | None:
+    return None if is_infinite_timestamp(value) else to_char(value, pattern, zone)
+
+
+_UDFS = {
+    zone: define_udf(f"to_char({type_},text)", [type_, TEXT], TEXT, partial(_finite_to_char, zone))
+    for zone, type_ in ((_NO_ZONE, TIMESTAMP), (_IN_UTC, TIMESTAMPTZ))
+}
+
+
+def _engine(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
+    value, pattern = arguments
+    zone = _IN_UTC if types[0].definition.is_utc else _NO_ZONE
+    pieces = _pieces(pattern[1:-1].replace("''", "'")) if re.fullmatch(r"'(?:[^']|'')*'", pattern) else None
+    if pieces is None or any(isinstance(piece.word, _Rare) or piece.suffix for piece in pieces):
+        return f"{_UDFS[zone]}({value}, {pattern})"
+    value = f"CAST({value} AS TIMESTAMP)"
+    shown = ["''"]
+    for text, word, is_filled, _ in pieces:
+        if isinstance(word, _Number):
+            number = f"CAST({word.engine.format(value)} AS BIGINT)"
+            shown.append(f"format('{{:0{word.width}d}}', {number})" if is_filled else f"CAST({number} AS VARCHAR)")
+        elif isinstance(word, _Zone):
+            shown.append(f"'{word.value(zone)}'")
+        elif isinstance(word, _Name):
+            name = word.engine.format(value)
+            name = word.engine_case.format(name if word.letters is None else f"left({name}, {word.letters})")
+            shown.append(f"rpad({name}, {_NAME_WIDTH}, ' ')" if is_filled and word.letters is None else name)
+        else:
+            shown.append("'" + text.replace("'", "''") + "'")
+    return f"CASE WHEN isfinite({value}) THEN {' || '.join(shown)} END"
+
+
+define("to_char(timestamp, text) -> text", engine=_engine, evaluate=to_char)
+define("to_char(timestamptz, text) -> text", engine=_engine, evaluate=lambda value, pattern: to_char(value, pattern, _IN_UTC))
+define("to_char(interval, text) -> text", engine="{udf}", evaluate=_interval_to_char, since=2)

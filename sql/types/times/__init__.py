@@ -1,0 +1,1 @@
+"""Reads and prints dates, times, intervals and time zones."""

@@ -1,0 +1,214 @@
+"""Time zones: their names, and conversions between UTC and local time, in microseconds since 1970-01-01.
+
+    'Europe/Berlin'   from the system's time zone database, in any case
+    'EST', 'MSK'      abbreviations: a fixed offset, or the one that the abbreviation had at the time
+    'GMT+3', '+3'     POSIX's form, in which west of Greenwich is positive; with summer time 'CST6CDT,M4.1.0,M10.5.0'
+
+Invariants:
+- A local time that a change of clocks skips, or repeats, counts with the smaller offset, as in Postgres.
+
+Not here: the session's time zone (`dsdb.sql.bind.scalars.session_formats`).
+"""
+
+import bisect
+import datetime
+import io
+import re
+import struct
+import zoneinfo
+from functools import lru_cache
+
+from dsdb.sql.errors import InvalidParameterError
+from dsdb.sql.types.times.calendar import (
+    HOUR_MICROSECONDS,
+    MINUTE_MICROSECONDS,
+    SECOND_MICROSECONDS,
+    check_timestamp,
+    is_infinite_timestamp,
+)
+from dsdb.sql.types.times.zone_abbreviations import CHANGING, FIXED
+from dsdb.storage.datum import DAY_MICROSECONDS
+
+_CYCLE = 146_097 * DAY_MICROSECONDS
+"""The calendar repeats after 400 years."""
+_MICROSECOND = datetime.timedelta(microseconds=1)
+_EPOCH = datetime.datetime(1970, 1, 1)
+_FIRST, _LAST = -62_000_000_000 * SECOND_MICROSECONDS, 253_000_000_000 * SECOND_MICROSECONDS
+"""The times between which `datetime` can compute, with some days to spare."""
+_POSIX = re.compile(r"(?:<([a-z0-9:+-]*)>|([a-z]*))([+-]?)(\d{1,3})(?::(\d\d))?(?::(\d\d))?", re.IGNORECASE)
+_HOURS_MAX = 167
+_POSIX_SUMMER = re.compile(
+    r"([a-z]{3,8}|<[a-z0-9+-]{3,8}>)[+-]?\d\d?(?::\d\d){0,2}([a-z]{3,8}|<[a-z0-9+-]{3,8}>)(?:[+-]?\d\d?(?::\d\d){0,2})?"
+    r"(?P<changes>(?:,[mj]?[\d.]{1,7}(?:/[\d:+-]{1,10})?){2})?",
+    re.IGNORECASE | re.ASCII,
+)
+_USUAL_CHANGES = ",M3.2.0,M11.1.0"
+"""When summer time begins and ends if a zone in POSIX's form does not say it."""
+_EMPTY_ZONE_FILE = (b"TZif3" + bytes(15) + struct.pack(">6l", 0, 0, 0, 0, 1, 4) + bytes(6) + b"UTC\0") * 2
+"""A file of the time zone database without transitions [RFC 8536].  Rules in POSIX's form follow it."""
+_HISTORY = range(-70 * 365 * DAY_MICROSECONDS, 70 * 365 * DAY_MICROSECONDS, 30 * DAY_MICROSECONDS)
+"""The moments at which the meaning of an abbreviation is looked up: each month from 1900 to 2040."""
+
+
+class TimeZone:
+    """A time zone.  name: as SHOW prints it; rules: its offsets, or `offset` in microseconds if they never change."""
+
+    __slots__ = ("_offset", "_rules", "name")
+
+    def __init__(self, name: str, *, offset: int = 0, rules: zoneinfo.ZoneInfo | None = None) -> None:
+        self.name = name
+        self._offset = offset
+        self._rules = rules
+
+    @property
+    def is_utc(self) -> bool:
+        """Whether local time is UTC."""
+        return self._rules is None and not self._offset
+
+    @property
+    def is_fixed(self) -> bool:
+        """Whether its offset never changes."""
+        return self._rules is None
+
+    @property
+    def needs_date(self) -> bool:
+        """Whether a time of day in this zone is invalid without a date."""
+        return not self.is_fixed and not self.name.startswith("Etc/")
+
+    def offset_at(self, moment: int) -> int:
+        """Return the offset east of Greenwich at a time in UTC."""
+        if self._rules is None:
+            return self._offset
+        offset = self._rules.fromutc(_calendar_time(moment).replace(tzinfo=self._rules)).utcoffset()
+        return 0 if offset is None else offset // _MICROSECOND
+
+    def abbreviation_at(self, moment: int) -> str:
+        """Return the zone's abbreviation at a time in UTC, such as CEST."""
+        if self._rules is None:
+            return self.name[1:].partition(">")[0] if self.name.startswith("<") else self.name.rstrip("+-:0123456789")
+        return self._rules.fromutc(_calendar_time(moment).replace(tzinfo=self._rules)).tzname() or ""
+
+    def to_local(self, moment: int) -> int:
+        """Convert UTC to local time.  Raises DatetimeOverflowError."""
+        return moment if is_infinite_timestamp(moment) else check_timestamp(moment + self.offset_at(moment))
+
+    def to_utc(self, local: int) -> int:
+        """Convert local time to UTC.  Raises DatetimeOverflowError."""
+        if is_infinite_timestamp(local):
+            return local
+        if self._rules is None:
+            return check_timestamp(local - self._offset)
+        time = _calendar_time(local).replace(tzinfo=self._rules)
+        offsets = [self._rules.utcoffset(time), self._rules.utcoffset(time.replace(fold=1))]
+        return check_timestamp(local - min(offset // _MICROSECOND for offset in offsets if offset is not None))
+
+
+class _AbbreviatedZone(TimeZone):
+    """An abbreviation whose meaning has changed: MSK was +04 from 2011 to 2014, and +03 before and after, also in summer."""
+
+    __slots__ = ("_meanings", "_zone")
+
+    def __init__(self, name: str, rules: zoneinfo.ZoneInfo) -> None:
+        super().__init__(name, rules=rules)
+        self._zone = TimeZone(name, rules=rules)
+        self._meanings = [(moment, self._zone.offset_at(moment)) for moment in _HISTORY if self._zone.abbreviation_at(moment) == name]
+        """Moments at which the zone used the abbreviation, with its offset.  If there are none, it stands for the zone."""
+
+    @property
+    def needs_date(self) -> bool:
+        """False: without a date the abbreviation has its present meaning."""
+        return False
+
+    def offset_at(self, moment: int) -> int:
+        """Return the last meaning until a time in UTC, or else the first one after it."""
+        if not self._meanings or self._zone.abbreviation_at(moment) == self.name:
+            return self._zone.offset_at(moment)
+        return self._meanings[max(bisect.bisect(self._meanings, (moment,)) - 1, 0)][1]
+
+    def to_utc(self, local: int) -> int:
+        """Convert local time to UTC.  Raises DatetimeOverflowError."""
+        moment = self._zone.to_utc(local)
+        return check_timestamp(local - self.offset_at(moment)) if self._meanings and not is_infinite_timestamp(local) else moment
+
+
+def _calendar_time(microseconds: int) -> datetime.datetime:
+    """Return a time as datetime, moved by whole cycles of the calendar into its range."""
+    if not _FIRST <= microseconds <= _LAST:
+        bound = _FIRST if microseconds < _FIRST else _LAST - _CYCLE
+        microseconds = bound + (microseconds - bound) % _CYCLE
+    return _EPOCH + datetime.timedelta(microseconds=microseconds)
+
+
+UTC = TimeZone("UTC")
+
+
+@lru_cache(1_024)
+def time_zone(name: str) -> TimeZone:
+    """Return the time zone of a name, as AT TIME ZONE takes it.
+
+    After a colon, abbreviations do not count: `CET` is always +1, `:CET` has summer time.
+
+    Raises InvalidParameterError.
+    """
+    found = abbreviated_zone(name.lower()) or named_zone(name.removeprefix(":"))
+    if found is None:
+        raise InvalidParameterError(f'time zone "{name}" not recognized')
+    return found
+
+
+@lru_cache(1_024)
+def abbreviated_zone(name: str) -> TimeZone | None:
+    """Return the time zone of an abbreviation in lower case; None for any other name."""
+    if name in FIXED:
+        return TimeZone(name.upper(), offset=round(FIXED[name] * HOUR_MICROSECONDS))
+    known = _known_names().get(CHANGING[name].lower()) if name in CHANGING else None
+    return None if known is None else _AbbreviatedZone(name.upper(), zoneinfo.ZoneInfo(known))
+
+
+@lru_cache(1_024)
+def named_zone(name: str) -> TimeZone | None:
+    """Return a zone of the database, or one in POSIX's form, as SET TIME ZONE takes it; None for any other name."""
+    if name.lower() in ("utc", "gmt"):
+        return TimeZone(name.upper())
+    known = _known_names().get(name.lower())
+    if known is not None:
+        return TimeZone(known, rules=zoneinfo.ZoneInfo(known))
+    if (found := _POSIX_SUMMER.fullmatch(name)) is not None:
+        return _zone_with_summer(name.upper(), "" if found["changes"] else _USUAL_CHANGES)
+    found = _POSIX.fullmatch(name)
+    if found is None or int(found[4]) > _HOURS_MAX:
+        return None
+    west = int(found[4]) * HOUR_MICROSECONDS + int(found[5] or 0) * MINUTE_MICROSECONDS + int(found[6] or 0) * SECOND_MICROSECONDS
+    return TimeZone(name.upper(), offset=west if found[3] == "-" else -west)
+
+
+def _zone_with_summer(name: str, changes: str) -> TimeZone | None:
+    try:
+        zone = TimeZone(name, rules=zoneinfo.ZoneInfo.from_file(io.BytesIO(_EMPTY_ZONE_FILE + f"\n{name}{changes}\n".encode())))
+        for moment in (0, 180 * DAY_MICROSECONDS):
+            zone.offset_at(moment)  # `datetime` checks the size of an offset only when it uses it
+    except ValueError:
+        return None
+    return zone
+
+
+@lru_cache(1)
+def _known_names() -> dict[str, str]:
+    """Return the names of the system's time zone database by their lower-case form."""
+    return {name.lower(): name for name in zoneinfo.available_timezones()}
+
+
+@lru_cache(1_024)
+def fixed_zone(offset: int) -> TimeZone:
+    """Return the zone that is some microseconds east of Greenwich, named in POSIX's form: <+03>-03."""
+    east, west = offset_text(offset), offset_text(-offset)
+    return TimeZone(f"<{east}>{west if offset else '-00'}", offset=offset)
+
+
+def offset_text(offset: int) -> str:
+    """Format an offset as Postgres does at the end of a TIMESTAMPTZ: +01, -03:30."""
+    seconds = abs(offset) // SECOND_MICROSECONDS
+    text = f"{'-' if offset < 0 else '+'}{seconds // 3600:02d}"
+    if seconds % 3600:
+        text += f":{seconds // 60 % 60:02d}"
+    return text + (f":{seconds % 60:02d}" if seconds % 60 else "")
