@@ -20,7 +20,6 @@ REFUSED = """
 UPDATE t SET a = 0 WHERE id = 1 ▸WHERE true
 UPDATE t SET a = 5 ▸SET b = 'q'
 UPDATE t SET▸
-UPDATE t SET a = 1, ▸WHERE id = 1
 DELETE FROM t WHERE a ▸WHERE b
 INSERT INTO t VALUES (1, 2) ▸(9, 3)
 INSERT INTO t VALUES (1), (▸)
@@ -39,6 +38,9 @@ SELECT 1 < ▸< 2
 KEPT = """
 SELECT desc, order.end AS 'x', 1 day FROM user order │ SELECT "desc", "order"."end" AS "x", 1 AS day FROM "user" AS "order"
 SELECT a == 1, !a, a NOT RLIKE b, a NOT NULL, a!=-1, a < b = c │ SELECT a = 1, NOT a, a !~ b, NOT a IS NULL, a <> -1, (a < b) = c
+SELECT a FROM t GROUP BY a, ORDER BY a, │ SELECT a FROM t GROUP BY a ORDER BY a
+INSERT INTO t VALUES (3, 4), │ INSERT INTO t VALUES (3, 4)
+UPDATE t SET a = 1, WHERE b │ UPDATE t SET a = 1 WHERE b
 SELECT a IN [1], [1], ARRAY(1, 2), a = ANY ARRAY[1], f(a)[1] │ SELECT a IN (1), ARRAY[1], ARRAY[1, 2], a = ANY (ARRAY[1]), (f(a))[1]
 SELECT position(a, b), count(*) FILTER (a), {fn abs(a)} │ SELECT position(a IN b), count(*) FILTER (WHERE a), abs(a)
 SELECT a::double, a::ARRAY<int64>, int[] '{}', a::varchar(3 CHAR) │ SELECT a::float8, a::int8[], '{}'::int[], a::varchar(3)

@@ -218,7 +218,7 @@ class CallGrammar(TypeGrammar):
 
     def _sort_keys(self) -> list[exp.Ordered]:
         self.expect("BY")
-        return self.listed(self.sort_key)
+        return self.listed(self.sort_key, may_end_in_comma=True)
 
     def sort_key(self) -> exp.Ordered:
         """Take an element of ORDER BY."""

@@ -186,14 +186,14 @@ class Cursor(sqlglot.Parser):
 
     # ---- Lists ----
 
-    def listed(self, item: Callable[[], T]) -> list[T]:
-        """Take one or more items with commas between them."""
+    def listed(self, item: Callable[[], T], *, may_end_in_comma: bool = False) -> list[T]:
+        """Take one or more items with commas between them.  may_end_in_comma: as released versions allowed, though not before `)`."""
         if self.is_stored:
             self.take(",")
         items = [item()]
         while self.words[self.index] == ",":
             self.index += 1
-            if self.is_stored and self.is_after_stored_list():
+            if self.is_after_stored_list() if self.is_stored else may_end_in_comma and self.peek() != ")" and self._is_after_list():
                 break
             items.append(item())
         return items
@@ -202,10 +202,13 @@ class Cursor(sqlglot.Parser):
         """Tell whether a list in a stored text has ended although a comma came last.  Step over further commas."""
         while self.is_stored and self.peek() == ",":
             self.index += 1
+        return self.is_stored and self._is_after_list()
+
+    def _is_after_list(self) -> bool:
         word = self.peek()
-        return self.is_stored and (
-            not word or word in _AFTER_LIST or self.after(1) == "BY" or (word in ("LIMIT", "OFFSET") and self.after(1).isdigit())
-        )
+        if self.after(1) == "=":
+            return False  # a keyword as the name of a column
+        return not word or word in _AFTER_LIST or self.after(1) == "BY" or (word in ("LIMIT", "OFFSET") and self.after(1).isdigit())
 
     def wrapped(self, item: Callable[[], T]) -> T:
         """Take an item in parentheses."""

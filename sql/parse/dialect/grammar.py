@@ -78,7 +78,9 @@ class Parser(QueryGrammar):
         if self.peek() != "(":  # Lenient: rows of one value without parentheses
             return exp.Values(expressions=[exp.Tuple(expressions=[each]) for each in self.listed(self.scalar)])
         # An empty row is valid only among others of its kind.
-        return self.query(exp.Values(expressions=self.listed(self._empty_row if self.is_at("(", ")") else self._row)))
+        return self.query(
+            exp.Values(expressions=self.listed(self._empty_row if self.is_at("(", ")") else self._row, may_end_in_comma=True))
+        )
 
     def _empty_row(self) -> exp.Tuple:
         """Lenient: take a row of defaults."""
@@ -132,7 +134,7 @@ class Parser(QueryGrammar):
 
     def _assignments(self) -> list[exp.EQ]:
         self.expect_unless_stored("SET")
-        return self.listed(self._assignment)
+        return self.listed(self._assignment, may_end_in_comma=True)
 
     def _assignment(self) -> exp.EQ:
         target: exp.Expr

@@ -169,7 +169,8 @@ class QueryGrammar(SourceGrammar):
         if self.take("GROUP"):
             self.expect("BY")
             quantifier = self.take_one("ALL", "DISTINCT")
-            keys = [] if quantifier == "ALL" and self._ends_output() else self.listed(self._grouping_element)  # Lenient: no keys
+            # Lenient: no keys after ALL.
+            keys = [] if quantifier == "ALL" and self._ends_output() else self.listed(self._grouping_element, may_end_in_comma=True)
             select.set("group", exp.Group(expressions=keys, all=quantifier == "ALL" if quantifier else None))
             self._take_as_of()
         if self.take("HAVING"):

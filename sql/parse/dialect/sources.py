@@ -137,7 +137,7 @@ class SourceGrammar(ExpressionGrammar):
     def values(self) -> exp.Values:
         """Take VALUES and its rows."""
         self.expect("VALUES")
-        return exp.Values(expressions=self.listed(self._row))
+        return exp.Values(expressions=self.listed(self._row, may_end_in_comma=True))
 
     def _row(self) -> exp.Tuple:
         return exp.Tuple(expressions=self.wrapped_list(self._cell))

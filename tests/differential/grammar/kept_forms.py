@@ -12,6 +12,7 @@ _FORMS = (
     (r"\bIN \( \)", "IN (NULL)"),
     (r"(?<!ARRAY )\[", "ARRAY ["),
     (r"\?", "$1"),
+    (r"(\b(?:VALUES|SET|BY)\b.*?) ,(?=$| (?:;|WHERE|FROM|HAVING|ORDER|LIMIT|OFFSET|RETURNING|ON|UNION|INTERSECT|EXCEPT)\b)", r"\1"),
     (r"\bIN \[([^]]*)\]", r"IN (\1)"),
     (r"\bARRAY \(", "ROW ("),
     (r"\bANY (?!\()", ""),
