@@ -126,3 +126,20 @@ def test_a_type_keeps_its_meaning_when_a_built_in_one_takes_its_name() -> None:
         text = connection.execute("SHOW CREATE TABLE t").fetchall()[0][-1]
         connection.execute(f"DROP TABLE t; {text}")
         assert connection.execute(types).fetchall() == before
+
+
+def test_an_old_index_on_a_function_that_is_now_parsed_otherwise_waits_for_reindex(monkeypatch: pytest.MonkeyPatch) -> None:
+    with dsdb.connect(autocommit=True) as connection:
+        connection.execute("CREATE TABLE t (id int PRIMARY KEY, x int)")
+        with monkeypatch.context() as as_released:
+            as_released.setattr("dsdb.sql.bind.definitions.indexes.newly_filled", lambda index: index)
+            for name, value in (("plain", "x * 2"), ("named", "x OPERATOR(pg_catalog.*) 2 + 1")):
+                connection.execute(f"CREATE FUNCTION {name}(x int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN {value}; END'")
+                connection.execute(f"CREATE INDEX by_{name} ON t ({name}(x))")
+
+        def is_used(name: str) -> bool:
+            return f"by_{name}" in str(connection.execute(f"EXPLAIN SELECT id FROM t WHERE {name}(x) = 12").fetchall())
+
+        assert (is_used("plain"), is_used("named")) == (True, False)
+        connection.execute("REINDEX INDEX by_named")
+        assert is_used("named")

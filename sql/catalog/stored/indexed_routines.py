@@ -48,10 +48,10 @@ def has_indexed_ids(table: TableDescriptor) -> bool:
 
 def routines_of_indexes(table: TableDescriptor, catalog: CatalogSnapshot) -> list[int]:
     """Return the ids of all functions that may run when the entries of a table's indexes are computed."""
-    return list(_reached({number for index in table.indexes for number in indexed_routine_ids(index)}, catalog))
+    return list(reached({number for index in table.indexes for number in indexed_routine_ids(index)}, catalog))
 
 
-def _reached(ids: Iterable[int], catalog: CatalogSnapshot) -> dict[int, object]:
+def reached(ids: Iterable[int], catalog: CatalogSnapshot) -> dict[int, object]:
     """Return all that decides the results of some functions and of those that they may call, by id."""
     found: dict[int, object] = {}
     waiting = [routine for routine in map(catalog.routine_by_id, sorted(ids)) if routine is not None]
@@ -82,7 +82,7 @@ def check_indexed_routines(before: CatalogSnapshot, after: CatalogSnapshot, data
             ids = indexed_routine_ids(index)
             if earlier is None or earlier.index(index.index_id) is None or not ids:
                 continue
-            old, new = _reached(ids, before), _reached(ids, after)
+            old, new = reached(ids, before), reached(ids, after)
             for number in sorted(number for number in {*old, *new} if old.get(number) != new.get(number))[:1]:
                 routine = before.routine_by_id(number) or after.routine_by_id(number)
                 assert routine is not None, "one of them has reached it"

@@ -108,7 +108,7 @@ def bound_index(
     table: TableDescriptor, index: IndexDescriptor, conjuncts: Sequence[Scalar], positions: Mapping[str, int], names: Names | None
 ) -> BoundIndex | None:
     """Bind the expressions of an index.  Return None if it may lack rows that satisfy some conditions."""
-    if index.state is not IndexState.PUBLIC or is_outdated(index) or has_other_version(index):
+    if index.state is not IndexState.PUBLIC or is_outdated(index, names) or has_other_version(index):
         return None
     if index.predicate is None and not index.expressions:
         return BoundIndex()
