@@ -9,6 +9,7 @@ from types import ModuleType
 import pytest
 import sqlglot
 
+import dsdb
 from dsdb.sql.bind.stored.printer import parse_query, query_text
 from dsdb.sql.errors import SqlSyntaxError, StatementTooComplexError
 from dsdb.sql.parse.dialect.grammar import Parser
@@ -18,6 +19,8 @@ from dsdb.sql.text.sqlglot_sources import check_sources
 
 REFUSED = """
 UPDATE t SET a = 0 WHERE id = 1 ▸WHERE true
+INSERT INTO t VALUES (DEFAULT ▸+ 1)
+CREATE TABLE t (▸WITH ordinality)
 UPDATE t SET a = 5 ▸SET b = 'q'
 UPDATE t SET▸
 DELETE FROM t WHERE a ▸WHERE b
@@ -115,3 +118,9 @@ def test_a_compiled_sqlglot_that_is_loaded_already_gives_advice() -> None:
     module.__file__ = f"parser{EXTENSION_SUFFIXES[0]}"
     with pytest.raises(ImportError, match="pip uninstall sqlglotc"):
         check_sources(module)
+
+
+def test_default_in_parentheses_is_no_column() -> None:
+    with dsdb.connect(autocommit=True) as connection:
+        connection.execute('CREATE TABLE z ("default" int, b int DEFAULT 5); INSERT INTO z VALUES (100, 1)')
+        assert connection.execute("UPDATE z SET b = (DEFAULT) RETURNING b").fetchall() == [(5,)]

@@ -44,7 +44,9 @@ def _mismatch(column: ColumnDescriptor | RelationColumn, given: object, node: ex
 
 
 def is_default(node: exp.Expr) -> bool:
-    """Tell whether an expression is the word DEFAULT."""
+    """Tell whether an expression is the word DEFAULT, perhaps in parentheses."""
+    while isinstance(node, exp.Paren):
+        node = node.this
     if isinstance(node, exp.Var):
         return node.name.upper() == "DEFAULT"
     return isinstance(node, exp.Column) and len(node.parts) == 1 and node.name == "default" and not node.this.args.get("quoted")

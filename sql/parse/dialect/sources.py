@@ -143,7 +143,7 @@ class SourceGrammar(ExpressionGrammar):
         return exp.Tuple(expressions=self.wrapped_list(self._cell))
 
     def _cell(self) -> exp.Expr:
-        if self.words[self.index] == "DEFAULT" and self.after(1) in (",", ")"):
+        if self.words[self.index] == "DEFAULT":
             self.index += 1
             return exp.Var(this="DEFAULT")
         return self.scalar()

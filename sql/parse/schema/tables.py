@@ -159,6 +159,9 @@ def _elements(parser: Parser) -> tuple[TableElement | Like, ...]:
     def element() -> TableElement | Like:
         return _like(parser) if parser.take("LIKE") else take_element(parser)
 
+    if parser.is_at("(", "WITH"):  # a query whose AS was forgotten
+        parser.index += 1
+        raise parser.error()
     return () if parser.take("(", ")") else tuple(parser.wrapped_list(element))
 
 
