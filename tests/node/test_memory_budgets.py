@@ -32,7 +32,7 @@ REFUSED: dict[str, Callable[[Connection], Any]] = {
     "the tables given with the statement need": lambda client: client.execute(COUNT, [LARGE]),
     "writing many rows needs": lambda client: client.execute("INSERT INTO t SELECT n, 1 FROM generate_series(10000, 50000) AS g(n)"),
     "the rows to change need": lambda client: client.execute("WITH d AS (DELETE FROM t WHERE id = 0) UPDATE t SET id = -id"),
-    "the written rows need": lambda client: client.execute("INSERT INTO t SELECT -id, a FROM t RETURNING *"),
+    "the written rows need": lambda client: client.execute("UPDATE t SET a = 1 RETURNING *"),
     "the rows that wait for the client need": lambda client: client.execute(WIDE),
     "the prepared statements of the session need": lambda client: [
         client.execute(f"PREPARE p{number} AS SELECT length('{'x' * 60_000}')") for number in range(6)

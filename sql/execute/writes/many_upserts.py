@@ -236,8 +236,9 @@ class ManyUpserts:
 
         async def written(news: pa.RecordBatch) -> None:
             if write.is_returning:
-                async for rows in row_parts(pa.table(news), self._columns):
-                    returned.take(rows)
+                async with aclosing(row_parts(pa.table(news), self._columns)) as parts:
+                    async for rows in parts:
+                        returned.take(rows)
 
         async with self._writing.by_columns():
             for batch in batches_of(updated):

@@ -239,8 +239,9 @@ class _Mutation:
         if write.is_returning:
             columns = self._columns if write.command == INSERT else self._source.columns
             arrays = [*made.columns[:width], *rows.columns[width : len(columns)]]
-            async for part in row_parts(pa.table(arrays, names=[each.name for each in columns]), columns):
-                writing.returned.take(part)
+            async with aclosing(row_parts(pa.table(arrays, names=[each.name for each in columns]), columns)) as parts:
+                async for part in parts:
+                    writing.returned.take(part)
 
     async def _first_of_each_row(self, found: pa.Table, writing: Writing) -> npt.NDArray[np.int32] | None:
         """Return action 0 for the rows of a join that have a row of the table for the first time; None if all do."""
