@@ -41,7 +41,7 @@ from dsdb.driver.typeobjects import (
     Timestamp,
     TimestampFromTicks,
 )
-from dsdb.sql.text.sqlglot_sources import prefer_sources
+from dsdb.sqlglot_sources import prefer_sources
 
 if TYPE_CHECKING:
     from dsdb.driver.aio.connection import AsyncConnection

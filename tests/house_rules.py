@@ -78,6 +78,7 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.sql",), "types, errors, limits and names"),
     (("dsdb.storage.columnar",), "columnar blocks over the versions of keys"),
     (("dsdb.storage",), "bytes and versions; knows nothing above"),
+    (("dsdb.sqlglot_sources",), "runs before anything imports sqlglot"),
 )
 """Layers from top to bottom, with reasons.  A module imports lower layers only, and no other room of its own layer."""
 

@@ -11,6 +11,6 @@ _NAMES = """
     oidvectortypes pg_describe_object pg_identify_object pg_sequence_last_value
     hstore_cmp hstore_eq hstore_ne hstore_lt hstore_le hstore_gt hstore_ge hstore_hash hstore_hash_extended hstore_version_diag
     ltree_cmp ltree_eq ltree_ne ltree_lt ltree_le ltree_gt ltree_ge ltree_isparent ltree_risparent ltree_addltree ltree_addtext
-    ltree_textadd ltq_rregex lt_q_rregex ltxtq_exec ltxtq_rexec
+    ltree_textadd ltq_rregex lt_q_rregex ltxtq_exec ltxtq_rexec overlaps
 """
 POSTGRES_FUNCTIONS = frozenset(_NAMES.split())

@@ -32,7 +32,7 @@ LEFT_OUT_CALLS: tuple[tuple[str, str], ...] = (
     (r"PostgreSQL: (bit_count\(int8|log\(float8,float8)", "PostgreSQL has them for other types only"),
     (r"PostgreSQL: (\^|power|pow)\(numeric", "digits behind those that a quotient or a power is rounded to"),
     (r"PostgreSQL: make_interval.*: 22008 for value", "PostgreSQL lets the days wrap around"),
-    (r"PostgreSQL: ~~.*: 22025 for value", "PostgreSQL reads no pattern to its end for an empty text"),
+    (r"PostgreSQL: (~~|like\b).*: 22025 for value", "PostgreSQL reads no pattern to its end for an empty text"),
     (r"PostgreSQL: text input of interval: value for 22007", "a fraction with a sign and no digit before the point, which dsdb reads"),
     (
         r"PostgreSQL: (cast (text|character)|text input).*: [0-9]\w{4} for",

@@ -56,14 +56,14 @@ async def abandon(change: str, one: Client, two: Client) -> None:
 
 def after_copying(monkeypatch: pytest.MonkeyPatch, act: Callable[[], Awaitable[None]]) -> None:
     """Call a function once, when a rewrite has written its rows."""
-    write_new = rewrite.write_new
+    fill = rewrite.Load.fill
 
     async def write_and_act(*arguments: Any) -> None:
-        monkeypatch.setattr(rewrite, "write_new", write_new)
-        await write_new(*arguments)
+        monkeypatch.setattr(rewrite.Load, "fill", fill)
+        await fill(*arguments)
         await act()
 
-    monkeypatch.setattr(rewrite, "write_new", write_and_act)
+    monkeypatch.setattr(rewrite.Load, "fill", write_and_act)
 
 
 def test_a_rewrite_goes_on_at_another_node_with_its_settings_and_behind_no_old_fence() -> None:

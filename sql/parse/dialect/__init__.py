@@ -17,6 +17,6 @@ Invariants:
 
 import sqlglot.parser
 
-from dsdb.sql.text.sqlglot_sources import check_sources
+from dsdb.sqlglot_sources import check_sources
 
 check_sources(sqlglot.parser)

@@ -15,7 +15,7 @@ from dsdb.sql.errors import SqlSyntaxError, StatementTooComplexError
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.parser import parse_part, parse_statements
 from dsdb.sql.resources.limits import NESTING_MAX
-from dsdb.sql.text.sqlglot_sources import check_sources
+from dsdb.sqlglot_sources import check_sources
 
 REFUSED = """
 UPDATE t SET a = 0 WHERE id = 1 ▸WHERE true
