@@ -113,7 +113,7 @@ class CatalogLeases:
         self,
         *,
         node_id: int,
-        transactions: Callable[[], Transaction],
+        transactions: Callable[..., Transaction],
         fresh_timestamp: Callable[[], Awaitable[Timestamp]],
         notify: Callable[[int], Awaitable[None]],
         outdated_nodes: Callable[[int], Awaitable[Sequence[int]]] = _no_nodes,
@@ -216,10 +216,11 @@ class CatalogLeases:
         if self.is_old:
             await self.renew()
 
-    async def renew(self) -> None:
+    async def renew(self, spent_s: float = 0.0) -> None:
         """Read the newest catalogue and lease it.  Raises CannotConnectNowError, SerializationError.
 
         Calls share a renewal that began after them; a failed one fails for all calls that came before its end.
+        spent_s: time that the caller's statement has taken already; it reduces the patience of the renewal.
         """
         asked, failures = self._renewals, self._failures
         async with self._renewing:
@@ -230,7 +231,7 @@ class CatalogLeases:
             self._renewals += 1
             self._has_renewed = False
             try:
-                await _retried(self._renew)
+                await _retried(lambda: self._renew(spent_s))
             except (CannotConnectNowError, UnknownOutcomeError) as error:
                 # If the lease was written after all, it does no harm: no statement has used it.
                 self._failures += 1
@@ -238,10 +239,10 @@ class CatalogLeases:
                 raise CannotConnectNowError(self._unreachable) from error
             self._has_renewed = True
 
-    async def _renew(self) -> None:
+    async def _renew(self, spent_s: float) -> None:
         began = trio.current_time()
         now = await self._fresh_timestamp()
-        txn = self._begin()
+        txn = self._begin(spent_s=spent_s)
         catalog = self._current
         # Reading the version makes this transaction conflict with a change of the catalogue: one of them commits first.
         if catalog is None or await read_version(txn) != catalog.version:

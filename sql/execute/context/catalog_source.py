@@ -48,7 +48,7 @@ class CatalogSource(Protocol):
     async def renew_if_old(self) -> None:
         """Renew the lease if it expires soon."""
 
-    async def renew(self) -> None:
+    async def renew(self, spent_s: float = 0.0) -> None:
         """Fetch the latest catalogue under a new lease."""
 
     async def change(self, edit: Callable[[CatalogEditor], Awaitable[T]], *, committed: Callable[[], None] | None = None) -> T:

@@ -240,6 +240,8 @@ class Execution(msgspec.Struct, eq=False):
     """Whether a block was begun for the statement alone."""
     is_retry: bool = False
     """Whether an earlier attempt of the statement, outside a block, has met a conflict."""
+    began: float = 0.0
+    """When this attempt began, outside a block, by `Services.clock`."""
     may_wait: bool = True
     """Whether it waits for rows that others have locked, or fails."""
     text: str = ""

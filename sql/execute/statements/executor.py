@@ -184,7 +184,7 @@ class StatementExecutor:
                 catalog = session.temporary.shown_in(services.catalogs.acquire_nowait() or await services.catalogs.acquire())
                 session.transaction_id = None
                 session.statement_txn, execution = txn, Execution(services, session, catalog, catalog, txn)
-                execution.calls, execution.is_retry = calls, has_conflicted
+                execution.calls, execution.is_retry, execution.began = calls, has_conflicted, began
                 try:
                     return (await run_attempt(self._planner, execution, statement, parameters, services.now(), _commit))[1]
                 except BaseException as error:
@@ -325,7 +325,7 @@ async def _commit_writes(execution: Execution) -> None:
     await execution.txn.wait_for_large()
     if execution.txn.has_flushed:
         # It has run for long, so the lease may have expired, or expire soon.
-        await execution.services.catalogs.renew()
+        await execution.services.catalogs.renew(execution.services.clock() - execution.began)
     if not execution.holds_catalog and execution.written:
         await _hold_catalog_again(execution)
     locks, execution.is_committing = execution.session.locks, True
