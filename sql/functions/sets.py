@@ -5,7 +5,7 @@
     UNPACK(text)                 the items of a JSON array of texts; UNPACK_ARRAYS: of arrays of texts
     ORDINALITY()                 1, 2, 3, … for as long as the functions beside it give values
 
-Each has `elements` for the row executor.  Its SQL for the engine is a list (`dsdb.sql.plan.engine_rewrites.unnesting`).
+Each has `elements` for the row executor.  Its SQL for the engine is a list (`dsdb.sql.bind.query_sql`).
 
 Invariants:
 - A NULL argument gives no values.

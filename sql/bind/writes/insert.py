@@ -1,4 +1,4 @@
-"""Binds INSERT.  Its source is VALUES, parsed or as cells (`dsdb.sql.bind.cells`), or a query.
+"""Binds INSERT.  Its source is VALUES, parsed or as cells (`dsdb.sql.bind.queries.cell_shapes`), or a query.
 
 The values of a single row are the scalars of the action itself, over a source of one empty row.
 
