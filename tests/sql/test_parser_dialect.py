@@ -20,6 +20,8 @@ from dsdb.sqlglot_sources import check_sources
 REFUSED = """
 UPDATE t SET a = 0 WHERE id = 1 ▸WHERE true
 INSERT INTO t VALUES (DEFAULT ▸+ 1)
+SELECT * FROM f() AS u (a, b ▸c)
+SELECT * FROM f() AS u (a b, c▸)
 CREATE TABLE t (▸WITH ordinality)
 UPDATE t SET a = 5 ▸SET b = 'q'
 UPDATE t SET▸

@@ -193,7 +193,7 @@ class SourceGrammar(ExpressionGrammar):
     def _function_with_columns(self) -> exp.Table:
         node = self._function_table()
         if self.take("AS"):
-            node.set("alias", exp.TableAlias(columns=self.wrapped_list(self._column_definition)))
+            node.set("alias", exp.TableAlias(columns=self._function_columns()))
         return node
 
     # ---- Aliases ----
@@ -206,8 +206,15 @@ class SourceGrammar(ExpressionGrammar):
         ) or (self.is_stored and self.peek() == "(")
         name = None if has_columns_only else self._alias_name()
         if name is not None or has_columns_only:
-            column = self._column_definition if has_types else self._column_name
-            node.set("alias", exp.TableAlias(this=name, columns=self.wrapped_list(column) if self.peek() == "(" else None))
+            node.set(
+                "alias",
+                exp.TableAlias(
+                    this=name,
+                    columns=(self._function_columns() if has_types else self.wrapped_list(self._column_name))
+                    if self.peek() == "("
+                    else None,
+                ),
+            )
             self._take_as_of()
         return node
 
@@ -242,6 +249,14 @@ class SourceGrammar(ExpressionGrammar):
             self.index += 1
             return exp.to_identifier(self.tokens[self.index - 1].text, quoted=True)
         return self.identifier(())
+
+    def _function_columns(self) -> list[exp.Expr]:
+        """Take columns in parentheses.  All have a type or none has, so that a forgotten comma does not turn a name into a type."""
+        if self.is_stored:
+            return self.wrapped_list(self._column_definition)
+        if self.after(2) in (",", ")"):
+            return self.wrapped_list(self._column_name)
+        return self.wrapped_list(lambda: exp.ColumnDef(this=self._column_name(), kind=self.type_name()))
 
     def _column_definition(self) -> exp.Expr:
         name = self._column_name()
