@@ -13,7 +13,7 @@ from dsdb.coordinator.events import read_events
 from dsdb.coordinator.placement import Locality, Place, Placement, placement_warnings, refusal_of_placement, with_settings
 from dsdb.coordinator.view import NodeState, StoreView
 from dsdb.flow import Gatherer
-from dsdb.kv.descriptor import RangeDescriptor
+from dsdb.kv.descriptor import RangeDescriptor, ReplicaKind
 from dsdb.kv.errors import KvError, sentence
 from dsdb.kv.requests import DescribeReply, DescribeRequest
 from dsdb.node.activity import Activity
@@ -265,7 +265,8 @@ def _range_info(desc: RangeDescriptor, answer: DescribeReply | None) -> RangeInf
         start_key=desc.start_key,
         end_key=desc.end_key,
         leaseholder=None if leader is None else leader.node_id,
-        replicas=tuple(replica.node_id for replica in desc.voters),
+        # Until a joint configuration ends, the range needs a quorum of its old voters, so the new ones do not count yet.
+        replicas=tuple(replica.node_id for replica in desc.voters if replica.kind is not ReplicaKind.VOTER_INCOMING),
         quarantined=tuple(replica.node_id for replica in desc.replicas if replica.store_id in quarantined),
         size_bytes=None if answer is None else answer.size_bytes,
         requests_per_s=None if answer is None else answer.requests_per_s,
