@@ -333,7 +333,7 @@ class _Load:
                 if self._row_id_at is not None:
                     self._row_id_max = max(self._row_id_max, pc.max(batch.column(self._row_id_at)).as_py() or 0)
         self._count += changes.count
-        execution.note_changed(table, changes.count)
+        execution.note_changed(table, changes.count, changes.count)
         identity = None if self._row_id_at is None else table.columns[self._row_id_at].identity
         if identity is not None and self._row_id_max and (sequence := execution.catalog.sequence_by_id(identity.sequence_id)):
             await execution.set_sequence(sequence, self._row_id_max, is_called=True)

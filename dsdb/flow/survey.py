@@ -47,8 +47,10 @@ BLOCKS_MAX = 512
 """Blocks of a table that are read, about eight million rows.  The sample takes few rows of each, because neighbours are often equal."""
 COUNTED_MAX = 64
 """Blocks in which distinct values are counted.  Counting takes ten times as long as reading."""
+QUICK_BLOCKS_MAX, QUICK_COUNTED_MAX = 24, 6
+"""The same for a quick survey, which a planner may wait for."""
 COUNTED_STEP = 8
-"""Outside blocks, distinct values are counted in the first COUNTED_MAX batches, then in one of this many."""
+"""Outside blocks, distinct values are counted in as many batches as blocks, then in one of this many."""
 FEW_ROWS = 2_048
 """Rows of small ranges are combined up to this number, because each call of the worker thread has a cost."""
 TRIES = 150
@@ -195,7 +197,7 @@ class SurveyRunner:
             async with aclosing(scanner.batches([piece])) as batches:
                 async for batch, _, end in batches:
                     number += 1
-                    is_looked_into = is_counted and (number < COUNTED_MAX or number % COUNTED_STEP == 0)
+                    is_looked_into = is_counted and (number < request.counted_max or number % COUNTED_STEP == 0)
                     if few is not None and batch.num_rows < FEW_ROWS:
                         few.append(batch)
                     else:
@@ -251,17 +253,19 @@ class Surveyor:
         self._node_id = node_id
 
     async def survey(
-        self, table: TableDescriptor, counted: frozenset[int], ts: Timestamp, *, is_past: bool, work_share: float = 1.0
+        self, table: TableDescriptor, counted: frozenset[int], ts: Timestamp, *, is_past: bool, work_share: float, is_quick: bool
     ) -> Gathering:
         """Survey a table at an issued timestamp.  Raises PortError.
 
         counted: ids of the columns whose distinct values are counted; is_past: all replicas are resolved up to `ts`, so any may serve;
-        work_share: below 1, the survey is background work, and takes at most this share of the time beside statements.
+        work_share: below 1, the survey is background work, and takes at most this share of the time beside statements;
+        is_quick: read only a few blocks.
         """
         rows = rows_of(table)
         columns = rows.layout.columns
         scan = rows.scan(range(len(columns)), [field_name(column.column_id) for column in columns])
-        request = SurveyRequest(scan, tuple(sorted(counted)), (), ts, BLOCKS_MAX, COUNTED_MAX, ts & 0xFFFF_FFFF, work_share)
+        blocks_max, counted_max = (QUICK_BLOCKS_MAX, QUICK_COUNTED_MAX) if is_quick else (BLOCKS_MAX, COUNTED_MAX)
+        request = SurveyRequest(scan, tuple(sorted(counted)), (), ts, blocks_max, counted_max, ts & 0xFFFF_FFFF, work_share)
         gathering = Gathering(columns, counted, request.seed)
         spans = [rows.span]
         vain = 0

@@ -16,6 +16,7 @@ from dsdb.jobs.imports import Imports
 from dsdb.jobs.row_ttl import RowTtlJobs, ttl_job_infos
 from dsdb.jobs.schema_changes import SchemaChanges
 from dsdb.jobs.statistics_renewal import StatisticsRenewal
+from dsdb.jobs.table_growth import TableGrowth
 from dsdb.jobs.table_statistics import Statistics
 from dsdb.jobs.version_holds import VersionHolds
 
@@ -30,6 +31,7 @@ __all__ = [
     "SchemaChanges",
     "Statistics",
     "StatisticsRenewal",
+    "TableGrowth",
     "VersionCollector",
     "VersionHolds",
     "drop_feed",

@@ -13,12 +13,16 @@ No node counts all changes of a table.  So each node requests new statistics wit
 Invariants:
 - The planner gets statistics from memory, without waiting.
 - Statistics are stored only while their table exists, and are removed soon after it.
+- A renewal sees all changes that were committed before its request.
+
+Not here: statistics just after a load (`table_growth`).
 """
 
 import logging
 import random
 from collections import OrderedDict
-from collections.abc import Callable, Mapping, Sequence, Set
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
+from contextlib import contextmanager
 from functools import partial
 from typing import Protocol
 
@@ -68,7 +72,7 @@ class Survey(Protocol):
     """Samples a table on the nodes that serve it (`dsdb.flow.survey`)."""
 
     async def __call__(
-        self, table: TableDescriptor, counted: frozenset[int], ts: Timestamp, *, is_past: bool, work_share: float = 1.0
+        self, table: TableDescriptor, counted: frozenset[int], ts: Timestamp, *, is_past: bool, work_share: float, is_quick: bool
     ) -> Gathering:
         """Survey a table.  Raises PortError."""
 
@@ -101,13 +105,17 @@ class Statistics:
         """Statistics by table id, least recently used first."""
         self._changed_at: bytes | None = None
         self._is_read = False
+        self._reading = trio.Lock()
+        """Held while stored statistics are read, so that these never replace newer ones in memory."""
+        self.on_new: Callable[[int], None] = lambda _: None
+        """Is told the id of a table whose new statistics are in memory."""
         self._without_sample: set[int] = set()
         """Tables that a planner needed, and whose samples must be read again."""
         self._changed: dict[int, int] = {}
-        self._missing: set[int] = set()
-        """Tables that a planner needed, and that have no statistics."""
-        self._renewing: tuple[int, int | None, trio.CancelScope] | None = None
-        """The table of the current background survey, the time of its old statistics, and the scope to cancel if newer ones arrive."""
+        self._missing: dict[int, int] = {}
+        """Tables that a planner needed, and that have no statistics, each with its `rows_id`."""
+        self._renewing: dict[trio.CancelScope, tuple[int, int | None]] = {}
+        """The scopes of automatic surveys, each with its table and the time of the old statistics.  Newer ones cancel it."""
         self.percent = PERCENT_DEFAULT
         """Changed part of a table's rows, in percent, that causes new statistics; 0 disables automatic renewal."""
 
@@ -117,12 +125,17 @@ class Statistics:
         """Return a table's statistics from memory, None if there are none."""
         found = self._known.get(table.table_id)
         if found is None or found.index_id != table.rows_id:
-            self._missing.add(table.table_id)
+            self._missing[table.table_id] = table.rows_id
             return None
         self._known.move_to_end(table.table_id)
         if not found.sample and found.rows:
             self._without_sample.add(table.table_id)
         return found
+
+    def known_rows(self, table_id: int, rows_id: int) -> int:
+        """Return the rows of a table by its statistics; 0 if it has none."""
+        found = self._known.get(table_id)
+        return 0 if found is None or found.index_id != rows_id else found.rows
 
     def note_changes(self, table_id: int, rows: int) -> None:
         """Count changed rows of a table."""
@@ -130,30 +143,53 @@ class Statistics:
 
     async def analyze(self, table: TableDescriptor, counted: Set[int]) -> bool:
         """Create a table's statistics now, from its newest rows.  Return False if other transactions cannot see the table yet."""
-        # The new statistics include earlier changes, so these must not cause another renewal.
-        self._changed.pop(table.table_id, None)
-        return await self._make(table, counted, await self._transactions.begin().read_timestamp(), is_past=False, work_share=1.0)
+        return await self._make(table, counted)
+
+    async def survey_quickly(self, table: TableDescriptor, work_share: float) -> None:
+        """Create a table's statistics from a few blocks of its newest rows.  Raises PortError."""
+        with self._until_replaced(table.table_id):
+            await self._make(table, {column.column_id for column in table.columns}, work_share=work_share, is_quick=True)
 
     async def renew(self, table: TableDescriptor, work_share: float) -> None:
-        """Create a table's statistics in the background, from its rows as of some seconds ago.  Raises PortError."""
-        past = self._past()
-        ts = past if past > MIN_TIMESTAMP else await self._transactions.begin().read_timestamp()
-        counted = {column.column_id for column in table.columns}
-        known = self._known.get(table.table_id)
-        with trio.CancelScope() as scope:
-            self._renewing = (table.table_id, None if known is None else known.made_us, scope)
-            try:
-                await self._make(table, counted, ts, is_past=past > MIN_TIMESTAMP, work_share=work_share)
-            finally:
-                self._renewing = None
+        """Create a table's statistics in the background, if possible from its rows as of some seconds ago.  Raises PortError."""
+        with self._until_replaced(table.table_id):
+            past = await self._past_of_request(table.table_id)
+            await self._make(table, {column.column_id for column in table.columns}, past=past, work_share=work_share)
 
-    async def _make(self, table: TableDescriptor, counted: Set[int], ts: Timestamp, *, is_past: bool, work_share: float) -> bool:
-        gathering = await self._survey(table, frozenset(counted), ts, is_past=is_past, work_share=work_share)
+    @contextmanager
+    def _until_replaced(self, table_id: int) -> Iterator[None]:
+        """Cancel the enclosed survey if the table gets other statistics meanwhile."""
+        known = self._known.get(table_id)
+        with trio.CancelScope() as scope:
+            self._renewing[scope] = table_id, None if known is None else known.made_us
+            try:
+                yield
+            finally:
+                del self._renewing[scope]
+
+    async def _past_of_request(self, table_id: int) -> Timestamp | None:
+        """Return a timestamp at which any replica can be read, if the request for a table is still open, and was made before it."""
+        past, key = self._past(), system_key("statistics_wish", table_id)
+        if past == MIN_TIMESTAMP:
+            return None
+        found = [*await self._transactions.begin(read_ts=past).get([key]), *await self._transactions.begin().get([key])]
+        return None if None in found else past
+
+    async def _make(
+        self, table: TableDescriptor, counted: Set[int], *, past: Timestamp | None = None, work_share: float = 1.0, is_quick: bool = False
+    ) -> bool:
+        changed = 0 if past is not None else self._changed.get(table.table_id, 0)
+        ts = past or await self._transactions.begin().read_timestamp()
+        gathering = await self._survey(table, frozenset(counted), ts, is_past=past is not None, work_share=work_share, is_quick=is_quick)
         before = self._known.get(table.table_id)
         made = await self._worker.run(partial(gathering.statistics, table, self._clock.wall_ms() * 1000, before))
         if not await self._write([made]):
             return False
-        self._cache(made)
+        async with self._reading:
+            self._cache(made)
+        if not is_quick or gathering.counted_rows >= made.rows:
+            # The new statistics include the earlier changes, so these must not cause another renewal.
+            self._changed[table.table_id] = max(self._changed.get(table.table_id, 0) - changed, 0)
         # A small table in use gets new ones every few seconds.
         level = logging.INFO if before is None else logging.DEBUG
         log.log(level, 'statistics of table "%s": %d rows, of which %d were counted', table.name, made.rows, gathering.counted_rows)
@@ -225,14 +261,19 @@ class Statistics:
         while True:
             await sleep_to_beat(REFRESH_S)
             try:
-                await self._refresh()
+                await self.refresh()
                 if self._clock.now() - wished_at >= self._request_s:
                     wished_at = self._clock.now()
                     await self._request_renewals()
             except (KvError, PortError, SqlError) as error:
                 log.info("table statistics were neither read nor requested: %s", error)
 
-    async def _refresh(self) -> None:
+    async def refresh(self) -> None:
+        """Read the statistics that have changed, and the samples that planners lack.  Raises KvError, PortError."""
+        async with self._reading:
+            await self._read_changed()
+
+    async def _read_changed(self) -> None:
         reply = await self._router.send(KEY_MIN, lambda _: ScanRequest(SYSTEM_RANGE, point_span(_CHANGED_AT), None, 1, 1 << 20))
         assert isinstance(reply, ScanReply), reply
         changed_at = reply.values[0] if reply.values else None
@@ -258,10 +299,12 @@ class Statistics:
 
     def _cache(self, found: TableStatistics) -> None:
         """Cache a table's statistics, and drop samples beyond SAMPLES_BYTES_MAX."""
-        if self._renewing is not None and self._renewing[0] == found.table_id and self._renewing[1] != found.made_us:
-            self._renewing[2].cancel()
+        for scope, (table_id, made_us) in self._renewing.items():
+            if table_id == found.table_id and made_us != found.made_us:
+                scope.cancel()
         self._known[found.table_id] = found
         self._known.move_to_end(found.table_id)
+        self.on_new(found.table_id)
         size = sum(len(known.sample) for known in self._known.values())
         for table_id, known in list(self._known.items()):
             if size <= SAMPLES_BYTES_MAX:
@@ -274,8 +317,8 @@ class Statistics:
         if not self.percent or not self._is_read:
             return
         changed, self._changed = self._changed, {}
-        missing, self._missing = self._missing, set()
-        requested_ids = {table_id for table_id in missing if table_id not in self._known}
+        missing, self._missing = self._missing, {}
+        requested_ids = {each for each, rows_id in missing.items() if each not in self._known or self._known[each].index_id != rows_id}
         for table_id, rows in sorted(changed.items()):
             known = self._known.get(table_id)
             enough = CHANGES_MIN if known is None else max(min(CHANGES_MIN, known.rows) + known.rows * self.percent / 100, 1)

@@ -11,6 +11,7 @@ from dsdb.flow import (
     PART,
     SURVEY,
 )
+from dsdb.jobs.table_growth import TABLE_LOADED
 from dsdb.node.activity import ACTIVITY, CANCEL
 from dsdb.node.cluster.administration import NODES, SET_NODE_STATE
 from dsdb.node.cluster.founding import INIT, serve_init_as_member
@@ -59,6 +60,7 @@ def serve_methods(parts: NodeParts) -> None:
     registry.serve_downloads(PART, parts.exchange_buffers.serve)
     registry.serve_downloads(JOIN_PARTS, parts.joiner.serve)
     registry.serve_downloads(SURVEY, parts.statistics.surveys.serve)
+    registry.serve_oneway(TABLE_LOADED, lambda _, size: parts.statistics.growth.hear(size))
     registry.serve_calls(LEADERS, parts.leaders.serve)
     registry.serve_calls(INIT, serve_init_as_member)
     registry.serve_calls(JOIN, parts.membership.serve_join)

@@ -1,11 +1,25 @@
 """Interface for reading statistics, and for collecting them on request."""
 
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Collection, Iterable, Mapping, Sequence, Set
 from typing import Protocol
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.statistics.table import TableStatistics
+
+
+class GrowthWatch(Protocol):
+    """Has new statistics collected for tables that have grown, soon enough for the next query."""
+
+    @property
+    def awaited(self) -> Collection[int]:
+        """Ids of the tables whose statistics would mislead a planner, because the tables have just been loaded."""
+
+    def note_growth(self, table: TableDescriptor, rows: int) -> None:
+        """Count the rows that a commit has added to a table; negative if it has deleted more."""
+
+    async def wait_surveyed(self, table_ids: Iterable[int]) -> None:
+        """Wait until none of some tables is `awaited`, which takes two seconds at most."""
 
 
 class StatisticsSource(Protocol):

@@ -92,7 +92,7 @@ async def renew_requested(node: Node, gateway: keeping.Statistics) -> None:
 
 async def refresh_and_request(gateway: keeping.Statistics) -> None:
     """Let a gateway load new statistics, and request renewals where many rows have changed."""
-    await gateway._refresh()
+    await gateway.refresh()
     await gateway._request_renewals()
 
 
@@ -189,7 +189,7 @@ def test_statistics_are_removed_with_their_table() -> None:
 def test_analyze_cancels_a_renewal_in_the_background() -> None:
     async def scenario(node: Node) -> None:
         gateway = another_gateway(node)
-        await gateway._refresh()
+        await gateway.refresh()
         survey = gateway._survey
 
         async def slow(*args: Any, **options: Any) -> Any:
@@ -201,7 +201,7 @@ def test_analyze_cancels_a_renewal_in_the_background() -> None:
                 nursery.start_soon(gateway.renew, table(node, "t"), 1.0)
                 await trio.testing.wait_all_tasks_blocked()
                 await execute(node, "ANALYZE t")
-                await gateway._refresh()
+                await gateway.refresh()
         gateway._survey = survey
         known = gateway.of(table(node, "t"))
         assert known is not None

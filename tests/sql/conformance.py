@@ -32,7 +32,7 @@ from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BIGINT, BOOL, BYTEA, DOUBLE, NUMERIC, UNKNOWN, SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
-from tests.sql.local_statistics import LocalStatistics
+from tests.sql.local_statistics import LocalStatistics, UnwatchedGrowth
 from tests.sql.local_steering import LocalSteering
 from tests.sql.local_txn import LocalCluster, LocalRunner, LocalStore
 
@@ -74,6 +74,7 @@ class LocalDatabase:
             cluster=LocalCluster(self.store),
             steering=LocalSteering(),
             statistics=LocalStatistics(self.store),
+            growth=UnwatchedGrowth(),
             sequence_route=LocalIssuer(self.store),
             now=lambda: time.time_ns() // 1000,
         )

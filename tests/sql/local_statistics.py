@@ -1,6 +1,6 @@
 """A StatisticsSource over a local store, which reads all rows of a table."""
 
-from collections.abc import Sequence, Set
+from collections.abc import Iterable, Sequence, Set
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.row_layouts import known_layouts
@@ -12,6 +12,18 @@ from dsdb.storage.keys import system_key
 from tests.sql.local_txn import LocalStore
 
 NOW_US = 1_700_000_000_000_000
+
+
+class UnwatchedGrowth:
+    """A GrowthWatch that leaves statistics to ANALYZE."""
+
+    awaited = ()
+
+    def note_growth(self, table: TableDescriptor, rows: int) -> None:
+        pass
+
+    async def wait_surveyed(self, table_ids: Iterable[int]) -> None:
+        pass
 
 
 class LocalStatistics:

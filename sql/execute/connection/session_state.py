@@ -28,6 +28,7 @@ from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.resources.memory_budget import ACCOUNT, FREE_BYTES, Account, Holding, MemoryBudget
 from dsdb.sql.rows.client_tables import GivenTable
+from dsdb.sql.statistics.added_rows import AddedRows
 from dsdb.sql.types.styles.formats import read_date_style
 from dsdb.storage.datum import Datum
 from dsdb.storage.timestamp import Timestamp
@@ -128,6 +129,8 @@ class SessionState:
         """Its advisory locks and table locks."""
         self.temporary = NO_OBJECTS
         """Its temporary tables, views and sequences."""
+        self.added_rows = AddedRows()
+        """The rows that its next commit adds to tables."""
         self.has_committed = False
         """Whether the running statement has committed something, so that cancelling it does not undo everything.
 

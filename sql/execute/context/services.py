@@ -52,7 +52,7 @@ from dsdb.sql.resources.memory_budget import MemoryBudget
 from dsdb.sql.resources.sized_cache import SizedCache
 from dsdb.sql.resources.slices import WorkPacer
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
-from dsdb.sql.statistics.source import StatisticsSource
+from dsdb.sql.statistics.source import GrowthWatch, StatisticsSource
 from dsdb.sql.table.references import ChangedKeys
 from dsdb.storage.datum import Datum
 from dsdb.storage.timestamp import MIN_TIMESTAMP, TimeLine, Timestamp
@@ -120,6 +120,7 @@ class Services:
         cluster: ClusterView,
         steering: ClusterSteering,
         statistics: StatisticsSource,
+        growth: GrowthWatch,
         sequence_route: IssuerRoute,
         now: Callable[[], int],
         pacer: WorkPacer,
@@ -140,7 +141,7 @@ class Services:
         self.engine, self.pacer = engine, pacer
         self.cluster = cluster
         self.steering = steering
-        self.statistics = statistics
+        self.statistics, self.growth = statistics, growth
         self.audit = audit
         self.now = now
         """Wall clock in microseconds since the epoch, for now() only."""
@@ -460,13 +461,15 @@ class Execution(msgspec.Struct, eq=False):
                 return await self.txn.get(keys)
             return [value for _, value in await self.lock(keys, strength=strength)]
 
-    def note_changed(self, table: TableDescriptor, rows: int) -> None:
-        """Note that the statement has changed rows of a table, and count them for its statistics."""
+    def note_changed(self, table: TableDescriptor, rows: int, added: int = 0) -> None:
+        """Note that the statement has changed rows of a table, and count them for its statistics.  added: inserted less deleted ones."""
         self.written.add(table.table_id)
         for outer in () if self.caller is None else self.caller.outwards():
             outer.written_by_nested |= {table.table_id}
         if not self.is_replay and not table.is_view:
             self.services.statistics.note_changes(table.table_id, rows)
+            if added and table.schema_id != self.catalog.temporary_schema_id:
+                self.session.added_rows.add(table, added)
 
     def note_job_rows(self, rows: int) -> None:
         """Count rows that were read, if a job runs the statement."""

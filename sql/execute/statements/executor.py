@@ -340,6 +340,7 @@ async def _commit_writes(execution: Execution) -> None:
         await execution.wait_without_catalog(execution.txn.lock_writes(execution.session.lock_timeout_ms / 1000 or None))
     session = execution.session
     execution.services.commits.add((ts, session.login_user, session.pid, dict.fromkeys(execution.written, shortened(execution.text))))
+    session.added_rows.report(execution.services.growth)
     session.note_commit()
 
 

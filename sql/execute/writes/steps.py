@@ -259,10 +259,13 @@ class _Store(ColumnStep):
 
     def __init__(self, writer: TableWriter, command: str, positions: Collection[int]) -> None:
         self._command = command
+        self._added = 1 if command == INSERT else -1 if command == DELETE else 0
+        """By how much each row changes the number of the table's rows."""
         self.joins_runs = command == DELETE or not writer.moves_keys(positions)
 
     async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
         writing.count += len(rows)
+        writing.added += self._added * len(rows)
         if self._command == INSERT:
             writing.inserted += rows
         elif self._command == UPDATE:
@@ -274,6 +277,7 @@ class _Store(ColumnStep):
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
         assert writing.changes is not None, "within `by_columns`"
         writing.count += rows.num_rows
+        writing.added += self._added * rows.num_rows
         await writing.changes.write(olds, None if self._command == DELETE else rows)
         return rows
 

@@ -53,6 +53,8 @@ class Writing(msgspec.Struct, eq=False):
     """Number of the source's rows before those that the steps now have."""
     count: int = 0
     """Number of the written rows."""
+    added: int = 0
+    """Number of the inserted ones, less the deleted ones."""
     inserted: list[Row] = []
     updated: list[tuple[Row, Row]] = []
     deleted: list[Row] = []
@@ -137,7 +139,7 @@ class Writing(msgspec.Struct, eq=False):
     async def finish(self) -> None:
         """Store the remaining rows, and queue the AFTER triggers for the statement."""
         await self.store()
-        self.run.execution.note_changed(self.writer.table, self.count)
+        self.run.execution.note_changed(self.writer.table, self.count, self.added)
         if self.triggers is not None and self.triggers.has_after:
             await self.triggers.end(self.run.execution)
 

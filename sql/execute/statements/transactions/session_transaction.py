@@ -450,6 +450,7 @@ class SessionTransactions:
         self._services.commits.add((ts, session.login_user, session.pid, transaction.writers))
         own.finish()
         transaction.end_imports(ImportEnd.SUCCEEDED)
+        session.added_rows.report(self._services.growth)
         session.note_commit()
         return True
 
@@ -517,6 +518,7 @@ class SessionTransactions:
             session.transaction = None
             temporary.finish()
             transaction.end_imports(ImportEnd.SUCCEEDED)
+            session.added_rows.report(services.growth)
             session.note_commit()
 
         # Wait for row locks now: behind a fence their holders could not commit.  Weaker levels have locked their rows already.
