@@ -3,33 +3,39 @@
     Django, SQLAlchemy ─▶ a copy of the shop in PostgreSQL ─▶ recorded statements ─▶ one psycopg client ─▶ each database in turn
 
 An operation is one call of an ORM: mostly one statement, else several or a transaction.  Each run has other values.  They are sent as
-parameters, as SQLAlchemy does, and as literals in the text, as Django does.  Then pgbench and sysbench run.
+parameters, as SQLAlchemy does, and as literals in the text, as Django does.  Then pgbench and sysbench run, and at last the
+ordinary statements on skewed tables (`--only skewed`), which need an optimiser that sees values.
 
 Goals: a geometric mean of at most 6 times PostgreSQL's latency, none above 15, and with literals at most 1.3 times the time.
+On the skewed tables, a geometric mean of at most 4.
 """
 
 import itertools
 import shutil
 import tempfile
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from typing import NamedTuple
 
 import click
 import psycopg
 
-from bench.everyday import report, shop, tools, with_django, with_sqlalchemy
-from bench.everyday.replay import OURS, REFERENCE, WARM_UP, Run, Statement, measure
+from bench.everyday import ordinary, recording, report, shop, tools
+from bench.everyday.replay import OURS, REFERENCE, WARM_UP, Measured, Run, measure
+from bench.everyday.skewed import ROWS_MIN, Skewed
 from bench.sides.dsdb_cluster import SYSTEM_RANGE, DsdbSide
 from bench.sides.port import SideMissing, end_servers_on_sigterm
 from bench.sides.postgres import PostgresSide
 from bench.table import keep
 
 RUNS, TURNS, SECONDS = 30, 3, 2
-ORMS = {"django": with_django, "sqlalchemy": with_sqlalchemy}
-NAMES = [*(f"{name}: {operation}" for name, orm in ORMS.items() for operation in orm.OPERATIONS), *tools.LOADS]
+SKEWED_ROWS = (300_000, 3_000_000)
+"""The sizes whose figures are kept."""
+NAMES = [*recording.NAMES, *tools.LOADS, *ordinary.NAMES]
 
 
 @click.command()
@@ -37,6 +43,8 @@ NAMES = [*(f"{name}: {operation}" for name, orm in ORMS.items() for operation in
 @click.option("--only", metavar="NAME", multiple=True, help="Only the operations and tools whose names contain this; may be repeated.")
 @click.option("--no-tools", is_flag=True, help="Leave out pgbench and sysbench.")
 @click.option("--scale", type=click.FloatRange(0.01, 10), default=1.0, show_default=True, help="Share of the shop's usual rows.")
+@click.option("--rows", type=click.IntRange(min=ROWS_MIN), default=SKEWED_ROWS[0], show_default=True, help="Of the largest skewed table.")
+@click.option("--no-analyze", is_flag=True, help="Do not run ANALYZE on dsdb's skewed tables.")
 @click.option("--runs", type=click.IntRange(min=1), default=RUNS, show_default=True, help="Timed runs of each operation in each form.")
 @click.option("--seconds", type=click.IntRange(min=1), default=SECONDS, show_default=True, help="Length of a tool's slice.")
 @click.option("--turns", type=click.IntRange(min=1), default=TURNS, show_default=True, help="Slices of each database.")
@@ -48,6 +56,8 @@ def main(
     only: tuple[str, ...],
     no_tools: bool,
     scale: float,
+    rows: int,
+    no_analyze: bool,
     runs: int,
     seconds: int,
     turns: int,
@@ -62,14 +72,25 @@ def main(
     end_servers_on_sigterm()
     with ExitStack() as stack:
         databases = Databases(stack, against, is_elsewhere=elsewhere)
-        figures = statements(databases, [name for name in names if name not in tools.LOADS], shop.sizes_of(scale), runs, turns, show=show)
+        timing = Timing(runs, turns, show)
+        figures = orm_operations(databases, [name for name in names if name in recording.NAMES], shop.sizes_of(scale), timing)
         figures += loads(databases, [name for name in names if name in tools.LOADS], seconds, turns, clients)
-    click.echo("".join(f"\n{name}: {value}; {compared}" for name, value, compared in figures))
+        skewed = ordinary_statements(databases, [name for name in names if name in ordinary.NAMES], rows, timing, analyzes=not no_analyze)
+    click.echo("".join(f"\n{name}: {value}; {compared}" for name, value, compared in [*figures, *skewed]))
     if databases.has_failed:
         raise click.ClickException("dsdb has failed, as printed above")
-    if not only and not elsewhere and scale == 1 and runs >= RUNS and seconds >= SECONDS and turns >= TURNS:
-        for figure in figures:
+    if not elsewhere and runs >= RUNS and turns >= TURNS:
+        kept = figures if not only and scale == 1 and seconds >= SECONDS else []
+        for figure in kept + (skewed if set(ordinary.NAMES) <= set(names) and rows in SKEWED_ROWS and not no_analyze else []):
             keep(*figure)
+
+
+class Timing(NamedTuple):
+    """How to measure statements.  runs: the timed ones in each form.  turns: slices of each database."""
+
+    runs: int
+    turns: int
+    shows_plans: bool
 
 
 class Databases:
@@ -80,6 +101,7 @@ class Databases:
         directory.chmod(0o755)  # PostgreSQL runs as another user
         self.postgres = PostgresSide(directory, kv_rows=0, wide_rows=0)
         self.clusters = [DsdbSide(directory, kv_rows=0, wide_rows=0, commit=commit) for commit in dict.fromkeys([None, against])]
+        self.peers = [cluster.name for cluster in self.clusters[1:]]
         self._is_elsewhere = is_elsewhere
         self.has_failed = False
         for side in (self.postgres, *self.clusters):
@@ -102,57 +124,58 @@ class Databases:
                 click.echo(f"{cluster.name}: the client's node leads {', '.join(near) or 'none of the tables'}")
         return found
 
+    def execute(self, script: Sequence[str]) -> None:
+        """Run a script on all databases at once."""
+        with ThreadPoolExecutor() as threads:
+            list(threads.map(tools.execute, self.urls().values(), itertools.repeat(script)))
+
     def note_fault(self, side: str, text: str) -> None:
         """Print a fault.  Another commit may have some."""
         click.echo(f"  {side}: {text[:2_000]}")
         self.has_failed |= side in (OURS, REFERENCE)
 
 
-def statements(
-    databases: Databases, names: Sequence[str], sizes: dict[str, int], runs: int, turns: int, *, show: bool
-) -> list[report.Figure]:
+def orm_operations(databases: Databases, names: Sequence[str], sizes: dict[str, int], timing: Timing) -> list[report.Figure]:
     """Fill the shop, and measure some operations."""
     if not names:
         return []
-    begun, urls = time.monotonic(), databases.urls()
-    with with_django.connected(urls[REFERENCE]):
-        schema = with_django.schema()
-    # Indexes and foreign keys follow the rows, which is quicker.
-    tables = [sql for sql in schema if sql.startswith("CREATE TABLE")]
-    script = [*tables, *shop.fill(sizes), *schema[len(tables) :], "VACUUM ANALYZE"]
-    with ThreadPoolExecutor() as threads:
-        list(threads.map(tools.execute, urls.values(), itertools.repeat(script)))
-    recorded = dict(record(urls[REFERENCE], names, sizes, 2 * (WARM_UP + runs)))
+    begun, url = time.monotonic(), databases.postgres.address
+    databases.execute(recording.shop_script(url, sizes))
+    recorded = dict(recording.record(url, names, sizes, 2 * (WARM_UP + timing.runs)))
     click.echo(f"{sum(sizes.values()):,} rows loaded and {len(names)} operations recorded in {time.monotonic() - begun:.0f} s\n")
+    measured = _measured(databases, recorded, [f"shop_{name}" for name in sizes], timing)
+    return list(report.statement_figures(measured, databases.peers))
+
+
+def ordinary_statements(databases: Databases, names: Sequence[str], rows: int, timing: Timing, *, analyzes: bool) -> list[report.Figure]:
+    """Fill the skewed tables, and measure some statements."""
+    if not names:
+        return []
+    begun, data = time.monotonic(), Skewed(rows, end=datetime.now(UTC).replace(tzinfo=None, second=0, microsecond=0) - timedelta(hours=1))
+    databases.execute(list(data.script(analyzes=analyzes)))
+    tools.execute(databases.postgres.address, ["CHECKPOINT"] if analyzes else ["VACUUM ANALYZE", "CHECKPOINT"])
+    click.echo(f"\n{rows:,} events, {sum(data.sizes.values()):,} rows in all, loaded in {time.monotonic() - begun:.0f} s\n")
+    runs = {name: ordinary.runs(name, data, 2 * (WARM_UP + timing.runs)) for name in names}
+    measured = _measured(databases, runs, list(data.sizes), timing)
+    return list(report.ratio_figures(f"statements on {rows:,} skewed rows", measured, databases.peers, report.SKEWED_MEAN_GOAL))
+
+
+def _measured(databases: Databases, runs: Mapping[str, Sequence[Run]], tables: Sequence[str], timing: Timing) -> list[Measured]:
     measured = []
     with ExitStack() as stack:
-        urls = databases.urls([f"shop_{name}" for name in sizes])
-        connections = {side: stack.enter_context(psycopg.connect(url, autocommit=True)) for side, url in urls.items()}
+        connections = {side: stack.enter_context(psycopg.connect(url, autocommit=True)) for side, url in databases.urls(tables).items()}
+        for connection in connections.values():
+            connection.execute("SET TimeZone = 'UTC'")
         click.echo(report.heading(list(connections)))
-        for name, found in recorded.items():
-            measured.append(measure(name, found, connections, turns))
+        for name, found in runs.items():
+            measured.append(measure(name, found, connections, timing.turns))
             click.echo(report.line(measured[-1], list(connections)))
             for side, fault in measured[-1].faults.items():
                 databases.note_fault(side, fault)
-            for sql, parameters, _ in found[-1] if show else ():
+            for sql, parameters, _ in found[-1] if timing.shows_plans else ():
                 plan = connections[OURS].execute(f"EXPLAIN {sql}", parameters).fetchall()
                 click.echo("\n    ".join(["", " ".join(sql.split()), *(line for (line,) in plan), ""]))
-    return list(report.statement_figures(measured, [cluster.name for cluster in databases.clusters[1:]]))
-
-
-def record(url: str, names: Sequence[str], sizes: dict[str, int], count: int) -> Iterator[tuple[str, list[Run]]]:
-    """Run each operation some times on a copy of PostgreSQL's shop, and yield the statements of these runs."""
-    tools.execute(url, ["CREATE DATABASE recorded TEMPLATE postgres"])
-    numbers, sent = itertools.count(1), list[Statement]()
-    for orm, module in ORMS.items():
-        with module.recording(f"{url.rpartition('/')[0]}/recorded", lambda *parts: sent.append(Statement(*parts))) as operations:
-            for name in [name for name in operations if f"{orm}: {name}" in names]:
-                runs: list[Run] = []
-                for _ in range(count):
-                    sent.clear()
-                    operations[name](shop.wanted(next(numbers), sizes))
-                    runs.append(tuple(sent))
-                yield f"{orm}: {name}", runs
+    return measured
 
 
 def loads(databases: Databases, names: Sequence[str], seconds: int, turns: int, clients: int) -> list[report.Figure]:

@@ -17,6 +17,8 @@ REFERENCE, OURS = "postgres", "dsdb"
 FORMS = PARAMETERS, LITERALS = "parameters", "literals"
 WARM_UP = 12
 """Runs that do not count.  psycopg prepares a statement at its sixth, and PostgreSQL plans it anew five more times."""
+SLOW_RATIO, SLOW_S = 30, 0.5
+"""Once a database has needed so many seconds more than so many times the reference's time, each turn has only one run in each form."""
 DIGITS = 6
 """Compared digits after the point: averages have other scales than in PostgreSQL."""
 
@@ -79,9 +81,13 @@ def measure(name: str, runs: Sequence[Run], connections: Mapping[str, psycopg.Co
     """Replay the runs of an operation, which take the two forms alternately.  connections: the reference first."""
     times: dict[tuple[str, str], list[float]] = {}
     faults: dict[str, str] = {}
+    spent_s = dict.fromkeys(connections, 0.0)
     texts = [(FORMS[at % 2], list(sent(run, FORMS[at % 2], connections[REFERENCE]))) for at, run in enumerate(runs)]
     size = -(-(len(texts) - 2 * WARM_UP) // turns)
-    for part in [texts[: 2 * WARM_UP], *(texts[at : at + size] for at in range(2 * WARM_UP, len(texts), size))]:
+    parts = [(False, texts[at : at + 2]) for at in range(0, 2 * WARM_UP, 2)]
+    for is_timed, part in [*parts, *((True, texts[at : at + size]) for at in range(2 * WARM_UP, len(texts), size))]:
+        if max(spent_s.values()) > SLOW_RATIO * spent_s[REFERENCE] + SLOW_S:
+            part = part[:2] if is_timed else []
         expected: dict[int, list[object]] = {}
         for side, connection in connections.items():
             for at, (form, statements) in enumerate(part):
@@ -91,10 +97,12 @@ def measure(name: str, runs: Sequence[Run], connections: Mapping[str, psycopg.Co
                     faults.setdefault(side, f"{error.sqlstate} {error}")
                     connection.rollback()
                     continue
-                times.setdefault((side, form), []).append(seconds * 1e3)
+                spent_s[side] += seconds
+                if is_timed:
+                    times.setdefault((side, form), []).append(seconds * 1e3)
                 if expected.setdefault(at, answers) != answers:
                     faults.setdefault(side, f"{statements} gives {answers} instead of {expected[at]}")
-    return Measured(name, {key: statistics.median(found[WARM_UP:]) for key, found in times.items() if key[0] not in faults}, faults)
+    return Measured(name, {key: statistics.median(found) for key, found in times.items() if key[0] not in faults}, faults)
 
 
 def overall(ratios: Mapping[str, float | None]) -> tuple[float, float, str] | None:
