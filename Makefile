@@ -7,7 +7,7 @@ STAMP := $(VENV)/.installed
 # If set, every node process would compile all of dsdb at its start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo docs test test-long lint platforms oldest model sim sim-many mutants differential scripts lives concurrent-lives regress isolation applications bench everyday crash damage chaos failover ranges nodes limits ingest upgrade bench-tpch grammar fuzz fuzz-wire lag sqlalchemy-suite clean
+.PHONY: setup demo docs test test-long lint platforms oldest model sim sim-many mutants differential scripts lives concurrent-lives cliffs regress isolation applications bench everyday crash damage chaos failover ranges nodes limits ingest upgrade bench-tpch grammar fuzz fuzz-wire lag sqlalchemy-suite clean
 
 setup: $(STAMP)
 
@@ -75,10 +75,10 @@ bench: $(VENV)/.installed-bench
 		$(if $(SECONDS),--seconds $(SECONDS)) $(if $(TURNS),--turns $(TURNS)) $(if $(SCALE),--scale $(SCALE)) \
 		$(if $(AGAINST),--against $(AGAINST)) $(if $(BUSY),--busy $(BUSY))
 
-# make everyday [AGAINST=commit] [ONLY=name] [NO_TOOLS=1] [SCALE=1] [RUNS=30]: statements of ORMs, pgbench and sysbench, beside PostgreSQL
+# make everyday [AGAINST=commit] [ONLY=name] [NO_TOOLS=1] [SCALE=1] [ROWS=300000] [RUNS=30]: statements of ORMs, pgbench, sysbench and on skewed tables, beside PostgreSQL
 everyday: $(STAMP)
 	$(BIN)/python -m bench.everyday $(if $(AGAINST),--against $(AGAINST)) $(if $(ONLY),--only '$(ONLY)') $(if $(NO_TOOLS),--no-tools) \
-		$(if $(SCALE),--scale $(SCALE)) $(if $(RUNS),--runs $(RUNS))
+		$(if $(SCALE),--scale $(SCALE)) $(if $(ROWS),--rows $(ROWS)) $(if $(RUNS),--runs $(RUNS))
 
 # make lag [SECONDS=60] [SCALE=1]: event-loop lag under full load
 lag: $(STAMP)
@@ -168,6 +168,10 @@ differential: $(STAMP)
 	$(BIN)/python -m tests.differential.compare_calls $(if $(SEED),--seed $(SEED))
 	$(BIN)/python -m tests.differential.compare_queries --minutes $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED))
 	$(BIN)/python -m tests.differential.pitfalls --minutes $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED))
+
+# make cliffs [MINUTES=5] [SEED=1] [ROWS=30000]: statements for which dsdb reads far more rows than PostgreSQL
+cliffs: $(STAMP)
+	$(BIN)/python -m tests.differential.cliffs --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(ROWS),--rows $(ROWS))
 
 # make applications [SCRIPTS="django_site polars_frames"]: programs written for PostgreSQL, beside PostgreSQL
 applications: $(VENV)/.installed-uv
