@@ -161,7 +161,8 @@ class _Timestamp(_Clock):
         return parse_timestamp(text, with_zone=self.is_utc)
 
     def writer(self, type_: SqlType) -> Callable[[Any], str]:
-        return partial(format_timestamp, with_zone=self.is_utc)
+        with_zone = self.is_utc
+        return lambda value: format_timestamp(value, with_zone=with_zone)
 
     def reader_in(self, type_: SqlType, formats: Formats) -> Callable[[str], Datum] | None:
         if formats.date_order == "MDY" and (not self.is_utc or formats.zone.is_utc):

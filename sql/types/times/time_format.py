@@ -8,6 +8,7 @@ Not here: the forms of input (`moment_input`, `interval_input`); other styles (`
 
 import datetime
 import re
+from functools import lru_cache
 
 from dsdb.sql.errors import DatetimeOverflowError, InvalidDatetimeError
 from dsdb.sql.errors.values import IntervalOverflowError, ZoneOffsetError
@@ -33,6 +34,9 @@ _ISO = re.compile(r"\d{4}-\d\d-\d\d(?:[ T](?:[01]\d|2[0-3]):\d\d:\d\d(?:\.\d{1,6
 _EPOCH = datetime.datetime(1970, 1, 1)
 _MICROSECOND = datetime.timedelta(microseconds=1)
 _PYTHON_FIRST, _PYTHON_LAST = (datetime.datetime.min - _EPOCH) // _MICROSECOND, (datetime.datetime.max - _EPOCH) // _MICROSECOND
+_SIXTY = [f"{number:02d}" for number in range(60)]
+_MINUTES = [f" {hour}:{minute}:" for hour in _SIXTY[:24] for minute in _SIXTY]
+"""The text between the date and the seconds of a timestamp, for each minute of a day."""
 """The timestamps that `datetime` has.  It formats them faster."""
 
 
@@ -137,7 +141,11 @@ def parse_interval(text: str, default_unit: str = "second", *, is_minutes: bool 
         raise IntervalOverflowError(f'interval field value out of range: "{text}"') from None
 
 
-def _format_year(days: int) -> tuple[str, str]:
+@lru_cache(maxsize=8_192)
+def _format_day(days: int) -> tuple[str, str]:
+    """Return a date and its era.  The values of a column mostly share few days, so a cache saves most of the time for printing them."""
+    if _PYTHON_FIRST <= days * DAY_MICROSECONDS <= _PYTHON_LAST:
+        return datetime.date.fromordinal(days + _EPOCH.toordinal()).isoformat(), ""
     year, month, day = civil_from_days(days)
     if year > 0:
         return f"{year:04d}-{month:02d}-{day:02d}", ""
@@ -148,7 +156,7 @@ def format_date(days: int) -> str:
     """Format a DATE: 2020-01-31."""
     if abs(days) == DATE_INFINITY:
         return "infinity" if days > 0 else "-infinity"
-    date, era = _format_year(days)
+    date, era = _format_day(days)
     return date + era
 
 
@@ -161,14 +169,12 @@ def format_time(microseconds: int) -> str:
 
 def format_timestamp(microseconds: int, *, with_zone: bool) -> str:
     """Format a TIMESTAMP: 2020-01-31 03:04:05.678.  A TIMESTAMPTZ ends with "+00"."""
-    if _PYTHON_FIRST <= microseconds <= _PYTHON_LAST:
-        text = (_EPOCH + _MICROSECOND * microseconds).isoformat(" ")
-        return (text.rstrip("0") if microseconds % SECOND_MICROSECONDS else text) + ("+00" if with_zone else "")
-    if is_infinite_timestamp(microseconds):
+    if not _PYTHON_FIRST <= microseconds <= _PYTHON_LAST and is_infinite_timestamp(microseconds):
         return "infinity" if microseconds > 0 else "-infinity"
-    days, time = divmod(microseconds, DAY_MICROSECONDS)
-    date, era = _format_year(days)
-    return f"{date} {format_time(time)}{'+00' if with_zone else ''}{era}"
+    seconds, fraction = divmod(microseconds, SECOND_MICROSECONDS)
+    date, era = _format_day(seconds // 86_400)
+    digits = f".{str(SECOND_MICROSECONDS + fraction)[1:]}".rstrip("0") if fraction else ""
+    return f"{date}{_MINUTES[seconds // 60 % 1_440]}{_SIXTY[seconds % 60]}{digits}{'+00' if with_zone else ''}{era}"
 
 
 def format_interval(value: Interval) -> str:
