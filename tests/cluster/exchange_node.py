@@ -6,7 +6,7 @@ from unittest import mock
 
 from dsdb.cli.main import main as run
 from dsdb.flow import local_scan
-from dsdb.sql.plan.runs import distributed_joins, strategy
+from dsdb.sql.plan.runs import distributed_joins
 from dsdb.sql.ports.table_scan import TableScan
 
 _answers = itertools.cycle((False, True))
@@ -25,7 +25,6 @@ def main() -> None:
     sizes = {"DRIVER_ROWS_MIN": 1, "EXCHANGED_BYTES_MIN": 0, "EXCHANGE_MACHINES_MIN": 1, "PARTED_VALUES_MIN": 0}
     changes = [(distributed_joins, name, value) for name, value in sizes.items()]
     changes += [(distributed_joins, "_are_light", _are_others_light), (local_scan.LocalReader, "has", _has_no_local_replica)]  # type: ignore[list-item]
-    changes += [(strategy, "plan_by_keys", lambda *_: None)]  # type: ignore[list-item]
     for module, name, value in changes:
         mock.patch.object(module, name, value).start()
     run(prog_name="dsdb")

@@ -1,8 +1,7 @@
 """Nodes whose size limits are so small that a few rows count as many.
 
 Blocks have eight rows in several pages and runs, record batches a few rows, writes of four rows are large, and semi-joins always apply.
-Equal queries run in different ways: locally, as broadcast or hash joins, repartitioned, gathered, with lookups by key, and with late
-materialisation.
+Equal queries run in different ways: locally, as broadcast or hash joins, repartitioned, gathered, and with late materialisation.
 
 with small_sizes(): dsdb.connect()                       an embedded node
 python -m tests.differential.small_sizes start …         `dsdb start`, as the launcher of a `ProcessCluster`
@@ -54,7 +53,6 @@ _chance = random.Random(1)
 """Random, because taking turns could coincide with the calls of one query."""
 _is_here = local_scan.LocalReader.has
 _driven_by = BroadcastPlans.by
-_by_keys = semi_joins.plan_by_keys
 _plan_repartitioned = distributed_joins._plan_repartitioned
 _plan_keys_first = late_materialisation.plan_keys_first
 
@@ -62,11 +60,6 @@ _plan_keys_first = late_materialisation.plan_keys_first
 async def _run_locally_sometimes(reader: local_scan.LocalReader, scans: Sequence[TableScan]) -> bool:
     """Run a third of the queries locally, if the node has all their rows."""
     return _chance.random() < 1 / 3 and await _is_here(reader, scans)
-
-
-def _look_up_sometimes(plan: SelectPlan, *rest: Any) -> semi_joins.KeyedPlan | None:
-    """Use lookups by key in half of the queries that allow them."""
-    return _by_keys(plan, *rest) if _chance.random() < 0.5 else None
 
 
 def _materialise_late_sometimes(*rest: Any) -> late_materialisation.KeysFirst | None:
@@ -112,15 +105,12 @@ def small_sizes() -> Iterator[None]:
             (search, "STEP_ROWS", 12),
             (semi_joins, "WAITING_ROWS_MIN", 1),
             (semi_joins, "NARROWED_SHARE", 1.0),
-            (semi_joins, "LOOKUP_ROWS", 1),
-            (semi_joins, "LOOKUP_GAIN", 1),
-            (semi_joins, "LEAF_LOOKUPS", 0),
-            (strategy, "plan_by_keys", _look_up_sometimes),
             (scanning, "LISTED_PIECES", 1),
             (scanning, "LISTED_ROWS", 2),
             (scans, "BATCH_ROWS_MAX", 2),
             (scans, "FILTERED_ROWS_MIN", 1),
             (late_materialisation, "ROWS_MIN", 1),
+            (late_materialisation, "LOOKUP_ROWS", 1),
             (late_materialisation, "SPARED_COLUMNS_MIN", 0),
             (strategy, "plan_keys_first", _materialise_late_sometimes),
             (local_scan.LocalReader, "has", _run_locally_sometimes),

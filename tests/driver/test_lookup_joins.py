@@ -1,5 +1,6 @@
 """A lookup join, which reads the rows of a large table by the keys of a few others, returns the same as a full join."""
 
+import re
 from collections.abc import Iterator
 
 import numpy as np
@@ -8,7 +9,6 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.sql.plan.runs import semi_joins
 
 ORDERS, LINES = 20_000, 4
 
@@ -24,8 +24,19 @@ def connection() -> Iterator[Connection]:
         rows = np.arange(ORDERS * LINES).astype("int32")
         cursor.adbc_ingest("lines", pa.table({"order_id": rows // LINES, "number": rows % LINES, "price": rows % 97}), "append")
         cursor.execute("ANALYZE")
-        cursor.execute("SET executor = engine")
         yield opened
+
+
+def in_engine(connection: Connection, query: str) -> list[tuple[object, ...]]:
+    connection.execute("SET executor = engine")
+    try:
+        return list(connection.execute(query).fetchall())
+    finally:
+        connection.execute("RESET executor")
+
+
+def analysed(connection: Connection, query: str) -> str:
+    return "\n".join(line for (line,) in connection.execute(f"EXPLAIN ANALYZE {query}").fetchall())
 
 
 @pytest.mark.parametrize(
@@ -41,10 +52,9 @@ def connection() -> Iterator[Connection]:
         "o.id = l.order_id AND o.customer = -1",
     ],
 )
-def test_a_lookup_join_agrees_with_a_full_join(connection: Connection, monkeypatch: pytest.MonkeyPatch, condition: str) -> None:
+def test_a_lookup_join_agrees_with_a_full_join(connection: Connection, condition: str) -> None:
     query = f"SELECT o.id, l.order_id, l.number, price FROM orders o, {{}} l WHERE {condition} ORDER BY 1, 2, 3"
-    expected = connection.execute(query.format("(SELECT * FROM lines OFFSET 0)")).fetchall()
-    monkeypatch.setattr(semi_joins, "LOOKUP_ROWS", 100)
+    expected = in_engine(connection, query.format("(SELECT * FROM lines OFFSET 0)"))
     assert connection.execute(query.format("lines")).fetchall() == expected
     assert connection.execute(f"SELECT count(*), sum(price) FROM orders o JOIN lines l ON {condition}").fetchall() == [
         (len(expected), sum(row[3] for row in expected) if expected else None)
@@ -52,45 +62,34 @@ def test_a_lookup_join_agrees_with_a_full_join(connection: Connection, monkeypat
 
 
 @pytest.mark.parametrize(
-    ("condition", "is_looked_up"),
+    "condition",
     [
-        ("order_id IN (SELECT id FROM orders WHERE customer = 7)", True),
-        ("order_id IN (SELECT parent FROM orders WHERE customer = 30) AND number = 1", True),
-        ("order_id IN (SELECT DISTINCT id FROM orders WHERE customer = 7 ORDER BY id LIMIT 2)", True),
-        ("order_id NOT IN (SELECT id FROM orders WHERE customer = 7) AND price = 5", False),
-        ("(order_id IN (SELECT id FROM orders WHERE customer = 7)) IS NOT TRUE AND price = 5", False),
-        ("order_id IN (SELECT -id FROM orders WHERE customer = 0)", False),
+        "order_id IN (SELECT id FROM orders WHERE customer = 7)",
+        "order_id IN (SELECT parent FROM orders WHERE customer = 30) AND number = 1",
+        "order_id IN (SELECT DISTINCT id FROM orders WHERE customer = 7 ORDER BY id LIMIT 2)",
+        "order_id NOT IN (SELECT id FROM orders WHERE customer = 7) AND price = 5",
+        "(order_id IN (SELECT id FROM orders WHERE customer = 7)) IS NOT TRUE AND price = 5",
+        "order_id IN (SELECT -id FROM orders WHERE customer = 0)",
     ],
 )
-def test_in_with_a_sub_query_uses_lookups(
-    connection: Connection, monkeypatch: pytest.MonkeyPatch, condition: str, is_looked_up: bool
-) -> None:
+def test_in_with_a_sub_query_agrees_with_a_full_scan(connection: Connection, condition: str) -> None:
     query = f"SELECT order_id, number, price FROM {{}} WHERE {condition} ORDER BY 1, 2"
-    expected = connection.execute(query.format("(SELECT * FROM lines OFFSET 0) l")).fetchall()
-    monkeypatch.setattr(semi_joins, "LOOKUP_ROWS", 100)
+    expected = in_engine(connection, query.format("(SELECT * FROM lines OFFSET 0) l"))
     assert connection.execute(query.format("lines")).fetchall() == expected
-    plan = "\n".join(line for (line,) in connection.execute(f"EXPLAIN {query.format('lines')}").fetchall())
-    assert ("keys: looked up" in plan) == is_looked_up, plan
 
 
-def test_a_lookup_join_reads_only_matching_rows(connection: Connection) -> None:
-    plan = connection.execute("EXPLAIN ANALYZE SELECT * FROM orders o JOIN lines l ON o.id = l.order_id WHERE o.id = 77").fetchall()
-    told = "\n".join(line for (line,) in plan)
-    assert f"read {LINES} rows" in told, told
-    assert "keys: looked up" in told, told
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT * FROM orders o JOIN lines l ON o.id = l.order_id WHERE o.id = 77",
+        "SELECT * FROM orders o, orders p, lines l WHERE o.id = 77 AND p.id = o.parent AND l.order_id = p.id",
+    ],
+)
+def test_a_lookup_join_reads_only_matching_rows(connection: Connection, query: str) -> None:
+    told = analysed(connection, query)
+    assert re.search(rf"Index Scan using lines_pkey .* rows={LINES} loops=1\)", told), told
 
 
 def test_a_lookup_join_without_keys_reads_nothing(connection: Connection) -> None:
-    plan = connection.execute("EXPLAIN ANALYZE SELECT * FROM orders o JOIN lines l ON o.id = l.order_id WHERE o.id = -1").fetchall()
-    told = "\n".join(line for (line,) in plan)
-    assert told.count("node 1: read") == 1, told
-
-
-@pytest.mark.parametrize(("lookup_rows", "is_looked_up"), [(100, True), (semi_joins.LOOKUP_ROWS, False)])
-def test_lookups_must_pay_for_the_queries_of_further_leaves(
-    connection: Connection, monkeypatch: pytest.MonkeyPatch, lookup_rows: int, is_looked_up: bool
-) -> None:
-    monkeypatch.setattr(semi_joins, "LOOKUP_ROWS", lookup_rows)
-    query = "SELECT * FROM orders o, orders p, lines l WHERE o.id = 77 AND p.id = o.parent AND l.order_id = p.id"
-    plan = "\n".join(line for (line,) in connection.execute(f"EXPLAIN {query}").fetchall())
-    assert ("keys: looked up" in plan) == is_looked_up, plan
+    told = analysed(connection, "SELECT * FROM orders o JOIN lines l ON o.id = l.order_id WHERE o.id = -1")
+    assert re.search(r"on lines .*never executed", told), told

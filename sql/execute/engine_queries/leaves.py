@@ -112,11 +112,10 @@ class _Gathering:
             raise BroadcastTooLargeError(name)
         self._sent.update(beside)
         if keys or (sides and not self._meets(leaf)):
-            lookups_max = self._strategy.lookups_max.get(name, 0)
             # The planner has decided whether the scan computes calls.
             known = nothing_known if self._stages[name].calls else None
             self._stages[name] = await run_in_thread_if_heavy(
-                leaf_stage, leaf, self._parameters, keys=keys, beside=sides, looked_up_max=lookups_max, statistics_of=known
+                leaf_stage, leaf, self._parameters, keys=keys, beside=sides, statistics_of=known
             )
         if name in self._met:
             return

@@ -17,7 +17,6 @@ from dsdb.sql.functions.registry import OVERLOADS, Volatility
 from dsdb.sql.parse.trees import find_all, walk
 from dsdb.sql.plan.engine.select import LeafPlan
 from dsdb.sql.plan.estimates.estimate import StatisticsOf, estimate_leaf
-from dsdb.sql.plan.runs.semi_joins import looked_up_max
 from dsdb.sql.plan.runs.stages import leaf_stage
 from dsdb.sql.ports.transactions import LeafStage
 from dsdb.sql.table.table_rows import rows_of
@@ -25,6 +24,8 @@ from dsdb.storage.datum import Datum
 
 ROWS_MIN = 100_000
 """Reading all columns of fewer rows is as fast."""
+LOOKUP_ROWS = 10_000
+"""Fetching one row costs about as much as scanning so many."""
 SPARED_COLUMNS_MIN = 2
 """Columns that the first step must spare."""
 
@@ -46,7 +47,7 @@ def plan_keys_first(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: 
     if keys is None:
         return None
     known = estimate_leaf(leaf, parameters, statistics, None)
-    expected_max = looked_up_max(known)
+    expected_max = int(known.rows_read / LOOKUP_ROWS)
     if known.rows_read < ROWS_MIN or known.rows > expected_max:
         return None
     return KeysFirst(leaf=keys, stage=leaf_stage(keys, parameters), keys_max=2 * expected_max)

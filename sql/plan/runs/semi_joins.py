@@ -5,14 +5,13 @@
 The leaf with the fewest expected rows runs first.  A leaf that joins with it then expects only the share of its rows that has these keys,
 and so on.  Estimates come from statistics (`plan.estimate`).  A table without statistics that was never read does not wait.
 
-If the keys are few, and begin the table's primary key, the leaf looks up its rows one by one instead of scanning (`plan_by_keys`).
-
 Invariants:
 - No circles: a leaf waits only for leaves that were placed before it.
+
+Not here: looking up rows by the keys of a few others (`tree`).
 """
 
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -20,7 +19,6 @@ import pyarrow.compute as pc
 from dsdb.sql.plan.engine.join_keys import KeyEdge
 from dsdb.sql.plan.engine.select import SelectPlan
 from dsdb.sql.plan.estimates.estimate import LeafEstimate, StatisticsOf, estimate_leaf, matching_share
-from dsdb.sql.plan.runs.stages import key_column
 from dsdb.sql.ports.transactions import LeafStage, StageRunner
 from dsdb.storage.datum import Datum
 
@@ -28,12 +26,6 @@ WAITING_ROWS_MIN = 50_000
 """If the largest leaf of a query has fewer rows, none waits."""
 KEYS_MAX = 500_000
 """Sending more keys costs more than it saves."""
-LOOKUP_ROWS = 10_000
-"""Looking up one key costs about as much as scanning so many rows."""
-LOOKUP_GAIN = 3
-"""Lookups must read so many times fewer rows than scans, because the columns of a scan may be cached."""
-LEAF_LOOKUPS = 20
-"""A plan with lookups runs a query in the engine for each leaf, which costs about as much as so many lookups."""
 NARROWED_SHARE = 0.7
 """A leaf does not wait for keys that more than this share of its rows have."""
 
@@ -56,14 +48,9 @@ def estimates(
 
 def plan_semi_joins(plan: SelectPlan, known: Mapping[str, LeafEstimate]) -> dict[str, list[KeyEdge]]:
     """Return the edges by which each leaf waits, by its input name.  known: estimates of leaves, by input name."""
-    return _waiting(plan, known)[0]
-
-
-def _waiting(plan: SelectPlan, known: Mapping[str, LeafEstimate]) -> tuple[dict[str, list[KeyEdge]], dict[str, float]]:
-    """Do the same, and say how many rows each leaf is expected to give."""
     leaves = {leaf.input_name: leaf for leaf in plan.leaves if leaf.input_name in known}
     if max([estimate.rows_read for estimate in known.values()], default=0) < WAITING_ROWS_MIN:
-        return {}, {}
+        return {}
     expected = {name: known[name].rows for name in leaves}
     waits: dict[str, list[KeyEdge]] = {}
     left = list(leaves)
@@ -78,43 +65,7 @@ def _waiting(plan: SelectPlan, known: Mapping[str, LeafEstimate]) -> tuple[dict[
                 if share <= NARROWED_SHARE:
                     waits.setdefault(edge.target, []).append(edge)
                     expected[edge.target] = min(expected[edge.target], known[edge.target].rows * share)
-    return waits, expected
-
-
-def looked_up_max(known: LeafEstimate | None) -> int:
-    """Return up to how many keys lookups are faster than a scan of the leaf."""
-    return 0 if known is None else int(known.rows_read / LOOKUP_ROWS)
-
-
-class KeyedPlan(NamedTuple):
-    """A plan some of whose leaves look up the rows that others join with."""
-
-    plan: SelectPlan
-    looked_up: Mapping[str, float]
-    """How many rows such a leaf is expected to read, by its input name."""
-
-
-def plan_by_keys(plan: SelectPlan, parameters: Sequence[Datum], runner: StageRunner, statistics_of: StatisticsOf) -> KeyedPlan | None:
-    """Plan a query that looks up rows by the keys of others, if it reads far fewer rows so.  Raises SqlErrors."""
-    plain = plan.plain or plan
-    if plan.gateway is None or len(plain.leaves) < 2 or not plain.edges:
-        return None
-    known = {
-        leaf.input_name: estimate_leaf(leaf, parameters, statistics_of(leaf.table), runner.seen_rows(leaf.access.spans(parameters)))
-        for leaf in plain.leaves
-    }
-    waits, expected = _waiting(plain, known)
-    looked_up: dict[str, float] = {}
-    for leaf in plain.leaves:
-        found = known[leaf.input_name]
-        edges = [edge for edge in waits.get(leaf.input_name, ()) if edge.target_column == key_column(leaf)]
-        if any(expected[edge.source] <= looked_up_max(found) for edge in edges):
-            looked_up[leaf.input_name] = expected[leaf.input_name]
-    whole = sum(found.rows_read for found in known.values())
-    read = sum(looked_up.get(name, found.rows_read) for name, found in known.items())
-    # Local scans of a join take about two queries in the engine too: one for the keys and one for the result.
-    read += (len(plain.leaves) - 2) * LEAF_LOOKUPS * LOOKUP_ROWS
-    return KeyedPlan(plain, looked_up) if read * LOOKUP_GAIN <= whole else None
+    return waits
 
 
 def _matching(edge: KeyEdge, known: Mapping[str, LeafEstimate], source_rows: float) -> float:

@@ -22,8 +22,7 @@ from dsdb.sql.bind.relational import EngineRows, Output, Query, Relational, Sele
 from dsdb.sql.bind.render import ENGINE, engine_output, engine_sql
 from dsdb.sql.bind.rewriting import Tree, has_query, nodes_in, substitute_parameters, transformed, with_parameters
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
-from dsdb.sql.catalog.row_layouts import layout_column
-from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError, NumericOutOfRangeError
+from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
 from dsdb.sql.functions import decimals
 from dsdb.sql.plan.engine.partial import LeafTail, PartialQuery
 from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
@@ -36,9 +35,6 @@ from dsdb.sql.rows.result_columns import arrow_type
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import BIGINT
 from dsdb.storage.datum import Datum
-from dsdb.storage.encoding.row_arrow import array_to_datums
-from dsdb.storage.errors import ValueRangeError
-from dsdb.storage.keys import Span
 
 INPUT = "input"
 """Name of the scan in a leaf's query."""
@@ -55,15 +51,14 @@ def leaf_stage(
     limit: int | None = None,
     keys: Mapping[str, pa.Array] = NO_KEYS,
     beside: Mapping[str, pa.Table] = NO_TABLES,
-    looked_up_max: int = 0,
     ordered: bool = False,
     statistics_of: StatisticsOf | None = None,
 ) -> LeafStage:
     """Return the stage of a leaf for these parameters.
 
     limit: rows of its result that suffice; keys: for a semi-join, the values that columns must have, by engine name; beside: rows of the
-    leaves that it joins; looked_up_max: up to so many keys are looked up one by one, if they begin the primary key; ordered: the rows must
-    come in key order; statistics_of: if given, the scan may compute calls of the query (`hoisted_calls`).
+    leaves that it joins; ordered: the rows must come in key order; statistics_of: if given, the scan may compute calls of the query
+    (`hoisted_calls`).
 
     Raises SqlErrors about a parameter's value.
     """
@@ -74,40 +69,21 @@ def leaf_stage(
     if limit is not None and leaf.filters:
         sql, limit = f"{sql} LIMIT {limit}", None
     is_partial = leaf.partial is not None or (leaf.tail is not None and leaf.tail.first is not None)
-    scan = leaf_scan(leaf, parameters, spans=_looked_up(leaf, parameters, keys, looked_up_max), limit=limit)
+    scan = leaf_scan(leaf, parameters, limit=limit)
     tables = {_keys_name(column_name): pa.table({"k": values}) for column_name, values in keys.items()} | dict(beside) | large_values
     sides = tuple(SideTable(name, streamed(table)) for name, table in tables.items())
     return LeafStage(scan=scan, sql=sql, is_partial=is_partial, beside=sides, ordered=ordered, functions=functions_in(sql), calls=calls)
 
 
-def leaf_scan(leaf: LeafPlan, parameters: Sequence[Datum], *, spans: tuple[Span, ...] = (), limit: int | None = None) -> TableScan:
-    """Return the scan of a leaf; spans: in place of those of its conditions.  Raises SqlErrors about a parameter's value."""
+def leaf_scan(leaf: LeafPlan, parameters: Sequence[Datum], *, limit: int | None = None) -> TableScan:
+    """Return the scan of a leaf.  Raises SqlErrors about a parameter's value."""
     return rows_of(leaf.table).scan(
         [position for _, position in leaf.columns],
         [name for name, _ in leaf.columns],
-        spans=spans or leaf.access.spans(parameters),
+        spans=leaf.access.spans(parameters),
         limit=limit,
         bounds=leaf.access.bounds(parameters),
     )
-
-
-def key_column(leaf: LeafPlan) -> str | None:
-    """Return the engine name of the column by which a leaf can look up rows, if it reads that column."""
-    position = leaf.access.next_position
-    return next((name for name, at in leaf.columns if at == position), None)
-
-
-def _looked_up(leaf: LeafPlan, parameters: Sequence[Datum], keys: Mapping[str, pa.Array], count_max: int) -> tuple[Span, ...]:
-    """Return the spans of the rows that have some of the keys; none if the keys are too many, or of another column."""
-    values = keys.get(key_column(leaf) or "")
-    if values is None or not len(values) or len(values) > count_max:
-        return ()
-    column = leaf.table.columns[dict(leaf.columns)[key_column(leaf) or ""]]
-    try:
-        return leaf.access.looked_up(array_to_datums(layout_column(0, column.type), values)).spans(parameters)
-    except (NumericOutOfRangeError, ValueRangeError):
-        # A key of a wider type does not fit the column, so no row has it; a scan copes with that.
-        return ()
 
 
 def _keys_name(column_name: str) -> str:

@@ -6,7 +6,6 @@
 
 Of a query that is gathered, the first that fits:
 
-    few rows join with a large table by its key       look these up, before all else            (`semi_joins.plan_by_keys`)
     one table with many rows has windows or a sort    repartition its rows                      (`distributed_joins`)
     one table has most of the rows                    broadcast join: send it the others        (`distributed_joins`)
     two tables have most of the rows                  repartition both by the join's columns    (`distributed_joins`)
@@ -15,7 +14,7 @@ Of a query that is gathered, the first that fits:
 The choice depends on the values of parameters and on statistics, so it is made for each run.  A strategy can fail, as it rests on
 estimates: `fallback` then gives the next one.
 
-Not here: queries over few rows, which need no engine (`tree`).
+Not here: queries over few rows, and the choice between lookups and scans (`tree`).
 """
 
 from collections.abc import Mapping, Sequence
@@ -29,14 +28,13 @@ from dsdb.sql.plan.estimates.estimate import StatisticsOf
 from dsdb.sql.plan.runs.distributed_joins import plan_distributed
 from dsdb.sql.plan.runs.hoisted_calls import hoist_in_query
 from dsdb.sql.plan.runs.late_materialisation import KeysFirst, plan_keys_first
-from dsdb.sql.plan.runs.semi_joins import estimates, looked_up_max, plan_by_keys, plan_semi_joins
+from dsdb.sql.plan.runs.semi_joins import estimates, plan_semi_joins
 from dsdb.sql.plan.runs.stages import leaf_scan, leaf_stage, row_count
 from dsdb.sql.ports.table_scan import ColumnCall, TableScan
 from dsdb.sql.ports.transactions import LeafStage, StageRunner
 from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy
 from dsdb.storage.datum import Datum
 
-NO_LOOKUPS: Mapping[str, float] = {}
 LOCAL_SPANS_MAX = 16
 """More spans of one table, of keys that were listed, are read where they are led: a local scan asks the leaseholder for each."""
 
@@ -71,10 +69,8 @@ class GatherLeaves(msgspec.Struct, frozen=True, kw_only=True, tag="gather"):
     stages: Mapping[str, LeafStage]
     semi_joins: Mapping[str, Sequence[KeyEdge]]
     """Leaves that wait for the keys of others, and read only rows that join with them."""
-    lookups_max: Mapping[str, int]
-    """Up to how many such keys are looked up one by one; with more, the leaf scans its spans."""
-    expected_lookups: Mapping[str, float]
-    """Rows that are expected to be read by key, of a query that was planned for that."""
+    expected_lookups: Mapping[str, float] = {}
+    """Always empty."""
 
 
 Strategy: TypeAlias = StreamLeaf | RunLocally | GatherLeaves
@@ -92,9 +88,6 @@ async def choose_strategy(query: SelectPlan, parameters: Sequence[Datum], runner
     """Decide how a query runs with these parameters.  Raises SqlErrors about their values, PortError."""
     if query.gateway is None:
         return await run_in_thread_if_heavy(_stream, query, parameters, runner, statistics_of)
-    by_keys = await run_in_thread_if_heavy(plan_by_keys, query, parameters, runner, statistics_of)
-    if by_keys is not None:
-        return await run_in_thread_if_heavy(_gather, by_keys.plan, parameters, runner, statistics_of, by_keys.looked_up)
     return await _run_locally(query, parameters, runner, statistics_of) or await _distribute(query, parameters, runner, statistics_of)
 
 
@@ -145,20 +138,7 @@ async def _distribute(query: SelectPlan, parameters: Sequence[Datum], runner: St
     return await run_in_thread_if_heavy(_gather, plan, parameters, runner, statistics_of)
 
 
-def _gather(
-    plan: SelectPlan,
-    parameters: Sequence[Datum],
-    runner: StageRunner,
-    statistics_of: StatisticsOf,
-    expected_lookups: Mapping[str, float] = NO_LOOKUPS,
-) -> GatherLeaves:
+def _gather(plan: SelectPlan, parameters: Sequence[Datum], runner: StageRunner, statistics_of: StatisticsOf) -> GatherLeaves:
     stages = {leaf.input_name: leaf_stage(leaf, parameters, statistics_of=statistics_of) for leaf in plan.leaves}
     known = estimates(plan, parameters, stages, runner, statistics_of)
-    waits = plan_semi_joins(plan, known)
-    return GatherLeaves(
-        plan=plan,
-        stages=stages,
-        semi_joins=waits,
-        lookups_max={name: looked_up_max(known.get(name)) for name in waits},
-        expected_lookups=expected_lookups,
-    )
+    return GatherLeaves(plan=plan, stages=stages, semi_joins=plan_semi_joins(plan, known))
