@@ -9,14 +9,17 @@ Invariants:
 """
 
 from collections.abc import Sequence
+from typing import TypeAlias
 
 import numpy as np
+import numpy.typing as npt
 import pyarrow as pa
-import pyarrow.compute as pc
 
 FLAGS_PER_KEY = 64
 FLAGS_MIN, FLAGS_MAX = 1 << 18, 1 << 24
 """Flags of a filter."""
+EXACT_TIMES = 8
+"""A filter takes up to so many times these flags if each value between its least and greatest key then has its own."""
 KEYS_MAX = FLAGS_MAX // 4
 """With more keys, too many other values would pass."""
 SAMPLED_RUNS, SAMPLED_RUN_ROWS = 32, 128
@@ -28,6 +31,8 @@ COPIED_SHARE_MAX = 0.02
 BATCH_ROWS = 16_384
 """Rows of a batch of a filtered table.  Small batches slow the engine down, and its threads cannot share one."""
 
+Flags: TypeAlias = npt.NDArray[np.bool_]
+
 
 def is_filterable(type_: pa.DataType) -> bool:
     """Return whether keys of a type can be filtered."""
@@ -38,25 +43,32 @@ class KeyFilter:
     """The keys of one column."""
 
     def __init__(self, keys: pa.ChunkedArray) -> None:
-        size = min(max(1 << (len(keys) * FLAGS_PER_KEY).bit_length(), FLAGS_MIN), FLAGS_MAX)
-        self._low_bits = pa.scalar(size - 1, pa.int64())
-        flags = np.zeros(size, np.bool_)
-        flags[self._places(keys).drop_null().to_numpy()] = True
-        self._flags = pa.Array.from_buffers(pa.bool_(), size, [None, pa.py_buffer(np.packbits(flags, bitorder="little"))])
+        numbers = _numbers(keys.drop_null())
+        size = min(max(1 << (len(numbers) * FLAGS_PER_KEY).bit_length(), FLAGS_MIN), FLAGS_MAX)
+        exact = 1 << (int(numbers.max()) - int(numbers.min())).bit_length() if len(numbers) else 1
+        self._flags = np.zeros(max(exact, FLAGS_MIN) if exact <= min(size * EXACT_TIMES, FLAGS_MAX) else size, np.bool_)
+        self._flags[numbers & (len(self._flags) - 1)] = True
 
-    def passing(self, column: pa.ChunkedArray) -> pa.ChunkedArray:
-        """Say of each value whether it passes, or NULL."""
-        return pc.take(self._flags, self._places(column), boundscheck=False)
+    def passing(self, column: pa.ChunkedArray) -> Flags:
+        """Say of each value whether it passes.  NULL passes if 0 does."""
+        places = _numbers(column)
+        places &= len(self._flags) - 1
+        # This mode is the fastest, as it checks no bounds.
+        return self._flags.take(places, mode="clip")
 
     def share(self, column: pa.ChunkedArray) -> float:
         """Estimate the share of a column's values that pass."""
         distance = max(len(column) // SAMPLED_RUNS, SAMPLED_RUN_ROWS)
         runs = [column.slice(begin, SAMPLED_RUN_ROWS) for begin in range(0, len(column), distance)]
         sample = pa.chunked_array([chunk for run in runs for chunk in run.chunks], column.type)
-        return float(pc.sum(self.passing(sample), min_count=0).as_py() / max(len(sample), 1))
+        return int(np.count_nonzero(self.passing(sample))) / max(len(sample), 1)
 
-    def _places(self, column: pa.ChunkedArray) -> pa.ChunkedArray:
-        return pc.bit_wise_and(column.cast(pa.int32()) if pa.types.is_date32(column.type) else column, self._low_bits)
+
+def _numbers(column: pa.ChunkedArray) -> npt.NDArray[np.int64]:
+    """Return a new array of a column's values, with 0 for NULL."""
+    values = column.cast(pa.int32()) if pa.types.is_date32(column.type) else column
+    chunks = (values.fill_null(0) if values.null_count else values).chunks
+    return np.concatenate([np.empty(0, np.int64), *[chunk.to_numpy() for chunk in chunks]], dtype=np.int64)
 
 
 def filtered(table: pa.Table, filters: Sequence[tuple[str, KeyFilter]]) -> pa.Table:
@@ -66,12 +78,14 @@ def filtered(table: pa.Table, filters: Sequence[tuple[str, KeyFilter]]) -> pa.Ta
 
 
 def _passing_rows(table: pa.Table, filters: Sequence[tuple[str, KeyFilter]]) -> pa.Table:
-    chosen: pa.ChunkedArray | None = None
+    chosen: Flags | None = None
     for name, keys in filters:
-        if chosen is not None and pc.sum(chosen, min_count=0).as_py() < table.num_rows * COPIED_SHARE_MAX:
-            table, chosen = table.filter(chosen), None
-        if not table.num_rows:
-            return table
+        if chosen is not None and np.count_nonzero(chosen) < table.num_rows * COPIED_SHARE_MAX:
+            table, chosen = _chosen_rows(table, chosen), None
         passing = keys.passing(table.column(name))
-        chosen = passing if chosen is None else pc.and_(chosen, passing)
-    return table if chosen is None else table.filter(chosen)
+        chosen = passing if chosen is None else chosen & passing
+    return table if chosen is None else _chosen_rows(table, chosen)
+
+
+def _chosen_rows(table: pa.Table, chosen: Flags) -> pa.Table:
+    return table.filter(pa.Array.from_buffers(pa.bool_(), len(chosen), [None, pa.py_buffer(np.packbits(chosen, bitorder="little"))]))
