@@ -1,10 +1,13 @@
 """`make bench-tpch`: how long do the 22 queries of TPC-H take, compared with DuckDB and PostgreSQL?
 
-    tpchgen-cli ─▶ Parquet ─▶ three nodes with three replicas, analysed ─▶ before each pass: update the rows of 1 % of the orders
-                                                                      └─▶ after it: read all tables back ─▶ DuckDB, PostgreSQL, DataFusion
+    tpchgen-cli ─▶ Parquet ─▶ three nodes with three replicas ─▶ before each pass: update the rows of 1 % of the orders
+                                                            └─▶ after it: read all tables back ─▶ DuckDB, PostgreSQL, DataFusion
 
-Every result must equal DuckDB's over the same rows, in values and order; in the first pass DataFusion's too.  A figure is the median of the
-passes.  After the last pass all queries run and are compared twice more: just after splits of the largest tables, and after a node was
+The passes begin straight after the load, without ANALYZE.  A figure is the median of the passes; the first, in which no column is cached,
+is also shown alone.
+
+Every result must equal DuckDB's over the same rows, in values and order; in the first pass DataFusion's too.
+After the last pass all queries run and are compared twice more: just after splits of the largest tables, and after a node was
 killed.  The exit code is 1 if a result is wrong.
 
 With --no-updates the peers load the files, so that no process holds all rows: `--sf 10 --no-updates --rounds 1`.
@@ -294,6 +297,8 @@ def report(bench: Bench, wanted: Sequence[int], peers: Sequence[str], *, is_kept
         click.echo(line + ("  " + bench.wrong[number] if number in bench.wrong else "  right"))
     line = " ".join(f"{sums[peer]:12.3f} {sums['dsdb'] / sums[peer]:6.2f}" for peer in others)
     click.echo(f"  sum {sums['dsdb']:10.3f} {line}  load {os.getloadavg()[0]:.1f}")
+    ours, theirs = (sum(bench.seconds.get((who, number), [float("nan")])[0] for number in wanted) for who in ("dsdb", "duckdb"))
+    click.echo(f"first {ours:10.3f} {theirs:12.3f} {ours / theirs:6.2f}")
     click.echo(f"{len(wanted) - len(bench.wrong)} of {len(wanted)} right")
     if is_kept and not bench.wrong:
         ratios = ", ".join(f"{sums[peer] / sums['dsdb']:.2g}× {peer}" for peer in others)
@@ -334,8 +339,6 @@ def main(scale: float, nodes: int, rounds: int, chosen: str, peers: str, updates
             bench = Bench(cluster, connection, scale)
             bench.run("SELECT 1")  # a client's first Arrow table takes half a second, as pyarrow then imports pandas
             bench.load(data)
-            wait_folded(cluster)
-            connection.execute("ANALYZE")
             files: Source | None = None if updates else lambda name: reader_of(data / f"{name}.parquet")
             answers = measure(bench, wanted, rounds=rounds, peers=peers.split(","), directory=directory, files=files)
             for node in cluster.nodes:
