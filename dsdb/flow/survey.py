@@ -2,8 +2,8 @@
 
     ranges of a table ─ node by node ─▶ directory of blocks: row counts, bounds ─▶ read evenly spaced blocks ─▶ `Gathering` ─▶ merge
 
-A survey reads at most `BLOCKS_MAX` blocks, with the newer rows over them.  It estimates the rows of the other blocks from the share of
-live rows in those that it read.  It counts distinct values in `COUNTED_MAX` blocks.  It reads all rows that are not in blocks yet.
+A survey reads as many blocks as its `Effort` allows, with the newer rows over them, and counts distinct values in some of these.  It
+estimates the rows of the other blocks from the share of live rows in those that it read.  It reads all rows that are not in blocks yet.
 
 Invariants:
 - A survey reads at one timestamp, outside any transaction, and on one node at a time.
@@ -33,7 +33,7 @@ from dsdb.rpc import CallFailed, Method, MethodKind, NotSent, Peers, ReplyLost
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.ports.table_scan import TableScan
 from dsdb.sql.ports.transactions import RangeUnavailableError
-from dsdb.sql.statistics.gathering import Gathering, TablePart
+from dsdb.sql.statistics.gathering import Effort, Gathering, TablePart
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.directory_entry import BlockEntry, Zone, ZoneBound
@@ -43,12 +43,6 @@ from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn import Overlay
 
-BLOCKS_MAX = 512
-"""Blocks of a table that are read, about eight million rows.  The sample takes few rows of each, because neighbours are often equal."""
-COUNTED_MAX = 64
-"""Blocks in which distinct values are counted.  Counting takes ten times as long as reading."""
-QUICK_BLOCKS_MAX, QUICK_COUNTED_MAX = 24, 6
-"""The same for a quick survey, which a planner may wait for."""
 COUNTED_STEP = 8
 """Outside blocks, distinct values are counted in as many batches as blocks, then in one of this many."""
 FEW_ROWS = 2_048
@@ -253,19 +247,17 @@ class Surveyor:
         self._node_id = node_id
 
     async def survey(
-        self, table: TableDescriptor, counted: frozenset[int], ts: Timestamp, *, is_past: bool, work_share: float, is_quick: bool
+        self, table: TableDescriptor, counted: frozenset[int], ts: Timestamp, *, is_past: bool, work_share: float, effort: Effort
     ) -> Gathering:
         """Survey a table at an issued timestamp.  Raises PortError.
 
         counted: ids of the columns whose distinct values are counted; is_past: all replicas are resolved up to `ts`, so any may serve;
-        work_share: below 1, the survey is background work, and takes at most this share of the time beside statements;
-        is_quick: read only a few blocks.
+        work_share: below 1, the survey is background work, and takes at most this share of the time beside statements.
         """
         rows = rows_of(table)
         columns = rows.layout.columns
         scan = rows.scan(range(len(columns)), [field_name(column.column_id) for column in columns])
-        blocks_max, counted_max = (QUICK_BLOCKS_MAX, QUICK_COUNTED_MAX) if is_quick else (BLOCKS_MAX, COUNTED_MAX)
-        request = SurveyRequest(scan, tuple(sorted(counted)), (), ts, blocks_max, counted_max, ts & 0xFFFF_FFFF, work_share)
+        request = SurveyRequest(scan, tuple(sorted(counted)), (), ts, *effort, ts & 0xFFFF_FFFF, work_share)
         gathering = Gathering(columns, counted, request.seed)
         spans = [rows.span]
         vain = 0

@@ -33,7 +33,7 @@ GROWTH_ROWS_MIN = 1_000
 MISLEADING_TIMES = 2
 """Planners wait if a table has so many times the rows of its statistics, however it has grown."""
 WAIT_S = 2.0
-"""Longest wait of a planner.  A quick survey takes 10 to 300 ms."""
+"""Longest wait of a planner.  A quick survey takes about 25 ms for each column of a large table."""
 REST_S = 1.0
 """Least time before a survey that no planner waits for."""
 REST_TIMES = 30

@@ -38,7 +38,7 @@ from dsdb.ranges import Router
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError, Transaction
-from dsdb.sql.statistics.gathering import Gathering
+from dsdb.sql.statistics.gathering import QUICK, ROUTINE, THOROUGH, Effort, Gathering
 from dsdb.sql.statistics.table import TableStatistics
 from dsdb.storage.keys import KEY_MIN, decode_id, point_span, prefix_span, system_key
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
@@ -72,7 +72,7 @@ class Survey(Protocol):
     """Samples a table on the nodes that serve it (`dsdb.flow.survey`)."""
 
     async def __call__(
-        self, table: TableDescriptor, counted: frozenset[int], ts: Timestamp, *, is_past: bool, work_share: float, is_quick: bool
+        self, table: TableDescriptor, counted: frozenset[int], ts: Timestamp, *, is_past: bool, work_share: float, effort: Effort
     ) -> Gathering:
         """Survey a table.  Raises PortError."""
 
@@ -143,18 +143,18 @@ class Statistics:
 
     async def analyze(self, table: TableDescriptor, counted: Set[int]) -> bool:
         """Create a table's statistics now, from its newest rows.  Return False if other transactions cannot see the table yet."""
-        return await self._make(table, counted)
+        return await self._make(table, counted, THOROUGH)
 
     async def survey_quickly(self, table: TableDescriptor, work_share: float) -> None:
         """Create a table's statistics from a few blocks of its newest rows.  Raises PortError."""
         with self._until_replaced(table.table_id):
-            await self._make(table, {column.column_id for column in table.columns}, work_share=work_share, is_quick=True)
+            await self._make(table, {column.column_id for column in table.columns}, QUICK, work_share=work_share)
 
     async def renew(self, table: TableDescriptor, work_share: float) -> None:
         """Create a table's statistics in the background, if possible from its rows as of some seconds ago.  Raises PortError."""
         with self._until_replaced(table.table_id):
             past = await self._past_of_request(table.table_id)
-            await self._make(table, {column.column_id for column in table.columns}, past=past, work_share=work_share)
+            await self._make(table, {column.column_id for column in table.columns}, ROUTINE, past=past, work_share=work_share)
 
     @contextmanager
     def _until_replaced(self, table_id: int) -> Iterator[None]:
@@ -176,18 +176,18 @@ class Statistics:
         return None if None in found else past
 
     async def _make(
-        self, table: TableDescriptor, counted: Set[int], *, past: Timestamp | None = None, work_share: float = 1.0, is_quick: bool = False
+        self, table: TableDescriptor, counted: Set[int], effort: Effort, *, past: Timestamp | None = None, work_share: float = 1.0
     ) -> bool:
         changed = 0 if past is not None else self._changed.get(table.table_id, 0)
         ts = past or await self._transactions.begin().read_timestamp()
-        gathering = await self._survey(table, frozenset(counted), ts, is_past=past is not None, work_share=work_share, is_quick=is_quick)
+        gathering = await self._survey(table, frozenset(counted), ts, is_past=past is not None, work_share=work_share, effort=effort)
         before = self._known.get(table.table_id)
         made = await self._worker.run(partial(gathering.statistics, table, self._clock.wall_ms() * 1000, before))
         if not await self._write([made]):
             return False
         async with self._reading:
             self._cache(made)
-        if not is_quick or gathering.counted_rows >= made.rows:
+        if effort is not QUICK or gathering.counted_rows >= made.rows:
             # The new statistics include the earlier changes, so these must not cause another renewal.
             self._changed[table.table_id] = max(self._changed.get(table.table_id, 0) - changed, 0)
         # A small table in use gets new ones every few seconds.

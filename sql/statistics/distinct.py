@@ -48,7 +48,10 @@ class DistinctValues:
 
     def add(self, portion: pa.Array) -> None:
         """Add the values of a portion, without NULLs."""
-        found = np.unique(hashes_of(portion.drop_null()))[:SIZE]
+        values = portion.drop_null()
+        # Hashing a text takes longer than finding its repetitions.
+        hashes = hashes_of(values.unique() if pa.types.is_string(values.type) else values)
+        found = np.unique(hashes if len(self.hashes) < SIZE else hashes[hashes <= self.hashes[-1]])[:SIZE]
         self._merge(found, np.ones(len(found), np.uint32))
 
     def merge(self, other: "DistinctValues") -> None:

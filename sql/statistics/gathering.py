@@ -13,6 +13,7 @@ Invariants:
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from typing import NamedTuple
 
 import msgspec
 import numpy as np
@@ -37,6 +38,23 @@ BOUND_CHARS = 64
 PRIORITY = "priority"
 """Name of the sample's column of priorities.  No stored column has it."""
 _UNORDERED = (Kind.INTERVAL, Kind.UUID, Kind.ARRAY, Kind.ROW)
+
+
+class Effort(NamedTuple):
+    """How much of a table is read for its statistics."""
+
+    blocks_max: int
+    """Blocks that are read.  The sample takes few rows of each, because neighbours are often equal."""
+    counted_max: int
+    """Those of them in which distinct values are counted, which takes longer than all the rest."""
+
+
+THOROUGH = Effort(512, 64)
+"""For ANALYZE: about eight million rows."""
+ROUTINE = Effort(128, 16)
+"""For renewals, which compete with statements for the processor and the cache."""
+QUICK = Effort(24, 4)
+"""Just after a load, when a planner may wait."""
 
 
 class ColumnPart(msgspec.Struct, frozen=True, array_like=True):
