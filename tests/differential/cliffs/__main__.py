@@ -118,7 +118,7 @@ class Search:
 
     def check_seed(self, seed: int) -> None:
         """Check a generated statement."""
-        text, _ = generated(self._schema, seed)
+        text = generated(self._schema, seed).text
         finding = Finding(f"--replay {seed}", text, bound(text), self._databases.compare(bound(text)), ("as generated",))
         if finding.verdict.fault:
             if self._shows_all:

@@ -16,17 +16,17 @@ class Choices:
     """The choices below a path.  simplified: the paths that take their simplest option."""
 
     def __init__(self, seed: int, simplified: frozenset[str] = frozenset(), path: str = "", made: dict[str, str] | None = None) -> None:
-        self._seed, self._simplified, self._path = seed, simplified, path
+        self._seed, self._simplified, self.path = seed, simplified, path
         self.made = {} if made is None else made
         """The name of each option that was taken in place of the simplest, by its path, outer ones first."""
 
     def below(self, name: str) -> "Choices":
         """Return the choices of a part."""
-        return Choices(self._seed, self._simplified, f"{self._path}/{name}", self.made)
+        return Choices(self._seed, self._simplified, f"{self.path}/{name}", self.made)
 
     def form(self, name: str, weights: Mapping[str, float]) -> str:
         """Choose among options, of which the first is the simplest."""
-        path, simplest = f"{self._path}/{name}", next(iter(weights))
+        path, simplest = f"{self.path}/{name}", next(iter(weights))
         chosen = simplest if path in self._simplified else self.weighted(name, weights)
         if chosen != simplest:
             self.made[path] = chosen
@@ -50,5 +50,5 @@ class Choices:
 
     def share(self, name: str) -> float:
         """Choose a number from 0 to below 1."""
-        digest = hashlib.blake2b(f"{self._seed}{self._path}/{name}".encode(), digest_size=6).digest()
+        digest = hashlib.blake2b(f"{self._seed}{self.path}/{name}".encode(), digest_size=6).digest()
         return int.from_bytes(digest) / 2**48

@@ -34,34 +34,61 @@ class Finding(NamedTuple):
         return f"{self.kind}  [{self.origin}]\n  {self.text}\n  {self.verdict.detail}"
 
 
-def generated(schema: Schema, seed: int, simplified: frozenset[str] = frozenset()) -> tuple[str, dict[str, str]]:
-    """Return the statement of a seed, and `Choices.made`."""
-    choices = Choices(seed, simplified)
-    return Grammar(schema).statement(choices), choices.made
+class Generated(NamedTuple):
+    """The statement of a seed, or a simpler one.
+
+    simplified: paths of choices.  root: the path of the sub-query that stands alone, if one does.
+    made: as in `Choices`.  queries: the paths of its sub-queries that could stand alone.
+    """
+
+    text: str
+    simplified: frozenset[str]
+    root: str
+    made: dict[str, str]
+    queries: list[str]
+
+
+def generated(schema: Schema, seed: int, simplified: frozenset[str] = frozenset(), root: str = "") -> Generated:
+    """Return a statement."""
+    choices, grammar = Choices(seed, simplified), Grammar(schema)
+    text, below = grammar.statement(choices), f"{root}/"
+    made = {path: name for path, name in choices.made.items() if path.startswith(below)}
+    queries = [path for path in grammar.queries if path.startswith(below)]
+    return Generated(grammar.queries[root] if root else text, simplified, root, made, queries)
+
+
+def _simpler(schema: Schema, seed: int, best: Generated, path: str) -> Generated:
+    """Let a sub-query stand alone, or simplify a choice and all further ones that its simplest option brings up."""
+    if path in best.queries:
+        return generated(schema, seed, best.simplified, path)
+    found, paths = best, {path}
+    while paths:
+        found = generated(schema, seed, found.simplified | paths, best.root)
+        paths = found.made.keys() - best.made.keys()
+    return found
 
 
 def shrunk(databases: Databases, schema: Schema, seed: int, verdict: Verdict) -> Finding:
-    """Simplify one choice of a seed after the other, as long as its fault remains."""
-    simplified, tried = frozenset[str](), set[str]()
-    text, made = generated(schema, seed)
+    """Simplify the statement of a seed step by step, as long as its fault remains."""
+    best, tried = generated(schema, seed), set[str]()
     is_shorter = verdict.fault != TIMEOUT  # each try would take the whole time
     while is_shorter:
         is_shorter = False
-        for path in sorted(made, key=lambda path: path.count("/")):
-            if path not in made:
+        for path in [*best.queries, *sorted(best.made, key=lambda path: path.count("/"))]:
+            if path not in best.made and path not in best.queries:
                 continue
-            candidate, candidate_made = generated(schema, seed, simplified | {path})
-            if candidate != text:
-                if candidate in tried or len(tried) >= TRIES_MAX:
+            candidate = _simpler(schema, seed, best, path)
+            if candidate.text != best.text:
+                if candidate.text in tried or len(tried) >= TRIES_MAX:
                     continue
-                tried.add(candidate)
-                found = databases.compare(bound(candidate), checks_answer=verdict.fault != CLIFF)
+                tried.add(candidate.text)
+                found = databases.compare(bound(candidate.text), checks_answer=verdict.fault != CLIFF)
                 if found.fault != verdict.fault:
                     continue
                 verdict, is_shorter = found, True
-            simplified, text, made = simplified | {path}, candidate, candidate_made
-    features = {re.sub(r" \d$", "", name) for name in made.values()} - _IMPLIED
-    return Finding(f"--replay {seed}", text, bound(text), verdict, tuple(sorted(features, key=str.lower)))
+            best = candidate
+    features = {re.sub(r" \d$", "", name) for name in best.made.values()} - _IMPLIED
+    return Finding(f"--replay {seed}", best.text, bound(best.text), verdict, tuple(sorted(features, key=str.lower)))
 
 
 def summary(findings: list[Finding]) -> Iterator[str]:

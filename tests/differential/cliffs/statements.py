@@ -51,6 +51,8 @@ class Grammar:
         self._schema = schema
         self._numbers = itertools.count(1)
         self._ctes: list[str] = []
+        self.queries: dict[str, str] = {}
+        """The queries that could stand alone, each as a statement, by the path of their choices."""
 
     def statement(self, choices: Choices) -> str:
         """Return a query or a write."""
@@ -58,7 +60,7 @@ class Grammar:
         writes = table in _ASSIGNMENTS
         command = choices.form("command", {"SELECT": 10, "UPDATE": writes, "DELETE": writes and table != "users"})
         sql = self._query(choices, Wish(table, 0)).sql if command == "SELECT" else self._write(choices, command, table)
-        return f"WITH {', '.join(self._ctes)} {sql}" if self._ctes else sql
+        return _with(self._ctes, sql)
 
     def _write(self, choices: Choices, command: str, table: str) -> str:
         sources, conditions, other = [self._source("first", self._schema.tables[table])], [], ""
@@ -203,6 +205,7 @@ class Grammar:
     # ---- SELECT ----
 
     def _query(self, choices: Choices, wish: Wish, *, is_one_column: bool = False) -> Relation:
+        earlier_ctes = len(self._ctes)
         sources = [self._source("first", self._relation(choices, wish))]
         tables = f"{sources[0].relation.sql} {sources[0].alias}"
         for place, chance in (("join 1", 0.15 if wish.depth else 0.4), ("join 2", 0.03 if wish.depth else 0.12)):
@@ -214,6 +217,8 @@ class Grammar:
         sql = f"SELECT {shape.selected} FROM {tables}{_where(conditions)}{shape.grouping}"
         if shape.key and choices.has("ORDER BY", 0.5 if wish.correlation or not wish.depth else 0.25):
             sql += _order(choices, shape) + _limit(choices)
+        if not wish.correlation:
+            self.queries[choices.path] = _with(self._ctes[earlier_ctes:], sql)
         return shape.result._replace(sql=sql)
 
     def _shape(self, choices: Choices, sources: Sequence[Source], wish: Wish, is_one_column: bool) -> Shape:
@@ -247,6 +252,8 @@ class Grammar:
             partition = "" if choices.has("no PARTITION BY", 0.25) else f"PARTITION BY {column} "
             window = f"{function} OVER ({partition}ORDER BY {_keys([*choices.one_of('order', orders), *key])}) AS n"
             numbered = first.relation._replace(columns=(*first.relation.columns, Column("n", COUNT, 3)))
+            if first.relation.sql not in self._schema.tables:  # it may have equal rows, which get different numbers
+                numbered, key = numbered._replace(key=(*numbered.key, "n")), [*key, "n"]
             return Shape(f"{first.alias}.*, {window}", numbered, key, [[column], *orders])
         selected = column if is_one_column else f"{first.alias}.*" if wish.depth else self._selected(choices, sources, key)
         return Shape(selected, first.relation, key, orders)
@@ -274,6 +281,10 @@ def _projected(relation: Relation, names: Sequence[str]) -> Relation:
 
 def _qualified(alias: str, names: Sequence[str]) -> list[str]:
     return [f"{alias}.{name}" for name in names]
+
+
+def _with(ctes: Sequence[str], sql: str) -> str:
+    return f"WITH {', '.join(ctes)} {sql}" if ctes else sql
 
 
 def _where(conditions: Sequence[str]) -> str:
