@@ -61,6 +61,8 @@ class SessionState:
     """Rows that the client takes first of the running query; 0 for all."""
     product = "dsdb"
     """For `version()`."""
+    random_values: Iterator[float] | None = None
+    """The next values of random(); None before setseed()."""
 
     _settings_bytes = 0
     """At least the size of the settings, without the values that have holdings of their own."""
@@ -110,8 +112,6 @@ class SessionState:
         """Last value of nextval in this session, by sequence id."""
         self.last_sequence: int | None = None
         """Id of the sequence used last, for lastval."""
-        self.random_values: Iterator[float] | None = None
-        """The next values of random(); None before setseed()."""
         self.transaction_id: int | None = None
         """Value of txid_current() in the running statement outside a block; None until it asks."""
         self.at_end: dict[str, Callable[[], None]] = {}

@@ -110,6 +110,9 @@ class BackupService(Protocol):
 class Services:
     """The services that a node's statements share."""
 
+    is_stopping = False
+    """Whether the node is about to end, so that others should continue its schema changes."""
+
     def __init__(
         self,
         *,
@@ -178,8 +181,6 @@ class Services:
         """`routines.invoke.call_routine`, for the operators, which its languages import.  The executor sets it."""
         self.bodies = SizedCache[Any](bytes_max=BODIES_BYTES_MAX, entries_max=BODIES_MAX)
         """Compiled routines (`routines.invoke`)."""
-        self.is_stopping = False
-        """Whether the node is about to end, so that others should continue its schema changes."""
         self.temporary_schemas = LiveSchemas()
 
     @cached_property
