@@ -1,9 +1,14 @@
 """Prints types and casts for the engine."""
 
+from functools import partial
+
 from dsdb.sql.functions.arrays.engine import guarded
 from dsdb.sql.functions.arrays.texts import engine_array_to_text, engine_text_to_array
 from dsdb.sql.functions.casts import CAST_UDFS
+from dsdb.sql.functions.json.engine import number_of_part
 from dsdb.sql.functions.rows.general import ENGINE_ROW_CASTS
+from dsdb.sql.functions.short_decimals import of_fixed
+from dsdb.sql.types.engine_operands import once
 from dsdb.sql.types.sql_type import CASTS, NUMERIC, TEXT, VARBIT, SqlType, TypeName, array_of
 
 
@@ -17,6 +22,8 @@ def engine_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool =
 
     Raises: FeatureNotSupportedError.
     """
+    if target.name in (TypeName.DECIMAL, TypeName.DOUBLE) and (number := number_of_part(text)) is not None:
+        return f"coalesce({engine_cast(number, NUMERIC, target)}, {engine_cast(str(text), source, target, explicit=explicit)})"
     if source != target and (source.element or source).modifier is not None:
         source = source.evaluated
     item = target.element or target
@@ -28,7 +35,7 @@ def engine_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool =
         unrounded = text if source.name is target.name else engine_cast(text, source, target.plain)
         return f'"py ROUND_SECONDS({target.name.name.lower()},int4)"({unrounded}, {target.scale})'
     if (cast := CASTS.get((source.name, target.name))) is not None and cast.engine is not None:
-        return engine_cast(cast.engine.format(text, udf=_udf(text, source, target)), target.plain, target, explicit=explicit)
+        return engine_cast(_by_template(cast.engine, text, source, target), target.plain, target, explicit=explicit)
     if NUMERIC in (source, target) and source != target:
         return _plain_cast(text, source, target, explicit)
     if source == target:
@@ -40,19 +47,28 @@ def engine_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool =
     if source.is_text:
         return _from_text(text, target)
     if target.name is TypeName.DECIMAL and source.is_float:
-        # Postgres keeps 15 significant digits (REAL: 6).  The engine's own cast would keep the double's inexact ones too.
-        digits = 6 if source.name is TypeName.REAL else 15
-        return f"CAST(printf('%.{digits}g', CAST({text} AS DOUBLE)) AS {engine_type(target)})"
+        return f"CAST({_as_digits(text, source)} AS {engine_type(target)})"
     if target.name is TypeName.REAL and source.name is TypeName.DOUBLE:
         return _narrowed(text, source, target)
     return target.definition.engine_fitted(text, target) if source.name is target.name else f"CAST({text} AS {engine_type(target)})"
 
 
+def _by_template(template: str, text: str, source: SqlType, target: SqlType) -> str:
+    def printed(value: str) -> str:
+        return template.format(value, udf=_udf(value, source, target))
+
+    return once(printed, text) if template.count("{0}") + template.count("{udf}") > 1 else printed(text)
+
+
 def _narrowed(text: str, source: SqlType, target: SqlType) -> str:
     """Print a cast to a float.  Python takes the values that become 0 or infinite, because these can be errors."""
-    cast, udf = f"TRY_CAST({text} AS {engine_type(target)})", f"{CAST_UDFS[source.name, target.name]}({text})"
-    is_zero = f"{text} = 0" if source.is_float else f"ltrim({text}, '0.') = ''"
-    return f"(CASE WHEN ({cast} <> 0 AND isfinite({cast})) OR {is_zero} THEN {cast} WHEN {text} IS NOT NULL THEN {udf} END)"
+
+    def printed(value: str) -> str:
+        cast, udf = f"TRY_CAST({value} AS {engine_type(target)})", _udf(value, source, target)
+        is_zero = f"{value} = 0" if source.is_float else f"ltrim({value}, '0.') = ''"
+        return f"(CASE WHEN ({cast} <> 0 AND isfinite({cast})) OR {is_zero} THEN {cast} WHEN {value} IS NOT NULL THEN {udf} END)"
+
+    return once(printed, text)
 
 
 def _array_cast(text: str, source: SqlType, target: SqlType, explicit: bool, is_flat: bool) -> str:
@@ -92,7 +108,7 @@ def _to_bits(text: str, source: SqlType, target: SqlType, explicit: bool) -> str
     return f"(CASE WHEN {fits} OR {bits} IS NULL THEN {bits} ELSE error('{state} type {target}') END)"
 
 
-_POSTGRES_NUMBER = "(-?[1-9][0-9]{0,30}|0)([.][0-9]{1,30})?"
+_POSTGRES_NUMBER = "(-?[1-9][0-9]{0,30}|0)([.][0-9]{1,30})?|-0[.]0{0,30}[1-9][0-9]{0,30}"
 """Matches numbers that are already in Postgres's output format."""
 
 
@@ -100,15 +116,32 @@ def _plain_cast(text: str, source: SqlType, target: SqlType, explicit: bool) -> 
     """Print a cast from or to a plain DECIMAL, which is text in the engine."""
     if target == NUMERIC:
         if source.is_text:
-            udf = f"{CAST_UDFS[TypeName.TEXT, TypeName.DECIMAL]}({text})"
-            return f"(CASE WHEN regexp_full_match({text}, '{_POSTGRES_NUMBER}') THEN {text} ELSE {udf} END)"
-        return f"{CAST_UDFS[source.name, target.name]}({text})" if source.is_float else _as_text(text, source)
+            return once(_plain_of_text, text)
+        if source.is_float:
+            # The engine prints the sign of a NaN.
+            return once(_plain_of_text, f"replace({_as_digits(text, source)}, '-nan', 'nan')")
+        return of_fixed(_as_text(text, source), text, source.scale or 0)
     if target.is_text:
         return _fit_length(text, source, target, explicit)
     if target.is_integer:
-        udf, cast = f"{CAST_UDFS[source.name, target.name]}({text})", f"TRY_CAST({text} AS {engine_type(target)})"
-        return f"(CASE WHEN regexp_full_match({text}, '-?[0-9]{{1,18}}') AND {cast} IS NOT NULL THEN {cast} ELSE {udf} END)"
+        return once(partial(_integer_of_plain, target), text)
     return _narrowed(text, source, target) if target.is_float else f"CAST({text} AS {engine_type(target)})"
+
+
+def _plain_of_text(text: str) -> str:
+    udf = _udf(text, TEXT, NUMERIC)
+    return f"(CASE WHEN regexp_full_match({text}, '{_POSTGRES_NUMBER}') THEN {text} WHEN {text} IS NOT NULL THEN {udf} END)"
+
+
+def _as_digits(text: str, source: SqlType) -> str:
+    """Print the text of a float with the 15 significant digits that Postgres keeps (REAL: 6).  The engine's casts keep inexact ones too."""
+    return f"printf('%.{6 if source.name is TypeName.REAL else 15}g', CAST({text} AS DOUBLE))"
+
+
+def _integer_of_plain(target: SqlType, text: str) -> str:
+    # The cast to DECIMAL rounds half away from zero.
+    cast = f"TRY_CAST(TRY_CAST({text} AS DECIMAL(18,0)) AS {engine_type(target)})"
+    return f"coalesce({cast}, CASE WHEN {text} IS NOT NULL THEN {_udf(text, NUMERIC, target)} END)"
 
 
 def _udf(text: str, source: SqlType, target: SqlType) -> str:
@@ -118,7 +151,7 @@ def _udf(text: str, source: SqlType, target: SqlType) -> str:
 
 
 def _from_text(text: str, target: SqlType) -> str:
-    return target.definition.engine_from_text(text, target, _udf(text, TEXT, target))
+    return once(lambda value: target.definition.engine_from_text(value, target, _udf(value, TEXT, target)), text)
 
 
 def _as_text(text: str, source: SqlType) -> str:

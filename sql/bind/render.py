@@ -59,18 +59,22 @@ from dsdb.sql.functions.arrays.building import engine_collected
 from dsdb.sql.functions.arrays.engine import engine_items, guarded_call
 from dsdb.sql.functions.decimals import (
     PRECISION_MAX,
+    Share,
     decimal_of,
     engine_compared,
     engine_distinct,
+    engine_plain_sum,
     engine_quotient,
     engine_sum,
     precision_and_scale,
     sum_aggregate_type,
 )
 from dsdb.sql.functions.domains import TESTED_ITEMS
+from dsdb.sql.functions.json.engine import needed_text
+from dsdb.sql.functions.short_decimals import engine_plain_call
 from dsdb.sql.functions.sort_keys import engine_equality_key, engine_first_of_keys, engine_sort_key
 from dsdb.sql.parse.dialect.nodes import COMPARISONS, SYMBOLS
-from dsdb.sql.types.sql_type import BYTEA, DOUBLE, INTERVAL, NUMERIC, SqlType, TypeName
+from dsdb.sql.types.sql_type import BYTEA, DOUBLE, INTERVAL, NUMERIC, TEXT, SqlType, TypeName
 from dsdb.sql.types.text_format import render_constant as render_constant
 from dsdb.storage.arrays import ShapedArray
 
@@ -105,6 +109,8 @@ def _has_own_key(type_: SqlType) -> bool:
 def _comparable(*nodes: exp.Expr, key: Callable[[str, SqlType], str] = engine_equality_key) -> list[str]:
     """Print values so that the engine compares them correctly with one another.  key: `engine_sort_key` if it orders them."""
     narrow = [_narrow_constant(node) for node in nodes]
+    if key is engine_equality_key and all(map(_has_one_spelling, nodes[1:])):
+        return [render(node) for node in nodes]
     if _has_own_key(type_of(nodes[0])) or type_of(nodes[0]).is_array:
         return [key(render(node), type_of(node)) for node in nodes]
     if all(type_of(node) != NUMERIC for node in narrow):
@@ -112,11 +118,16 @@ def _comparable(*nodes: exp.Expr, key: Callable[[str, SqlType], str] = engine_eq
     return _compared_as_numbers(narrow) or [_comparison_key(render(node), type_of(node)) for node in narrow]
 
 
+def _has_one_spelling(node: exp.Expr) -> bool:
+    """Tell whether a node is a constant JSONB that only the same text equals: a string, a boolean or null."""
+    return type_of(node).is_json and is_constant(node) and str(constant_of(node))[0] in '"tfn'
+
+
 def _compared_as_numbers(nodes: Sequence[exp.Expr]) -> list[str] | None:
     """Print a plain DECIMAL and a number of fixed scale so that the latter need not become text.  None for other operands."""
     bare = [_uncast(node) for node in nodes]
     fixed = [node for node in bare if type_of(node) != NUMERIC]
-    if len(bare) != 2 or len(fixed) != 1 or not _has_spare_digit(type_of(fixed[0])):
+    if len(bare) != 2 or len(fixed) != 1 or is_constant(fixed[0]) or not _has_spare_digit(type_of(fixed[0])):
         return None
     return [render(node) if node is fixed[0] else engine_compared(render(node), type_of(fixed[0])) for node in bare]
 
@@ -142,7 +153,7 @@ def _narrow_constant(node: exp.Expr) -> exp.Expr:
 
 def _comparison_key(text: str, type_: SqlType) -> str:
     """Print the key by which a number is compared with a plain DECIMAL."""
-    return f"numeric_key({engine_cast(text, type_, NUMERIC)})"
+    return engine_sort_key(engine_cast(text, type_, NUMERIC), NUMERIC)
 
 
 def render(node: exp.Expr) -> str:
@@ -159,8 +170,27 @@ def render(node: exp.Expr) -> str:
 def _render_condition(node: exp.Expr, operand: Render = render) -> str:
     """Print a condition that chooses rows or a branch.  There the engine stops at the operand of AND or OR that decides."""
     if not isinstance(node, exp.And | exp.Or) or (operand is not render and with_draws_as_columns(node)[1]):
-        return operand(node)
+        search = _render_search(node)
+        return operand(node) if search is None else f"({search} AND {operand(node)})"
     return f"({_render_condition(node.this, operand)} {node.key.upper()} {_render_condition(node.expression, operand)})"
+
+
+_JSON_PARTS = frozenset(
+    {f"{name}{more}(jsonb,{place})" for name, place in (("->", "text"), ("->", "int4"), ("#>", "text[]")) for more in ("", ">")}
+)
+
+
+def _render_search(node: exp.Expr) -> str | None:
+    """Print a search that must succeed if a part of a JSONB column equals a constant.  It takes a third of the time of parsing."""
+    if not isinstance(node, exp.EQ) or call_of(document := node.this) not in _JSON_PARTS or not is_constant(node.expression):
+        return None
+    while call_of(document) in _JSON_PARTS:
+        document = arguments_of(document)[0]
+    value, type_ = constant_of(node.expression), type_of(node.this)
+    if not isinstance(document, exp.Column) or not isinstance(value, str) or not (type_ == TEXT or type_.is_json):
+        return None
+    needed = needed_text(value, as_text=type_ == TEXT)
+    return needed and f"contains({render(document)}, {render_constant(needed, TEXT)})"
 
 
 def _render_tested(node: exp.Expr, test: exp.Expr) -> str:
@@ -197,29 +227,27 @@ def _render_call(node: exp.Expr, clause: str) -> str:
         values = [
             engine_cast(render(one), type_, NUMERIC) if code == "numeric" else render(one) for one, type_, code in zip(nodes, types, codes)
         ]
+        if overload.result == "numeric":
+            return engine_plain_call(overload.plain_function, overload.short_rule, values)
         return f"{overload.plain_function}({', '.join(values)})"
     if overload.reads_catalog and is_constant(nodes[-1]) and is_fixed(node):
         return render_constant(compile_scalar(node, {})((), ()), type_of(node))
     if overload.engine is None:
         return _render_folded(node, nodes)
-    if overload.name in ("sum", "avg") and types == [NUMERIC] and (fixed := _with_fixed_scale(nodes[0])) is not None:
-        distinct = "DISTINCT " if is_distinct(node) else ""
-        total = engine_sum(f"{distinct}{render(fixed)}", type_of(fixed), clause)
-        total = engine_cast(total, sum_aggregate_type([type_of(fixed)], ()), NUMERIC)
-        return total if overload.name == "sum" else engine_quotient(total, f"count({distinct}{render(fixed)}){clause}")
+    if is_plain_sum(node):
+        return _render_plain_sum(node, clause)
     if overload.name in ENGINE_NAMES:
         return _render_ordered_set(node, clause)
     is_set = overload.kind is FunctionKind.SET
     arguments = _render_arguments(nodes, engine_sql if is_set else render, is_template=isinstance(overload.engine, str))
+    if overload.usual is not None and (faster := overload.usual(*arguments)) is not None:
+        return faster
     if overload.any_shape is not None:
         return guarded_call(overload, arguments, [at for at, each in enumerate(nodes) if not is_flat(each)], types, type_of(node))
     if is_distinct(node) and overload.name in ("array_agg", "string_agg"):
         return _render_distinct(node, arguments, clause)
-    if is_distinct(node) and not types[0].has_plain_equality:
-        if overload.name in ("sum", "avg"):
-            return engine_distinct(overload.name, arguments[0], clause)
-        if overload.name == "count":
-            arguments[0] = engine_sort_key(arguments[0], types[0])
+    if is_distinct(node) and not types[0].has_plain_equality and overload.name == "count":
+        arguments[0] = engine_sort_key(arguments[0], types[0])
     template = overload.engine
     if callable(template):
         if overload.kind is FunctionKind.SCALAR:
@@ -233,6 +261,30 @@ def _render_call(node: exp.Expr, clause: str) -> str:
         fields |= {"d": distinct, "o": f" ORDER BY {_render_order(order)}" if order else "", "c": clause}
         fields["t"] = engine_type(type_of(node))
     return template.format(*arguments, **fields)
+
+
+def is_plain_sum(node: exp.Expr) -> bool:
+    """Tell whether a node is sum or avg of a plain DECIMAL, or the FILTER around one."""
+    call = node.this if isinstance(node, exp.Filter) else node
+    return call_of(call) in ("sum(numeric)", "avg(numeric)") and type_of(arguments_of(call)[0]) == NUMERIC
+
+
+def render_plain_sum(node: exp.Expr, share: Share) -> str:
+    """Print such a node, which has no OVER.  share: names the values that its aggregates read."""
+    return _render_plain_sum(filtered_call(node), _filter_clause(node), share)
+
+
+def _render_plain_sum(node: exp.Expr, clause: str, share: Share | None = None) -> str:
+    name, [summed] = overload_of(node).name, arguments_of(node)
+    if (fixed := _with_fixed_scale(summed)) is not None:
+        value = f"{'DISTINCT ' if is_distinct(node) else ''}{render(fixed)}"
+        total = engine_cast(engine_sum(value, type_of(fixed), clause), sum_aggregate_type([type_of(fixed)], ()), NUMERIC)
+        count = f"count({value}){clause}"
+    elif is_distinct(node):
+        return engine_distinct(name, render(summed), clause)
+    else:
+        total, count = engine_plain_sum(render(summed), clause, share)
+    return total if name == "sum" else engine_quotient(total, count)
 
 
 def _render_ordered_set(node: exp.Expr, clause: str) -> str:

@@ -12,8 +12,8 @@ values have the scale s:
 
 p is at most 38, and a value that does not fit is an error (22003), never rounded.  All other expressions are DECIMAL without precision,
 "plain" DECIMAL for short: quotients, averages, roots, and expressions with a plain DECIMAL column.  In the engine a plain DECIMAL is text
-in Postgres's output format.  Macros and Python functions compute with it, and its `numeric_key` serves to compare and sort it, so that
-1.5 equals 1.50.  Only a plain DECIMAL can be NaN, Infinity or -Infinity.
+in Postgres's output format.  Macros (`short_decimals`) and Python functions compute with it, and its `numeric_key` serves to compare and
+sort it, so that 1.5 equals 1.50.  Only a plain DECIMAL can be NaN, Infinity or -Infinity.
 
 Invariants:
 - The SQL of a DECIMAL(p, s) expression has the scale s in the engine too.
@@ -27,43 +27,50 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from decimal import ROUND_HALF_UP, Context, Decimal
 from functools import lru_cache, partial, reduce
-from typing import Any
+from typing import Any, TypeAlias
 
 from dsdb.sql.errors import DivisionByZeroError, LogarithmError, NumericOutOfRangeError, PowerError
+from dsdb.sql.functions import short_decimals
+from dsdb.sql.functions.decimal_columns import GROUP, SIGNIFICANT_MIN
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import NOT_CONSTANT
 from dsdb.sql.types.builtin.numeric import DIGITS_MAX, EXACT
+from dsdb.sql.types.engine_operands import literal_of, once
 from dsdb.sql.types.sql_type import INT, NUMERIC, TEXT, SqlType, TypeName
 
 PRECISION_MAX = 38
 SCALE_MAX = 30
-SIGNIFICANT_MIN = 16
-"""Least number of significant digits of a quotient, root or logarithm, as in Postgres."""
-_GROUP = 4
-"""Postgres stores numeric in groups of four digits, and computes scales from the number of groups."""
 _INT64_PRECISION = 18
 """Largest precision that the engine computes in 64 bits.  It raises an error if the result does not fit."""
 _is_in_64_bits: ContextVar[bool] = ContextVar("in_64_bits", default=False)
 
-_MAGNITUDE = """lpad(CAST((CASE WHEN strpos(p, '.') = 0 THEN length(p) ELSE strpos(p, '.') - 1 END) AS VARCHAR), 4, '0')
-    || rtrim(replace(p, '.', ''), '0')"""
+_KEY_CHARS = short_decimals.DIGITS_MAX
 ENGINE_MACROS = (
-    f"numeric_magnitude(p) AS {_MAGNITUDE}",
-    # The first letter orders -Infinity (A), negative numbers (a), zero (b), positive numbers (c), Infinity (y) and NaN (z).  The length of
-    # the whole part follows, then the digits, all complemented for a negative number.
-    """numeric_text_key(a) AS CASE WHEN a IS NULL THEN NULL WHEN a = 'NaN' THEN 'z' WHEN a = 'Infinity' THEN 'y'
-        WHEN a = '-Infinity' THEN 'A'
-        WHEN a[1] = '-' THEN 'a' || translate(numeric_magnitude(a[2:]), '0123456789', '9876543210') || 'z'
-        WHEN ltrim(a, '0.') = '' THEN 'b' ELSE 'c' || numeric_magnitude(a) END""",
+    *short_decimals.SHORT_MACROS,
+    """numeric_magnitude(a) AS invoke(lambda p: lpad(CAST(strpos(p || '.', '.') AS VARCHAR), 4, '0')
+        || rtrim(replace(p, '.', ''), '0'), a)""",
+    # The head of a key is the value of the first 15 characters, which a double tells apart.  The tail is b if no other digits follow.  Else
+    # it is c, the length of the whole part, and the digits; for a negative number a, and all of these complemented.
+    "numeric_short_key(a) AS struct_pack(head := a, tail := 'b')",
+    f"""numeric_long_key(a) AS struct_pack(
+        head := CASE WHEN strpos(a, '.') BETWEEN 1 AND {_KEY_CHARS + 1} THEN CAST(left(a, {_KEY_CHARS}) AS DOUBLE)
+            WHEN starts_with(a, '-') THEN -1e{_KEY_CHARS} ELSE 1e{_KEY_CHARS} END,
+        tail := CASE WHEN strpos(a, '.') BETWEEN 1 AND {_KEY_CHARS + 1} AND ltrim(substr(a, {_KEY_CHARS + 1}), '.0') = '' THEN 'b'
+            WHEN starts_with(a, '-') THEN 'a' || translate(numeric_magnitude(a[2:]), '0123456789', '9876543210') || 'z'
+            ELSE 'c' || numeric_magnitude(a) END)""",
     # A macro repeats its argument, which may be a sub-query or call Python.  A lambda evaluates it once.
-    "numeric_key(a) AS list_transform([a], lambda plain_value: numeric_text_key(plain_value))[1]",
+    f"""numeric_key(a) AS invoke(lambda t: CASE WHEN strlen(t) <= {_KEY_CHARS} THEN numeric_short_key(CAST(t AS DOUBLE))
+        WHEN t IS NOT NULL THEN numeric_long_key(t) END, a)""",
+    # With a sign and a point, 13 digits have 15 characters.
+    f"""numeric_key_of_short(a) AS invoke(lambda k: CASE WHEN abs(k >> 4) < {10 ** (_KEY_CHARS - 2)}
+        THEN numeric_short_key(short_value(k)) END, a)""",
     # `w` digits before the point and `s` after it, then a 5 if anything was cut off.  Larger values become the largest such number.
     """numeric_cut(a, w, s) AS CASE WHEN a IN ('NaN', 'Infinity', '-Infinity') OR length(ltrim(split_part(a, '.', 1), '-0')) > w
         THEN (CASE WHEN a[1] = '-' THEN '-0' ELSE '0' END) || repeat('9', w) || '.' || repeat('9', s) || '5'
         ELSE split_part(a, '.', 1) || '.' || rpad(split_part(a, '.', 2), s, '0')
             || (CASE WHEN length(rtrim(split_part(a, '.', 2), '0')) > s THEN '5' ELSE '0' END) END""",
-    "numeric_canonical(a) AS CASE WHEN strpos(a, '.') = 0 THEN a ELSE rtrim(rtrim(a, '0'), '.') END",
-    "numeric_scale(a) AS strlen(split_part(a, '.', 2))",
+    """numeric_canonical(a) AS invoke(lambda t: CASE WHEN ends_with(t, '0') AND contains(t, '.') THEN rtrim(rtrim(t, '0'), '.')
+        ELSE t END, a)""",
     # sum() adds the digits before and after the point separately, and values that are not finite as doubles.
     "numeric_finite(a) AS CASE WHEN a IN ('NaN', 'Infinity', '-Infinity') THEN '0' ELSE a END",
     "numeric_special(a) AS CASE WHEN a IN ('NaN', 'Infinity', '-Infinity') THEN CAST(a AS DOUBLE) END",
@@ -82,6 +89,10 @@ ENGINE_MACROS = (
         ELSE CAST((CASE WHEN starts_with(a, '-') THEN '-0.' ELSE '0.' END) || split_part(a, '.', 2) AS DECIMAL(38,{SCALE_MAX})) END""",
 )
 """Macros for plain DECIMALs, which each engine database defines."""
+_SUMMED_WHOLE_DIGITS, _SUMMED_SCALE = 9, 20
+"""Texts with up to so many digits before and after the point are summed as one DECIMAL.  A billion of them fit into 38 digits."""
+Share: TypeAlias = Callable[[str, int], str]
+"""(SQL of a value, level) → SQL that reads it.  A value reads only those of lower levels."""
 
 
 @contextmanager
@@ -185,16 +196,49 @@ def engine_sum(argument: str, type_: SqlType, clause: str = "") -> str:
     """Print sum() of a DECIMAL.  clause: the FILTER and OVER after the call."""
     if type_ != NUMERIC:
         return f"CAST(sum({argument}){clause} AS {engine_name(sum_aggregate_type([type_], ()))})"
-    # The engine's planning time grows with each use of the argument within a macro.
-    forms = (
-        "sum(numeric_short_whole({}))",
-        "sum(numeric_short_fraction({}))",
-        "max(numeric_scale({}))",
-        "string_agg(numeric_long({}), ' ')",
-    )
-    whole, fraction, scale, long = (form.format(argument) + clause for form in forms)
-    total = f"{_SUM_UDF}(concat_ws(' ', {whole}, {long}), CAST({fraction} AS VARCHAR), CAST({scale} AS INTEGER))"
-    return f"numeric_total(sum(numeric_special({argument})){clause}, {total})"
+    return engine_plain_sum(argument, clause)[0]
+
+
+def engine_plain_sum(argument: str, clause: str, share: Share | None = None) -> tuple[str, str]:
+    """Print sum() and count() of a plain DECIMAL.
+
+    Each value is a usual number, which the engine adds as one DECIMAL, or else a rest, which is text.
+    """
+    named = share or (lambda text, _: text)
+    if isinstance(argument, short_decimals.PlainText) and (forms := argument.forms).short is not None:
+        short = named(forms.short, 0)
+        number, rest = f"short_number({short})", named(f"CASE WHEN {short} IS NULL THEN {forms.otherwise(forms.exact)} END", 1)
+        scale = f"coalesce({short} & 15, numeric_scale({rest}))"
+    else:
+        text = named(argument, 0)
+        scale = named(f"numeric_scale({text})", 1)
+        number = named(once(_summed_number, text, scale), 2)
+        rest = named(f"CASE WHEN {number} IS NULL THEN {text} END", 3)
+    parts = [f"sum({once(f'numeric_{part}({{}})'.format, rest)})" for part in ("special", "short_whole", "short_fraction")]
+    parts += [f"string_agg({once('numeric_long({})'.format, rest)}, ' ')", f"max({scale})"]
+    usual = f"CAST(sum({number}){clause} AS VARCHAR)"
+    return once(_engine_total, usual, *[part + clause for part in parts]), f"count({scale}){clause}"
+
+
+def _summed_number(text: str, scale: str) -> str:
+    fits = f"{scale} BETWEEN strlen({text}) - {_SUMMED_WHOLE_DIGITS + 1} AND {_SUMMED_SCALE}"
+    return f"CASE WHEN {fits} THEN TRY_CAST({text} AS DECIMAL({_SUMMED_WHOLE_DIGITS + _SUMMED_SCALE},{_SUMMED_SCALE})) END"
+
+
+def _engine_total(usual: str, special: str, whole: str, fraction: str, long: str, scale: str) -> str:
+    """Print the total of the parts of a sum.  Python adds them, unless all values were usual."""
+    total = f"{_SUM_UDF}(concat_ws(' ', {usual}, {whole}, {long}), CAST({fraction} AS VARCHAR), CAST({scale} AS INTEGER))"
+    cut = f"rtrim(left({usual}, strpos({usual}, '.') + {scale}), '.')"
+    return f"CASE WHEN {fraction} IS NULL THEN {cut} ELSE numeric_total({special}, {total}) END"
+
+
+def engine_key(text: str) -> str:
+    """Print the key by which a plain DECIMAL is compared and sorted."""
+    if (literal := literal_of(text)) is not None and len(literal) <= _KEY_CHARS:
+        return f"numeric_short_key(CAST({text} AS DOUBLE))"
+    if not isinstance(text, short_decimals.PlainText) or (forms := text.forms).short is None:
+        return f"numeric_key({text})"
+    return f"coalesce(numeric_key_of_short({forms.short}), numeric_key({forms.otherwise(forms.exact)}))"
 
 
 def engine_compared(plain: str, other: SqlType) -> str:
@@ -203,7 +247,7 @@ def engine_compared(plain: str, other: SqlType) -> str:
     The other values then need not become text.  p must be below PRECISION_MAX.
     """
     precision, scale = precision_and_scale(other)
-    cut = f"list_transform([{plain}], lambda plain_value: numeric_cut(plain_value, {precision - scale}, {scale}))[1]"
+    cut = once(lambda text: f"numeric_cut({text}, {precision - scale}, {scale})", plain)
     return f"CAST({cut} AS DECIMAL({precision + 1},{scale + 1}))"
 
 
@@ -287,8 +331,8 @@ def _plain_result(operation: Callable[[Decimal, Decimal], Decimal], left: Decima
 
 def _weight(value: Decimal) -> tuple[int, int]:
     """Return the position of a number's first group of four digits (0 just before the point), and the group's value."""
-    weight = value.adjusted() // _GROUP
-    return weight, abs(int(EXACT.scaleb(value, -weight * _GROUP) if weight else value))
+    weight = value.adjusted() // GROUP
+    return weight, abs(int(EXACT.scaleb(value, -weight * GROUP) if weight else value))
 
 
 def _choose_scale(scale: int, *values: Decimal) -> int:
@@ -314,7 +358,7 @@ def quotient(left: Decimal, right: Decimal) -> Decimal:
     if left.is_finite() and right.is_finite() and right:
         one, first = _weight(left) if left else (0, 0)
         other, second = _weight(right)
-        scale = max(SIGNIFICANT_MIN - (one - other - (first <= second)) * _GROUP, scale_of(left), scale_of(right))
+        scale = max(SIGNIFICANT_MIN - (one - other - (first <= second)) * GROUP, scale_of(left), scale_of(right))
         return check_digits(divide_to_scale(left, right, scale if scale < DIGITS_MAX else DIGITS_MAX))
     if left.is_nan() or right.is_nan():
         return Decimal("NaN")
@@ -369,7 +413,7 @@ def square_root(value: Decimal) -> Decimal:
     if value < 0:
         raise PowerError("cannot take square root of a negative number")
     weight = _weight(value)[0] if value else 0
-    scale = _choose_scale(SIGNIFICANT_MIN - (int((weight + 1) * _GROUP / 2) - 1), value)
+    scale = _choose_scale(SIGNIFICANT_MIN - (int((weight + 1) * GROUP / 2) - 1), value)
     return round_to_scale(_context(value, scale).sqrt(value), scale)
 
 
@@ -391,7 +435,7 @@ def _logarithm_weight(value: Decimal) -> int:
         if not rest:
             return 0
         weight, first = _weight(rest)
-        return weight * _GROUP + math.trunc(math.log10(first))
+        return weight * GROUP + math.trunc(math.log10(first))
     estimate = abs(float(value.ln(Context(prec=20))))
     return math.trunc(math.log10(estimate)) if estimate else 0
 

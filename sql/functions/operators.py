@@ -11,13 +11,15 @@ import math
 import operator
 from collections.abc import Callable, Sequence
 from decimal import Decimal
+from functools import partial
 from typing import Any
 
 from dsdb.sql.errors import DatetimeOverflowError, DivisionByZeroError, NumericOutOfRangeError
-from dsdb.sql.functions import decimals
+from dsdb.sql.functions import decimal_columns, decimals
 from dsdb.sql.functions.infinite_times import FINITE_ONLY
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.result_length import concatenate
+from dsdb.sql.functions.short_decimals import by_template
 from dsdb.sql.types.builtin.floats import round_real
 from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.sql_type import SqlType
@@ -141,12 +143,12 @@ def _wide(symbol: str) -> Callable[[Sequence[str], Sequence[SqlType], SqlType], 
 
 
 def _define_decimals() -> None:
-    for name, symbol, operation, rule in (
-        ("+", "+", EXACT.add, decimals.sum_type),
-        ("-", "-", EXACT.subtract, decimals.sum_type),
-        ("*", "*", EXACT.multiply, decimals.product_type),
-        ("%", "%", decimals.remainder, decimals.remainder_type),
-        ("mod", "%", decimals.remainder, decimals.remainder_type),
+    for name, symbol, operation, rule, short, on_columns in (
+        ("+", "+", EXACT.add, decimals.sum_type, "short_add({}, {})", "add"),
+        ("-", "-", EXACT.subtract, decimals.sum_type, "short_add({}, short_negate({}))", "subtract"),
+        ("*", "*", EXACT.multiply, decimals.product_type, "short_multiply({}, {})", "multiply"),
+        ("%", "%", decimals.remainder, decimals.remainder_type, None, None),
+        ("mod", "%", decimals.remainder, decimals.remainder_type, None, None),
     ):
         define(
             f"{name}(numeric, numeric) -> numeric",
@@ -154,8 +156,12 @@ def _define_decimals() -> None:
             evaluate=decimals.arithmetic(operation),
             typed=True,
             result_rule=rule,
+            short_rule=short and by_template(short),
+            on_columns=on_columns and partial(decimal_columns.combined, on_columns),
         )
-    define("/(numeric, numeric) -> numeric", evaluate=decimals.quotient, result_rule=decimals.plain_type)
+    define(
+        "/(numeric, numeric) -> numeric", evaluate=decimals.quotient, result_rule=decimals.plain_type, on_columns=decimal_columns.quotients
+    )
     # Makes equal plain DECIMALs equal texts.  Users cannot call it, because function names are folded to lower case.
     define(
         "CANONICAL(numeric) -> numeric",
@@ -163,7 +169,13 @@ def _define_decimals() -> None:
         result_rule=decimals.plain_type,
         plain_function="numeric_canonical",
     )
-    define("neg(numeric) -> numeric", engine="(-{0})", evaluate=_negate_decimal, result_rule=decimals.same_type)
+    define(
+        "neg(numeric) -> numeric",
+        engine="(-{0})",
+        evaluate=_negate_decimal,
+        result_rule=decimals.same_type,
+        short_rule=by_template("short_negate({})"),
+    )
     define("pos(numeric) -> numeric", engine="{0}", evaluate=lambda value: value, result_rule=decimals.same_type)
 
 
@@ -248,8 +260,8 @@ def _check_date_range(text: str) -> str:
 
 def _check_timestamp_range(text: str) -> str:
     """Add a range check to a timestamp expression.  The engine's earliest timestamp differs from Postgres's, the latest is the same."""
-    is_wrong = f"{text} < make_timestamp({TIMESTAMP_MIN}) AND isfinite({text})"
-    return f"(CASE WHEN {is_wrong} THEN error('[22008] timestamp out of range') ELSE {text} END)"
+    is_wrong = f"t < make_timestamp({TIMESTAMP_MIN}) AND isfinite(t)"
+    return f"invoke(lambda t: CASE WHEN {is_wrong} THEN error('[22008] timestamp out of range') ELSE t END, {text})"
 
 
 def _define_times() -> None:
@@ -263,8 +275,8 @@ def _define_times() -> None:
     _define_commutative("date, time", "timestamp", "({0} + {1})", lambda day, time: check_timestamp(day * DAY_MICROSECONDS + time))
     for code in ("timestamp", "timestamptz"):
         # From a TIMESTAMPTZ, the engine would subtract hours before months.
-        form = "{}" if code == "timestamp" else "CAST({} AS TIMESTAMPTZ)"
-        first = "{0}" if code == "timestamp" else "CAST({0} AS TIMESTAMP)"
+        form = "{}" if code == "timestamp" else "utc_moment({})"
+        first = "{0}" if code == "timestamp" else "utc_timestamp({0})"
         _define_commutative(f"{code}, interval", code, form.format(_check_timestamp_range(f"({first} + {{1}})")), add_interval)
         define(
             f"-({code}, interval) -> {code}",

@@ -30,6 +30,7 @@ from dsdb.sql.functions.infinite_times import INFINITIES, with_infinities
 from dsdb.sql.functions.python_udfs import UDF_CALLS, ColumnFunction, define_udf
 from dsdb.sql.functions.ranges.signatures import RANGE_CODES, SUBTYPE, family_of_call, range_code, type_in_family
 from dsdb.sql.functions.rows.engine import engine_rule, strict_maker
+from dsdb.sql.functions.short_decimals import ShortRule
 from dsdb.sql.functions.working_memory import with_working_memory
 from dsdb.sql.types.sql_type import DEFINITIONS, OBJECT_NAMES, SqlType, TypeName, array_of
 
@@ -112,9 +113,13 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True):
     setting_reader: str = "current_setting"
     """The function that gives this value for the setting's name."""
     on_columns: ColumnFunction | None = None
-    """Computes `evaluate` for many rows at once.  It also takes a datum in place of all arrays but one."""
+    """Computes `evaluate` for many rows at once.  Without `plain_function`, it also takes a datum in place of all arrays but one."""
     plain_function: str | None = None
     """The engine's function to call if an argument or the result is a DECIMAL without precision; usually `evaluate` as a Python UDF."""
+    usual: Callable[..., str | None] | None = None
+    """Prints faster SQL than `engine` from the printed arguments, or returns None.  It usually needs some of them to be constants."""
+    short_rule: ShortRule | None = None
+    """Prints the call for the short values among these, so that only the others reach `plain_function` (`short_decimals`)."""
     since: int = 1
     """The first version of the cluster (`formats.CLUSTER`) whose nodes can bind such a call.  `define` raises it to that of its types."""
 
@@ -220,7 +225,7 @@ def _define_plain_udf(overload: Overload) -> str:
     result = SqlType(TYPE_CODES[overload.result])
     assert overload.evaluate is not None, overload.key
     evaluate = overload.evaluate(types, result) if overload.typed else overload.evaluate
-    return define_udf(f"plain {overload.key}", types, result, evaluate, strict=overload.strict)
+    return define_udf(f"plain {overload.key}", types, result, evaluate, strict=overload.strict, on_columns=overload.on_columns)
 
 
 @lru_cache(CHOICES_MAX)

@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from dsdb.sql.functions.arrays.engine import engine_array_key
+from dsdb.sql.functions.decimals import engine_key
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.rows.general import engine_row_key, ordered_bytes
@@ -32,7 +33,7 @@ def engine_sort_key(text: str, type_: SqlType) -> str:
         return engine_array_key(text, lambda items: engine_item_keys(items, element))
     if not type_.has_spellings:
         return text
-    return f"numeric_key({text})" if type_.is_numeric else _engine_bytes([text], [type_], BYTEA)
+    return engine_key(text) if type_.is_numeric else _engine_bytes([text], [type_], BYTEA)
 
 
 def _engine_bytes(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:

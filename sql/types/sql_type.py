@@ -458,7 +458,8 @@ class TypeDefinition:
         if self.engine_pattern is None:
             return udf
         cast = f"TRY_CAST({text} AS {self.engine_type(type_)})"
-        return f"(CASE WHEN regexp_full_match({text}, '{self.engine_pattern}') AND {cast} IS NOT NULL THEN {cast} ELSE {udf} END)"
+        usual = f"CASE WHEN regexp_full_match({text}, '{self.engine_pattern}') THEN {cast} END"
+        return f"coalesce({usual}, CASE WHEN {text} IS NOT NULL THEN {udf} END)"
 
     def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
         """Print the cast of a value to TEXT.  udf: the call of `text_cast` for it."""

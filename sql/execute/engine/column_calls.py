@@ -2,8 +2,8 @@
 
     c4: vectors ─▶ `<->`(c4, constant), on each Arrow array in place ─▶ a further column c4_1
 
-The engine copies the arguments of a Python function, and repeats a constant for each row.  For vectors that costs eight times as much as
-the function.
+The engine copies the arguments of a Python function, and repeats a constant for each row.  For vectors and local times that costs
+several times as much as the function.
 
 Invariants:
 - The new column has the call's results.  Unless the call `is_certain`, it may have NULL for others, which the query then computes itself.
@@ -66,6 +66,6 @@ def _of_chunk(call: ColumnCall, chunk: pa.Array) -> pa.Array:
     values = chunk.dictionary_decode() if pa.types.is_dictionary(chunk.type) else chunk
     if (made := on_columns(*arguments(values))) is not None:
         return made
-    source, result = [layout_column(0, type_of_code(code)) for code in (overload.arguments[0], overload.result)]
+    source, result = [layout_column(0, type_of_code(code)) for code in (overload.argument(call.arguments.index(None)), overload.result)]
     datums = array_to_datums(source, values) if call.is_certain else [None] * len(values)
     return datums_to_arrow(result, [None if each is None else evaluate(*arguments(each)) for each in datums])

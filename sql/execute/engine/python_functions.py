@@ -27,9 +27,11 @@ from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import ProgramLimitError, SqlError
 from dsdb.sql.functions.arrays.engine import ARRAY_MACROS
 from dsdb.sql.functions.decimals import ENGINE_MACROS
+from dsdb.sql.functions.json.engine import JSON_MACROS
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS, UDF_CALLS, PythonUdf
 from dsdb.sql.resources.memory_budget import ACCOUNT, Account, Holding
 from dsdb.sql.resources.stoppable_work import StoppableWork, WorkStopped
+from dsdb.sql.types.builtin.times import TIME_MACROS
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_arrow import array_to_datums, datums_to_arrow, with_items
@@ -44,8 +46,8 @@ ITEM_BYTES = 8
 """Least memory of an array's item."""
 
 _ENGINE_BOOL = pa.bool8()
-_MACROS = (*ENGINE_MACROS, *ARRAY_MACROS)
-_MACRO_CALLS = re.compile(rf"\b({'|'.join(macro.partition('(')[0] for macro in _MACROS)})\(")
+_MACROS = (*ENGINE_MACROS, *ARRAY_MACROS, *TIME_MACROS, *JSON_MACROS)
+_MACRO_CALLS = re.compile(rf"\b(invoke|{'|'.join(macro.partition('(')[0] for macro in _MACROS)})\(")
 
 
 def calls_functions(sql: str) -> bool:

@@ -19,7 +19,7 @@ from dsdb.sql.functions.operators import divide_interval
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import FunctionKind, define
 from dsdb.sql.functions.sort_keys import engine_extreme
-from dsdb.sql.types.sql_type import BIGINT, INTERVAL, NUMERIC, SqlType
+from dsdb.sql.types.sql_type import BIGINT, INTERVAL, SqlType
 from dsdb.storage.datum import INT64_MAX
 
 
@@ -32,15 +32,11 @@ def _window(signature: str, engine: str, **fields: object) -> None:
 
 
 def _total(arguments: Sequence[str], types: Sequence[SqlType], _: SqlType) -> str:
-    return decimals.engine_sum(f"{{d}}{arguments[0]}" if types[0] != NUMERIC else arguments[0], types[0], "{c}")
+    return decimals.engine_sum(f"{{d}}{arguments[0]}", types[0], "{c}")
 
 
-def _average(arguments: Sequence[str], types: Sequence[SqlType], _: SqlType) -> str:
-    if types[0] == NUMERIC:
-        sums = decimals.engine_sum(arguments[0], NUMERIC, "{c}")
-    else:
-        sums = f"CAST(sum({{d}}{arguments[0]}){{c}} AS VARCHAR)"
-    return decimals.engine_quotient(sums, f"count({{d}}{arguments[0]}){{c}}")
+_AVERAGE = decimals.engine_quotient("CAST(sum({d}{0}){c} AS VARCHAR)", "count({d}{0}){c}")
+"""This and `_total` are for integers and DECIMAL(p, s).  `dsdb.sql.bind.render` prints both for a plain DECIMAL."""
 
 
 def _extreme(name: str) -> Callable[[Sequence[str], Sequence[SqlType], SqlType], str]:
@@ -73,7 +69,7 @@ def _define_sums() -> None:
     engine = f"{_INTERVAL_AVERAGE}({', '.join(_TOTALS)}, count({{0}}){{c}})"
     _aggregate("avg(interval) -> interval since=2", engine, fold=folds.average)
     for code in ("int2", "int4", "int8", "numeric"):
-        _aggregate(f"avg({code}) -> numeric", _average, result_rule=decimals.plain_type, fold=folds.average)
+        _aggregate(f"avg({code}) -> numeric", _AVERAGE, result_rule=decimals.plain_type, fold=folds.average)
     for code in ("float4", "float8"):
         _aggregate(f"avg({code}) -> float8", "avg({d}{0}){c}", fold=folds.average)
     for name, choose in (("min", min), ("max", max)):

@@ -1,20 +1,19 @@
 """Registers the functions and operators of JSON and JSONB.
 
-Members of JSONB are mostly read by the engine, in a tenth of the time of Python: it returns the same texts for strings, booleans and
-integers.  It would lose digits of other numbers and the blanks in arrays and objects, so Python reads these, and all of JSON, whose
-objects may repeat a key.
+The engine reads parts of JSONB itself, and tests for keys and containment (`engine`).  Python reads all of JSON, whose objects may repeat
+a key.
 """
 
-import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
+from typing import Any
 
 from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.functions.json import access, editing
+from dsdb.sql.functions.json import access, editing, engine
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.types.json_text import canonical_numbers, json_typeof, jsonb_text, value_of
-from dsdb.sql.types.sql_type import JSONB, TEXT, SqlType
+from dsdb.sql.types.sql_type import JSONB, TEXT
 
 
 def _member_text(text: str, key: str) -> str | None:
@@ -25,43 +24,33 @@ def _element_text(element: Callable[[str, int], str | None], text: str, index: i
     return access.as_text(element(text, index))
 
 
-_MEMBER_TEXT = define_udf("jsonb member as text", [JSONB, TEXT], TEXT, _member_text)
-_PLAIN_KEY = re.compile(r"'[A-Za-z0-9_ -]{1,100}'")
-"""Matches the keys, as literals, that need no escapes in a path of the engine."""
-_MEMBER = re.compile(r"""("py ->\(jsonb,text\)"\()(.*), ('[A-Za-z0-9_ -]{1,100}')\)""", re.DOTALL)
-"""Matches a call that reads a member, with its document and its key."""
-_SAME_TEXTS = ("VARCHAR", "UBIGINT", "BIGINT", "BOOLEAN")
-"""The engine's types of members that it returns as the same text."""
+def _path_text(text: str, path: access.Path) -> str | None:
+    return access.as_text(access.at_path(text, path))
 
 
-def _engine_member_text(arguments: Sequence[str], _: Sequence[SqlType], __: SqlType) -> str:
-    """Print `document ->> key`.  A chain such as doc->'a'->>'b' becomes one path."""
-    document, key = arguments
-    python = f"{_MEMBER_TEXT}({document}, {key})"
-    if not _PLAIN_KEY.fullmatch(key):
-        return python
-    path = f'."{key[1:-1]}"'
-    while (outer := _MEMBER.fullmatch(document)) is not None:
-        document, path = outer[2], f'."{outer[3][1:-1]}"{path}'
-    found = f"json_extract_string({document}, '${path}')"
-    same = " ".join([f"WHEN '{name}' THEN {found}" for name in _SAME_TEXTS])
-    return f"(CASE coalesce(json_type({document}, '${path}'), 'NULL') {same} WHEN 'NULL' THEN NULL ELSE {python} END)"
+# Gateways of released versions send it.
+define_udf("jsonb member as text", [JSONB, TEXT], TEXT, _member_text)
+_TYPE_OF = """invoke(lambda t: CASE t[1] WHEN '{{' THEN 'object' WHEN '[' THEN 'array' WHEN '"' THEN 'string' WHEN 'n' THEN 'null'
+    WHEN 't' THEN 'boolean' WHEN 'f' THEN 'boolean' ELSE CASE WHEN t IS NOT NULL THEN 'number' END END, {0})"""
 
 
 def _define_access() -> None:
-    define("JSON_SUBSCRIPT(jsonb, text) -> jsonb", engine="{udf}", evaluate=access.step)
+    def of_parts(signature: str, steps_of: Callable[[str], list[engine.Step | None]], evaluate: Callable[..., Any]) -> None:
+        usual = partial(engine.part, steps_of, as_text=signature.endswith("text")) if "(jsonb" in signature else None
+        define(signature, engine="{udf}", evaluate=evaluate, usual=usual)
+
+    of_parts("JSON_SUBSCRIPT(jsonb, text) -> jsonb", engine.subscript_steps, access.step)
     define("JSON_SUBSCRIPT(jsonb, int4) -> jsonb", engine="{udf}", evaluate=lambda text, at: access.step(text, str(at)))
     for code in ("json", "jsonb"):
-        define(f"->({code}, text) -> {code}", engine="{udf}", evaluate=access.member)
         element = access.jsonb_element if code == "jsonb" else access.element
-        define(f"->({code}, int4) -> {code}", engine="{udf}", evaluate=element)
-        element_text = partial(_element_text, element)
-        engine = _engine_member_text if code == "jsonb" else "{udf}"
-        define(f"->>({code}, text) -> text", engine=engine, evaluate=_member_text)
-        define(f"->>({code}, int4) -> text", engine="{udf}", evaluate=element_text)
-        define(f"#>({code}, text[]) -> {code}", engine="{udf}", evaluate=access.at_path)
-        define(f"#>>({code}, text[]) -> text", engine="{udf}", evaluate=lambda text, path: access.as_text(access.at_path(text, path)))
-        define(f"{code}_typeof({code}) -> text", engine="{udf}", evaluate=lambda text: json_typeof(value_of(text)))
+        of_parts(f"->({code}, text) -> {code}", engine.key_steps, access.member)
+        of_parts(f"->({code}, int4) -> {code}", engine.index_steps, element)
+        of_parts(f"->>({code}, text) -> text", engine.key_steps, _member_text)
+        of_parts(f"->>({code}, int4) -> text", engine.index_steps, partial(_element_text, element))
+        of_parts(f"#>({code}, text[]) -> {code}", engine.path_steps, access.at_path)
+        of_parts(f"#>>({code}, text[]) -> text", engine.path_steps, _path_text)
+        usual = _TYPE_OF.format if code == "jsonb" else None
+        define(f"{code}_typeof({code}) -> text", engine="{udf}", evaluate=lambda text: json_typeof(value_of(text)), usual=usual)
     define("CANONICAL(jsonb) -> jsonb", engine="{udf}", evaluate=canonical_numbers)
 
 
@@ -73,14 +62,19 @@ def _length(text: str) -> int:
 
 
 def _define_editing() -> None:
-    define("@>(jsonb, jsonb) -> bool", engine="{udf}", evaluate=editing.contains)
-    define("<@(jsonb, jsonb) -> bool", engine="{udf}", evaluate=lambda part, whole: editing.contains(whole, part))
+    define("@>(jsonb, jsonb) -> bool", engine="{udf}", evaluate=editing.contains, usual=engine.contains)
+    define(
+        "<@(jsonb, jsonb) -> bool",
+        engine="{udf}",
+        evaluate=lambda part, whole: editing.contains(whole, part),
+        usual=lambda part, whole: engine.contains(whole, part),
+    )
     for name in ("?", "jsonb_exists"):
-        define(f"{name}(jsonb, text) -> bool", engine="{udf}", evaluate=editing.has_key)
+        define(f"{name}(jsonb, text) -> bool", engine="{udf}", evaluate=editing.has_key, usual=engine.has_key)
     for name in ("?|", "jsonb_exists_any"):
-        define(f"{name}(jsonb, text[]) -> bool", engine="{udf}", evaluate=editing.has_any_key)
+        define(f"{name}(jsonb, text[]) -> bool", engine="{udf}", evaluate=editing.has_any_key, usual=partial(engine.has_keys, "OR"))
     for name in ("?&", "jsonb_exists_all"):
-        define(f"{name}(jsonb, text[]) -> bool", engine="{udf}", evaluate=editing.has_all_keys)
+        define(f"{name}(jsonb, text[]) -> bool", engine="{udf}", evaluate=editing.has_all_keys, usual=partial(engine.has_keys, "AND"))
     define("||(jsonb, jsonb) -> jsonb", engine="{udf}", evaluate=editing.joined)
     define("-(jsonb, text) -> jsonb", engine="{udf}", evaluate=editing.without_key)
     define("-(jsonb, int4) -> jsonb", engine="{udf}", evaluate=editing.without_element)
@@ -97,7 +91,7 @@ def _define_editing() -> None:
     define("json_strip_nulls(json) -> json", engine="{udf}", evaluate=access.strip_nulls)
     define("jsonb_pretty(jsonb) -> text", engine="{udf}", evaluate=lambda text: editing.pretty(value_of(text)))
     for code in ("json", "jsonb"):
-        define(f"{code}_array_length({code}) -> int4", engine="{udf}", evaluate=_length)
+        define(f"{code}_array_length({code}) -> int4", engine="{udf}", evaluate=_length, usual=engine.length if code == "jsonb" else None)
 
 
 _define_access()

@@ -14,9 +14,10 @@ from functools import partial
 from typing import Any
 
 from dsdb.sql.errors import DivisionByZeroError, LogarithmError, NumericOutOfRangeError, PowerError, SqlError, WidthBucketError
-from dsdb.sql.functions import decimals
+from dsdb.sql.functions import decimal_columns, decimals
 from dsdb.sql.functions.operators import checked_float, checked_integer, integer_remainder
 from dsdb.sql.functions.registry import NOT_CONSTANT, define
+from dsdb.sql.functions.short_decimals import by_rounding, by_template
 from dsdb.sql.types.builtin.numeric import DIGITS_MAX, EXACT
 from dsdb.sql.types.sql_type import NUMERIC, SqlType
 
@@ -122,7 +123,13 @@ def _sign(value: Any) -> Any:
 
 
 def _define_decimals() -> None:
-    define("abs(numeric) -> numeric", engine="abs({0})", evaluate=Decimal.copy_abs, result_rule=decimals.same_type)
+    define(
+        "abs(numeric) -> numeric",
+        engine="abs({0})",
+        evaluate=Decimal.copy_abs,
+        result_rule=decimals.same_type,
+        short_rule=by_template("short_abs({})"),
+    )
     for name, mode, engine in (
         ("ceil", ROUND_CEILING, "ceil"),
         ("ceiling", ROUND_CEILING, "ceil"),
@@ -135,9 +142,18 @@ def _define_decimals() -> None:
             engine=_engine_integral(engine),
             evaluate=_rounder(mode),
             result_rule=decimals.integral_type,
+            short_rule=by_rounding(engine),
+            on_columns=partial(decimal_columns.rounded, mode),
         )
     for name, mode in (("round", ROUND_HALF_UP), ("trunc", ROUND_DOWN)):
-        define(f"{name}(numeric, int4) -> numeric", engine=_engine_round(name), evaluate=_round_to(mode), result_rule=_scale_rule)
+        define(
+            f"{name}(numeric, int4) -> numeric",
+            engine=_engine_round(name),
+            evaluate=_round_to(mode),
+            result_rule=_scale_rule,
+            short_rule=by_rounding(name),
+            on_columns=partial(decimal_columns.rounded, mode),
+        )
     define(
         "sign(numeric) -> numeric",
         engine="CAST(sign({0}) AS DECIMAL(1,0))",

@@ -19,6 +19,7 @@ from dsdb.sql.functions.infinite_times import FINITE_ONLY, INFINITIES, with_infi
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import TYPE_CODES, define
 from dsdb.sql.types.builtin.numeric import EXACT
+from dsdb.sql.types.engine_operands import once
 from dsdb.sql.types.sql_type import DOUBLE, NUMERIC, TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName
 from dsdb.sql.types.times.calendar import (
     HOUR_MICROSECONDS,
@@ -236,10 +237,16 @@ def _engine_span(value: str) -> str:
 
 
 def _engine_extract(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
+    return once(lambda value: _engine_field((arguments[0], value), types, result), arguments[1])
+
+
+def _engine_field(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
     field = field_named(arguments[0].strip("'"))
     value = arguments[1]
     name = types[1].name
-    if name is TypeName.TIMESTAMPTZ or (name is TypeName.DATE and result.name is TypeName.DOUBLE):
+    if name is TypeName.TIMESTAMPTZ:
+        value = f"utc_timestamp({value})"
+    elif name is TypeName.DATE and result.name is TypeName.DOUBLE:
         value = f"CAST({value} AS TIMESTAMP)"
     if field == "julian":
         return (
@@ -284,15 +291,15 @@ def _define_fields() -> None:
             define(signature, engine=_engine_extract, evaluate=evaluate, typed=True, takes_infinity=True, result_rule=rule)
 
 
-_TRUNCATIONS = {"microseconds": 1, "milliseconds": 1_000, "second": SECOND_MICROSECONDS, "minute": MINUTE_MICROSECONDS}
-_TRUNCATIONS |= {"hour": HOUR_MICROSECONDS, "day": DAY_MICROSECONDS}
+TRUNCATIONS = {"microseconds": 1, "milliseconds": 1_000, "second": SECOND_MICROSECONDS, "minute": MINUTE_MICROSECONDS}
+TRUNCATIONS |= {"hour": HOUR_MICROSECONDS, "day": DAY_MICROSECONDS}
 
 
 def truncate(name: str, value: int) -> int:
     """Return the start of the unit that contains a timestamp.  Raises InvalidParameterError, DatetimeOverflowError."""
     field = field_named(name)
-    if field in _TRUNCATIONS:
-        return check_timestamp(value // _TRUNCATIONS[field] * _TRUNCATIONS[field])
+    if field in TRUNCATIONS:
+        return check_timestamp(value // TRUNCATIONS[field] * TRUNCATIONS[field])
     days = value // DAY_MICROSECONDS
     year, month, _ = civil_from_days(days)
     starts: dict[str, Callable[[], int]] = {
@@ -321,9 +328,9 @@ def _truncate_interval(name: str, value: Interval) -> Interval:
     field, (months, days, microseconds) = field_named(name), value
     if field in _MONTH_TRUNCATIONS:
         return _truncated(months, _MONTH_TRUNCATIONS[field]) * _MONTH_TRUNCATIONS[field], 0, 0
-    if field not in _TRUNCATIONS:
+    if field not in TRUNCATIONS:
         raise _untruncated(name, "interval")
-    return months, days, 0 if field == "day" else _truncated(microseconds, _TRUNCATIONS[field]) * _TRUNCATIONS[field]
+    return months, days, 0 if field == "day" else _truncated(microseconds, TRUNCATIONS[field]) * TRUNCATIONS[field]
 
 
 _truncate_all = with_infinities("date_trunc", ("text", "timestamp"), "timestamp", truncate)
@@ -335,10 +342,11 @@ _TRUNCATED = {
 
 def _engine_truncate(arguments: Sequence[str], _: Sequence[SqlType], result: SqlType) -> str:
     field = field_named(arguments[0].strip("'"))
-    if field not in (*_TRUNCATIONS, "week", "month", "quarter", "year"):
+    if field not in (*TRUNCATIONS, "week", "month", "quarter", "year"):
         return f"{_TRUNCATED[result.name]}({arguments[0]}, {arguments[1]})"
-    truncated = f"CAST(date_trunc('{field}', CAST({arguments[1]} AS TIMESTAMP)) AS TIMESTAMP)"
-    return f"CAST({truncated} AS TIMESTAMPTZ)" if result.name is TypeName.TIMESTAMPTZ else truncated
+    if result.name is TypeName.TIMESTAMPTZ:
+        return f"utc_moment(CAST(date_trunc('{field}', utc_timestamp({arguments[1]})) AS TIMESTAMP))"
+    return f"CAST(date_trunc('{field}', {arguments[1]}) AS TIMESTAMP)"
 
 
 def age(later: int, earlier: int) -> Interval:
@@ -402,8 +410,8 @@ def _to_timestamp(seconds: float) -> int:
 
 
 _ENGINE_TO_TIMESTAMP = (
-    f"(CASE WHEN {{0}} BETWEEN 0 AND 1e11 THEN CAST(make_timestamp(CAST(round_even(({{0}} - {_YEAR_2000_S}) * 1000000, 0) AS BIGINT) "
-    f"+ {_YEAR_2000_S * SECOND_MICROSECONDS}) AS TIMESTAMPTZ) ELSE {{udf}} END)"
+    f"(CASE WHEN {{0}} BETWEEN 0 AND 1e11 THEN make_timestamptz(CAST(round_even(({{0}} - {_YEAR_2000_S}) * 1000000, 0) AS BIGINT) "
+    f"+ {_YEAR_2000_S * SECOND_MICROSECONDS}) WHEN {{0}} IS NOT NULL THEN {{udf}} END)"
 )
 
 

@@ -12,6 +12,7 @@ from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.errors.values import ZoneOffsetError
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
+from dsdb.sql.functions.times import zone_columns
 from dsdb.sql.functions.times.general import make_timestamp, truncate
 from dsdb.sql.functions.times.to_char import ShownZone, to_char
 from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName
@@ -44,14 +45,16 @@ def interval_offset(zone: Interval) -> int:
 
 
 _UDFS = {
-    TypeName.TIMESTAMP: define_udf("timezone(text,timestamptz)", [TEXT, TIMESTAMPTZ], TIMESTAMP, _to_local),
-    TypeName.TIMESTAMPTZ: define_udf("timezone(text,timestamp)", [TEXT, TIMESTAMP], TIMESTAMPTZ, _to_utc),
+    TypeName.TIMESTAMP: define_udf(
+        "timezone(text,timestamptz)", [TEXT, TIMESTAMPTZ], TIMESTAMP, _to_local, on_columns=zone_columns.to_local
+    ),
+    TypeName.TIMESTAMPTZ: define_udf("timezone(text,timestamp)", [TEXT, TIMESTAMP], TIMESTAMPTZ, _to_utc, on_columns=zone_columns.to_utc),
 }
 
 
 def _engine_zone(arguments: Sequence[str], _: Sequence[SqlType], result: SqlType) -> str:
     if arguments[0].lower() in ("'utc'", "'gmt'"):
-        return f"CAST({arguments[1]} AS {'TIMESTAMPTZ' if result.name is TypeName.TIMESTAMPTZ else 'TIMESTAMP'})"
+        return f"{'utc_moment' if result.name is TypeName.TIMESTAMPTZ else 'utc_timestamp'}({arguments[1]})"
     return f"{_UDFS[result.name]}({arguments[0]}, {arguments[1]})"
 
 
@@ -134,8 +137,8 @@ def _zone_or_offset(name: str) -> TimeZone:
 
 
 def _define_all() -> None:
-    define("timezone(text, timestamp) -> timestamptz", engine=_engine_zone, evaluate=_to_utc)
-    define("timezone(text, timestamptz) -> timestamp", engine=_engine_zone, evaluate=_to_local)
+    define("timezone(text, timestamp) -> timestamptz", engine=_engine_zone, evaluate=_to_utc, on_columns=zone_columns.to_utc)
+    define("timezone(text, timestamptz) -> timestamp", engine=_engine_zone, evaluate=_to_local, on_columns=zone_columns.to_local)
     define(
         "timezone(interval, timestamp) -> timestamptz",
         engine="{udf}",
@@ -161,8 +164,14 @@ def _define_all() -> None:
         since=2,
     )
     define("CHAR_IN_ZONE(text, timestamptz, text) -> text", engine="{udf}", evaluate=_char_in_zone)
-    define("date_trunc(text, timestamptz, text) -> timestamptz", engine="{udf}", evaluate=truncate_in, since=2)
-    define("ADD_IN_ZONE(text, timestamptz, interval) -> timestamptz", engine="{udf}", evaluate=_add_in)
+    define(
+        "date_trunc(text, timestamptz, text) -> timestamptz",
+        engine="{udf}",
+        evaluate=truncate_in,
+        on_columns=zone_columns.truncated,
+        since=2,
+    )
+    define("ADD_IN_ZONE(text, timestamptz, interval) -> timestamptz", engine="{udf}", evaluate=_add_in, on_columns=zone_columns.added)
     define("ZONE_FIELD(text, text, timestamptz) -> int4", engine="{udf}", evaluate=_zone_field)
     define("TEXT_IN_ZONE(text, timestamptz) -> text", engine="{udf}", evaluate=text_in_zone, takes_infinity=True)
     define("MOMENT_IN_ZONE(text, text) -> timestamptz", engine="{udf}", evaluate=moment_in_zone)

@@ -16,6 +16,8 @@ from typing import NamedTuple
 from dsdb.sql.errors import InvalidDatetimeError
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
+from dsdb.sql.text.names import quoted_text
+from dsdb.sql.types.engine_operands import literal_of, once
 from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType
 from dsdb.sql.types.times.calendar import (
     HOUR_MICROSECONDS,
@@ -328,10 +330,28 @@ _UDFS = {
 def _engine(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
     value, pattern = arguments
     zone = _IN_UTC if types[0].definition.is_utc else _NO_ZONE
-    pieces = _pieces(pattern[1:-1].replace("''", "'")) if re.fullmatch(r"'(?:[^']|'')*'", pattern) else None
+    pieces = None if (literal := literal_of(pattern)) is None else _pieces(literal)
     if pieces is None or any(isinstance(piece.word, _Rare) or piece.suffix for piece in pieces):
         return f"{_UDFS[zone]}({value}, {pattern})"
-    value = f"CAST({value} AS TIMESTAMP)"
+    return once(partial(_engine_pieces, pieces, zone), f"utc_timestamp({value})" if types[0].definition.is_utc else value)
+
+
+_DIRECTIVES = {"YYYY": "%Y", "YY": "%y", "MM": "%m", "DD": "%d", "DDD": "%j", "IW": "%V", "US": "%f", "MS": "%g"}
+_DIRECTIVES |= {"HH24": "%H", "HH12": "%I", "HH": "%I", "MI": "%M", "SS": "%S"}
+"""The padded words that the engine's strftime prints in the years 1000 to 9999, several times as fast as `format`."""
+
+
+def _engine_pieces(pieces: Sequence[_Piece], zone: ShownZone, value: str) -> str:
+    any_year = f"WHEN isfinite({value}) THEN {_engine_words(pieces, zone, value)}"
+    if not any(piece.word for piece in pieces) or any(
+        piece.word and not (piece.is_filled and piece.text in _DIRECTIVES) for piece in pieces
+    ):
+        return f"CASE {any_year} END"
+    directives = quoted_text("".join([_DIRECTIVES[piece.text] if piece.word else piece.text.replace("%", "%%") for piece in pieces]))
+    return f"CASE WHEN {value} BETWEEN '1000-01-01' AND '9999-12-31' THEN strftime({value}, {directives}) {any_year} END"
+
+
+def _engine_words(pieces: Sequence[_Piece], zone: ShownZone, value: str) -> str:
     shown = ["''"]
     for text, word, is_filled, _ in pieces:
         if isinstance(word, _Number):
@@ -344,8 +364,8 @@ def _engine(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType)
             name = word.engine_case.format(name if word.letters is None else f"left({name}, {word.letters})")
             shown.append(f"rpad({name}, {_NAME_WIDTH}, ' ')" if is_filled and word.letters is None else name)
         else:
-            shown.append("'" + text.replace("'", "''") + "'")
-    return f"CASE WHEN isfinite({value}) THEN {' || '.join(shown)} END"
+            shown.append(quoted_text(text))
+    return " || ".join(shown)
 
 
 define("to_char(timestamp, text) -> text", engine=_engine, evaluate=to_char)

@@ -5,8 +5,8 @@
         scan      c1, c4, and c4_1 = c4 <-> $1                    (`dsdb.sql.execute.engine.column_calls`)
         query     SELECT c1 FROM input ORDER BY c4_1 LIMIT 5
 
-Unless the constants have the column's declared dimensions, the call may fail for rows that the query does not need.  The scan leaves NULL
-there, and the query has `CASE WHEN c4_1 IS NULL AND c4 IS NOT NULL THEN c4 <-> $1 ELSE c4_1 END`.
+Unless the constants are vectors of the column's declared dimensions, the call may fail for rows that the query does not need.  The scan
+leaves NULL there, and the query has `CASE WHEN c4_1 IS NULL AND c4 IS NOT NULL THEN c4 <-> $1 ELSE c4_1 END`.
 
 Invariants:
 - The results and the errors of a query stay the same.
@@ -79,16 +79,19 @@ def hoist_in_query(
 
 @functools.cache
 def _taken_types() -> frozenset[TypeName | None]:
-    return frozenset({TYPE_CODES.get(each.arguments[0]) for each in OVERLOADS.values() if _can_be_hoisted(each)})
+    return frozenset({TYPE_CODES.get(code) for each in OVERLOADS.values() if _can_be_hoisted(each) for code in each.arguments})
 
 
 def _can_be_hoisted(overload: Overload) -> bool:
-    return overload.on_columns is not None and overload.strict and len(set(overload.arguments)) == 1
+    # The engine computes most plain DECIMALs itself, and calls Python only for the rest.
+    return overload.on_columns is not None and overload.strict and overload.plain_function is None
 
 
 def _candidates(leaf: LeafPlan) -> set[str]:
     """Return the columns of a leaf that some function could take."""
-    return {name for name, position in leaf.columns if leaf.table.columns[position].type.name in _taken_types()}
+    types = {name: leaf.table.columns[position].type for name, position in leaf.columns}
+    # The texts that these functions take, such as a time zone, must be constant.
+    return {name for name, type_ in types.items() if type_.name in _taken_types() and not type_.is_text}
 
 
 def _passes_many(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: StatisticsOf) -> bool:
@@ -99,11 +102,15 @@ def _passes_many(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: Sta
 
 
 class _Hoister:
-    """Replaces the calls on some columns.  query: the columns by which it groups stay, because a group has no further ones."""
+    """Replaces the calls on some columns.
+
+    query: the columns by which it groups, or which an inner SELECT passes on by name, stay: there the new columns are out of reach.
+    """
 
     def __init__(self, names: set[str], parameters: Sequence[Datum], query: Query | None) -> None:
         selects = [] if query is None else find_relations(query, Select)
-        self._names = names - column_names(key for select in selects for key in group_keys(select.group))
+        grouped = column_names(key for select in selects for key in group_keys(select.group))
+        self._names = names - grouped - {name for select in selects if select is not query for name, _ in select.outputs}
         self._parameters = parameters
         self.calls: dict[tuple[object, ...], ColumnCall] = {}
         """By function, column and arguments."""
@@ -134,7 +141,7 @@ class _Hoister:
             return None  # the query raises the error, if it needs the value
         if values.count(None) > 1:
             return None
-        is_certain = _all_fit(values, type_of(source))
+        is_certain = len(set(OVERLOADS[key].arguments)) == 1 and _all_fit(values, type_of(source))
         new = ColumnCall(f"{source.name}_{len(self.calls) + 1}", key, source.name, values, is_certain)
         name = self.calls.setdefault((key, source.name, values), new).name
         result = column(name, type_of(node), nullable=True)

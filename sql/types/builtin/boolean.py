@@ -37,7 +37,7 @@ class _Boolean(TypeDefinition):
         return "TRUE" if value else "FALSE"
 
     def engine_from_text(self, text: str, type_: SqlType, udf: str) -> str:
-        return f"(CASE WHEN {text} IN ('t', 'f', 'true', 'false') THEN {text} IN ('t', 'true') ELSE {udf} END)"
+        return f"(CASE WHEN {text} IN ('t', 'f', 'true', 'false') THEN {text} IN ('t', 'true') WHEN {text} IS NOT NULL THEN {udf} END)"
 
 
 def _decode_bool(data: bytes) -> bool:

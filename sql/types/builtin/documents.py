@@ -11,6 +11,7 @@ from typing import Any
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.types.builtin.integers import NUMBERS
 from dsdb.sql.types.encodings import decode_value
+from dsdb.sql.types.engine_operands import literal_of, once
 from dsdb.sql.types.json_text import json_typeof, normalised, parse_json, sort_key, value_of
 from dsdb.sql.types.sql_type import (
     CASTS,
@@ -28,6 +29,14 @@ from dsdb.storage.datum import Datum
 
 _JSONB_VERSION = b"\x01"
 """First byte of a JSONB, before its text."""
+
+
+_ENGINE_KEY = """CASE WHEN starts_with({0}, '"') AND NOT contains({0}, '\\')
+        THEN encode(concat('2', substr({0}, 2, length({0}) - 2), chr(0)))
+    WHEN ascii({0}) BETWEEN ascii('-') AND ascii('9') AND strlen({0}) < 100 THEN encode(jsonb_number_key({0}))
+    WHEN {0} = 'null' THEN encode('1') WHEN {0} = 'false' THEN encode('4') WHEN {0} = 'true' THEN encode('5')
+    WHEN {0} IS NOT NULL THEN "py jsonb key"({0}) END"""
+"""`sort_key` of the usual scalars."""
 
 
 class _Json(TypeDefinition):
@@ -55,6 +64,9 @@ class _Jsonb(_Json):
     def key_bytes(self, type_: SqlType) -> Callable[[Any], bytes]:
         return sort_key
 
+    def engine_key(self, text: str, type_: SqlType) -> str | None:
+        return None if literal_of(text) is not None else once(_ENGINE_KEY.format, text)
+
 
 def _decode_jsonb(data: bytes) -> Datum:
     if data[:1] != _JSONB_VERSION:
@@ -77,6 +89,25 @@ def _to_scalar(_: SqlType, target: SqlType) -> Conversion:
     return cast
 
 
+_OF_NUMBER = "CASE WHEN ascii({{0}}) BETWEEN ascii('-') AND ascii('9') AND strlen({{0}}) < 100 THEN {} END".format
+_USUAL_SCALARS = {
+    TypeName.BOOL: "CASE WHEN {0} IN ('true', 'false') THEN {0} = 'true' END",
+    TypeName.DECIMAL: _OF_NUMBER("{0}"),
+    TypeName.DOUBLE: _OF_NUMBER("CAST({0} AS DOUBLE)"),
+    # The cast to DECIMAL rounds half away from zero.
+    **{
+        name: _OF_NUMBER(f"TRY_CAST(TRY_CAST({{0}} AS DECIMAL(18,0)) AS {name.name})")
+        for name in (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT)
+    },
+}
+"""The engine's SQL of these casts.  It gives NULL for the values that it leaves to Python."""
+
+
+def _engine_scalar(target: TypeName) -> str:
+    usual = _USUAL_SCALARS.get(target)
+    return "{udf}" if usual is None else f"coalesce({usual}, CASE WHEN {{0}} IS NOT NULL THEN {{udf}} END)"
+
+
 define_types(
     _Json(TypeName.JSON, "json", "json 114 199 -1 U f i x 0 321 322 323 324"),
     _Jsonb(TypeName.JSONB, "jsonb", "jsonb 3802 3807 -1 U f i x 0 3806 3804 3805 3803"),
@@ -84,5 +115,5 @@ define_types(
 define_casts(
     Cast(TypeName.JSON, TypeName.JSONB, CastContext.ASSIGNMENT, lambda _, __: normalised, '"py text to jsonb"({0})'),
     Cast(TypeName.JSONB, TypeName.JSON, CastContext.ASSIGNMENT, engine="{0}"),
-    *[Cast(TypeName.JSONB, name, CastContext.EXPLICIT, _to_scalar, "{udf}") for name in (TypeName.BOOL, *NUMBERS)],
+    *[Cast(TypeName.JSONB, name, CastContext.EXPLICIT, _to_scalar, _engine_scalar(name)) for name in (TypeName.BOOL, *NUMBERS)],
 )

@@ -398,6 +398,12 @@ def _interval_to_time(value: tuple[int, int, int]) -> int:
     return value[2] % DAY_MICROSECONDS
 
 
+TIME_MACROS = (
+    "utc_timestamp(a) AS invoke(lambda t: coalesce(make_timestamp(epoch_us(t)), CAST(t AS TIMESTAMP)), a)",
+    "utc_moment(a) AS invoke(lambda t: coalesce(make_timestamptz(epoch_us(t)), CAST(t AS TIMESTAMPTZ)), a)",
+)
+"""Casts from and to TIMESTAMPTZ in UTC.  The engine's own casts ask a calendar, and take ten times as long; they get the infinities."""
+
 define_types(
     _Date(TypeName.DATE, "date", "date 1082 1182 4 D f i p 0 1084 1085 2468 2469"),
     _Time(TypeName.TIME, "time without time zone", "time 1083 1183 8 D f d p 0 1143 1144 2470 2471"),
@@ -405,16 +411,16 @@ define_types(
     _ZonedTimestamp(TypeName.TIMESTAMPTZ, "timestamp with time zone", "timestamptz 1184 1185 8 D t d p 0 1150 1151 2476 2477"),
     _Interval(TypeName.INTERVAL, "interval", "interval 1186 1187 16 T t d p 0 1160 1161 2478 2479"),
 )
-for _name, _local in ((TypeName.TIMESTAMP, "{0}"), (TypeName.TIMESTAMPTZ, "CAST({0} AS TIMESTAMP)")):
+for _name, _local in ((TypeName.TIMESTAMP, "{0}"), (TypeName.TIMESTAMPTZ, "utc_timestamp({0})")):
     _engine_time = f"(CASE WHEN isfinite({_local}) THEN CAST({_local} AS TIME) END)"
     define_casts(
         Cast(TypeName.DATE, _name, CastContext.IMPLICIT, lambda _, __: _midnight),
-        Cast(_name, TypeName.DATE, CastContext.ASSIGNMENT, lambda _, __: _day_of),
+        Cast(_name, TypeName.DATE, CastContext.ASSIGNMENT, lambda _, __: _day_of, f"CAST({_local} AS DATE)"),
         Cast(_name, TypeName.TIME, CastContext.ASSIGNMENT, lambda _, __: _time_of, _engine_time),
     )
 define_casts(
-    Cast(TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, CastContext.IMPLICIT),
-    Cast(TypeName.TIMESTAMPTZ, TypeName.TIMESTAMP, CastContext.ASSIGNMENT),
+    Cast(TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, CastContext.IMPLICIT, engine="utc_moment({0})"),
+    Cast(TypeName.TIMESTAMPTZ, TypeName.TIMESTAMP, CastContext.ASSIGNMENT, engine="utc_timestamp({0})"),
     Cast(
         TypeName.TIME, TypeName.INTERVAL, CastContext.IMPLICIT, lambda _, __: lambda value: (0, 0, value), "to_microseconds(epoch_us({0}))"
     ),

@@ -34,10 +34,10 @@ _ISO = re.compile(r"\d{4}-\d\d-\d\d(?:[ T](?:[01]\d|2[0-3]):\d\d:\d\d(?:\.\d{1,6
 _EPOCH = datetime.datetime(1970, 1, 1)
 _MICROSECOND = datetime.timedelta(microseconds=1)
 _PYTHON_FIRST, _PYTHON_LAST = (datetime.datetime.min - _EPOCH) // _MICROSECOND, (datetime.datetime.max - _EPOCH) // _MICROSECOND
+"""The timestamps that `datetime` has.  It formats them faster."""
 _SIXTY = [f"{number:02d}" for number in range(60)]
 _MINUTES = [f" {hour}:{minute}:" for hour in _SIXTY[:24] for minute in _SIXTY]
 """The text between the date and the seconds of a timestamp, for each minute of a day."""
-"""The timestamps that `datetime` has.  It formats them faster."""
 
 
 def _invalid(type_name: str, text: str) -> InvalidDatetimeError:

@@ -71,6 +71,11 @@ class TimeZone:
         return self._rules is None
 
     @property
+    def is_of_database(self) -> bool:
+        """Whether its offsets are those of a zone in the time zone database."""
+        return self._rules is not None and self._rules.key == self.name
+
+    @property
     def needs_date(self) -> bool:
         """Whether a time of day in this zone is invalid without a date."""
         return not self.is_fixed and not self.name.startswith("Etc/")

@@ -1,0 +1,151 @@
+"""Arithmetic on whole Arrow arrays of plain DECIMALs, for quotients and for values that have no short form (`short_decimals`).
+
+    '-12.50'  ─▶  digits -1250, scale 2  ─▶  arithmetic on integers  ─▶  text
+
+These are column functions (`python_udfs.ColumnFunction`).  They return None if a value is not finite or too long, or if a row has an error.
+"""
+
+from decimal import ROUND_CEILING, ROUND_DOWN, ROUND_FLOOR, ROUND_HALF_UP
+from typing import Any, NamedTuple, TypeAlias
+
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+import pyarrow.compute as pc
+
+Integers: TypeAlias = npt.NDArray[np.int64]
+
+ROWS_MIN = 32
+"""Fewer rows are computed faster one by one."""
+DIGITS_MAX = 37
+"""Most digits of an operand.  Arrow's widest integers have 76."""
+SIGNIFICANT_MIN = 16
+"""Least number of significant digits of a quotient, root or logarithm, as in Postgres."""
+GROUP = 4
+"""Postgres stores numeric in groups of four digits, and computes scales from the number of groups."""
+_WIDE = pa.decimal256(DIGITS_MAX, 0)
+_WIDE_POWERS = pa.array([10**power for power in range(DIGITS_MAX)], _WIDE)
+_POWERS = 10 ** np.arange(19, dtype=np.int64)
+_DIVISOR_DIGITS_MAX = 17
+_STEP_DIGITS = 14
+"""Digits of a quotient that one step of the long division finds.  A double estimates so many to within one unit."""
+
+
+class _Numbers(NamedTuple):
+    """digits: the texts without their points, with 1 for NULL."""
+
+    digits: pa.Array
+    scales: Integers
+
+
+def _parsed(texts: pa.Array, digits_max: int) -> _Numbers | None:
+    if len(texts) < ROWS_MIN:
+        return None
+    texts = texts.fill_null("1") if texts.null_count else texts
+    lengths, points = pc.binary_length(texts).to_numpy(), pc.find_substring(texts, ".").to_numpy()
+    # Only NaN and the infinities have letters.
+    if lengths.max() > digits_max or np.frombuffer(texts.buffers()[2], np.uint8).max() > ord("9"):
+        return None
+    return _Numbers(pc.replace_substring(texts, ".", ""), np.where(points < 0, 0, lengths - points - 1).astype(np.int64))
+
+
+def _spelled(magnitudes: pa.Array, scales: Integers, is_negative: npt.NDArray[np.bool_], *operands: pa.Array) -> pa.Array:
+    """Return the texts of numbers, and NULL where an operand is.  magnitudes: their digits as texts, without leading zeros."""
+    parts, places = [], []
+    for scale in np.flatnonzero(np.bincount(scales)).tolist():
+        places.append(np.flatnonzero(scales == scale))
+        digits = magnitudes.take(places[-1])
+        parts.append(pc.binary_replace_slice(pc.ascii_lpad(digits, scale + 1, "0"), -scale, -scale, ".") if scale else digits)
+    order = np.empty(len(scales), np.int64)
+    order[np.concatenate(places)] = np.arange(len(scales))
+    texts = pa.concat_arrays(parts).take(pa.array(order, mask=_has_null(*operands)))
+    return pc.if_else(is_negative, pc.binary_replace_slice(texts, 0, 0, "-"), texts) if is_negative.any() else texts
+
+
+def _has_null(*operands: pa.Array) -> Any:
+    return np.logical_or.reduce([operand.is_null().to_numpy(zero_copy_only=False) for operand in operands])
+
+
+def _spelled_wide(digits: pa.Array, scales: Integers, *operands: pa.Array) -> pa.Array:
+    return _spelled(pc.abs(digits).cast(pa.string()), scales, pc.sign(digits).to_numpy() < 0, *operands)
+
+
+def combined(name: str, left: pa.Array, right: pa.Array) -> pa.Array | None:
+    """Add, subtract or multiply.  name: of Arrow's function."""
+    one, other = _parsed(left, DIGITS_MAX), _parsed(right, DIGITS_MAX)
+    if one is None or other is None:
+        return None
+    operands = [each.digits.cast(_WIDE) for each in (one, other)]
+    scales = one.scales + other.scales if name == "multiply" else np.maximum(one.scales, other.scales)
+    if name != "multiply":
+        operands = [pc.multiply(digits, _WIDE_POWERS.take(scales - each.scales)) for digits, each in zip(operands, (one, other))]
+    return _spelled_wide(pc.call_function(name, operands), scales, left, right)
+
+
+def rounded(mode: str, texts: pa.Array, digits: pa.Array | None = None) -> pa.Array | None:
+    """Round all values to one scale, which is 0 without `digits`.  mode: one of the module `decimal`."""
+    scale, most = (0, 0) if digits is None else [each.as_py() for each in pc.min_max(digits).values()]
+    if scale is None or scale != most or not 0 <= scale < DIGITS_MAX - 1 or (given := _parsed(texts, DIGITS_MAX)) is None:
+        return None
+    # Cut the texts at one place.  Arrow's own function rounds some wide decimals wrongly.
+    cut = max(int(given.scales.max()), scale + 1) - scale
+    is_negative = pc.starts_with(given.digits, "-").to_numpy(zero_copy_only=False)
+    aligned = pc.binary_join_element_wise(pc.ascii_ltrim(given.digits, "-"), pc.binary_repeat("0", scale + cut - given.scales), "")
+    kept, dropped = pc.binary_replace_slice(aligned, -cut, 2**31, ""), pc.utf8_slice_codeunits(aligned, -cut)
+    is_up = pc.greater_equal(dropped, "5") if mode == ROUND_HALF_UP else pc.not_equal(dropped, "0" * cut)
+    can_go_up = {ROUND_HALF_UP: True, ROUND_DOWN: False, ROUND_CEILING: ~is_negative, ROUND_FLOOR: is_negative}[mode]
+    carries = (is_up.to_numpy(zero_copy_only=False) & can_go_up).astype(np.int8)
+    units = pc.add(kept.cast(pa.decimal256(2 * DIGITS_MAX, 0)), carries)
+    is_negative &= pc.sign(units).to_numpy() > 0
+    return _spelled(units.cast(pa.string()), np.full(len(texts), scale), is_negative, texts, *([] if digits is None else [digits]))
+
+
+def quotients(left: pa.Array, right: pa.Array) -> pa.Array | None:
+    """Divide, with the scales of `decimals.quotient`."""
+    one, other = _parsed(left, _DIVISOR_DIGITS_MAX + 1), _parsed(right, _DIVISOR_DIGITS_MAX)
+    if one is None or other is None:
+        return None
+    dividends, divisors = one.digits.cast(pa.int64()).to_numpy(), other.digits.cast(pa.int64()).to_numpy()
+    if not divisors.all():
+        return None
+    is_negative = np.sign(dividends) * np.sign(divisors) < 0
+    dividends, divisors = np.abs(dividends), np.abs(divisors)
+    (weights, firsts), (other_weights, other_firsts) = _weights(dividends, one.scales), _weights(divisors, other.scales)
+    scales = np.maximum(
+        SIGNIFICANT_MIN - (weights - other_weights - (firsts <= other_firsts)) * GROUP, np.maximum(one.scales, other.scales)
+    )
+    magnitudes = _divided(dividends, divisors, scales - one.scales + other.scales)
+    return None if magnitudes is None else _spelled(magnitudes, scales, is_negative, left, right)
+
+
+def _weights(digits: Integers, scales: Integers) -> tuple[Integers, Integers]:
+    """Return the position of each number's first group of four digits (0 just before the point), and the group's value."""
+    weights = np.where(digits > 0, (np.searchsorted(_POWERS, digits, "right") - 1 - scales) // GROUP, 0)
+    shifts = np.where(digits > 0, scales + weights * GROUP, 0)
+    return weights, digits * _POWERS[np.maximum(-shifts, 0)] // _POWERS[np.maximum(shifts, 0)]
+
+
+def _divided(dividends: Integers, divisors: Integers, shifts: Integers) -> pa.Array | None:
+    """Return the digits of dividend × 10^shift / divisor, rounded half up.  None if there are more than 32."""
+    last = np.minimum(shifts, _STEP_DIGITS)
+    if (dividends * 10.0 ** (shifts - last) / divisors).max() >= 1e18:
+        return None
+    high, rests = np.divmod(dividends, divisors)
+    left = shifts - last
+    while left.any():
+        step = np.minimum(left, _STEP_DIGITS)
+        digits, rests = _next_digits(rests, divisors, step)
+        high, left = high * _POWERS[step] + digits, left - step
+    low, rests = _next_digits(rests, divisors, last)
+    low += 2 * rests >= divisors
+    narrow = pa.decimal128(19, 0)
+    units = pa.array(_POWERS[last]).cast(narrow).view(pa.decimal128(_STEP_DIGITS + 1, 0))
+    return pc.add(pc.multiply(pa.array(high).cast(narrow), units), pa.array(low).cast(narrow)).cast(pa.string())
+
+
+def _next_digits(rests: Integers, divisors: Integers, counts: Integers) -> tuple[Integers, Integers]:
+    """Take a step of a long division: return the next digits of the quotients, and the new remainders."""
+    estimates = (rests / divisors * _POWERS[counts]).astype(np.int64)
+    # Both products wrap around, but their difference is within two divisors of zero, and so exact.
+    errors, rests = np.divmod(rests * _POWERS[counts] - estimates * divisors, divisors)
+    return estimates + errors, rests

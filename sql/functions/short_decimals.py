@@ -1,0 +1,151 @@
+"""Prints arithmetic on plain DECIMALs so that the engine computes the usual values itself.
+
+A plain DECIMAL is text in the engine (`decimals`).  Its *short form* is one BIGINT, 16 × digits + scale, with up to 15 digits and a scale
+of up to 12.  It is NULL for longer values and for those that are not finite.  Macros compute with short forms:
+
+    price * 3 + 0.5   ─▶   coalesce(short_text(short_add(short_multiply(short_of(price), 48), 81)), <the same in Python>)
+
+Only the rows without a short result reach Python.  A sum or a sort key reads the short form, so no text is made for it.
+
+Invariants:
+- A short form that is not NULL has the value and the scale of the exact result.
+- The macros compute with doubles, which hold all integers below 2⁵³ exactly.  They discard results of 10¹⁵ and more.
+
+Not here: the Python functions for many long values at once (`decimal_columns`).
+"""
+
+import re
+from collections.abc import Callable, Sequence
+from typing import NamedTuple, Self, TypeAlias
+
+from dsdb.sql.types.engine_operands import literal_of
+
+DIGITS_MAX = 15
+SCALE_MAX = 12
+REPEATED_CHARS_MAX = 2_000
+"""Longest operand that gets a short form.  That repeats the operand, so nested ones would grow exponentially."""
+_LITERAL = re.compile(r"(-?[0-9]{1,15})(?:\.([0-9]{1,12}))?")
+_CONSTANT = re.compile(r"CAST\('(-?[0-9.]+)' AS (?:SMALLINT|INTEGER|BIGINT|DECIMAL\([0-9,]+\))\)")
+"""Matches a printed integer or DECIMAL(p, s)."""
+_POWERS = ", ".join([f"1e{power}" for power in range(SCALE_MAX + 1)])
+
+SHORT_MACROS = (
+    "numeric_scale(a) AS invoke(lambda t: (strlen(t) - strpos(t, '.')) % strlen(t), a)",
+    "short_digits(a) AS CAST(a >> 4 AS DOUBLE)",
+    f"short_power(n) AS list_extract(CAST('[{_POWERS}]' AS DOUBLE[]), n + 1)",
+    f"""short_packed(digits, scale) AS invoke(lambda d, s:
+        CASE WHEN abs(d) < 1e{DIGITS_MAX} AND s <= {SCALE_MAX} THEN CAST(d AS BIGINT) * 16 + s END, digits, scale)""",
+    # With 14 characters the scale is at most 12.  The cast to BIGINT rounds, and refuses NaN and the infinities.
+    f"""short_of(a) AS invoke(lambda t: CASE WHEN strlen(t) <= {SCALE_MAX + 2}
+        THEN invoke(lambda v, n: TRY_CAST(v * short_power(n) AS BIGINT) * 16 + n, CAST(t AS DOUBLE), numeric_scale(t)) END, a)""",
+    "short_multiply(a, b) AS invoke(lambda x, y: short_packed(short_digits(x) * short_digits(y), (x & 15) + (y & 15)), a, b)",
+    "short_scaled(a, scale) AS short_digits(a) * short_power(scale - (a & 15))",
+    """short_add(a, b) AS invoke(lambda x, y:
+        invoke(lambda u, v, n: short_packed(short_scaled(u, n) + short_scaled(v, n), n), x, y, greatest(x & 15, y & 15)), a, b)""",
+    "short_negate(a) AS invoke(lambda x: 2 * (x & 15) - x, a)",
+    "short_abs(a) AS invoke(lambda x: abs(x >> 4) * 16 + (x & 15), a)",
+    "short_value(a) AS invoke(lambda x: short_digits(x) / short_power(x & 15), a)",
+    f"""short_number(a) AS invoke(lambda x:
+        CAST(x >> 4 AS DECIMAL(19,0)) * CAST(1 / short_power(x & 15) AS DECIMAL({SCALE_MAX + 1},{SCALE_MAX})), a)""",
+    # With 10^scale added, the digits after the point keep their leading zeros.
+    """short_text(a) AS invoke(lambda x: CASE WHEN x & 15 = 0 THEN CAST(x >> 4 AS VARCHAR) ELSE invoke(lambda minus, d, p:
+        concat(CASE WHEN minus THEN '-' END, d // p, '.') || substr(CAST(d % p + p AS VARCHAR), 2),
+        x < 0, abs(x >> 4), CAST(short_power(x & 15) AS BIGINT)) END, a)""",
+)
+"""Macros for short forms, which each engine database defines.  `short_value` is a double, `short_number` a DECIMAL."""
+
+
+class Forms(NamedTuple):
+    """The SQL of a plain DECIMAL.  short: None if its values are rarely short; exact: its text; operands: it is NULL if one of them is."""
+
+    short: str | None
+    exact: str
+    operands: tuple[str, ...]
+
+    def otherwise(self, exact: str) -> str:
+        """Print a value for the rows without a short form, except for those with a NULL operand, which need no call of Python."""
+        tests = " AND ".join([f"{operand} IS NOT NULL" for operand in dict.fromkeys(self.operands)])
+        return f"CASE WHEN {tests} THEN {exact} END" if tests else exact
+
+
+class PlainText(str):
+    """The printed text of a plain DECIMAL, which also knows its other forms.  Code that treats it as any `str` is right, only slower."""
+
+    __slots__ = ("forms",)
+    forms: Forms
+
+    @classmethod
+    def of(cls, text: str, forms: Forms) -> Self:
+        """Attach the forms to a text."""
+        made = cls(text)
+        made.forms = forms
+        return made
+
+
+def forms_of(text: str) -> Forms:
+    """Return the forms of a printed plain DECIMAL."""
+    if isinstance(text, PlainText):
+        return text.forms
+    if (literal := literal_of(text)) is None:
+        return Forms(f"short_of({text})" if len(text) <= REPEATED_CHARS_MAX else None, text, (text,))
+    found = _LITERAL.fullmatch(literal)
+    if found is None or abs(digits := int(found[1] + (found[2] or ""))) >= 10**DIGITS_MAX:
+        return Forms(None, text, ())
+    return Forms(f"CAST({16 * digits + len(found[2] or '')} AS BIGINT)", text, ())
+
+
+def of_fixed(text: str, number: str, scale: int) -> str:
+    """Print an integer or a DECIMAL(p, s) as a plain DECIMAL.  text: its cast to text."""
+    if (constant := _CONSTANT.fullmatch(number)) is not None and len(constant[1].partition(".")[2]) == scale:
+        return f"'{constant[1]}'"
+    if scale > SCALE_MAX or len(number) > REPEATED_CHARS_MAX:
+        return text
+    return PlainText.of(text, Forms(_short_of_fixed(number, scale), text, (number,)))
+
+
+def _short_of_fixed(number: str, scale: int) -> str:
+    return f"short_packed(CAST({number} AS DOUBLE) * 1e{scale}, {scale})"
+
+
+ShortRule: TypeAlias = Callable[[Sequence[str]], str | None]
+"""The printed arguments of a call → the short form of its result, or None."""
+
+
+def engine_plain_call(function: str, rule: ShortRule | None, arguments: Sequence[str]) -> str:
+    """Print a call whose result is a plain DECIMAL.  function: the engine's function for all values."""
+    short = None if rule is None else rule(arguments)
+    if short is None:
+        text = f"{function}({', '.join(arguments)})"
+        return PlainText.of(text, Forms(None, text, (text,)))
+    given = [forms_of(argument) for argument in arguments]
+    operands = tuple([operand for forms in given for operand in forms.operands])
+    forms = Forms(short, f"{function}({', '.join([each.exact for each in given])})", operands)
+    return PlainText.of(f"coalesce(short_text({short}), {forms.otherwise(forms.exact)})", forms)
+
+
+def by_template(template: str) -> ShortRule:
+    """Return the rule that puts the short forms of all arguments into a template."""
+
+    def rule(arguments: Sequence[str]) -> str | None:
+        shorts = [forms_of(argument).short for argument in arguments]
+        return None if None in shorts else template.format(*shorts)
+
+    return rule
+
+
+def by_rounding(function: str) -> ShortRule:
+    """Return the rule for round, trunc, ceil or floor.  A second argument gives the scale."""
+
+    def rule(arguments: Sequence[str]) -> str | None:
+        given = _CONSTANT.fullmatch(arguments[1]) if len(arguments) > 1 else None
+        scale, forms = 0 if given is None else int(given[1]), forms_of(arguments[0])
+        if (given is None and len(arguments) > 1) or not 0 <= scale <= SCALE_MAX:
+            return None
+        if forms.short is None:
+            # The engine's cast rounds a text of any length, such as a quotient, half away from zero.
+            can_cast = function == "round" and len(forms.exact) <= REPEATED_CHARS_MAX
+            return _short_of_fixed(f"TRY_CAST({forms.exact} AS DECIMAL({DIGITS_MAX},{scale}))", scale) if can_cast else None
+        dropped, added = f"short_power(greatest((x & 15) - {scale}, 0))", f"short_power(greatest({scale} - (x & 15), 0))"
+        return f"invoke(lambda x: short_packed({function}(short_digits(x) / {dropped}) * {added}, {scale}), {forms.short})"
+
+    return rule
