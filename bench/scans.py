@@ -33,6 +33,7 @@ QUERIES = {
     "numeric: product": "SELECT sum(amount * units) FROM sales",
     "numeric: round": "SELECT sum(round(amount * (1 + rate), 2)) FROM sales",
     "numeric: quotient": "SELECT sum(amount / units) FROM sales",
+    "numeric: rounded quotient": "SELECT sum(round(amount / units, 2)) FROM sales",
     "numeric: group": "SELECT rate, count(*) FROM sales GROUP BY 1 ORDER BY 1",
     "numeric: order": "SELECT id, amount FROM sales ORDER BY amount DESC, id LIMIT 10",
     "jsonb: ->> =": "SELECT count(*) FROM sales WHERE data ->> 'kind' = 'kind 3'",
@@ -83,7 +84,7 @@ def _measure(query: str, connections: Mapping[str, psycopg.Connection[Any]], run
 
 @click.command(help=__doc__)
 @click.option("--rows", type=click.IntRange(min=1), default=300_000, show_default=True)
-@click.option("--runs", type=click.IntRange(min=1), default=4, show_default=True, help="Runs of each query in each database.")
+@click.option("--runs", type=click.IntRange(min=1), default=3, show_default=True, help="Runs of each query in each database.")
 @click.option("--only", metavar="NAME", default="", help="Only the queries whose names contain this.")
 def main(rows: int, runs: int, only: str) -> None:
     """Load the table, and print the times and the ratio of each query."""
@@ -98,12 +99,12 @@ def main(rows: int, runs: int, only: str) -> None:
         connections = {side: stack.enter_context(psycopg.connect(url, autocommit=True)) for side, url in databases.urls().items()}
         for connection in connections.values():
             connection.execute(ZONE)
-        click.echo(f"{'ms':<24}{REFERENCE:>12}{OURS:>9}{'ratio':>8}")
+        click.echo(f"{'ms':<26}{REFERENCE:>12}{OURS:>9}{'ratio':>8}")
         ratios = []
         for name, query in queries.items():
             seconds = _measure(query, connections, runs)
             ratios.append(seconds[OURS] / seconds[REFERENCE])
-            click.echo(f"{name:<24}{seconds[REFERENCE] * 1000:12.1f}{seconds[OURS] * 1000:9.1f}{ratios[-1]:8.2f}")
+            click.echo(f"{name:<26}{seconds[REFERENCE] * 1000:12.1f}{seconds[OURS] * 1000:9.1f}{ratios[-1]:8.2f}")
     click.echo(f"{rows:,} rows: geometric mean {statistics.geometric_mean(ratios):.2f}, worst {max(ratios):.2f}")
 
 

@@ -5,8 +5,8 @@ differently than PostgreSQL.  `query_sql` prints the query around them.
 
 Invariants:
 - In the engine a printed expression has the type that `engine_type` returns for its bound type (of a DECIMAL, only the scale).
-- A DECIMAL without precision ("plain") is text in the engine.  Comparisons, ORDER BY, GROUP BY and DISTINCT use its `numeric_key`,
-  except a comparison with a number of fixed scale (`engine_compared`).
+- A DECIMAL without precision ("plain") is text in the engine.  Comparisons, ORDER BY and DISTINCT use its `numeric_key`,
+  except a comparison with a column of fixed scale (`engine_compared`).
 - A function that the engine lacks is computed here if all arguments are constants.  Otherwise it is rejected (0A000).
 """
 
@@ -119,8 +119,9 @@ def _comparable(*nodes: exp.Expr, key: Callable[[str, SqlType], str] = engine_eq
 
 
 def _has_one_spelling(node: exp.Expr) -> bool:
-    """Tell whether a node is a constant JSONB that only the same text equals: a string, a boolean or null."""
-    return type_of(node).is_json and is_constant(node) and str(constant_of(node))[0] in '"tfn'
+    """Tell whether a node is a constant JSONB without numbers, which only the same text equals."""
+    text = str(constant_of(node)) if type_of(node).is_json and is_constant(node) else "0"
+    return text[0] == '"' or not any(map(str.isdigit, text))
 
 
 def _compared_as_numbers(nodes: Sequence[exp.Expr]) -> list[str] | None:

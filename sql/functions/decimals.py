@@ -253,7 +253,7 @@ def engine_compared(plain: str, other: SqlType) -> str:
 
 def engine_quotient(total: str, count: str) -> str:
     """Print an average.  total: SQL for the sum as text.  count: SQL for the number of values."""
-    return f'"py plain /(numeric,numeric)"({total}, CAST(nullif({count}, 0) AS VARCHAR))'
+    return f"{short_decimals.DIVIDE}({total}, CAST(nullif({count}, 0) AS VARCHAR))"
 
 
 def engine_distinct(name: str, argument: str, clause: str) -> str:

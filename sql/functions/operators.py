@@ -22,6 +22,7 @@ from dsdb.sql.functions.result_length import concatenate
 from dsdb.sql.functions.short_decimals import by_template
 from dsdb.sql.types.builtin.floats import round_real
 from dsdb.sql.types.builtin.numeric import EXACT
+from dsdb.sql.types.engine_operands import once
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.times.calendar import SECOND_MICROSECONDS, add_interval, check_date, check_interval, check_timestamp
 from dsdb.storage.datum import DATE_MAX, DATE_MIN, DAY_MICROSECONDS, MONTH_DAYS, TIMESTAMP_MIN, Interval
@@ -147,8 +148,8 @@ def _define_decimals() -> None:
         ("+", "+", EXACT.add, decimals.sum_type, "short_add({}, {})", "add"),
         ("-", "-", EXACT.subtract, decimals.sum_type, "short_add({}, short_negate({}))", "subtract"),
         ("*", "*", EXACT.multiply, decimals.product_type, "short_multiply({}, {})", "multiply"),
-        ("%", "%", decimals.remainder, decimals.remainder_type, None, None),
-        ("mod", "%", decimals.remainder, decimals.remainder_type, None, None),
+        ("%", "%", decimals.remainder, decimals.remainder_type, "short_remainder({}, {})", None),
+        ("mod", "%", decimals.remainder, decimals.remainder_type, "short_remainder({}, {})", None),
     ):
         define(
             f"{name}(numeric, numeric) -> numeric",
@@ -156,7 +157,7 @@ def _define_decimals() -> None:
             evaluate=decimals.arithmetic(operation),
             typed=True,
             result_rule=rule,
-            short_rule=short and by_template(short),
+            short_rule=by_template(short),
             on_columns=on_columns and partial(decimal_columns.combined, on_columns),
         )
     define(
@@ -264,6 +265,18 @@ def _check_timestamp_range(text: str) -> str:
     return f"invoke(lambda t: CASE WHEN {is_wrong} THEN error('[22008] timestamp out of range') ELSE t END, {text})"
 
 
+def _engine_scaled(span: str, factor: str) -> str:
+    """Print an interval times a number.  The engine takes whole factors, if all parts of the product are far from their limits."""
+
+    def printed(span: str, by: str) -> str:
+        parts = " + ".join([f"abs(datepart('{unit}', {span}))" for unit in ("year", "month", "day", "hour")])
+        is_usual = f"{by} = trunc({by}) AND abs({by}) * ({parts} + 2) < 2e6"
+        python = f'"py *(interval,float8)"({span}, {by})'
+        return f"CASE WHEN {is_usual} THEN {span} * CAST({by} AS BIGINT) WHEN {span} IS NOT NULL AND {by} IS NOT NULL THEN {python} END"
+
+    return once(printed, span, factor)
+
+
 def _define_times() -> None:
     _define_commutative("date, int4", "date", _check_date_range("({0} + {1})"), lambda day, count: check_date(day + count))
     define("-(date, int4) -> date", engine=_check_date_range("({0} - {1})"), evaluate=lambda day, count: check_date(day - count))
@@ -309,8 +322,13 @@ def _define_times() -> None:
         evaluate=lambda left, right: _add_intervals(left, _negate_interval(right)),
     )
     define("neg(interval) -> interval", engine="(-{0})", evaluate=_negate_interval)
-    define("*(interval, float8) -> interval", engine="{udf}", evaluate=scale_interval)
-    define("*(float8, interval) -> interval", engine="{udf}", evaluate=lambda by, span: scale_interval(span, by))
+    define("*(interval, float8) -> interval", engine="{udf}", evaluate=scale_interval, usual=_engine_scaled)
+    define(
+        "*(float8, interval) -> interval",
+        engine="{udf}",
+        evaluate=lambda by, span: scale_interval(span, by),
+        usual=lambda by, span: _engine_scaled(span, by),
+    )
     define("/(interval, float8) -> interval", engine="{udf}", evaluate=divide_interval)
 
 

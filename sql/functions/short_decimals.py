@@ -24,6 +24,8 @@ DIGITS_MAX = 15
 SCALE_MAX = 12
 REPEATED_CHARS_MAX = 2_000
 """Longest operand that gets a short form.  That repeats the operand, so nested ones would grow exponentially."""
+DIVIDE = '"py plain /(numeric,numeric)"'
+"""The engine's function for quotients, which have 16 digits or more, and so no short form."""
 _LITERAL = re.compile(r"(-?[0-9]{1,15})(?:\.([0-9]{1,12}))?")
 _CONSTANT = re.compile(r"CAST\('(-?[0-9.]+)' AS (?:SMALLINT|INTEGER|BIGINT|DECIMAL\([0-9,]+\))\)")
 """Matches a printed integer or DECIMAL(p, s)."""
@@ -42,6 +44,9 @@ SHORT_MACROS = (
     "short_scaled(a, scale) AS short_digits(a) * short_power(scale - (a & 15))",
     """short_add(a, b) AS invoke(lambda x, y:
         invoke(lambda u, v, n: short_packed(short_scaled(u, n) + short_scaled(v, n), n), x, y, greatest(x & 15, y & 15)), a, b)""",
+    """short_remainder(a, b) AS invoke(lambda x, y: invoke(lambda u, v, n: CASE WHEN greatest(abs(u), abs(v)) < 1e15 AND v <> 0
+        THEN CAST(u AS BIGINT) % CAST(v AS BIGINT) * 16 + n END,
+        short_scaled(x, greatest(x & 15, y & 15)), short_scaled(y, greatest(x & 15, y & 15)), greatest(x & 15, y & 15)), a, b)""",
     "short_negate(a) AS invoke(lambda x: 2 * (x & 15) - x, a)",
     "short_abs(a) AS invoke(lambda x: abs(x >> 4) * 16 + (x & 15), a)",
     "short_value(a) AS invoke(lambda x: short_digits(x) / short_power(x & 15), a)",
@@ -56,11 +61,16 @@ SHORT_MACROS = (
 
 
 class Forms(NamedTuple):
-    """The SQL of a plain DECIMAL.  short: None if its values are rarely short; exact: its text; operands: it is NULL if one of them is."""
+    """The SQL of a plain DECIMAL.
+
+    short: None if its values are rarely short; exact: its text; operands: it is NULL if one of them is; divided: of a quotient, the short
+    forms of the dividend and the divisor.
+    """
 
     short: str | None
     exact: str
     operands: tuple[str, ...]
+    divided: tuple[str, ...] = ()
 
     def otherwise(self, exact: str) -> str:
         """Print a value for the rows without a short form, except for those with a NULL operand, which need no call of Python."""
@@ -87,7 +97,8 @@ def forms_of(text: str) -> Forms:
     if isinstance(text, PlainText):
         return text.forms
     if (literal := literal_of(text)) is None:
-        return Forms(f"short_of({text})" if len(text) <= REPEATED_CHARS_MAX else None, text, (text,))
+        can_be_short = len(text) <= REPEATED_CHARS_MAX and not text.startswith(DIVIDE)
+        return Forms(f"short_of({text})" if can_be_short else None, text, (text,))
     found = _LITERAL.fullmatch(literal)
     if found is None or abs(digits := int(found[1] + (found[2] or ""))) >= 10**DIGITS_MAX:
         return Forms(None, text, ())
@@ -113,14 +124,15 @@ ShortRule: TypeAlias = Callable[[Sequence[str]], str | None]
 
 def engine_plain_call(function: str, rule: ShortRule | None, arguments: Sequence[str]) -> str:
     """Print a call whose result is a plain DECIMAL.  function: the engine's function for all values."""
-    short = None if rule is None else rule(arguments)
-    if short is None:
-        text = f"{function}({', '.join(arguments)})"
-        return PlainText.of(text, Forms(None, text, (text,)))
     given = [forms_of(argument) for argument in arguments]
     operands = tuple([operand for forms in given for operand in forms.operands])
-    forms = Forms(short, f"{function}({', '.join([each.exact for each in given])})", operands)
-    return PlainText.of(f"coalesce(short_text({short}), {forms.otherwise(forms.exact)})", forms)
+    if (short := None if rule is None else rule(arguments)) is not None:
+        forms = Forms(short, f"{function}({', '.join([each.exact for each in given])})", operands)
+        return PlainText.of(f"coalesce(short_text({short}), {forms.otherwise(forms.exact)})", forms)
+    text = f"{function}({', '.join(arguments)})"
+    if function == DIVIDE and len(shorts := tuple([each.short for each in given if each.short])) == 2:
+        return PlainText.of(text, Forms(None, text, operands, shorts))
+    return PlainText.of(text, Forms(None, text, (text,)))
 
 
 def by_template(template: str) -> ShortRule:
@@ -141,6 +153,8 @@ def by_rounding(function: str) -> ShortRule:
         scale, forms = 0 if given is None else int(given[1]), forms_of(arguments[0])
         if (given is None and len(arguments) > 1) or not 0 <= scale <= SCALE_MAX:
             return None
+        if forms.divided:
+            return _rounded_quotient(function, scale, *forms.divided)
         if forms.short is None:
             # The engine's cast rounds a text of any length, such as a quotient, half away from zero.
             can_cast = function == "round" and len(forms.exact) <= REPEATED_CHARS_MAX
@@ -149,3 +163,14 @@ def by_rounding(function: str) -> ShortRule:
         return f"invoke(lambda x: short_packed({function}(short_digits(x) / {dropped}) * {added}, {scale}), {forms.short})"
 
     return rule
+
+
+def _rounded_quotient(function: str, scale: int, dividend: str, divisor: str) -> str:
+    """Print the short form of a quotient that is rounded to a scale.
+
+    The quotient of integers n < 10¹⁴ and d is a multiple of a half, or further from one than n/d × 10⁻¹⁵.  So a double, and the 16 digits
+    of the exact function, are both rounded as the fraction itself.
+    """
+    rounded = f"CASE WHEN abs(n) < 1e14 AND abs(d) BETWEEN 1 AND 1e15 THEN CAST({function}(n / d) AS BIGINT) * 16 + {scale} END"
+    integers = f"short_digits(x) * short_power(y & 15) * 1e{scale}, short_digits(y) * short_power(x & 15)"
+    return f"invoke(lambda x, y: invoke(lambda n, d: {rounded}, {integers}), {dividend}, {divisor})"

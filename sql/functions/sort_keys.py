@@ -16,6 +16,7 @@ from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.rows.general import engine_row_key, ordered_bytes
 from dsdb.sql.types.collation import collation_key
+from dsdb.sql.types.engine_operands import once
 from dsdb.sql.types.sql_type import BOOL, BYTEA, DEFINITIONS, TEXT, SqlType
 
 _KEY_UDFS = {
@@ -52,8 +53,16 @@ define("KEY_BYTES(each) -> bytea", engine=_engine_bytes, evaluate=_bytes, typed=
 
 
 def engine_equality_key(text: str, type_: SqlType) -> str:
-    """Print a key that only tells which values are equal.  For most arrays it costs less than the key of their order."""
+    """Print a key that only tells which values are equal.  For JSONB and most arrays it costs less than the key of their order."""
+    if type_.is_json:
+        return engine_canonical_json(text)
     return text if type_.has_plain_equality else engine_sort_key(text, type_)
+
+
+def engine_canonical_json(document: str) -> str:
+    """Print the text that all equal values of JSONB get.  Python takes those that may have a number with a zero at its end."""
+    usual = "CASE WHEN regexp_matches({0}, '[.][0-9]*0([^0-9\"]|$)') THEN {1}({0}) ELSE {0} END"
+    return once(lambda text: usual.format(text, '"py CANONICAL(jsonb)"'), document)
 
 
 def engine_item_keys(items: str, element: SqlType) -> str:

@@ -90,6 +90,9 @@ def test_plain_decimals() -> None:
             )
             await compare(f"SELECT v, round(v / 7, 2), round(v / 2), v / 3 * 100, v::float8::numeric FROM n WHERE {finite} ORDER BY id")
             await compare("SELECT v, v::text::numeric, v::bigint FROM n WHERE abs(v) < 1e18 ORDER BY id")
+            await compare("SELECT a, b, a % b, sign(a), round(a / b, 2), floor(a / b), trunc(a / b, 9) FROM pairs WHERE b <> 0 ORDER BY id")
+            for wrong in ("v % 0.0", "round(v / 0, 2)"):
+                await compare(f"SELECT max({wrong}) FROM n WHERE id < 10", fails=True)
             await compare("SELECT max(v::int) FROM n WHERE abs(v) < 1e30", fails=True)
             await compare("SELECT sum(1 / v) FROM n", fails=True)
             await compare(
@@ -136,6 +139,8 @@ def test_jsonb() -> None:
                 "SELECT v, v ? 'a', v ? 'b', v ?| '{x,0,a}', v ?& '{a,b}', v -> 'a' ? 'a', '[1]' <@ v, v['a']['0'] FROM j ORDER BY id"
             )
             await compare("SELECT v, jsonb_typeof(v), v -> 'a' = '1.0', v -> 'a' > '0.05', rank() OVER (ORDER BY v) FROM j ORDER BY id")
+            await compare("SELECT v, v = '[1, 2.0]', v <> '{}', v IN (SELECT v -> 'a' FROM j) FROM j ORDER BY id")
+            await compare("SELECT v, jsonb_extract_path_text(v, 'a', '0') FROM j ORDER BY id")
             await compare("SELECT min(id), count(*) FROM j GROUP BY v -> 'a' ORDER BY 1")
             await compare("SELECT v, jsonb_array_length(v) FROM j WHERE jsonb_typeof(v) = 'array' ORDER BY id")
             await compare(f"SELECT v, v::numeric, v::float8, v::numeric(30,1) FROM j WHERE {_is_usual('v')} ORDER BY id")
@@ -172,11 +177,49 @@ def test_local_times(zone: str) -> None:
             await compare(f"SET TIME ZONE '{zone}'")
             await compare(f"SELECT v, {values} FROM t ORDER BY id")
             await compare("SELECT date_trunc('month', v), count(*), max(v::date) FROM t GROUP BY 1 ORDER BY 1")
+            await compare("SELECT v, v::text, v::text::timestamptz, date_bin('1 day -7 min', v, '2020-01-01 00:01') FROM t ORDER BY id")
+            await compare(
+                "SELECT v, v AT TIME ZONE (ARRAY['Asia/Kathmandu', 'UTC'])[id % 3], v + id % 2 * interval '1 mon' FROM t ORDER BY id"
+            )
             await compare("SELECT v::date, count(*) FROM t GROUP BY v ORDER BY v")
             await compare("SELECT v::date, count(*) FROM t GROUP BY id ORDER BY id")
             await compare("SELECT x.v::date, y.v::date FROM t AS x LEFT JOIN t AS y ON y.id = x.id * 2 ORDER BY x.id")
             await compare("SELECT (SELECT count(*) FROM t AS y WHERE y.v::date = x.v::date) FROM t AS x ORDER BY id")
             await compare("SELECT v AT TIME ZONE 'Mars' FROM t", fails=True)
+
+    trio.run(main)
+
+
+def test_times_from_numbers_and_texts() -> None:
+    clocks = [" 23:59:59", "T00:00:00.000001Z", "T10:00:00.5+05:30", " 10:00:00-15", " 24:00:00", "T23:59:60+00", " 01:02:03.1234567-00:30"]
+    texts = [day + clock for day in ("1000-01-01", "1582-10-10", "2024-02-29", "9999-12-31") for clock in clocks]
+
+    async def main() -> None:
+        async with _compared(*_table("t", "text", [*texts, None])) as compare:
+            for zone in ("UTC", "Europe/Berlin"):
+                await compare(f"SET TIME ZONE '{zone}'")
+                await compare("SELECT v, v::timestamp, v::timestamptz FROM t ORDER BY id")
+                await compare("SELECT replace(v, '2024', '2023')::timestamptz FROM t", fails=True)
+            await compare("SELECT make_date(id * 500 - 999, id % 12 + 1, id % 28 + 1), make_date(2024, 2, id + 1) FROM t ORDER BY id")
+            await compare("SELECT make_date(2023, 2, id + 1) FROM t", fails=True)
+            await compare("SELECT make_interval(id, -id, 1, id * id * id * 999, id, -7, id / 2.0) FROM t ORDER BY id")
+            await compare("SELECT make_interval(days => nullif(id, 1)) FROM t ORDER BY id")
+            await compare(
+                "SELECT interval '1 mon -2 days 03:00:00.1' * (id * id * id * 9 - 900), id / 2.0 * interval '1 mon' FROM t ORDER BY id"
+            )
+            await compare("SELECT interval '1000000 years' * (id * 100) FROM t", fails=True)
+
+    trio.run(main)
+
+
+def test_json() -> None:
+    spelled = [' {"a" : 1.0E2 , "a":[ 1 ]}', '{"\\u0061": "\\ud83d\\ude00"}', '\n{"b":{"a":-0,\n"a":null}}', ' "a" ']
+
+    async def main() -> None:
+        async with _compared(*_table("j", "json", [*DOCUMENTS, *spelled])) as compare:
+            for rows in ("TRUE", "strpos(v::text, '\\u') = 0 AND strpos(v::text, 'q') = 0"):
+                values = "v -> 'a', v ->> 'a', v ->> 0, v #>> '{b,a}', v #> '{a,0}', json_extract_path_text(v, 'b', 'a')"
+                await compare(f"SELECT v, {values} FROM j WHERE {rows} ORDER BY id")
 
     trio.run(main)
 

@@ -259,7 +259,7 @@ def _check_collation(name: str, collation: Collation) -> None:
 
 def equality_key(node: exp.Expr) -> exp.Expr:
     """Return a value that is the same for all spellings of a bound value."""
-    return make_call("CANONICAL" if type_of(node).is_numeric else "KEY_BYTES", [node], None)
+    return make_call("CANONICAL" if type_of(node).is_numeric or type_of(node).is_json else "KEY_BYTES", [node], None)
 
 
 def canonical_value(node: exp.Expr) -> exp.Expr | None:

@@ -133,6 +133,8 @@ class EngineFunctions:
 
 def _on_arrays(function: PythonUdf, columns: Sequence[pa.ChunkedArray]) -> pa.Array:
     """Call a function of datums with arrays."""
+    if function.strict and any(column.null_count == len(column) for column in columns):
+        return _array([None] * len(columns[0]), function.result)
     if function.on_columns is not None and (found := function.on_columns(*map(plain_array, columns, function.arguments))) is not None:
         return found
     evaluate = _strict(function.evaluate, len(function.arguments)) if function.strict else function.evaluate

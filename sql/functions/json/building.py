@@ -5,12 +5,14 @@ Users cannot call the functions in capitals, because function names are folded t
 
 import re
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any
 
 from dsdb.sql.errors import ArraySubscriptError, InvalidParameterError, NullNotAllowedError
 from dsdb.sql.functions import folds
 from dsdb.sql.functions.casts import CAST_UDFS
 from dsdb.sql.functions.json import access
+from dsdb.sql.functions.json.engine import part, part_as_text, subscript_steps
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import Fold, FoldMaker, FunctionKind, define, type_of_code
 from dsdb.sql.functions.sort_keys import engine_first_of_keys, engine_sort_key
@@ -136,8 +138,9 @@ def _define_pieces() -> None:
         define(f"json_object(text[]{more}) -> json", engine="{udf}", evaluate=_object)
         define(f"jsonb_object(text[]{more}) -> jsonb", engine="{udf}", evaluate=lambda *arrays: normalised(_object(*arrays)))
     for code in ("json", "jsonb"):
-        define(f"JSON_STEP({code}, text) -> {code}", engine="{udf}", evaluate=access.step)
-        define(f"JSON_AS_TEXT({code}) -> text", engine="{udf}", evaluate=access.as_text)
+        usual = partial(part, subscript_steps, is_jsonb=code == "jsonb")
+        define(f"JSON_STEP({code}, text) -> {code}", engine="{udf}", evaluate=access.step, usual=usual)
+        define(f"JSON_AS_TEXT({code}) -> text", engine="{udf}", evaluate=access.as_text, usual=part_as_text if code == "jsonb" else None)
 
 
 def _define_aggregates() -> None:

@@ -2,7 +2,7 @@
 
     {"a": 1.50}, {"b": 2}   ─▶   [{"a": 1.50},{"b": 2}]   ─▶   1.50, NULL
 
-These are column functions (`python_udfs.ColumnFunction`).  They return None unless all rows have the same key.
+These are column functions (`python_udfs.ColumnFunction`).  `members` returns None unless all rows have the same key.
 """
 
 import re
@@ -32,18 +32,28 @@ def _reader(key: str) -> Callable[[Any], list[Any]]:
 
 
 def members(texts: pa.Array, keys: pa.Array) -> pa.Array | None:
-    """Compute `text -> key` for JSONB."""
+    """Compute `text -> key`."""
     if len(texts) < ROWS_MIN or texts.nbytes > BYTES_MAX or keys.null_count or not keys.slice(1).equals(keys.slice(0, len(keys) - 1)):
         return None
     if not PLAIN_KEY.fullmatch(key := keys[0].as_py()):
         return None
-    is_object = pc.starts_with(texts, "{").fill_null(False)
+    is_object = pc.starts_with(pc.ascii_ltrim_whitespace(texts), "{").fill_null(False)
     objects = texts if is_object.true_count == len(texts) else pc.if_else(is_object, texts, "{}")
-    joined = pc.binary_join(pa.ListArray.from_arrays([0, len(objects)], objects), ",")[0].as_buffer()
+    joined = b"".join([b"[", pc.binary_join(pa.ListArray.from_arrays([0, len(objects)], objects), ",")[0].as_buffer(), b"]"])
+    if b"\\" in joined and (b"\\ud" in joined or b"\\uD" in joined):
+        return None  # half a surrogate pair is an error in any key
     try:
-        found = _BETWEEN.join(map(attrgetter("member"), _reader(key)(b"".join([b"[", joined, b"]"]))))
+        found = _BETWEEN.join(map(attrgetter("member"), _reader(key)(joined)))
     except (msgspec.DecodeError, RecursionError):
         return None
     parts = pc.split_pattern(pa.array([found]), _BETWEEN).flatten().view(pa.string())
     is_there = pc.not_equal(parts, "")
     return parts if is_there.true_count == len(parts) else pc.if_else(is_there, parts, None)
+
+
+def as_texts(parts: pa.Array) -> pa.Array | None:
+    """Compute `access.as_text` of parts without escapes and blanks around them."""
+    if len(parts) < ROWS_MIN or pc.match_substring(parts, "\\").true_count or not pc.ascii_trim_whitespace(parts).equals(parts):
+        return None
+    others = pc.if_else(pc.equal(parts, "null"), None, parts)
+    return pc.if_else(pc.starts_with(parts, '"'), pc.utf8_slice_codeunits(parts, 1, -1), others)

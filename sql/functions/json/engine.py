@@ -13,14 +13,14 @@ The functions for operators take the printed arguments of a call.  They return N
 import re
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeAlias
 
 from dsdb.sql.functions.json import access, columns
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.engine_operands import literal_of, once
 from dsdb.sql.types.json_text import canonical_numbers, jsonb_text, value_of
-from dsdb.sql.types.sql_type import JSONB, TEXT
+from dsdb.sql.types.sql_type import JSON, TEXT
 
 CONTAINED_CHARS_MAX = 300
 """Longest constant of @> that is printed as tests.  Each test parses the document."""
@@ -29,8 +29,8 @@ KEYS_MAX = 16
 _TEXTS = re.compile(r"CAST\(\[('[^']*'(?:, '[^']*')*)\] AS VARCHAR\[\]\)")
 """Matches a printed text[] without NULLs and quotes."""
 _INDEX = re.compile(r"CAST\('([0-9]{1,9})' AS INTEGER\)")
-_MEMBER = define_udf("jsonb member", [JSONB, TEXT], JSONB, access.member, on_columns=columns.members)
-_AS_TEXT = define_udf("jsonb as text", [JSONB], TEXT, access.as_text)
+_MEMBER = define_udf("json member", [JSON, TEXT], JSON, access.member, on_columns=columns.members)
+_AS_TEXT = define_udf("json as text", [JSON], TEXT, access.as_text, on_columns=columns.as_texts)
 _ELEMENT, _STEP, _CONTAINS = '"py ->(jsonb,int4)"', '"py JSON_SUBSCRIPT(jsonb,text)"', '"py @>(jsonb,jsonb)"'
 _NO, _MAYBE, _YES = "0", "1", "2"
 """The results of a test for containment.  `least` is their AND, and `greatest` their OR."""
@@ -65,6 +65,10 @@ class Step(NamedTuple):
     function: str
     argument: str
     may_miss: bool = False
+
+
+StepsOf: TypeAlias = Callable[[str], Sequence[Step | None]]
+"""The printed place of a part → its steps, with None for one that the engine cannot take."""
 
 
 class _Part(str):
@@ -113,28 +117,39 @@ def _texts_of(array: str) -> list[str]:
     return items if len(items) <= KEYS_MAX else []
 
 
-def part(steps_of: Callable[[str], list[Step | None]], document: str, place: str, *, as_text: bool = False) -> str | None:
-    """Print a part of a document.  steps_of: reads the place."""
+def part(steps_of: StepsOf, document: str, place: str, *, as_text: bool = False, is_jsonb: bool = True) -> str | None:
+    """Print a part of a document.  The engine would read the first of equal keys in JSON, not the last."""
     given = steps_of(place)
     if len(steps := list(filter(None, given))) < len(given):
         return None
+    if not is_jsonb:
+        return _exact(document, steps, as_text=as_text)
     if isinstance(document, _Part):
-        document, steps = document.document, [*document.steps, *steps]
+        steps, document = [*document.steps, *steps], document.document
     extract = "json_extract_string({}, '{}')".format if as_text else _extracted
     made = _Part(once(lambda whole: once(partial(_mended, steps, as_text), whole, extract(whole, _path(steps))), document))
     made.document, made.steps = document, steps
     return made
 
 
+def part_as_text(text: str) -> str | None:
+    """Print a part of a JSONB as text; None for SQL that is no part."""
+    return part(lambda _: [], text, "", as_text=True) if isinstance(text, _Part) else None
+
+
+def _exact(document: str, steps: Sequence[Step], *, as_text: bool) -> str:
+    for step in steps:
+        document = f"{step.function}({document}, {step.argument})"
+    return f"{_AS_TEXT}({document})" if as_text else document
+
+
 def _mended(steps: Sequence[Step], as_text: bool, document: str, found: str) -> str:
     """Print a part, given the engine's text of it."""
-    exact = document
-    for step in steps:
-        exact = f"{step.function}({exact}, {step.argument})"
+    exact = _exact(document, steps, as_text=as_text)
     if as_text:
         # Without its quotes, a string may look like any other value.
         other = f"CASE json_type({document}, '{_path(steps)}') WHEN 'VARCHAR' THEN {found} ELSE {exact} END"
-        branches, exact = "", f"{_AS_TEXT}({exact})"
+        branches = ""
     else:
         other = exact
         branches = f"""WHEN starts_with({found}, '"') THEN CASE WHEN contains({found}, '\\') THEN {exact} ELSE {found} END """

@@ -1,7 +1,7 @@
 """Registers the functions and operators of JSON and JSONB.
 
-The engine reads parts of JSONB itself, and tests for keys and containment (`engine`).  Python reads all of JSON, whose objects may repeat
-a key.
+The engine reads parts of JSONB itself, and tests for keys and containment (`engine`).  Python reads the members of JSON, whose objects may
+repeat a key, for many rows at once (`columns`).
 """
 
 from collections.abc import Callable
@@ -12,6 +12,7 @@ from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.functions.json import access, editing, engine
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
+from dsdb.sql.functions.sort_keys import engine_canonical_json
 from dsdb.sql.types.json_text import canonical_numbers, json_typeof, jsonb_text, value_of
 from dsdb.sql.types.sql_type import JSONB, TEXT
 
@@ -35,8 +36,8 @@ _TYPE_OF = """invoke(lambda t: CASE t[1] WHEN '{{' THEN 'object' WHEN '[' THEN '
 
 
 def _define_access() -> None:
-    def of_parts(signature: str, steps_of: Callable[[str], list[engine.Step | None]], evaluate: Callable[..., Any]) -> None:
-        usual = partial(engine.part, steps_of, as_text=signature.endswith("text")) if "(jsonb" in signature else None
+    def of_parts(signature: str, steps_of: engine.StepsOf, evaluate: Callable[..., Any]) -> None:
+        usual = partial(engine.part, steps_of, as_text=signature.endswith("text"), is_jsonb="(jsonb" in signature)
         define(signature, engine="{udf}", evaluate=evaluate, usual=usual)
 
     of_parts("JSON_SUBSCRIPT(jsonb, text) -> jsonb", engine.subscript_steps, access.step)
@@ -44,14 +45,15 @@ def _define_access() -> None:
     for code in ("json", "jsonb"):
         element = access.jsonb_element if code == "jsonb" else access.element
         of_parts(f"->({code}, text) -> {code}", engine.key_steps, access.member)
-        of_parts(f"->({code}, int4) -> {code}", engine.index_steps, element)
+        index_steps = engine.index_steps if code == "jsonb" else lambda _: [None]
+        of_parts(f"->({code}, int4) -> {code}", index_steps, element)
         of_parts(f"->>({code}, text) -> text", engine.key_steps, _member_text)
-        of_parts(f"->>({code}, int4) -> text", engine.index_steps, partial(_element_text, element))
+        of_parts(f"->>({code}, int4) -> text", index_steps, partial(_element_text, element))
         of_parts(f"#>({code}, text[]) -> {code}", engine.path_steps, access.at_path)
         of_parts(f"#>>({code}, text[]) -> text", engine.path_steps, _path_text)
         usual = _TYPE_OF.format if code == "jsonb" else None
         define(f"{code}_typeof({code}) -> text", engine="{udf}", evaluate=lambda text: json_typeof(value_of(text)), usual=usual)
-    define("CANONICAL(jsonb) -> jsonb", engine="{udf}", evaluate=canonical_numbers)
+    define("CANONICAL(jsonb) -> jsonb", engine="{udf}", evaluate=canonical_numbers, usual=engine_canonical_json)
 
 
 def _length(text: str) -> int:

@@ -159,6 +159,7 @@ def _define_decimals() -> None:
         engine="CAST(sign({0}) AS DECIMAL(1,0))",
         evaluate=lambda value: Decimal(_sign(value)),
         result_rule=lambda types, values: NUMERIC if types[0] == NUMERIC else decimals.decimal_of(1, 0),
+        short_rule=by_template("(CAST(sign({} >> 4) AS BIGINT) * 16)"),
     )
     for signature, function in (
         ("div(numeric, numeric)", _whole_quotient),

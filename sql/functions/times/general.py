@@ -18,6 +18,7 @@ from dsdb.sql.functions.decimals import decimal_of, engine_name, quotient, unit_
 from dsdb.sql.functions.infinite_times import FINITE_ONLY, INFINITIES, with_infinities
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import TYPE_CODES, define
+from dsdb.sql.functions.times import usual_values
 from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.engine_operands import once
 from dsdb.sql.types.sql_type import DOUBLE, NUMERIC, TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName
@@ -461,14 +462,19 @@ def _is_finite(infinity: int | None, value: int | Interval) -> bool:
 
 
 def _define_makers() -> None:
-    define("make_date(int4, int4, int4) -> date", engine="{udf}", evaluate=_make_date)
+    define("make_date(int4, int4, int4) -> date", engine="{udf}", evaluate=_make_date, usual=partial(once, usual_values.date))
     define("make_time(int4, int4, float8) -> time", engine="{udf}", evaluate=_make_time)
     define(
         "make_timestamp(int4, int4, int4, int4, int4, float8) -> timestamp",
         engine="{udf}",
         evaluate=make_timestamp,
     )
-    define("make_interval(int4, int4, int4, int4, int4, int4, float8) -> interval", engine="{udf}", evaluate=_make_interval)
+    define(
+        "make_interval(int4, int4, int4, int4, int4, int4, float8) -> interval",
+        engine="{udf}",
+        evaluate=_make_interval,
+        usual=partial(once, usual_values.interval),
+    )
     define(
         "to_timestamp(float8) -> timestamptz",
         engine=_ENGINE_TO_TIMESTAMP,
@@ -498,7 +504,13 @@ def _bin(stride: Interval, moment: int, origin: int) -> int:
 
 def _define_changes() -> None:
     for code in ("timestamptz", "timestamp"):
-        define(f"date_bin(interval, {code}, {code}) -> {code}", engine="{udf}", evaluate=_bin, since=2)
+        define(
+            f"date_bin(interval, {code}, {code}) -> {code}",
+            engine="{udf}",
+            evaluate=_bin,
+            usual=partial(once, partial(usual_values.bin_start, code)),
+            since=2,
+        )
     for code in ("time", "timestamp", "timestamptz", "interval"):
         # The cast to a type such as TIMESTAMP(3).  Users cannot call a function with a name in upper case.
         define(

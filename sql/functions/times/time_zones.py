@@ -12,9 +12,10 @@ from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.errors.values import ZoneOffsetError
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
-from dsdb.sql.functions.times import zone_columns
+from dsdb.sql.functions.times import usual_values, zone_columns
 from dsdb.sql.functions.times.general import make_timestamp, truncate
 from dsdb.sql.functions.times.to_char import ShownZone, to_char
+from dsdb.sql.types.engine_operands import once
 from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName
 from dsdb.sql.types.styles.date_styles import iso_in_zone
 from dsdb.sql.types.times.calendar import HOUR_MICROSECONDS, SECOND_MICROSECONDS, add_interval, check_timestamp
@@ -173,8 +174,19 @@ def _define_all() -> None:
     )
     define("ADD_IN_ZONE(text, timestamptz, interval) -> timestamptz", engine="{udf}", evaluate=_add_in, on_columns=zone_columns.added)
     define("ZONE_FIELD(text, text, timestamptz) -> int4", engine="{udf}", evaluate=_zone_field)
-    define("TEXT_IN_ZONE(text, timestamptz) -> text", engine="{udf}", evaluate=text_in_zone, takes_infinity=True)
-    define("MOMENT_IN_ZONE(text, text) -> timestamptz", engine="{udf}", evaluate=moment_in_zone)
+    define(
+        "TEXT_IN_ZONE(text, timestamptz) -> text",
+        engine="{udf}",
+        evaluate=text_in_zone,
+        usual=partial(once, usual_values.text_in_zone),
+        takes_infinity=True,
+    )
+    define(
+        "MOMENT_IN_ZONE(text, text) -> timestamptz",
+        engine="{udf}",
+        evaluate=moment_in_zone,
+        usual=partial(once, usual_values.moment_in_zone),
+    )
     for (source, target), cast in ZONE_CASTS.items():
         define(f"ITEMS_IN_ZONE_AS_{target.upper()}(text, {source}[]) -> {target}[]", engine="{udf}", evaluate=partial(cast_items, cast))
 

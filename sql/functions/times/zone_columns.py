@@ -8,13 +8,14 @@ Invariants:
 - A zone of the database never changes its offset twice within a day.  Other zones with changes have no column form.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache, partial
 from typing import Any, TypeAlias
 
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.times.general import TRUNCATIONS, field_named
@@ -42,38 +43,46 @@ class _UnusualError(Exception):
     """The arguments have no column form."""
 
 
-def _column_function(function: Callable[..., Times], place: int, result: pa.DataType) -> Callable[..., pa.Array | None]:
-    """Make a column function.  function: takes finite times at one place of its arguments, and datums at the others."""
+def _column_function(function: Callable[..., Times], result: pa.DataType) -> Callable[..., pa.Array | None]:
+    """Make a column function.  function: takes finite times as its second argument, and datums as the others."""
 
-    def on_columns(*arguments: Any) -> pa.Array | None:
-        column = arguments[place]
+    def on_columns(first: Any, column: Any, *more: Any) -> pa.Array | None:
         if not isinstance(column, pa.Array) or len(column) < ROWS_MIN:
             return None
-        given = column.view(pa.int64()).fill_null(TIMESTAMP_INFINITY).to_numpy()
-        is_finite = np.abs(given) != TIMESTAMP_INFINITY
-        times, made = given if is_finite.all() else given[is_finite], given.copy()
+        arrays = [each for each in (first, column, *more) if isinstance(each, pa.Array) and each.null_count]
+        is_null = np.logical_or.reduce([each.is_null().to_numpy(zero_copy_only=False) for each in arrays]) if arrays else None
+        made = column.view(pa.int64()).fill_null(0).to_numpy(zero_copy_only=False, writable=True)
+        is_finite = np.abs(made) != TIMESTAMP_INFINITY
         try:
-            values = [times if at == place else _only_value(each) for at, each in enumerate(arguments)]
-            if not len(times):
-                # The row form decides whether the other arguments are errors.
-                return None if column.null_count < len(column) else pa.nulls(len(column), result)
-            if times.min() < _FIRST or times.max() > _LAST:
-                return None
-            made[slice(None) if times is given else is_finite] = function(*values)
+            for rows, (setting, *settings) in _groups([first, *more], is_finite if is_null is None else is_finite & ~is_null):
+                if (times := made[rows]).min() < _FIRST or times.max() > _LAST:
+                    return None
+                made[rows] = function(setting, times, *settings)
         except (_UnusualError, SqlError):
             return None
-        return pa.array(made, mask=column.is_null().to_numpy(zero_copy_only=False) if column.null_count else None).view(result)
+        return pa.array(made, mask=is_null).view(result)
 
     return on_columns
 
 
-def _only_value(argument: Any) -> Any:
-    """Return the datum that an argument has in all rows.  Raises _UnusualError."""
-    if not isinstance(argument, pa.Array):
-        return argument
-    if argument.null_count or not argument.slice(1).equals(argument.slice(0, len(argument) - 1)):
-        raise _UnusualError
-    return array_to_datums(column_of_type(argument.type), argument.slice(0, 1))[0]
+def _groups(arguments: Sequence[Any], is_wanted: npt.NDArray[np.bool_]) -> Iterator[tuple[Any, list[Any]]]:
+    """Yield the wanted rows in which arrays have the same values, with these as datums.  Raises _UnusualError if there are many groups."""
+    if not is_wanted.any():
+        return
+    varying = [each for each in arguments if isinstance(each, pa.Array) and not each.slice(1).equals(each.slice(0, len(each) - 1))]
+    groups: list[Any] = [slice(None) if is_wanted.all() else np.flatnonzero(is_wanted)]
+    if varying:
+        codes = pc.dictionary_encode(varying[0], "encode").indices.to_numpy()
+        if len(varying) > 1 or codes.max() * ROWS_MIN // 2 > len(codes):
+            raise _UnusualError
+        groups = [rows for code in range(codes.max() + 1) if len(rows := np.flatnonzero(is_wanted & (codes == code)))]
+    for rows in groups:
+        at = 0 if isinstance(rows, slice) else rows[0]
+        yield rows, [_datum(each, at) if isinstance(each, pa.Array) else each for each in arguments]
+
+
+def _datum(array: pa.Array, row: int) -> Any:
+    return array_to_datums(column_of_type(array.type), array.slice(row, 1))[0]
 
 
 def _offsets(zone: TimeZone, times: Times, *, are_local: bool) -> Times | int:
@@ -159,7 +168,7 @@ def _first_days(months: Times) -> Times:
     return months.view("datetime64[M]").astype("datetime64[D]").view(np.int64)
 
 
-to_local = _column_function(_to_local, 1, _LOCAL)
-to_utc = _column_function(_to_utc, 1, _UTC)
-truncated = _column_function(_truncated, 1, _UTC)
-added = _column_function(_added, 1, _UTC)
+to_local = _column_function(_to_local, _LOCAL)
+to_utc = _column_function(_to_utc, _UTC)
+truncated = _column_function(_truncated, _UTC)
+added = _column_function(_added, _UTC)

@@ -54,6 +54,9 @@ _EPOCH_UTC = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
 _YEAR_DAYS = 365
 """Days of a year in an interval, as in PostgreSQL's drivers."""
 SECOND_DIGITS_MAX = 6
+_ISO_TIMESTAMP = "[1-9][0-9]{3}-[0-9]{2}-[0-9]{2}[ T]([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9]([.][0-9]{1,6})?"
+ISO_MOMENT = _ISO_TIMESTAMP + "(Z|[+-](0[0-9]|1[0-5])(:[0-5][0-9])?)"
+"""Matches texts with an offset that the engine reads as Postgres does."""
 
 
 class _Date(TypeDefinition):
@@ -154,7 +157,7 @@ class _Time(_Clock):
 class _Timestamp(_Clock):
     kind = Kind.TIMESTAMP
     engine = "TIMESTAMP"
-    engine_pattern: str | None = "[1-9][0-9]{3}-[0-9]{2}-[0-9]{2} [0-9]{2}:[0-9]{2}:[0-9]{2}"
+    engine_pattern = _ISO_TIMESTAMP
     bulk_form = (">q", _MICROSECONDS_TO_2000)
 
     def _read(self, text: str) -> Datum:
@@ -196,7 +199,7 @@ class _Timestamp(_Clock):
 
 class _ZonedTimestamp(_Timestamp):
     engine = "TIMESTAMPTZ"
-    engine_pattern = None
+    engine_pattern = ISO_MOMENT
     is_utc = True
 
 
