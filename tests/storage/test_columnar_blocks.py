@@ -68,7 +68,7 @@ def test_a_chunk_returns_its_values_whole_patched_and_one_by_one(drawn: tuple[La
     assert same_rows(array_to_datums(column, got), array_to_datums(column, array))
     assert chunk.array().null_count == values.count(None)
     singles = [page.value(row) for page in map(Page.of, stored) for row in range(page.rows)]
-    assert singles == Page.of(sealed(encode_chunk(array))).values(range(len(values)))
+    assert singles == list(map(Page.of(sealed(encode_chunk(array))).value, range(len(values))))
     assert [value is None for value in singles] == [value is None for value in values]
     patched = list(values)
     for place, other in zip(places, others):

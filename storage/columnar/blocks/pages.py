@@ -220,7 +220,7 @@ class Page(msgspec.Struct, frozen=True, gc=False):
     least: int
     """The base, as a signed number."""
     validity: bytes
-    numbers: Numbers | None
+    numbers: Numbers
     data: bytes
     offsets: npt.NDArray[np.int32] | None
     size_bytes: int
@@ -234,6 +234,7 @@ class Page(msgspec.Struct, frozen=True, gc=False):
         numbers = numbers_of(plain)
         offsets = offsets_of(plain, numbers) if encoding >= _TEXT else None
         size_bytes = sum(map(len, sections)) + (0 if offsets is None else offsets.nbytes) + 384
+        numbers = np.ndarray(rows, np.uint8, bytes(1), strides=(0,)) if numbers is None else numbers
         return cls(encoding, rows, base - (base >> 63 << 64), sections[0], numbers, sections[2], offsets, size_bytes)
 
     def value(self, row: int) -> Any:
@@ -241,28 +242,10 @@ class Page(msgspec.Struct, frozen=True, gc=False):
         if self.validity and not self.validity[row >> 3] >> (row & 7) & 1:
             return None
         if self.encoding is _INTEGERS:
-            return self.least if self.numbers is None else self.least + self.numbers.item(row)
+            return self.least + self.numbers.item(row)
         if self.offsets is None:
             width = len(self.data) // self.rows
             return self.data[row * width : (row + 1) * width]
         if self.encoding is _DICTIONARY:
-            row = 0 if self.numbers is None else self.numbers.item(row)
+            row = self.numbers.item(row)
         return self.data[self.offsets.item(row) : self.offsets.item(row + 1)]
-
-    def values(self, rows: Sequence[int]) -> list[Any]:
-        """Return the values of several rows, faster."""
-        least, data, validity = self.least, self.data, self.validity
-        values: list[Any]
-        if self.encoding is _RAW:
-            width = len(data) // self.rows
-            values = [data[row * width : (row + 1) * width] for row in rows]
-        elif self.numbers is None:
-            values = [least if self.offsets is None else data] * len(rows)
-        elif self.offsets is None:
-            numbers = self.numbers.data
-            values = [least + numbers[row] for row in rows]
-        else:
-            offsets = self.offsets.data
-            places = rows if self.encoding is _TEXT else map(self.numbers.item, rows)
-            values = [data[offsets[at] : offsets[at + 1]] for at in places]
-        return [value if validity[row >> 3] >> (row & 7) & 1 else None for row, value in zip(rows, values)] if validity else values

@@ -1,79 +1,83 @@
-"""Builds the stored values of a few rows from the pages that have them, one column after the other, without decoding the other rows.
+"""Builds the stored values of a few rows from the pages that have them, without decoding the other rows.
+
+Each layout has one compiled loop over rows.  Most reads want very few rows, so it has no work before the first.
 
 Invariants:
 - The result is the same as that of `RowCodec.encode`.
 """
 
 import struct
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache
-from itertools import repeat
-from operator import add
-from typing import Any
+from typing import Any, TypeAlias, cast
 
 import msgspec
 
 from dsdb.storage.columnar.blocks.directory_entry import PAGE_STEP, BlockEntry
-from dsdb.storage.columnar.blocks.pages import ONE_PAGE, Page
+from dsdb.storage.columnar.blocks.pages import ONE_PAGE, Encoding, Page
 from dsdb.storage.encoding.row_codec import RowLayout, codec_for
 
 _AS_BYTES = {"f": "4s", "d": "8s", "iiq": "16s"}
 """Fixed columns whose chunks have the bytes of the row's head already."""
 
-
-class _Packer:
-    """Makes row values of one layout from the values of pages."""
-
-    def __init__(self, layout: RowLayout) -> None:
-        shape = self._shape = codec_for(layout).shape
-        letters = [_AS_BYTES.get(each, each) for each in shape.letters]
-        self._pack = struct.Struct(f"<I{shape.bitmap_bytes}s{''.join(letters)}{'I' * len(shape.variable)}").pack
-        self._fixed = [position for position, each in enumerate(letters) if each]
-        self._wide = [position for position, each in enumerate(letters) if each == "16s"]
-        """Positions of columns with 16 bytes in a row.  A page has small decimals as integers."""
-        self._fillers = [b"" if each[-1:] in ("", "s") else 0 for each in letters]
-        """What a row has in the place of a NULL."""
-
-    def rows(self, columns: list[list[Any]], nullable: Sequence[int], count: int) -> list[bytes]:
-        shape = self._shape
-        bitmaps = self._replace_nulls(columns, nullable, count)
-        for at in self._wide:
-            columns[at] = [value.to_bytes(16, "little", signed=True) if type(value) is int else value for value in columns[at]]
-        tails = list(map(columns.__getitem__, shape.variable))
-        ends: list[list[int]] = []
-        for tail in tails:
-            ends.append(list(map(add, ends[-1], map(len, tail)) if ends else map(len, tail)))
-        heads = map(self._pack, repeat(shape.layout_id), bitmaps, *map(columns.__getitem__, self._fixed), *ends)
-        return list(map(b"".join, zip(heads, *tails)) if tails else heads)
-
-    def _replace_nulls(self, columns: list[list[Any]], nullable: Sequence[int], count: int) -> list[bytes]:
-        """Replace the NULLs in columns, and return the bitmap of each row."""
-        bits: dict[int, int] = {}
-        for position in nullable:
-            column = columns[position]
-            if None in column:
-                for at, value in enumerate(column):
-                    if value is None:
-                        column[at] = self._fillers[position]
-                        bits[at] = bits.get(at, 0) | 1 << position
-        # `struct` pads an empty bitmap with zeros.
-        bitmaps = [b""] * count
-        for at, number in bits.items():
-            bitmaps[at] = number.to_bytes(self._shape.bitmap_bytes, "little")
-        return bitmaps
+_Build: TypeAlias = Callable[[Sequence[int], Mapping[int, Page], int, Sequence[int]], list[bytes]]
+"""Rows, and the fields `pages`, `least_shift` and `columns` of a `RowBuilder` ─▶ values."""
 
 
-_packer_for = lru_cache(maxsize=4096)(_Packer)
+@lru_cache(maxsize=4096)
+def _compile(layout: RowLayout) -> _Build:
+    shape = codec_for(layout).shape
+    letters = [_AS_BYTES.get(each, each) for each in shape.letters]
+    columns = range(len(letters))
+    fixed = [f"v{at}" for at in columns if letters[at]]
+    ends = [f"(end := end + len(v{at}))" for at in shape.variable]
+    head = f"pack({', '.join([str(shape.layout_id), f'''nulls.to_bytes({shape.bitmap_bytes}, 'little')''', *fixed, *ends])})"
+    lines = [
+        "def build(rows, pages, least_shift, columns):",
+        f"    ({''.join(f'slot{at}, shift{at}, mask{at}, ' for at in columns)}) = columns",
+        "    values, part = [], None",
+        "    for row in rows:",
+        "        if row >> least_shift != part:",
+        "            part = row >> least_shift",
+        *[f"            page{at} = pages[slot{at} + (row >> shift{at}) * {PAGE_STEP}]" for at in columns],
+        "        nulls = end = 0",
+        *[f"        {line}" for at in columns for line in _lines_of_column(at, letters[at])],
+        f"        values.append(join(({head}, {''.join(f'v{at}, ' for at in shape.variable)})))",
+        "    return values",
+    ]
+    pack = struct.Struct(f"<I{shape.bitmap_bytes}s{''.join(letters)}{'I' * len(shape.variable)}").pack
+    scope: dict[str, Any] = {"pack": pack, "join": b"".join, "DICTIONARY": Encoding.DICTIONARY}
+    exec("\n".join(lines), scope)
+    return cast(_Build, scope["build"])
+
+
+def _lines_of_column(position: int, letter: str) -> list[str]:
+    """Return the statements that read one value of a row.  For integers and texts they spell out `Page.value`, which halves their time."""
+    page, value, is_integer = f"page{position}", f"v{position}", letter[-1:] not in ("", "s")
+    if is_integer:
+        read = f"{value} = {page}.least + {page}.numbers.item(at)"
+    elif not letter:
+        read = f"at = {page}.numbers.item(at) if {page}.encoding is DICTIONARY else at; "
+        read += f"{value} = {page}.data[{page}.offsets.item(at) : {page}.offsets.item(at + 1)]"
+    else:
+        # A page has the small values of a wide decimal as integers.
+        read = f"{value} = {page}.value(at); {value} = {value}.to_bytes(16, 'little', signed=True) if type({value}) is int else {value}"
+    return [
+        f"at = row & mask{position}",
+        f"if {page}.validity and not {page}.validity[at >> 3] >> (at & 7) & 1:",
+        f"    {value} = {0 if is_integer else b''!r}; nulls |= {1 << position}",
+        f"else: {read}",
+    ]
 
 
 class RowBuilder(msgspec.Struct, gc=False):
     """For the rows of one layout in one run.  It holds the pages that were needed so far."""
 
-    packer: _Packer
-    columns: tuple[tuple[int, int], ...]
-    """Slot and shift of each column of the layout."""
-    nullable: tuple[int, ...]
-    """Positions of the columns with NULLs."""
+    build: _Build
+    columns: tuple[int, ...]
+    """Slot, shift and mask of the first column of the layout, then of the second, and so on."""
+    least_shift: int
+    """Rows that are equal after this shift have the same pages."""
     pages: dict[int, Page]
     """By slot."""
     size_bytes: int = 512
@@ -81,13 +85,16 @@ class RowBuilder(msgspec.Struct, gc=False):
     @classmethod
     def of(cls, run: BlockEntry, place: int) -> "RowBuilder":
         """Return a builder without pages for one of a run's layouts."""
-        slots, with_nulls = run.layout_slots[place], {zone.slot for zone in run.zones if zone.null_count}
-        columns = tuple([(slot, run.shifts.get(slot, ONE_PAGE)) for slot in slots])
-        return cls(_packer_for(run.layouts[place]), columns, tuple([at for at, slot in enumerate(slots) if slot in with_nulls]), {})
+        shifts = [run.shifts.get(slot, ONE_PAGE) for slot in run.layout_slots[place]]
+        least_shift = min(shifts, default=ONE_PAGE)
+        masks = [(1 << min(shift, run.rows.bit_length())) - 1 for shift in shifts]
+        columns = tuple([number for column in zip(run.layout_slots[place], shifts, masks) for number in column])
+        return cls(_compile(run.layouts[place]), columns, least_shift, {})
 
     def missing(self, rows: Sequence[int]) -> list[int]:
         """Return the slots of the pages that it lacks for some rows."""
-        return sorted({slot + (row >> shift) * PAGE_STEP for slot, shift in self.columns for row in rows}.difference(self.pages))
+        chunks = zip(self.columns[::3], self.columns[1::3])
+        return sorted({slot + (row >> shift) * PAGE_STEP for slot, shift in chunks for row in rows}.difference(self.pages))
 
     def add(self, pages: Mapping[int, Page]) -> None:
         """Take pages, by slot."""
@@ -95,15 +102,5 @@ class RowBuilder(msgspec.Struct, gc=False):
         self.size_bytes += sum([page.size_bytes for page in pages.values()])
 
     def values(self, rows: Sequence[int]) -> list[bytes]:
-        """Return the stored values of at least one row.  Raises KeyError if a page is missing."""
-        pages, count, columns = self.pages, len(rows), list[list[Any]]()
-        first, last = min(rows), max(rows)
-        for slot, shift in self.columns:
-            number, mask = first >> shift, (1 << shift) - 1
-            if count == 1:
-                columns.append([pages[slot + number * PAGE_STEP].value(first & mask)])
-            elif number == last >> shift:
-                columns.append(pages[slot + number * PAGE_STEP].values([row & mask for row in rows] if number else rows))
-            else:
-                columns.append([pages[slot + (row >> shift) * PAGE_STEP].value(row & mask) for row in rows])
-        return self.packer.rows(columns, self.nullable, count)
+        """Return the stored values of rows.  Raises KeyError if a page is missing."""
+        return self.build(rows, self.pages, self.least_shift, self.columns)
