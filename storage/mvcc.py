@@ -19,7 +19,7 @@ Invariants:
 Not here: the timestamps at which a txn may write (`dsdb.store`); columnar blocks of older versions; the form of values (`row_codec`).
 """
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Protocol
 
@@ -62,6 +62,8 @@ _SEEK_ROWS = 4
 """Entries of a scan that cost as much as one seek."""
 _PROBE_ROWS = 256
 """Entries after which `stored_keys` decides whether to scan on."""
+_RULED_OUT_MIN = 4
+"""A seek across keys pays if it saves so many seeks of single keys."""
 _STANDING_CHUNK_ROWS = 128
 _STANDING_BYTES_MAX = 1 << 20
 """Bytes of values that a scan in `key_states` may read before it gives up and seeks each key."""
@@ -134,6 +136,20 @@ def get_many(reader: Reader, keys: Sequence[bytes], view: View) -> list[bytes | 
     if conflicting:
         raise IntentsFoundError(conflicting)
     return values
+
+
+def possibly_stored(reader: Reader, keys: Sequence[bytes]) -> set[bytes]:
+    """Return the keys that may have entries.  One seek rules out all keys below the next entry, so this is cheap if blocks have most."""
+    if len(keys) < _RULED_OUT_MIN:
+        return set(keys)
+    ascending, found, at, taken = sorted(keys), set[bytes](), 0, 1
+    while at < len(ascending):
+        following = bisect_left(ascending, user_key_of(reader.empty_until(DELTA, ascending[at], NO_USER_KEY)), at)
+        # While the seeks rule out little, take ever more keys without one.
+        taken = 1 if following - at >= _RULED_OUT_MIN else _RULED_OUT_MIN * taken
+        at = following + taken
+        found.update(ascending[following:at])
+    return found
 
 
 def newest(reader: Reader, key: bytes) -> Version | None:

@@ -72,9 +72,10 @@ def get_many(blocks: Blocks, keys: Sequence[bytes], view: View) -> list[bytes | 
     conflicting: list[tuple[bytes, Intent]] = []
     missing: list[int] = []
     first, oldest_visible = blocks.reader.first, version_suffix(view.ts)
+    in_delta = mvcc.possibly_stored(blocks.reader, keys)
     for place, key in enumerate(keys):
         # Nearly always the delta has nothing of a key, or its first entry is the answer.  One seek shows both.
-        found = first(DELTA, key + INTENT_SUFFIX, key + SUFFIXES_END)
+        found = first(DELTA, key + INTENT_SUFFIX, key + SUFFIXES_END) if key in in_delta else None
         if found is None:
             missing.append(place)
             continue

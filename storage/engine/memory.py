@@ -177,6 +177,10 @@ class _MemoryReader:
         """Read the first key of [start, end)."""
         return self._edge(family, start, end, 0)
 
+    def empty_until(self, family: Family, start: bytes, end: bytes) -> bytes:
+        """Return the first key of [start, end), or `end`."""
+        return end if (found := self.first(family, start, end)) is None else found[0]
+
     def last(self, family: Family, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
         """Read the last key of [start, end)."""
         return self._edge(family, start, end, -1)

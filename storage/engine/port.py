@@ -123,6 +123,12 @@ class Reader(Protocol):
     def first(self, family: Family, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
         """Return the first key of [start, end) and its value, or None.  Costs one seek."""
 
+    def empty_until(self, family: Family, start: bytes, end: bytes) -> bytes:
+        """Return the first key of [start, end), or `end` if there is none.  Costs one seek.
+
+        Unlike `first` it never steps over many deleted entries.  It returns `start` instead, so callers use it only to save other reads.
+        """
+
     def last(self, family: Family, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
         """Return the last key of [start, end) and its value, or None.  Costs one seek."""
 

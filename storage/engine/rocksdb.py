@@ -25,7 +25,7 @@ import threading
 import weakref
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Final, cast
+from typing import Final, Literal, cast
 
 import rocksdict
 from rocksdict import Rdict, ReadOptions
@@ -42,6 +42,7 @@ from dsdb.storage.engine.rocksdb_files import STATISTICS, check_manifest, direct
 from dsdb.storage.engine.rocksdb_options import DELTA_PREFIX_BYTES, FULL_COMPACTION, OPEN_FILES_MAX, database_options, family_options
 from dsdb.storage.engine.rocksdb_reads import (
     SAME_PREFIX,
+    SKIPPING_FEW,
     TOTAL_ORDER,
     LiveScan,
     bounded_by,
@@ -99,14 +100,6 @@ def lock_directory(directory: Path) -> Iterator[None]:
         yield
 
 
-def newest_wal(directory: Path) -> Path:
-    """Return the log file to which RocksDB appends in a store's directory.
-
-    Tests use it to simulate a power loss: they note its size after each sync, kill the process, and cut the file to any size from there on.
-    """
-    return max(directory.glob("*.log"), key=lambda path: int(path.stem))
-
-
 class _State:
     """The content of the database between two writes.  After the next write it can be read only by iterators created before.
 
@@ -129,6 +122,8 @@ class _State:
         """Pool of unused iterators for point reads in DELTA.  Creating an iterator costs more than a seek."""
         self._idle_index: list[rocksdict.RdictIter] = []
         """The same for INDEX, where every read of a row in a block begins."""
+        self._idle_probes: list[rocksdict.RdictIter] = []
+        """The same for `empty_until` in DELTA."""
 
     def freeze(self) -> None:
         """Create the iterators that will read this state after the next write.  The caller holds the write lock."""
@@ -139,13 +134,24 @@ class _State:
         """Close the pooled iterators, which keep old files on disk and the database open."""
         self._idle.clear()
         self._idle_index.clear()
+        self._idle_probes.clear()
 
     def first(self, family: Family, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
         """Read the first row of [start, end)."""
         is_point = family is _DELTA and len(start) >= DELTA_PREFIX_BYTES and start[:DELTA_PREFIX_BYTES] == end[:DELTA_PREFIX_BYTES]
         idle = self._idle if is_point else self._idle_index if family is _INDEX else None
-        if idle is None:
-            return self._first_below(family, start, end)
+        found = False if idle is None else self._pooled_seek(idle, SAME_PREFIX if is_point else TOTAL_ORDER, family, start, end)
+        return self._first_below(family, start, end) if found is False else found
+
+    def empty_until(self, family: Family, start: bytes, end: bytes) -> bytes:
+        """Return the first key of [start, end), or `end`; `start` if many deleted entries follow it."""
+        found = self._pooled_seek(self._idle_probes if family is _DELTA else [], SKIPPING_FEW, family, start, end)
+        return start if found is False else end if found is None else found[0]
+
+    def _pooled_seek(
+        self, idle: list[rocksdict.RdictIter], options: ReadOptions, family: Family, start: bytes, end: bytes
+    ) -> tuple[bytes, bytes] | Literal[False] | None:
+        """Read the first row with an iterator of a pool.  Return False if it has given up among deleted entries."""
         iterator = None
         if idle:
             try:
@@ -155,14 +161,16 @@ class _State:
                 pass
         try:
             if iterator is None:
-                iterator = self._live_iterator(family, SAME_PREFIX if is_point else TOTAL_ORDER)
+                iterator = self._live_iterator(family, options)
             if iterator is None:
+                if options is SKIPPING_FEW:
+                    return False  # a frozen iterator has no such limit
                 with self._frozen_lock:
                     return seek(self._frozen_iterator(family), start, end)
             found = seek(iterator, start, end)
         except Exception as error:  # rocksdict raises bare Exception
             if has_skipped_too_many(error):
-                return self._first_below(family, start, end)
+                return False
             raise classify(error) from None
         idle.append(iterator)
         return found
@@ -290,6 +298,10 @@ class RocksSnapshot:
     def first(self, family: Family, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
         """Read the first key of [start, end)."""
         return self._state().first(family, start, end)
+
+    def empty_until(self, family: Family, start: bytes, end: bytes) -> bytes:
+        """Return a key below which [start, end) has none."""
+        return self._state().empty_until(family, start, end)
 
     def last(self, family: Family, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
         """Read the last key of [start, end)."""
@@ -427,6 +439,11 @@ class RocksEngine:
         """Read the first key of [start, end)."""
         self._open_database()
         return self._current.first(family, start, end)
+
+    def empty_until(self, family: Family, start: bytes, end: bytes) -> bytes:
+        """Return a key below which [start, end) has none."""
+        self._open_database()
+        return self._current.empty_until(family, start, end)
 
     def last(self, family: Family, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
         """Read the last key of [start, end)."""

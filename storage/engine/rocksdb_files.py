@@ -61,3 +61,11 @@ def remove_saved_options(directory: Path) -> None:
     """Remove the options that each open saves.  They have no checksum, and rocksdict reads them although dsdb sets every option."""
     for path in [*directory.glob("OPTIONS-*"), directory / "rocksdict-config.json"]:
         path.unlink(missing_ok=True)
+
+
+def newest_wal(directory: Path) -> Path:
+    """Return the log file to which RocksDB appends in a store's directory.
+
+    Tests use it to simulate a power loss: they note its size after each sync, kill the process, and cut the file to any size from there on.
+    """
+    return max(directory.glob("*.log"), key=lambda path: int(path.stem))

@@ -68,6 +68,16 @@ SAME_PREFIX: Final = same_prefix()
 the end of the prefix, instead of walking over deleted entries after it."""
 
 
+def skipping_few() -> ReadOptions:
+    """Return options for seeks across prefixes.  They fail after SKIPPED_MAX deleted entries (`has_skipped_too_many`)."""
+    options = total_order()
+    options.set_max_skippable_internal_keys(SKIPPED_MAX)
+    return options
+
+
+SKIPPING_FEW: Final = skipping_few()
+
+
 def seek(iterator: rocksdict.RdictIter, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
     """Return the first row of [start, end)."""
     iterator.seek(start)

@@ -18,7 +18,8 @@ import dsdb.node.store_directory
 from dsdb.cli.main import main
 from dsdb.env import SystemClock
 from dsdb.storage.engine.port import WriteBatch
-from dsdb.storage.engine.rocksdb import RocksEngine, newest_wal
+from dsdb.storage.engine.rocksdb import RocksEngine
+from dsdb.storage.engine.rocksdb_files import newest_wal
 from dsdb.storage.errors import DiskFullError
 
 NOTE = "synced"

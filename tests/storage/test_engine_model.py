@@ -79,6 +79,7 @@ class EngineMachine(RuleBasedStateMachine):
         assert reader.multi_get(family, [other, key]) == [model.get((family, other)), model.get((family, key))]
         expected = span_of(model, family, key, other)
         assert reader.first(family, key, other) == (expected[0] if expected else None)
+        assert reader.empty_until(family, key, other) in (key, expected[0][0] if expected else other)
         assert reader.last(family, key, other) == (expected[-1] if expected else None)
 
     @rule(which=st.integers(0, 3), family=FAMILIES, start=KEYS, end=KEYS, reverse=st.booleans(), chunk_rows=st.integers(1, 4))

@@ -18,7 +18,8 @@ from dsdb.storage.engine import log_repair, rocksdb, rocksdb_reads
 from dsdb.storage.engine.log_repair import NOTE_NAME
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import SCAN_CHUNK_BYTES, Family
-from dsdb.storage.engine.rocksdb import RocksEngine, newest_wal
+from dsdb.storage.engine.rocksdb import RocksEngine
+from dsdb.storage.engine.rocksdb_files import newest_wal
 from dsdb.storage.errors import CorruptionError, DiskError, DiskFullError, StorageError, StoreFormatError, StoreLockedError, WriteStallError
 from tests.storage.store_copies import copy_open_store
 

@@ -7,7 +7,8 @@ import pytest
 
 from dsdb.storage.engine.crc32c import crc32c
 from dsdb.storage.engine.port import Family
-from dsdb.storage.engine.rocksdb import RocksEngine, newest_wal
+from dsdb.storage.engine.rocksdb import RocksEngine
+from dsdb.storage.engine.rocksdb_files import newest_wal
 from tests.storage.store_copies import copy_open_store
 
 BLOCK_BYTES = 32 << 10

@@ -2,12 +2,14 @@
 
 import gc
 import random
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
+from typing import Any
 
 import pyarrow as pa
 import pytest
 
+from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import BLOCK, Blocks
 from dsdb.storage.columnar.blocks.directory_entry import chunk_key
 from dsdb.storage.columnar.blocks.pages import PAGE_BYTES
@@ -23,7 +25,7 @@ from dsdb.storage.engine.rocksdb import RocksEngine
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span, index_prefix, prefix_span
 from dsdb.storage.timestamp import Timestamp
-from dsdb.storage.versions import View
+from dsdb.storage.versions import View, version_suffix
 from tests.storage.merged_rows import merge_rows
 
 LAYOUT = RowLayout(layout_id=1, columns=(LayoutColumn(column_id=1, kind=Kind.BYTES),))
@@ -50,10 +52,18 @@ class Table:
 
 
 class Counting:
-    """A reader that counts the bytes of blocks."""
+    """A reader that counts the bytes of blocks, and the seeks and scans of the delta."""
 
     def __init__(self, engine: Engine) -> None:
-        self._engine, self.first, self.scan, self.read_bytes = engine, engine.first, engine.scan, 0
+        self._engine, self.read_bytes, self.delta_reads = engine, 0, 0
+        self.first, self.scan, self.empty_until = map(self._counted, (engine.first, engine.scan, engine.empty_until))
+
+    def _counted(self, read: Callable[..., Any]) -> Callable[..., Any]:
+        def counted(family: Family, *bounds: bytes, **options: Any) -> Any:
+            self.delta_reads += family is Family.DELTA
+            return read(family, *bounds, **options)
+
+        return counted
 
     def get(self, family: Family, key: bytes) -> bytes | None:
         return self.multi_get(family, [key])[0]
@@ -85,6 +95,33 @@ def test_reads_of_few_rows_load_few_pages(table: Table) -> None:
         found = [row for chunk in rows.scan(Span(keys[at], keys[at + 10]), NOW, reverse=at % 2 == 0) for row in zip(*chunk)]
         assert sorted(found) == [(key, table.rows[key]) for key in keys[at : at + 10]]
         assert reader.read_bytes <= 8 * PAGE_BYTES
+
+
+@pytest.mark.parametrize(("changed", "seeks_max"), [(0, 1), (5, 20), (500, 510)])
+def test_a_lookup_of_many_keys_seeks_the_delta_only_near_its_entries(table: Table, changed: int, seeks_max: int) -> None:
+    chance, batch = random.Random(2), table.engine.new_batch()
+    keys = chance.sample(sorted(table.rows), 500)
+    for key in keys[:changed]:
+        table.rows[key] = codec_for(LAYOUT).encode([key])
+        mvcc.put(batch, key, Timestamp(500), table.rows[key])
+    table.engine.write(batch)
+    reader, wanted = Counting(table.engine), [*keys, keys[0], keys[0] + b"\x00", keys[0][:-1]]
+    assert FoldedRows(Blocks(reader, ColumnCache())).get_many(wanted, NOW) == list(map(table.rows.get, wanted))
+    assert reader.delta_reads <= seeks_max
+
+
+def test_deleted_entries_of_the_delta_hide_no_newer_row(table: Table) -> None:
+    keys, written, removed = sorted(table.rows)[:1_000], table.engine.new_batch(), table.engine.new_batch()
+    for key in keys:
+        mvcc.put(written, key, Timestamp(500), None)
+    for key in keys[:-1]:
+        removed.delete(Family.DELTA, key + version_suffix(Timestamp(500)))
+    table.engine.write(written)
+    table.engine.write(removed)
+    assert table.engine.empty_until(Family.DELTA, *SPAN) == SPAN.start
+    rows = FoldedRows(Blocks(table.engine, ColumnCache()))
+    assert rows.get_many(keys, NOW) == [*map(table.rows.get, keys[:-1]), None]
+    assert [key for found, _ in rows.scan(Span(keys[0], keys[-1] + b"\x00"), NOW) for key in found] == keys[:-1]
 
 
 def test_cached_pages_of_columns_give_the_garbage_collector_no_work(table: Table) -> None:

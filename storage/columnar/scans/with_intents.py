@@ -56,6 +56,10 @@ class WithIntents:
         found = [self._reader.first(family, start, end), *[next(run, None) for run in self._entries(family, start, end, reverse=False)]]
         return min(filter(None, found), default=None)
 
+    def empty_until(self, family: Family, start: bytes, end: bytes) -> bytes:
+        """Return `start`, because finding the first entry would build rows of block intents."""
+        return start
+
     def last(self, family: Family, start: bytes, end: bytes) -> _Entry | None:
         """Return the last entry of [start, end), or None."""
         found = [self._reader.last(family, start, end), *[next(run, None) for run in self._entries(family, start, end, reverse=True)]]
