@@ -22,6 +22,7 @@ from dsdb.sql.bind.relational import EngineRows, Output, Query, Relational, Sele
 from dsdb.sql.bind.render import ENGINE, engine_output, engine_sql
 from dsdb.sql.bind.rewriting import Tree, has_query, nodes_in, substitute_parameters, transformed, with_parameters
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
+from dsdb.sql.bind.shared_summands import with_shared_summands
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
 from dsdb.sql.functions import decimals
 from dsdb.sql.plan.engine.partial import LeafTail, PartialQuery
@@ -250,7 +251,7 @@ def _query_sql(query: Query, parameters: Sequence[Datum], inputs: Mapping[str, s
             return replace(node, limit=counted(node.limit, "LIMIT"), offset=counted(node.offset, "OFFSET"))
         return node
 
-    query = with_parameters(transformed(query, completed), parameters)
+    query = transformed(with_parameters(transformed(query, completed), parameters), with_shared_summands)
     if isinstance(query, Select) and not query.is_star:
         values = [value if at in encoded else engine_text(_typed(value), type_of(value)) for at, value in enumerate(query.values)]
         query = replace(query, outputs=tuple(map(Output, query.columns, values)))
