@@ -38,8 +38,10 @@ REST_S = 1.0
 """Least time before a survey that no planner waits for."""
 REST_TIMES = 30
 """Such a survey is also put off for so many times the duration of the last one."""
+RESTS_MAX = 20
+"""While loads go on, it is put off by REST_S again, up to so many times."""
 WORK_SHARE = 0.9
-"""Its share of the time.  Any share below 1 makes it yield to small statements."""
+"""Share of the time for such a survey.  Any share below 1 makes it yield to small statements."""
 SIZES_MAX = 10_000
 """Tables whose expected rows a node remembers.  It is not told of dropped ones."""
 TASK = "statistics of grown tables"
@@ -95,6 +97,8 @@ class TableGrowth:
         """Tables whose statistics would mislead a planner, by id.  The event ends the wait."""
         self._wanted: set[int] = set()
         """Those of them that a planner waits for."""
+        self._loads = 0
+        """Number of the commits that have added at least GROWTH_ROWS_MIN rows."""
         self._has_grown = trio.Event()
         self._is_wanted = trio.Event()
 
@@ -105,6 +109,7 @@ class TableGrowth:
         known, before = self._statistics.known_rows(table.table_id, table.rows_id), self._sizes.get(table.table_id)
         expected = rows + (before.rows if before is not None and before.rows_id == table.rows_id else known)
         self._expect(size := TableSize(table.table_id, table.rows_id, max(expected, 0)))
+        self._loads += rows >= GROWTH_ROWS_MIN
         if not self._is_outgrown(known, expected):
             return
         self._has_grown.set()
@@ -171,8 +176,7 @@ class TableGrowth:
         rest_s = REST_S
         while True:
             await self._has_grown.wait()
-            with trio.move_on_after(rest_s):
-                await self._is_wanted.wait()
+            await self._rest(rest_s)
             began = self._clock.now()
             left = {table_id for table_id, size in self._sizes.items() if self._is_due(size)}
             self._has_grown = trio.Event()
@@ -182,6 +186,16 @@ class TableGrowth:
                 await self._settle(table_id)
             self._is_wanted = trio.Event()
             rest_s = max(REST_S, REST_TIMES * (self._clock.now() - began))
+
+    async def _rest(self, rest_s: float) -> None:
+        """Wait for some time, and then for the end of a series of loads; or until a planner waits."""
+        for pause_s in (rest_s, *[REST_S] * RESTS_MAX):
+            loads = self._loads
+            with trio.move_on_after(pause_s):
+                await self._is_wanted.wait()
+                return
+            if loads == self._loads:
+                return
 
     async def _settle(self, table_id: int) -> None:
         """Survey a table.  Whatever comes of that, only the rows that were added meanwhile count from now on."""

@@ -1,10 +1,13 @@
 """A table that has outgrown its statistics gets new ones at once, and planners wait for them only after a load."""
 
-from typing import Any
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any, cast
 
 import pytest
 import trio
+import trio.testing
 
+from dsdb.env.tasks import BackgroundTasks
 from dsdb.jobs import table_growth
 from dsdb.jobs.table_growth import TableGrowth, TableSize
 from dsdb.node.node import Node
@@ -12,6 +15,10 @@ from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.storage.keys import system_key
 from tests.jobs.test_statistics import another_gateway, execute, on_a_node, table
+
+if TYPE_CHECKING:
+    from dsdb.env import Clock
+    from dsdb.sql.catalog.descriptors import TableDescriptor
 
 MORE_ROWS = "INSERT INTO t SELECT i, 'new' FROM generate_series({}, {}) AS g(i)"
 
@@ -94,6 +101,39 @@ def test_a_table_that_grows_in_small_steps_is_surveyed_in_the_background(monkeyp
             await surveyed.wait()
 
     on_a_node(scenario)
+
+
+def test_a_series_of_loads_is_surveyed_once_when_it_has_ended() -> None:
+    async def main() -> None:
+        surveyed: list[float] = []
+
+        async def survey_quickly(*args: Any) -> None:
+            surveyed.append(trio.current_time())
+
+        async def nothing(*args: Any) -> object:
+            return loaded
+
+        loaded = cast("TableDescriptor", SimpleNamespace(table_id=1, rows_id=1))
+        statistics = SimpleNamespace(percent=20, known_rows=lambda *_: 0, refresh=nothing, survey_quickly=survey_quickly)
+        clock = cast("Clock", SimpleNamespace(now=trio.current_time))
+        growth = TableGrowth(
+            statistics=cast("Any", statistics),
+            find_table=cast("Any", nothing),
+            announce=lambda _: None,
+            clock=clock,
+            tasks=BackgroundTasks(),
+        )
+        async with trio.open_nursery() as nursery:
+            await nursery.start(growth.run)
+            for _ in range(30):
+                growth.note_growth(loaded, 10_000)
+                await trio.sleep(0.3 * table_growth.REST_S)
+            assert not surveyed
+            await trio.sleep(10 * table_growth.REST_S)
+            assert len(surveyed) == 1
+            nursery.cancel_scope.cancel()
+
+    trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
 
 
 def test_a_wrong_announcement_costs_one_survey() -> None:
