@@ -205,7 +205,15 @@ def engine_plain_sum(argument: str, clause: str, share: Share | None = None) -> 
     Each value is a usual number, which the engine adds as one DECIMAL, or else a rest, which is text.
     """
     named = share or (lambda text, _: text)
-    if isinstance(argument, short_decimals.PlainText) and (forms := argument.forms).short is not None:
+    forms = argument.forms if isinstance(argument, short_decimals.PlainText) else None
+    # Without `share`, the copies of the division would take longer to plan than it saves.
+    if forms is not None and forms.divided and share is not None:
+        operands = ", ".join([share(each, 0) for each in forms.divided])
+        usual_scale = share(f"short_quotient_scale({operands})", 1)
+        number = share(f"short_quotient({operands}, {usual_scale})", 2)
+        rest = share(f"CASE WHEN {number} IS NULL THEN {forms.otherwise(forms.exact)} END", 3)
+        scale = f"coalesce(numeric_scale({rest}), {usual_scale})"
+    elif forms is not None and forms.short is not None:
         short = named(forms.short, 0)
         number, rest = f"short_number({short})", named(f"CASE WHEN {short} IS NULL THEN {forms.otherwise(forms.exact)} END", 1)
         scale = f"coalesce({short} & 15, numeric_scale({rest}))"

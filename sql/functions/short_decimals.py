@@ -52,12 +52,30 @@ SHORT_MACROS = (
     "short_value(a) AS invoke(lambda x: short_digits(x) / short_power(x & 15), a)",
     f"""short_number(a) AS invoke(lambda x:
         CAST(x >> 4 AS DECIMAL(19,0)) * CAST(1 / short_power(x & 15) AS DECIMAL({SCALE_MAX + 1},{SCALE_MAX})), a)""",
+    # A number's first group of four digits, plus 20,000 times its position.  Zero has neither.
+    """short_lead(a) AS invoke(lambda d, s: CASE WHEN d = 0 THEN 0 WHEN d < 1e12 THEN invoke(lambda digits, scale, w:
+        w * 20000 + CAST(floor(digits * 1000 / pow(10, scale + 4 * w + 3)) AS BIGINT),
+        d, s, (CAST(floor(log10(d + 0.5)) AS BIGINT) - s) >> 2) END, abs(short_digits(a)), a & 15)""",
+    # The scale of `decimals.quotient`, if that is 12, 16 or 20.
+    """short_quotient_scale(a, b) AS invoke(lambda w: CASE WHEN w BETWEEN -1 AND 1 THEN 16 - 4 * w END,
+        CAST(floor((short_lead(a) - short_lead(b) - 0.5) / 20000e0) AS BIGINT))""",
+    # A long division of integers in two steps, the last of which finds ten digits and rounds.
+    """short_long_division(n, d, q) AS invoke(lambda whole, r, divisor, unit:
+        CAST(whole AS HUGEINT) * 100000000000000000000
+        + (CAST(r // divisor AS HUGEINT) * 10000000000 + (r % divisor * 10000000000 + divisor // 2) // divisor) * unit,
+        n // d, n % d * CAST(short_power(q - 10) AS BIGINT), d, CAST(short_power(20 - q) AS BIGINT))""",
+    """short_quotient(a, b, scale) AS invoke(lambda n, d, q: CASE WHEN abs(n) < 1e15 AND abs(d) BETWEEN 1 AND 9e8 THEN
+        CAST(short_long_division(CAST(abs(n) AS BIGINT), CAST(abs(d) AS BIGINT), q) * sign(n * d) AS DECIMAL(38,0))
+        * CAST('1e-20' AS DECIMAL(21,20)) END,
+        short_digits(a) * short_power(greatest((b & 15) - (a & 15), 0)), short_digits(b) * short_power(greatest((a & 15) - (b & 15), 0)),
+        scale)""",
     # With 10^scale added, the digits after the point keep their leading zeros.
     """short_text(a) AS invoke(lambda x: CASE WHEN x & 15 = 0 THEN CAST(x >> 4 AS VARCHAR) ELSE invoke(lambda minus, d, p:
         concat(CASE WHEN minus THEN '-' END, d // p, '.') || substr(CAST(d % p + p AS VARCHAR), 2),
         x < 0, abs(x >> 4), CAST(short_power(x & 15) AS BIGINT)) END, a)""",
 )
-"""Macros for short forms, which each engine database defines.  `short_value` is a double, `short_number` a DECIMAL."""
+"""Macros for short forms, which each engine database defines.  `short_value` is a double, `short_number` and `short_quotient`
+are DECIMALs."""
 
 
 class Forms(NamedTuple):

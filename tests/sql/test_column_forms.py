@@ -109,6 +109,18 @@ def test_plain_decimals() -> None:
     trio.run(main)
 
 
+def test_sums_of_quotients() -> None:
+    chance = random.Random(2)
+    texts = [f"{chance.randrange(-(10 ** (at % 9)), 10 ** (at % 13))}e-{at % 5}" for at in range(60)]
+
+    async def main() -> None:
+        async with _compared(*_table("n", "numeric", [*texts, "0", "1", "3", "9999", "10000", "0.0001", "2097152", None])) as compare:
+            await compare("SELECT x.v, y.v, sum(x.v / nullif(y.v, 0)) FROM n AS x, n AS y GROUP BY x.id, y.id ORDER BY x.id, y.id")
+            await compare("SELECT avg(x.v / nullif(y.v, 0)) FROM n AS x, n AS y GROUP BY y.id ORDER BY y.id")
+
+    trio.run(main)
+
+
 def _is_usual(part: str) -> str:
     return f"jsonb_typeof({part}) = 'number' AND length(({part})::text) < 100"
 
