@@ -312,7 +312,14 @@ def _engine_bound(reader: Reader, bound: bytes) -> bytes:
 
 def engine_span(reader: Reader, span: Span) -> Span:
     """Return the engine keys between which the entries of a span's keys lie."""
-    return Span(_engine_bound(reader, span.start), _engine_bound(reader, span.end))
+    start, end = span
+    return Span(_engine_bound(reader, start), _engine_bound(reader, end)) if start[-1:] == b"\x00" or end[-1:] == b"\x00" else span
+
+
+def is_surely_empty(reader: Reader, span: Span) -> bool:
+    """Return True if one seek shows that a span has no entries."""
+    start, end = engine_span(reader, span)
+    return reader.empty_until(DELTA, start, end) >= end
 
 
 def entries(reader: Reader, span: Span, *, reverse: bool, chunk_rows: int) -> Iterator[tuple[list[bytes], list[bytes]]]:

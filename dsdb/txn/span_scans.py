@@ -40,13 +40,13 @@ ScanAsked: TypeAlias = tuple[Span, int | None, bool] | tuple[Span, int | None, b
 class Cursor:
     """The progress of one scan."""
 
-    __slots__ = ("limit", "only_keys", "overlay", "piece", "rest", "reverse", "rows", "span")
+    __slots__ = ("_reached", "limit", "only_keys", "overlay", "piece", "reverse", "rows", "span")
 
     def __init__(self, overlay: Overlay, span: Span, limit: int | None, reverse: bool, only_keys: bool = False) -> None:
         self.span, self.limit, self.reverse, self.overlay, self.only_keys = span, limit, reverse, overlay, only_keys
         self.rows: list[tuple[bytes, bytes]] = []
-        self.rest = span
-        """The part of the span that is not read yet."""
+        self._reached: bytes | None = None
+        """The bound up to which the span is read."""
         self.piece = span
         """The part of `rest` that the current round asks for."""
 
@@ -54,11 +54,9 @@ class Cursor:
         """Add the rows of the reply for `piece`.  Return whether the scan must go on."""
         (start, end), resume = self.piece, reply.resume
         if self.reverse:
-            start = start if resume is None else resume.end
-            self.rest = Span(self.span.start, start)
+            start = self._reached = start if resume is None else resume.end
         else:
-            end = end if resume is None else resume.start
-            self.rest = Span(end, self.span.end)
+            end = self._reached = end if resume is None else resume.start
         if self.overlay.keys and (written := self.overlay.clipped([Span(start, end)])).keys:
             merged = written.merged(list(zip(reply.keys, reply.values)))
             self.rows += merged[::-1] if self.reverse else merged
@@ -67,11 +65,22 @@ class Cursor:
         if self.limit is not None and len(self.rows) >= self.limit:
             del self.rows[self.limit :]
             return False
-        return self.rest.start < self.rest.end
+        return self.span.start < start if self.reverse else end < self.span.end
+
+    @property
+    def rest(self) -> Span:
+        """The part of the span that is not read yet."""
+        if self._reached is None:
+            return self.span
+        return Span(self.span.start, self._reached) if self.reverse else Span(self._reached, self.span.end)
 
     def covered(self) -> Span:
-        """Return the part of the span that was read."""
-        return Span(self.rest.end, self.span.end) if self.reverse else Span(self.span.start, self.rest.start)
+        """Return the part of the span that was read.  The scan must have taken a reply."""
+        (start, end), reached = self.span, self._reached
+        assert reached is not None
+        if reached == (start if self.reverse else end):
+            return self.span
+        return Span(reached, end) if self.reverse else Span(start, reached)
 
 
 _Group: TypeAlias = tuple[CachedRange, list[Cursor]]

@@ -237,7 +237,7 @@ def _change_in(blocks: Blocks, entry: BlockEntry, span: Span, low: Timestamp, hi
             versions = blocks.versions(run)[begin:end]
             if len(rows := np.flatnonzero((versions > np.uint64(low)) & (versions <= np.uint64(high)))):
                 row = begin + int(rows[0])
-                return blocks.keys_between(run, row, row + 1)[0], Timestamp(int(versions[rows[0]]))
+                return blocks.key(run, row), Timestamp(int(versions[rows[0]]))
     newest, oldest = version_suffix(high), version_suffix(low)
     for engine_key, suffix in ((key, suffix_of(key)) for key in blocks.history(entry)[0]):
         if newest <= suffix < oldest and span.contains(engine_key[:-SUFFIX_BYTES]):

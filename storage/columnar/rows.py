@@ -134,12 +134,12 @@ class FoldedRows:
         self, span: Span, view: View, *, reverse: bool = False, chunk_rows: int = SCAN_CHUNK_ROWS, only_keys: bool = False
     ) -> Iterator[RowChunk]:
         """Read the rows of a span."""
-        known = self._dead.known()
-        source = Skipping(known, self._blocks, view.ts).entries
+        known, blocks = self._dead.known(), self._blocks
         for part in known.remaining(span, view.ts, reverse=reverse):
-            yield from row_scan.scan_rows(
-                self._blocks, part, view, reverse=reverse, chunk_rows=chunk_rows, source=source, only_keys=only_keys
-            )
+            # Most spans of blocks have no newer rows.  An empty gap between two dead spans is still scanned, which joins them.
+            is_folded = part == span and mvcc.is_surely_empty(blocks.reader, span)
+            source = None if is_folded else Skipping(known, blocks, view.ts).entries
+            yield from row_scan.scan_rows(blocks, part, view, reverse=reverse, chunk_rows=chunk_rows, source=source, only_keys=only_keys)
 
 
 def _up_to_change(searches: Iterator[Iterator[Change | None]]) -> Iterator[Change | None]:

@@ -69,29 +69,32 @@ class TimestampCache:
 
     def note_span(self, span: Span, ts: Timestamp, attempt: AttemptId | None) -> None:
         """Record the read of a span."""
-        if span.is_empty or ts <= self.low:
+        start, end = span
+        if start >= end or ts <= self.low:
             return
-        if span.end == span.start + b"\x00":
-            self.note_key(span.start, ts, attempt)
+        if end == start + b"\x00":
+            self.note_key(start, ts, attempt)
             return
         starts, readings = self._starts, self._readings
-        first = self._cut(span.start)
-        last = self._cut(span.end)
-        new_starts: list[bytes] = []
-        new_readings: list[Reading | None] = []
+        first = self._cut(start, 0)
+        last = self._cut(end, first)
+        # Equal neighbours are joined, in place.
+        kept = first
         for index in range(first, last):
             merged = _newest(readings[index], (ts, attempt))
-            if not new_readings or new_readings[-1] != merged:
-                new_starts.append(starts[index])
-                new_readings.append(merged)
-        starts[first:last] = new_starts
-        readings[first:last] = new_readings
+            if kept == first or readings[kept - 1] != merged:
+                starts[kept], readings[kept] = starts[index], merged
+                kept += 1
+        if kept < last:
+            del starts[kept:last], readings[kept:last]
         if len(starts) > self._spans_max:
             self._shrink_spans()
 
-    def _cut(self, key: bytes) -> int:
-        """Start a segment at `key`, and return its index."""
-        index = bisect_left(self._starts, key)
+    def _cut(self, key: bytes, lowest: int) -> int:
+        """Start a segment at `key`, and return its index, which is known to be at least `lowest`."""
+        # The end of a short span nearly always follows its start at once.
+        is_next = lowest + 1 < len(self._starts) and self._starts[lowest] < key <= self._starts[lowest + 1]
+        index = lowest + 1 if is_next else bisect_left(self._starts, key, lowest)
         if index == len(self._starts) or self._starts[index] != key:
             self._starts.insert(index, key)
             self._readings.insert(index, self._readings[index - 1] if index else None)

@@ -261,7 +261,7 @@ def _first_rows(
     values: list[bytes] = []
     size = 0
     # A scan backwards knows the newest version of a row only when it has met the next one.
-    rows, chunk_rows = rows_seen_by(replica, view, span), min(rows_max + 1, SCAN_CHUNK_ROWS)
+    rows, chunk_rows = rows_seen_by(replica, view, span), min(rows_max + reverse, SCAN_CHUNK_ROWS)
     for chunk_keys, chunk_values in rows.scan(span, view, reverse=reverse, chunk_rows=chunk_rows, only_keys=only_keys):
         keys += chunk_keys
         values += chunk_values
@@ -278,11 +278,10 @@ def _first_rows(
 
 def _cut_after(span: Span, last_key: bytes, reverse: bool) -> tuple[Span, Span | None]:
     """Divide a span into the part that a scan has read up to a key, and the rest; None if nothing is left."""
+    start, end = span
     if reverse:
-        done, rest = Span(last_key, span.end), Span(span.start, last_key)
-    else:
-        done, rest = Span(span.start, bound := key_after(last_key)), Span(bound, span.end)
-    return (done, rest) if rest.start < rest.end else (span, None)
+        return (Span(last_key, end), Span(start, last_key)) if start < last_key else (span, None)
+    return (Span(start, bound), Span(bound, end)) if (bound := key_after(last_key)) < end else (span, None)
 
 
 # ---- Commits ----

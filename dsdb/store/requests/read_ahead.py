@@ -7,6 +7,7 @@ Invariants:
 
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
+from itertools import islice
 from typing import Protocol
 
 from msgspec.structs import replace
@@ -65,10 +66,11 @@ class ReadAheadServer:
         if not isinstance(request, (ReadRequest, ScanRequest)) or request.lookups is None:
             return reply
         if isinstance(request, ReadRequest):
-            rows = list(zip(request.keys, reply.values))
+            rows: Iterable[tuple[bytes, bytes | None]] = zip(request.keys, reply.values)
         else:
             assert isinstance(reply, ScanReply)
-            rows = [row for part in (reply, *reply.more) for row in zip(part.keys, part.values)]
+            rows = (row for part in (reply, *reply.more) for row in zip(part.keys, part.values))
+        rows = list(islice(rows, ROWS_MAX + 1))
         if len(rows) > ROWS_MAX:
             return reply
         try:

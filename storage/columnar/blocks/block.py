@@ -147,6 +147,11 @@ class Blocks:
         keys, first = self._key_page(entry, bisect_right(entry.fences, bound))
         return first + keys.lower(bound)
 
+    def key(self, run: BlockEntry, row: int) -> bytes:
+        """Return the key of a row of a run."""
+        keys, first = self._key_page(run, row >> run.shifts.get(KEYS_SLOT, ONE_PAGE))
+        return keys.key(row - first)
+
     def keys_between(self, run: BlockEntry, begin: int, end: int) -> list[bytes]:
         """Return the keys of consecutive rows of a run."""
         found: list[bytes] = []

@@ -252,6 +252,10 @@ class KeyRun:
         else:
             word = self._word_of_bound(bound)
         low = bisect_left(self._word_view, word)
+        if low == self.rows or self._word_view[low] != word:
+            return low
+        if self.is_exact:
+            return low + (self.key(low) < bound)
         return bisect_left(range(self.rows), bound, low, bisect_right(self._word_view, word, low), key=self.key)
 
     def _word_of_bound(self, bound: bytes) -> int:

@@ -37,18 +37,20 @@ def scan_rows(
     *,
     reverse: bool = False,
     chunk_rows: int = SCAN_CHUNK_ROWS,
-    source: mvcc.EntrySource = mvcc.entries,
+    source: mvcc.EntrySource | None = mvcc.entries,
     only_keys: bool = False,
 ) -> Iterator[_Chunk]:
     """Return the visible rows of a span, as `mvcc.scan` does, in chunks of about `chunk_rows`.  only_keys: values may be empty.
 
-    Raises IntentsFoundError and CorruptionError.
+    source: None if the delta has nothing in the span.  Raises IntentsFoundError and CorruptionError.
     """
     if span.is_empty:
         return
-    pieces = _pieces_backwards if reverse else _pieces
+    pieces: Iterable[_Piece] = [(span, ([], []))]
+    if source is not None:
+        pieces = (_pieces_backwards if reverse else _pieces)(blocks.reader, span, view, chunk_rows, source)
     merged = _merged_backwards if reverse else _merged
-    for part, over in pieces(blocks.reader, span, view, chunk_rows, source):
+    for part, over in pieces:
         for keys, values in merged(blocks, part, over, view, min(max(chunk_rows, len(over[0])), ROWS_AT_ONCE), only_keys):
             if None in values:
                 # Leave out deleted rows.
@@ -127,12 +129,13 @@ def _merged(blocks: Blocks, part: Span, over: Layer, view: View, rows_max: int, 
         runs, history, last = entry.each_run, _history(blocks, entry, view), min(key_after(entry.last_key), part.end)
         lows, highs = _rows_below(blocks, runs, at), _rows_below(blocks, runs, last)
         while at < last:
-            cuts = [_key(blocks, run, low + rows_max) for run, low, high in zip(runs, lows, highs) if high - low > rows_max]
+            cuts = [blocks.key(run, low + rows_max) for run, low, high in zip(runs, lows, highs) if high - low > rows_max]
             end = min(cuts) if cuts else last
             ends = highs if not cuts else _rows_below(blocks, runs, end) if entry.runs else [lows[0] + rows_max]
             yield _piece(blocks, zip(runs, lows, ends), view, cut_layer(history, at, end), cut_layer(over, at, end), only_keys)
             at, lows = end, ends
-    yield cut_layer(over, at, part.end)
+    if over[0]:
+        yield cut_layer(over, at, part.end)
 
 
 def _merged_backwards(blocks: Blocks, part: Span, over: Layer, view: View, rows_max: int, only_keys: bool) -> Iterator[Layer]:
@@ -142,20 +145,17 @@ def _merged_backwards(blocks: Blocks, part: Span, over: Layer, view: View, rows_
         runs, history, first = entry.each_run, _history(blocks, entry, view), max(entry.first_key, part.start)
         lows, highs = _rows_below(blocks, runs, first), _rows_below(blocks, runs, at)
         while first < at:
-            cuts = [_key(blocks, run, high - rows_max) for run, low, high in zip(runs, lows, highs) if high - low > rows_max]
+            cuts = [blocks.key(run, high - rows_max) for run, low, high in zip(runs, lows, highs) if high - low > rows_max]
             start = max(cuts) if cuts else first
             begins = lows if not cuts else _rows_below(blocks, runs, start) if entry.runs else [highs[0] - rows_max]
             yield _piece(blocks, zip(runs, begins, highs), view, cut_layer(history, start, at), cut_layer(over, start, at), only_keys)
             at, highs = start, begins
-    yield cut_layer(over, part.start, at)
+    if over[0]:
+        yield cut_layer(over, part.start, at)
 
 
 def _rows_below(blocks: Blocks, runs: Sequence[BlockEntry], bound: bytes) -> list[int]:
     return [blocks.lower(run, bound) for run in runs]
-
-
-def _key(blocks: Blocks, run: BlockEntry, row: int) -> bytes:
-    return blocks.keys_between(run, row, row + 1)[0]
 
 
 def _history(blocks: Blocks, entry: BlockEntry, view: View) -> Layer:

@@ -44,13 +44,9 @@ class Skipping:
 
     def entries(self, reader: Reader, span: Span, *, reverse: bool, chunk_rows: int) -> Iterator[KeysAndValues]:
         """Implement `mvcc.EntrySource`.  Chunks without intents may grow beyond `chunk_rows`."""
-        rest, first_rows = mvcc.engine_span(reader, span), chunk_rows
-        follows_dead = bool(self._known.spans) and self._known.ends_at(span.start)
-        # Most spans of blocks have no newer rows.  An empty gap between two dead spans is still scanned, which joins them.
-        if self._blocks is not None and not follows_dead and reader.empty_until(DELTA, *rest) >= rest.end:
-            return
         finder = _RunFinder(self._known, self._blocks, span, self._oldest_visible, reverse=reverse)
-        if reverse and follows_dead:
+        rest, first_rows = mvcc.engine_span(reader, span), chunk_rows
+        if reverse and self._known.ends_at(span.start):
             # The engine may have many deleted entries below.  It steps over them unless the scan starts at a key and reads small chunks.
             lowest = reader.first(DELTA, *rest)
             rest, first_rows = Span(rest.end if lowest is None else lowest[0], rest.end), min(chunk_rows, SINGLE_ROWS)
