@@ -6,7 +6,7 @@
     Parameter                         parameter                 parameter_of
     Anonymous, also for `+`, …        call, call_by_key         call_of, overload_of, arguments_of, routine_of
     Case                              case_of                   branches_of, else_of
-    And, Or                           balanced                  conjuncts_of
+    And, Or                           balanced                  conjuncts_of, disjuncts_of
     Not, Is, Cast, EQ, LT, …          mark, null_test           arguments_of
     In, Coalesce                      mark                      arguments_of
     Filter, Window                    `scalars.calls`           `call_clauses`
@@ -224,11 +224,19 @@ def engine_text(text: str, type_: SqlType) -> exp.Expr:
 
 def conjuncts_of(condition: exp.Expr | None) -> list[exp.Expr]:
     """Split a condition into the parts that AND joins.  Return [] for None."""
-    parts: list[exp.Expr] = []
-    pending = [condition] if condition is not None else []
+    return [] if condition is None else _operands(condition, exp.And)
+
+
+def disjuncts_of(condition: exp.Expr) -> list[exp.Expr]:
+    """Split a condition into the parts that OR joins."""
+    return _operands(condition, exp.Or)
+
+
+def _operands(condition: exp.Expr, connector: type[exp.Connector]) -> list[exp.Expr]:
+    parts, pending = [], [condition]
     while pending:
         part = pending.pop()
-        if isinstance(part, exp.And):
+        if isinstance(part, connector):
             pending += (part.expression, part.this)
         else:
             parts.append(part)

@@ -27,9 +27,10 @@ from dsdb.sql.parse.trees import copy_of, find_all, walk
 from dsdb.sql.types.sql_type import BOOL, SqlType
 from dsdb.storage.datum import Datum, Kind
 
-_MIRRORED: dict[type[exp.Expr], type[exp.Expr]] = {exp.EQ: exp.EQ, exp.LT: exp.GT, exp.LTE: exp.GTE, exp.GT: exp.LT, exp.GTE: exp.LTE}
+MIRRORED: dict[type[exp.Expr], type[exp.Expr]] = {exp.EQ: exp.EQ, exp.LT: exp.GT, exp.LTE: exp.GTE, exp.GT: exp.LT, exp.GTE: exp.LTE}
+"""Each comparison with its operands swapped."""
 _INCLUSIVE: dict[type[exp.Expr], type[exp.Expr]] = {exp.LT: exp.LTE, exp.LTE: exp.LTE, exp.GT: exp.GTE, exp.GTE: exp.GTE}
-_COMPARED = (*_MIRRORED, exp.NEQ, exp.NullSafeEQ, exp.NullSafeNEQ, exp.In, exp.Is, exp.Not, exp.And, exp.Or)
+_COMPARED = (*MIRRORED, exp.NEQ, exp.NullSafeEQ, exp.NullSafeNEQ, exp.In, exp.Is, exp.Not, exp.And, exp.Or)
 """Nodes that treat equal values alike.  Others may tell 1.5 from 1.50."""
 
 
@@ -70,10 +71,10 @@ def _comparisons(node: exp.Expr) -> Iterator[_Comparison]:
         yield _Comparison(node.this, exp.EQ, [constant_of(item) for item in node.expressions])
     elif isinstance(node, exp.NullSafeEQ) and is_constant(node.expression) and constant_of(node.expression) is not None:
         yield _Comparison(node.this, exp.EQ, [constant_of(node.expression)])
-    elif type(node) in _MIRRORED and is_constant(node.expression):
+    elif type(node) in MIRRORED and is_constant(node.expression):
         yield _Comparison(node.this, type(node), [constant_of(node.expression)])
-    elif type(node) in _MIRRORED and is_constant(node.this):
-        yield _Comparison(node.expression, _MIRRORED[type(node)], [constant_of(node.this)])
+    elif type(node) in MIRRORED and is_constant(node.this):
+        yield _Comparison(node.expression, MIRRORED[type(node)], [constant_of(node.this)])
     elif isinstance(node, exp.Not) and type_of(node.this) == BOOL:
         yield _Comparison(node.this, exp.EQ, [False])
     elif type_of(node) == BOOL:

@@ -10,7 +10,7 @@ A row is a tuple.  Scalars are bound trees (`dsdb.sql.bind.bound`) over the colu
 is a parameter there (`Arguments`), and a sub-query is a node with a `Subplan`.
 
 Invariants:
-- A tree holds no parameter's value, and no run changes it.
+- A tree holds no parameter's value, and no run changes it.  It serves only the runs for which its `Assumptions` hold.
 - The two sides of an `Adaptive` have no effects, and give the same rows.
 
 Not here: how a tree is chosen (`tree`), and how it runs (`dsdb.sql.execute.operators`).
@@ -41,7 +41,8 @@ from dsdb.storage.datum import Datum
 class Estimate(NamedTuple):
     """The expected work of one run of an operator, with its sources.  A cost of 1 is that of scanning one row.
 
-    startup: the part of the cost that comes before the first row.  is_single: it certainly gives at most one row.
+    rows: less than one if most runs give none.  startup: the part of the cost that comes before the first row.
+    is_single: it certainly gives at most one row.
     """
 
     rows: float
@@ -52,6 +53,13 @@ class Estimate(NamedTuple):
     def cost_of_first(self, rows: float) -> float:
         """Return the cost of giving only the first rows."""
         return self.startup + (self.cost - self.startup) * min(rows / max(self.rows, 1.0), 1.0)
+
+
+class EngineWork(NamedTuple):
+    """What the engine would do in place of a scan.  cells: the values that it reads.  pairs: the rows that it tests for each outer row."""
+
+    cells: float
+    pairs: float
 
 
 class Operator(msgspec.Struct, frozen=True, kw_only=True, eq=False):
@@ -108,11 +116,16 @@ class Scan(Operator, frozen=True, kw_only=True, eq=False):
     access: KeyAccess
     conditions: tuple[exp.Expr, ...]
     wanted: frozenset[int]
+    in_engine: EngineWork
     share: float = 1.0
     index: IndexPath | None = None
     is_covering: bool = False
+    entry_conditions: tuple[exp.Expr, ...] = ()
+    """Those of the conditions that are tested on the entries of the index, before their rows are fetched."""
     is_ordered: bool = False
     is_backwards: bool = False
+    merged: int = 0
+    """The number of first key columns that do not count for the order (`KeyOrder`)."""
     lock: RowWait | None = None
     strength: LockStrength = LockStrength.UPDATE
     is_for_write: bool = False
@@ -132,6 +145,8 @@ class EngineQuery(Operator, frozen=True, kw_only=True, eq=False):
     stages: Callable[[], SelectPlan]
     is_correlated: bool
     by_rows: Callable[[], Operator] | None = None
+    own_cost: float = 0.0
+    """What it would add to the cost of a larger query in the engine."""
 
 
 class Adaptive(Operator, frozen=True, kw_only=True, eq=False):
@@ -140,11 +155,8 @@ class Adaptive(Operator, frozen=True, kw_only=True, eq=False):
     by_rows: Operator
     in_engine: EngineQuery
     budget: int
-
-    @property
-    def is_unlikely(self) -> bool:
-        """Whether the rows are expected to cost more than the budget, so that the first run goes to the engine at once."""
-        return self.estimate.cost > self.budget
+    is_unlikely: bool
+    """Whether the rows are expected to cost more than the budget, so that the first run goes to the engine at once."""
 
 
 class CteScan(Operator, frozen=True, kw_only=True, eq=False):
@@ -200,14 +212,18 @@ class Aggregate(Unary, frozen=True, kw_only=True, eq=False):
     keys: tuple[exp.Expr, ...]
     sets: tuple[frozenset[str], ...]
     aggregates: tuple[exp.Expr, ...]
+    presorted: tuple[int, ...] = ()
+    """The places of the keys by which the rows come sorted.  It gives the groups whenever these change."""
 
 
 class Window(Unary, frozen=True, kw_only=True, eq=False):
-    """Adds a column for each of some calls with OVER, which have the same PARTITION BY and ORDER BY."""
+    """Adds a column for each of some calls with OVER, which have the same PARTITION BY and ORDER BY.  Both are elements of an order."""
 
     partition: tuple[exp.Expr, ...]
     order: tuple[exp.Expr, ...]
     calls: tuple[exp.Expr, ...]
+    presorted: int = 0
+    """By how many first keys of both the rows come sorted.  It gives rows whenever these change."""
 
 
 class EngineStep(Unary, frozen=True, kw_only=True, eq=False):
@@ -218,9 +234,10 @@ class EngineStep(Unary, frozen=True, kw_only=True, eq=False):
 
 
 class Sort(Unary, frozen=True, kw_only=True, eq=False):
-    """Sorts rows.  order: elements of ORDER BY."""
+    """Sorts rows.  order: elements of ORDER BY.  presorted: by how many of them the rows come sorted, which makes it incremental."""
 
     order: tuple[exp.Expr, ...]
+    presorted: int = 0
 
 
 class Distinct(Unary, frozen=True, kw_only=True, eq=False):
@@ -355,10 +372,21 @@ class HashJoin(Unary, frozen=True, kw_only=True, eq=False):
     kind: JoinKind
 
 
+class MergeJoin(HashJoin, frozen=True, kw_only=True, eq=False):
+    """A join whose sides both come sorted by their first key, so that it holds only the inner rows for one batch of the source.
+
+    arguments: give the inner plan the source's first key, at which it begins.
+    """
+
+    arguments: Arguments
+    is_descending: bool
+
+
 class Append(Operator, frozen=True, kw_only=True, eq=False):
-    """Gives the rows of one source after another."""
+    """Gives the rows of one source after another.  order: all sources have it, and their rows are merged."""
 
     sources: tuple[Operator, ...]
+    order: tuple[exp.Expr, ...] = ()
 
 
 class SetOperation(Unary, frozen=True, kw_only=True, eq=False):

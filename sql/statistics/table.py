@@ -14,13 +14,16 @@ import msgspec
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb.storage.datum import Datum
+from dsdb.sql.types.sql_type import SqlType
+from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.row_arrow import LayoutColumn, array_to_datums, field_name
 
-COMMON_MAX = 16
+COMMON_MAX = 64
 """Most common values in a column's statistics."""
 COMMON_LEAST = 10
 """A common value has at least so many rows of the sample.  Fewer may be chance."""
+HISTOGRAM_PARTS = 100
+"""As in PostgreSQL.  Each part has some 80 rows of the sample."""
 _DEVIATIONS = 4
 """A common value of a column with more than COMMON_MAX values exceeds the average frequency by so many standard deviations."""
 
@@ -97,6 +100,27 @@ class TableStatistics(msgspec.Struct, frozen=True, array_like=True, dict=True):
             found = self._common[column.column_id] = list(zip(values, () if known is None else known.common_shares))
         return found
 
+    def histogram_of(self, column: LayoutColumn) -> list[Any]:
+        """Return ascending values, between which lie equal numbers of the rows whose values are not common.  See `has_histogram`."""
+        if column.column_id not in self._histograms:
+            rows, name = self.sample_rows, field_name(column.column_id)
+            sampled = [] if rows is None or name not in rows.column_names else array_to_datums(column, rows.column(name).combine_chunks())
+            common = {value for value, _ in self.common_of(column)}
+            # NaN has no place in the order.
+            present: list[Any] = [value for value in sampled if value is not None and value == value]
+            values = sorted([value for value in present if value not in common] or present)
+            parts = min(HISTOGRAM_PARTS, len(values))
+            bounds = [values[at * (len(values) - 1) // parts] for at in range(parts + 1)] if values else []
+            if bounds:
+                known: list[Any] = [each for each in self.bounds_of(column) if each is not None and each == each and each not in common]
+                bounds[0], bounds[-1] = min([bounds[0], *known]), max([bounds[-1], *known])
+            self._histograms[column.column_id] = bounds
+        return self._histograms[column.column_id]
+
+    @cached_property
+    def _histograms(self) -> dict[int, list[Any]]:
+        return {}
+
     @cached_property
     def estimates(self) -> dict[Any, tuple[Any, Any]]:
         """Cache of the planner's estimates from these statistics (`dsdb.sql.plan.estimates.estimate`)."""
@@ -105,6 +129,11 @@ class TableStatistics(msgspec.Struct, frozen=True, array_like=True, dict=True):
     @cached_property
     def _common(self) -> dict[int, list[tuple[Datum, float]]]:
         return {}
+
+
+def has_histogram(type_: SqlType) -> bool:
+    """Tell whether Python's order of a type's datums is that of its values."""
+    return type_.kind not in (Kind.INTERVAL, Kind.ARRAY, Kind.ROW) and not type_.has_key_bytes
 
 
 def common_values(column: LayoutColumn, sample: pa.ChunkedArray) -> tuple[tuple[float, ...], pa.Table]:

@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 
 from dsdb.sql.types.collation import order_of
 from dsdb.sql.types.record_format import shape_of
-from dsdb.sql.types.sql_type import CASTS, TEXT, Conversion, SqlType
+from dsdb.sql.types.sql_type import CASTS, TEXT, Conversion, SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.arrays import Array, shape_key
 from dsdb.storage.datum import Datum, Kind
@@ -86,6 +86,20 @@ def _array_bytes(item_form: KeyForm) -> Callable[[Array], bytes]:
 def keeps_keys(source: SqlType, target: SqlType) -> bool:
     """Tell whether a cast leaves the keys of values as they are."""
     return (cast := CASTS.get((source.name, target.name))) is not None and cast.keeps_keys
+
+
+def keeps_order(source: SqlType, target: SqlType) -> bool:
+    """Return whether a cast changes no datum, or no key."""
+    if keeps_keys(source, target):
+        return True
+    if source.is_integer and target.is_integer:
+        return target.name >= source.name
+    if source.name is TypeName.REAL and target.name is TypeName.DOUBLE:
+        return True
+    if source.name is TypeName.DECIMAL and target.name is TypeName.DECIMAL:
+        return target.precision is None
+    texts = (TypeName.TEXT, TypeName.VARCHAR)
+    return source == target or (source.name in texts and target.name in texts and target.length is None and compare_alike(source, target))
 
 
 def compare_alike(one: SqlType, other: SqlType, *, only_equality: bool = False) -> bool:

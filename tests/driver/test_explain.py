@@ -61,8 +61,8 @@ def test_explain_analyze_times_operators(connection: Connection) -> None:
 
 def test_explain_analyze_tells_when_the_rows_were_given_up(connection: Connection) -> None:
     connection.execute("RESET executor")
-    # Two bounds promise few rows.
-    query = f"SELECT sum(v) FROM t WHERE id BETWEEN 0 AND {ROWS}"
+    # Two bounds that the planner does not compute promise few rows.
+    query = f"SELECT sum(v) FROM t WHERE id BETWEEN 0 AND repeat('{ROWS}', 1)::int"
     assert text(connection, f"EXPLAIN {query}").startswith("Aggregate")
     gateway, leaf = json.loads(text(connection, f"EXPLAIN (ANALYZE, FORMAT JSON) {query}"))
     assert gateway["lines"][-2] == "Executor: the engine, after the rows were given up"

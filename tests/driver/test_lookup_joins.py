@@ -93,3 +93,16 @@ def test_a_lookup_join_reads_only_matching_rows(connection: Connection, query: s
 def test_a_lookup_join_without_keys_reads_nothing(connection: Connection) -> None:
     told = analysed(connection, "SELECT * FROM orders o JOIN lines l ON o.id = l.order_id WHERE o.id = -1")
     assert re.search(r"on lines .*never executed", told), told
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT * FROM orders o JOIN lines l ON o.id = l.order_id WHERE o.customer = 7",
+        "SELECT * FROM lines WHERE order_id IN (SELECT id FROM orders WHERE customer = 7)",
+    ],
+)
+def test_the_engine_finds_the_few_rows_that_look_up_others(connection: Connection, query: str) -> None:
+    told = analysed(connection, query)
+    assert "Custom Scan (Engine)" in told, told
+    assert re.search(rf"Index Scan using lines_pkey .* rows={LINES} loops={ORDERS // 1_000}\)", told), told

@@ -22,9 +22,11 @@ from dsdb.sql.catalog.descriptors import (
 from dsdb.sql.execute.engine.query_engine import EngineLimits, QueryEngine
 from dsdb.sql.execute.engine_queries.select import QueryRun
 from dsdb.sql.parse.parser import parse_statements
+from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.engine.select import SelectPlan, plan_select
 from dsdb.sql.plan.estimates.estimate import nothing_known
 from dsdb.sql.plan.explain.stages import explain_stages, text_lines
+from dsdb.sql.plan.rewrites.rules import rewrite
 from dsdb.sql.plan.runs.strategy import choose_strategy
 from dsdb.sql.ports.table_scan import TableScan
 from dsdb.sql.ports.transactions import ExchangeStage, LeafStage
@@ -274,7 +276,7 @@ class SelectSession:
         types = ParameterTypes([type_ for type_, _ in parameters])
         context = BindContext(parameters=types, parameter_count=statement.parameters)
         assert not hasattr(statement.tree, "statement"), "not a query"
-        return plan_select(bind_whole_query(statement.tree, CATALOG, 1, context))  # type: ignore[arg-type]
+        return plan_select(rewrite(bind_whole_query(statement.tree, CATALOG, 1, context), Assumptions(None), uses_indexes=True))
 
     async def query(self, sql: str, *parameters: tuple[SqlType, Datum]) -> list[Row]:
         return (await self.result(sql, *parameters))[1]

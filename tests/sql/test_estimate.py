@@ -14,7 +14,8 @@ from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.bind.scalars.coerce import ParameterTypes
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.plan.engine.select import LeafPlan, plan_select
-from dsdb.sql.plan.estimates.estimate import OTHER_SHARE, ROWS_DEFAULT, LeafEstimate, distinct_left, joined_rows
+from dsdb.sql.plan.estimates.estimate import LeafEstimate
+from dsdb.sql.plan.estimates.selectivity import EQUAL_SHARE, OTHER_SHARE, ROWS_DEFAULT, distinct_left
 from dsdb.sql.statistics.gathering import SAMPLE_BYTES, Gathering
 from dsdb.sql.statistics.table import TableStatistics
 from dsdb.sql.table.table_rows import rows_of
@@ -185,7 +186,6 @@ def test_joins_are_estimated_from_their_keys() -> None:
     distinct = LeafEstimate(few, [NOW], statistics(), None).distinct(name)
     assert distinct is not None
     assert off_by(distinct, counted("city = 'city 3'", "count(DISTINCT part)")) < 3
-    assert joined_rows(1_000, 100, 50_000, 2_000) == 25_000
     assert distinct_left(100, 50, 10_000) == pytest.approx(39.4, abs=1)
 
 
@@ -200,10 +200,10 @@ def test_statistics_of_a_small_table_use_all_rows() -> None:
 def test_defaults_apply_without_statistics() -> None:
     estimate = LeafEstimate(leaf("part = 5 AND price > 3"), [NOW], None, None)
     assert (estimate.rows_read, estimate.is_known) == (ROWS_DEFAULT, False)
-    assert estimate.rows == pytest.approx(ROWS_DEFAULT * 0.1 * OTHER_SHARE)
+    assert estimate.rows == pytest.approx(ROWS_DEFAULT * EQUAL_SHARE * OTHER_SHARE)
     seen = LeafEstimate(leaf("part = 5"), [NOW], None, 70_000)
     assert (seen.rows_read, seen.is_known) == (70_000, True)
-    assert seen.rows == pytest.approx(7_000)
+    assert seen.rows == pytest.approx(70_000 * EQUAL_SHARE)
 
 
 def test_analyzing_some_columns_keeps_the_statistics_of_others() -> None:

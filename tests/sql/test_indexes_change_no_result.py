@@ -5,6 +5,7 @@ DSDB_INDEX_SEEDS=200 runs more seeds.
 
 import os
 import random
+import re
 from collections.abc import Sequence
 
 import pytest
@@ -80,7 +81,20 @@ class Writer:
         chosen = self.random
         column = chosen.choice(list(COLUMNS))
         name, value = prefix + column, self.value(column)
-        match chosen.randrange(9):
+        match chosen.randrange(15):
+            case 9:
+                return f"({self.condition(prefix)} OR {self.condition(prefix)})"
+            case 10:
+                return f"({self.condition(prefix)} AND {self.condition(prefix)} OR NOT {self.condition(prefix)})"
+            case 11:
+                other = chosen.choice(["h", "id"])
+                return f"({name}, {prefix}{other}) {chosen.choice(['<', '>=', '>'])} ({value}, {self.value(other)})"
+            case 12:
+                return prefix + chosen.choice(
+                    ["g", "g IS FALSE", "b ^@ 'x'", "b ~ '^xy?'", "n > 1", "a < 2.5", "d = 0", f"{column} <> {value}"]
+                )
+            case 13:
+                return f"{prefix}\"E f\" {chosen.choice('<=>')} TIMESTAMP '2024-02-29 {chosen.choice(['00', '12'])}:00'"
             case 0 | 1 | 2:
                 return f"{name} = {value}"
             case 3:
@@ -106,7 +120,31 @@ class Writer:
         """Return a query, and whether its rows come in order."""
         chosen = self.random
         columns = ", ".join(chosen.sample(list(COLUMNS), chosen.randint(1, 3)))
-        match chosen.randrange(8):
+        key, way = chosen.choice(["a", "b", "c", "h", "n", "id"]), chosen.choice(["", " DESC", " NULLS FIRST", " DESC NULLS LAST"])
+        # Equal values of `n` have several spellings.
+        shown, limit = "count(*)" if key == "n" else key, f"LIMIT {chosen.randint(1, 9)}"
+        match chosen.randrange(14):
+            case 8:
+                return f"SELECT {shown}, sum(a), max(id) FROM %{self.where()} GROUP BY {key} ORDER BY {key}{way} {limit}", True
+            case 9:
+                window = chosen.choice([f"PARTITION BY {key} ORDER BY id", f"ORDER BY {key}{way}, id"])
+                call = chosen.choice(["row_number()", "sum(a)", "lag(id)", "lead(id)"])
+                return f"SELECT id, {call} OVER ({window}) FROM %{self.where()} ORDER BY {key}{way}, id {limit}", True
+            case 10:
+                sides = [f"SELECT {key} AS k, id FROM %{self.where()}" for _ in range(2)]
+                return f"SELECT id FROM ({sides[0]} UNION ALL {sides[1]}) s ORDER BY k{way}, id {limit}", True
+            case 11:
+                among = chosen.choice(["x.a IN (SELECT y.h FROM % y{})", "(x.a, x.b) IN (SELECT y.a, y.b FROM % y{})"])
+                return f"SELECT x.id FROM % x WHERE {among.format(self.where('y.'))} AND {self.condition('x.')}", False
+            case 12:
+                tests = f"y.{key} = x.{key} AND {self.condition('y.')}"
+                return f"SELECT x.id FROM % x WHERE EXISTS (SELECT FROM % y WHERE {tests}) ORDER BY x.id {limit}", True
+            case 13:
+                join = f"% x {chosen.choice(['', 'LEFT '])}JOIN % y ON y.{key} = x.{key}"
+                return (
+                    f"SELECT x.id, y.id FROM {join}{self.where('x.')} ORDER BY x.{key}{way}, x.id, y.id LIMIT {chosen.choice([5, 900])}",
+                    True,
+                )
             case 0 | 1:
                 return f"SELECT {chosen.choice(['*', columns])} FROM %{self.where()}", False
             case 2 | 3:
@@ -138,6 +176,10 @@ class Writer:
                 column = chosen.choice(list(COLUMNS)[1:-1])
                 returning = " RETURNING id" if chosen.random() < 0.5 else ""
                 return f"UPDATE % SET {column} = {self.value(column)}{self.where()}{returning}"
+
+
+def named(statement: str, table: str) -> str:
+    return re.sub(r"%(?! \d)", table, statement)
 
 
 async def outcome(database: LocalDatabase, session: SessionState, statement: str, *, in_order: bool) -> list[str]:
@@ -176,15 +218,17 @@ async def compare_in(database: LocalDatabase, writer: Writer) -> None:
         await database.run(session, index)
     if writer.random.random() < 0.5:
         await database.run(session, "ANALYZE i")
+    # The row executor is tried only where it is likely to win, unless it is forced.
+    await database.run(session, f"SET executor = {writer.random.choice(['auto', 'rows'])}")
     is_open = False
     for _ in range(STATEMENTS):
         statement, in_order = (writer.change(), False) if writer.random.random() < 0.25 else writer.query()
         if writer.random.random() < 0.1:
             await database.run(session, "COMMIT" if is_open else "BEGIN")
             is_open = not is_open
-        with_indexes, plain = [await outcome(database, session, statement.replace("%", table), in_order=in_order) for table in "ip"]
+        with_indexes, plain = [await outcome(database, session, named(statement, table), in_order=in_order) for table in "ip"]
         if with_indexes != plain:
-            plan = await outcome(database, session, "EXPLAIN " + statement.replace("%", "i"), in_order=True)
+            plan = await outcome(database, session, "EXPLAIN " + named(statement, "i"), in_order=True)
             assert with_indexes == plain, "\n".join([statement, *indexes, *plan])
         if len(plain) == 1 and len(plain[0]) == 5 and is_open:
             await database.run(session, "ROLLBACK")

@@ -14,7 +14,7 @@ from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
 from dsdb.sql.parse.parser import parse_expression
-from dsdb.sql.plan.access.spans import SPANS_MAX, KeyAccess, key_access, spans_of
+from dsdb.sql.plan.access.spans import SPANS_MAX, KeyAccess, key_access, skipping_access
 from dsdb.sql.table.table_rows import primary_key, rows_of
 from dsdb.sql.types.sql_type import INT, TEXT, SqlType, TypeName
 from dsdb.storage.datum import Datum
@@ -79,16 +79,19 @@ def access_of(condition: str, table: TableDescriptor = ABC, parameters: Sequence
         ("a + 1 = 2", 1, 1),
         ("a = 5000000000", 1, 0),
         ("a = b", 1, 1),
-        ("a = 1.5", 1, 1),
-        ("a <> 1", 1, 1),
+        ("a = 1.5", 0, 1),
+        ("a > 1.5", 1, 1),
+        ("(a, b) > (1, 2)", 2, 0),
+        ("a = 1 AND b = 2 AND c LIKE 'x%'", 1, 1),
+        ("a <> 1", 2, 0),
         ("a = 1 OR b = 2", 1, 1),
         ("NOT (a = 1)", 1, 1),
         ("(a, b) IN ((1, 2), (3, 4), (1, 2))", 2, 0),
         ("(b, a) IN ((1, 2), (3, 4)) AND c = 'x'", 2, 0),
         ("(a, b) IN ((1, 2), (3, NULL)) AND c > 'x'", 1, 0),
-        ("(a, c) IN ((1, 'x'), (3, 'y'))", 1, 1),
-        ("(a, b) IN ((1, 2), (3, d))", 1, 1),
-        ("(a = 1 AND b = 2) OR (a = 3 AND b > 2)", 1, 1),
+        ("(a, c) IN ((1, 'x'), (3, 'y'))", 2, 1),
+        ("(a, b) IN ((1, 2), (3, d))", 2, 1),
+        ("(a = 1 AND b = 2) OR (a = 3 AND b > 2)", 2, 0),
     ],
 )
 def test_conditions_become_spans_or_remain(condition: str, spans: int, residual: int) -> None:
@@ -130,19 +133,28 @@ def test_the_number_of_spans_of_several_lists_is_bounded() -> None:
 
 
 def test_without_conditions_the_span_has_all_keys() -> None:
-    assert spans_of(ABC, [], (), POSITIONS) == ((rows_of(ABC).span,), ())
+    assert key_access(ABC, [], POSITIONS).spans(()) == (rows_of(ABC).span,)
 
 
 values = st.integers(min_value=-2, max_value=3)
 texts = st.sampled_from(["", "a", "b", "ab"])
-operators = st.sampled_from(["=", "<", "<=", ">", ">="])
+operators = st.sampled_from(["=", "<", "<=", ">", ">=", "<>"])
+PATTERNS = ["LIKE 'a%'", "LIKE 'a_'", "LIKE '%b'", "LIKE 'ab'", "LIKE 'aab' ESCAPE 'a'", "~ '^ab?'", "~ '^a|b'", "~ '^a'", "^@ 'a'"]
 
 
 @st.composite
 def conditions(draw: st.DrawFn) -> str:
     column = draw(st.sampled_from(["a", "b", "c", "d"]))
     literal = (lambda: f"'{draw(texts)}'") if column == "c" else (lambda: str(draw(values)))
-    match draw(st.integers(min_value=0, max_value=4)):
+    match draw(st.integers(min_value=0, max_value=8)):
+        case 8:
+            return f"({draw(conditions())} AND {draw(conditions())} OR {draw(conditions())})"
+        case 7:
+            return f"({draw(st.sampled_from(['a, b', 'b, a']))}) {draw(operators)} ({draw(values)}, {draw(values)})"
+        case 6:
+            return f"{draw(st.sampled_from(['a', 'b', 'b::float8']))} {draw(operators)} {draw(values)}.{draw(st.sampled_from('05'))}"
+        case 5:
+            return f"c {draw(st.sampled_from(PATTERNS))}"
         case 4:
             rows = [f"({draw(values)}, {draw(values)})" for _ in range(draw(st.integers(min_value=1, max_value=3)))]
             return f"({draw(st.sampled_from(['a, b', 'b, a', 'a, d']))}) IN ({', '.join(rows)})"
@@ -160,7 +172,7 @@ ROWS: list[tuple[Datum, ...]] = [(a, b, c, 1, "x") for a, b, c in itertools.prod
 
 
 @given(st.lists(conditions(), min_size=1, max_size=4), st.sampled_from([ABC, DESCENDING]))
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=150, deadline=None)
 def test_spans_and_remaining_condition_select_the_same_rows(parts: list[str], table: TableDescriptor) -> None:
     context = BindContext()
     whole = bind_scalar(parse_expression(" AND ".join(parts)), Names(), context)
@@ -168,6 +180,11 @@ def test_spans_and_remaining_condition_select_the_same_rows(parts: list[str], ta
     access = key_access(table, conjuncts_of(whole), POSITIONS)
     spans = access.spans(())
     assert all(not span.is_empty for span in spans)
+    skipping = skipping_access(access, POSITIONS)
+    if skipping is not None:
+        present = {row[access.next_position] for row in ROWS}
+        access = skipping.with_skipped(sorted(present))
+        spans = access.spans(())
     assert all(one.end <= other.start for one, other in itertools.pairwise(spans))
     wanted = compile_scalar(whole, POSITIONS)
     residual = [compile_scalar(part, POSITIONS) for part in access.residual]

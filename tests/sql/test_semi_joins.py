@@ -98,7 +98,7 @@ def test_a_leaf_reads_only_rows_that_match_the_keys(monkeypatch: pytest.MonkeyPa
             assert list(plan_semi_joins(plan, seen(plan, t1=10, t2=10))) == ["t2"]
             assert not plan_semi_joins(plan, seen(plan, t1=10)), "the number of orders is unknown"
             assert list(plan_semi_joins(plan, seen(plan, t1=20, t2=10))) == ["t2"], "few of the users are expected"
-            assert not plan_semi_joins(plan, seen(plan, t1=200, t2=10)), "fewer orders than users of one city"
+            assert not plan_semi_joins(plan, seen(plan, t1=4_000, t2=10)), "fewer orders than users of one city"
             return await session.explain(QUERIES[0])
 
     lines = trio.run(stages)

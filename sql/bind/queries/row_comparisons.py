@@ -2,6 +2,7 @@
 
     (a, b) IN (SELECT x, y …)   ─▶   (SELECT CASE WHEN bool_or(a = x AND b = y) THEN TRUE
                                                   WHEN bool_or((a = x AND b = y) IS NULL) THEN NULL ELSE FALSE END FROM (SELECT x, y …))
+                                  or, where NULL counts as false, EXISTS (SELECT FROM (SELECT x, y …) WHERE a = x AND b = y)
     (a, b) = (SELECT x, y …)    ─▶   (SELECT a = x AND b = y FROM (SELECT x, y …))
 
 Invariants:
@@ -20,21 +21,26 @@ from dsdb.sql.parse.trees import copy_of, walk
 _COMPARISONS = (exp.EQ, exp.NEQ, exp.LT, exp.LTE, exp.GT, exp.GTE)
 
 
-def expand_rows(expr: exp.Expr) -> exp.Expr:
-    """Rewrite the comparisons of rows with sub-queries in an unbound expression.  Those inside its sub-queries are rewritten later."""
+def expand_rows(expr: exp.Expr, *, is_filter: bool = False) -> exp.Expr:
+    """Rewrite the comparisons of rows with sub-queries in an unbound expression.  Those inside its sub-queries are rewritten later.
+
+    is_filter: it matters only whether the expression is true.
+    """
     if not any(_expansion(node) is not None for node in _own_nodes(expr)):
         return expr
-    return _expanded(copy_of(expr))
+    return _expanded(copy_of(expr), is_filter=is_filter)
 
 
 def _own_nodes(expr: exp.Expr) -> Sequence[exp.Expr]:
     return list(walk(expr, prune=lambda node: isinstance(node, exp.Query) and node is not expr))
 
 
-def _expanded(expr: exp.Expr) -> exp.Expr:
+def _expanded(expr: exp.Expr, *, is_filter: bool) -> exp.Expr:
+    below = walk(expr, prune=lambda node: not isinstance(node, exp.And | exp.Or | exp.Paren))
+    filters = set(map(id, below if is_filter else ()))
     # Go from the leaves up, so that a replacement contains rewritten operands.
     for node in reversed(_own_nodes(expr)):
-        replacement = _expansion(node)
+        replacement = _expansion(node, is_filter=id(node) in filters)
         if replacement is not None:
             if node is expr:
                 return replacement
@@ -42,7 +48,7 @@ def _expanded(expr: exp.Expr) -> exp.Expr:
     return expr
 
 
-def _expansion(node: exp.Expr) -> exp.Expr | None:
+def _expansion(node: exp.Expr, *, is_filter: bool = False) -> exp.Expr | None:
     if isinstance(node, exp.In):
         query = node.args.get("query")
         if query is None and len(node.expressions) == 1 and isinstance(node.expressions[0], exp.Values):
@@ -50,12 +56,12 @@ def _expansion(node: exp.Expr) -> exp.Expr | None:
         if query is None:
             return None
         if (row := row_of(node.this)) is not None:
-            return _quantified(exp.EQ, row, query, is_any=True)
+            return _quantified(exp.EQ, row, query, is_any=True, is_filter=is_filter)
         return None if node.args.get("query") is not None else exp.In(this=copy_of(node.this), query=query)
     if isinstance(node, _COMPARISONS) and (row := row_of(node.this)) is not None:
         right = node.expression
         if isinstance(right, exp.Any | exp.All) and isinstance(right.this, exp.Query):
-            return _quantified(type(node), row, right.this, is_any=isinstance(right, exp.Any))
+            return _quantified(type(node), row, right.this, is_any=isinstance(right, exp.Any), is_filter=is_filter)
         if isinstance(right, exp.Subquery):
             return _over(_compared(type(node), row), right, _names(row))
     return None
@@ -71,8 +77,12 @@ def _compared(class_: type[exp.Expr], row: Sequence[exp.Expr]) -> exp.Expr:
     return exp.Paren(this=class_(this=exp.Tuple(expressions=[copy_of(value) for value in row]), expression=exp.Tuple(expressions=columns)))
 
 
-def _quantified(class_: type[exp.Expr], row: Sequence[exp.Expr], query: exp.Expr, *, is_any: bool) -> exp.Expr:
+def _quantified(class_: type[exp.Expr], row: Sequence[exp.Expr], query: exp.Expr, *, is_any: bool, is_filter: bool) -> exp.Expr:
     comparison = _compared(class_, row)
+    if is_any and is_filter:
+        rows = _over(exp.true(), query, _names(row)).this
+        rows.set("where", exp.Where(this=comparison))
+        return exp.Exists(this=rows)
     unknown = exp.Is(this=copy_of(comparison), expression=exp.Null())
     decisive = copy_of(comparison) if is_any else exp.Not(this=copy_of(comparison))
     answer = exp.Case(

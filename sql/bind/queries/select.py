@@ -4,7 +4,7 @@
 
 Invariants:
 - Each output column has a new engine name, by which DISTINCT ON and ORDER BY refer to it.
-- Each conjunct of WHERE is used once: as a filter of one table, or in the query.  Conditions derived from it are used in addition.
+- Each conjunct of WHERE is used once: as a filter of one table, or in the query.
 
 Not here: set operations, VALUES, WITH (`query`).
 """
@@ -19,7 +19,6 @@ from dsdb.sql.bind.bound import case_of, column, conjunction, conjuncts_of, cons
 from dsdb.sql.bind.queries.expansion import Expansions, has_set_calls, with_expansions
 from dsdb.sql.bind.queries.from_clause import bind_from, push_down, scope_of
 from dsdb.sql.bind.queries.group_by import Grouper, Grouping, GroupKey, distinct_sets, grouped_column, is_same
-from dsdb.sql.bind.queries.implied_conditions import derive_conditions
 from dsdb.sql.bind.queries.order_and_limit import ordered, with_limits
 from dsdb.sql.bind.queries.outer_aggregates import lift_above_groups
 from dsdb.sql.bind.queries.output_names import output_name
@@ -77,7 +76,6 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
         select = inline_windows(select, lambda part: state.scalar(part, scope, Clause.ORDER_BY))
     where = select.args.get("where")
     conditions = conjuncts_of(state.condition(where.this, scope, Clause.WHERE)) if where else []
-    conditions += [more for condition in conditions for more in derive_conditions(condition, item.filterable)]
     conditions = push_down(conditions, item.filterable)
     items = _items(state, select.expressions, scope, Clause.SELECT)
     orders = _orders(state, select, scope, items)

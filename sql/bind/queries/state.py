@@ -61,6 +61,7 @@ class Clause(enum.Enum):
 
 
 _WITH_AGGREGATES = frozenset({Clause.SELECT, Clause.HAVING, Clause.ORDER_BY})
+_FILTERS = frozenset({Clause.WHERE, Clause.JOIN, Clause.POLICY})
 _WITH_WINDOWS = frozenset({Clause.SELECT, Clause.ORDER_BY})
 
 
@@ -255,7 +256,7 @@ class QueryState:
         )
         scope.clause_without_aggregates = None if allows_aggregates else clause.value
         try:
-            bound = bind_scalar(expand_rows(expr), scope, context, expected=expected)
+            bound = bind_scalar(expand_rows(expr, is_filter=clause in _FILTERS), scope, context, expected=expected)
             return move_outer_aggregates(bound, scope, self.engine_name) if scope.parent is not None or scope.aggregates else bound
         finally:
             scope.clause_without_aggregates = before

@@ -14,7 +14,6 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import column, column_for, conjunction, conjuncts_of, mark, null_test
 from dsdb.sql.bind.queries.from_clause import bind_joins, push_down, scope_of
-from dsdb.sql.bind.queries.implied_conditions import derive_conditions
 from dsdb.sql.bind.queries.scope import BoundQuery, FromItem, QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
 from dsdb.sql.bind.relational import Output, Quantified, Select, SubQuery, filler
@@ -51,7 +50,6 @@ def bind_change(state: QueryState, binder: TableBinder, node: exp.Expr, outer: E
     lifted = _lift_queries(write)
     conditions += [] if cursor is None else current_row_conditions(write, cursor)  # they need no right to read the key
     conditions = [*write.relation.restrict((command, SELECT) if is_read else (command,)), *map(write.relation.expanded, conditions)]
-    conditions += [more for condition in conditions for more in derive_conditions(condition, item.filterable)]
     action = write.checked(action, is_read=is_read) if command == UPDATE else action
     source, names = _source(write, item, push_down(conditions, item.filterable), lifted)
     return write.query(command, source, [action], names, may_repeat_rows=bool(others) and not write.table.is_view)

@@ -42,7 +42,7 @@ class _Read(NamedTuple):
 
 
 @types.coroutine
-def _suspend(message: object) -> Generator[object, Any, Any]:
+def suspend(message: object) -> Generator[object, Any, Any]:
     """Pass a message to whoever drives the coroutine, and return the answer."""
     return (yield message)
 
@@ -51,10 +51,10 @@ class _BatchedReader:
     """Implements `Reader` for runs that are in step."""
 
     def get(self, keys: Sequence[bytes]) -> Any:
-        return _suspend(_Read(_GET, keys))
+        return suspend(_Read(_GET, keys))
 
     def scan_many(self, scans: Sequence[SpanScan]) -> Any:
-        return _suspend(_Read(_SCAN, scans))
+        return suspend(_Read(_SCAN, scans))
 
 
 BATCHED = _BatchedReader()
@@ -63,7 +63,7 @@ BATCHED = _BatchedReader()
 def call_in_step(function: VectorFunction, run: Run, rows: Sequence[Row]) -> Awaitable[list[Any]]:
     """Call a function for rows of arguments, together with those of the other runs if this one is in step."""
     if run.reader is BATCHED:
-        return _suspend(_Read(function, rows))
+        return suspend(_Read(function, rows))
     return call_for_rows(run.execution.services.engine.python, function, rows)
 
 
@@ -83,7 +83,7 @@ async def for_each(rows: Sequence[Row], run: Run, work: Callable[[Row, Run], Cor
                 try:
                     message = coroutines[at].send(answer)
                     while type(message) is not _Read:
-                        message = coroutines[at].send(await _suspend(message))  # it is for trio
+                        message = coroutines[at].send(await suspend(message))  # it is for trio
                 except StopIteration as end:
                     results[at] = end.value
                 else:

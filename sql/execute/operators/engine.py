@@ -97,6 +97,7 @@ def compile_engine_step(step: EngineStep, compile_: Compile) -> Producer:
     source = compile_(step.source)
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        run.meter.spend(ENGINE_COST)
         found, execution = await gathered(source, run, step.inputs), run.execution.with_parameters(run.values)
         table = await table_of(Result("", columns=step.inputs, rows=found), execution) if isinstance(found, list) else found
         given = GivenTable(number=0, name="", columns=tuple([(each.name, each.type) for each in step.inputs]), table=table)

@@ -1,4 +1,4 @@
-"""Operators that need all rows before they give the first: Sort and Aggregate."""
+"""Sort and Aggregate.  They need all rows before they give the first, or, if these come sorted by some keys, all with equal keys."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypeAlias
@@ -21,6 +21,8 @@ ROWS_AT_ONCE_MAX = 10_000
 
 OfGroup: TypeAlias = Callable[[Sequence[Row], Run], Awaitable[Any]]
 """Returns the value of an aggregate for the rows of a group."""
+Process: TypeAlias = Callable[[Sequence[Row], Sequence[Row]], Awaitable[int]]
+"""Takes rows and their keys, gives what it makes of them, and returns how many more its consumer wants."""
 
 
 def sorter(order: Sequence[SortKey]) -> Callable[[Sequence[Row]], list[int]]:
@@ -42,30 +44,51 @@ def sorter(order: Sequence[SortKey]) -> Callable[[Sequence[Row]], list[int]]:
     return numbers_of
 
 
-async def with_keys(source: Producer, keys: Step, run: Run) -> tuple[list[Row], list[Row]]:
-    """Return all rows of a source, and their keys."""
-    rows: HeldRows[Row] = HeldRows("the rows that the statement sorts or groups need")
-    found: list[Row] = []
+def sorted_key(keys: Sequence[Scalar], places: Sequence[int]) -> Callable[[Row], object] | None:
+    """Return the function from the values of some keys to the part by which rows come sorted; None if there is none."""
+    pick, key_of = picker(places), equality_key([type_of(keys[place]) for place in places])
+    return (lambda values: key_of(pick(values))) if places else None
+
+
+async def in_runs(source: Producer, keys: Step, run_of: Callable[[Row], object] | None, run: Run, process: Process, wanted: int) -> int:
+    """Process the rows of a source in parts, each of which has all rows with the same `sorted_key`; without one, all at once."""
+    what = "the rows that the statement sorts or groups need"
+    rows, values = HeldRows[Row](what), list[Row]()
 
     async def take(batch: Sequence[Row]) -> int:
+        nonlocal rows, values, wanted
+        before = len(values)
         rows.take(batch)
-        found.extend(await keys(batch, run))
-        return ALL
+        values += await keys(batch, run)
+        if run_of is None or not values:
+            return ALL
+        last, cut = run_of(values[-1]), len(values) - 1
+        while cut >= max(before, 1) and run_of(values[cut - 1]) == last:
+            cut -= 1
+        if cut >= max(before, 1):
+            wanted = await process(rows[:cut], values[:cut])
+            rows, values = HeldRows[Row](what, rows[cut:]), values[cut:]
+        # Only the next row shows that a run has ended.
+        return min(wanted + 1, ALL) if wanted > 0 else 0
 
-    await source(run, take, ALL)
-    return rows, found
+    await source(run, take, ALL if run_of is None else min(wanted + 1, ALL))
+    return await process(rows, values) if wanted > 0 else wanted
 
 
 def compile_sort(sort: Sort, compile_: Compile) -> Producer:
     """Compile a sort."""
     order = sort_keys(sort.order)
-    source, numbers_of = compile_(sort.source), sorter(order)
-    keys = projecting([element.value for element in order], sort.source.columns, compile_)
+    source, numbers_of, values = compile_(sort.source), sorter(order), [element.value for element in order]
+    keys, run_of = projecting(values, sort.source.columns, compile_), sorted_key(values, range(sort.presorted))
 
-    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
-        rows, values = await with_keys(source, keys, run)
-        numbers = await evaluate_in_thread(numbers_of, values) if len(rows) > ROWS_AT_ONCE_MAX else numbers_of(values)
-        return await give(list(map(rows.__getitem__, numbers)), run, consume, wanted)
+    def produce(run: Run, consume: Consumer, wanted: int) -> Awaitable[int]:
+        async def process(rows: Sequence[Row], values: Sequence[Row]) -> int:
+            nonlocal wanted
+            numbers = await evaluate_in_thread(numbers_of, values) if len(rows) > ROWS_AT_ONCE_MAX else numbers_of(values)
+            wanted = await give(list(map(rows.__getitem__, numbers)), run, consume, wanted)
+            return wanted
+
+        return in_runs(source, keys, run_of, run, process, wanted)
 
     return produce
 
@@ -81,20 +104,28 @@ def compile_aggregate(aggregate: Aggregate, compile_: Compile) -> Producer:
         return folds.get(id(node)) or _compile_grouping(node, keyed)
 
     sets = [([name in keyed for name in names], [call_for(node, keyed) for node in aggregate.aggregates]) for keyed in aggregate.sets]
+    run_of = sorted_key(aggregate.keys, aggregate.presorted)
 
-    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
-        rows, values = await with_keys(source, keys, run) if aggregate.keys else (await collect(source, run), [])
+    async def grouped(rows: Sequence[Row], values: Sequence[Row], run: Run) -> list[Row]:
         found = []
         for are_keyed, calls in sets:
             own = values if all(are_keyed) else [tuple([value if kept else None for value, kept in zip(key, are_keyed)]) for key in values]
-            groups: dict[object, tuple[Row, list[Row]]] = {} if any(are_keyed) else {(): ((None,) * len(names), rows)}
+            groups: dict[object, tuple[Row, Any]] = {} if any(are_keyed) else {(): ((None,) * len(names), rows)}
             for row, key in zip(rows, own) if any(are_keyed) else ():
                 groups.setdefault(key_of(key), (key, []))[1].append(row)
             for key, members in groups.values():
                 found.append((*key, *[await call(members, run) for call in calls]))
                 if run.meter.spend(len(calls) + (len(members) // 4 if len(sets) > 1 else 0)):
                     await run.pause()
-        return await give(found, run, consume, wanted)
+        return found
+
+    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        async def process(rows: Sequence[Row], values: Sequence[Row]) -> int:
+            nonlocal wanted
+            wanted = await give(await grouped(rows, values, run), run, consume, wanted)
+            return wanted
+
+        return await (in_runs(source, keys, run_of, run, process, wanted) if aggregate.keys else process(await collect(source, run), ()))
 
     return produce
 

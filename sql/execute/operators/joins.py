@@ -1,17 +1,25 @@
-"""The nested loop, which is also the lookup join, and the hash join.  Both keep the order of their source's rows."""
+"""The nested loop, which is also the lookup join, the hash join and the merge join.  All keep the order of their source's rows."""
 
-from collections.abc import Awaitable, Callable, Sequence
+import operator
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import AsyncExitStack
+from functools import partial
+from typing import Any
 
 from dsdb.sql.bind.bound import type_of
 from dsdb.sql.execute.operators.batching import RUNS_MAX, for_each
 from dsdb.sql.execute.operators.expressions import Compile, positions_of
+from dsdb.sql.execute.operators.pulling import PulledRows
 from dsdb.sql.execute.operators.read_ahead import reading_ahead
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run, collect, give
 from dsdb.sql.execute.operators.steps import equality_key, filtering, projecting
 from dsdb.sql.functions.casts import comparison_key
-from dsdb.sql.plan.operators import HashJoin, JoinKind, NestedLoop
+from dsdb.sql.plan.operators import HashJoin, JoinKind, MergeJoin, NestedLoop
 from dsdb.sql.plan.tree.scalars import RUN_COST
 from dsdb.sql.table.table_rows import Row, picker
+
+MATCHES_MIN = 128
+"""If few rows are wanted, a row with so many matches is joined on its own, so that its inner plan can stop early."""
 
 
 def compile_nested_loop(join: NestedLoop, compile_: Compile) -> Producer:
@@ -21,8 +29,10 @@ def compile_nested_loop(join: NestedLoop, compile_: Compile) -> Producer:
     arguments = picker([positions[name] for name in names])
     unmatched: list[Row] = [(None,) * len(join.inner.columns)] if join.kind is JoinKind.LEFT else []
 
-    async def matches(row: Row, run: Run) -> list[Row]:
-        return [row + other for other in await collect(inner, run.with_arguments(arguments(row), after)) or unmatched]
+    async def matches(most: int, row: Row, run: Run) -> list[Row] | None:
+        """Join one row; None if it may have more than so many matches."""
+        others = await collect(inner, run.with_arguments(arguments(row), after), most)
+        return None if len(others) >= most else [row + other for other in others or unmatched]
 
     async def stream(row: Row, run: Run, consume: Consumer, wanted: int) -> int:
         """Join one row.  The inner plan can then stop as soon as the consumer has enough."""
@@ -44,10 +54,14 @@ def compile_nested_loop(join: NestedLoop, compile_: Compile) -> Producer:
                 part = rows[at : at + width]
                 if run.meter.spend(int(len(part) * RUN_COST)):
                     await run.pause()
-                if len(part) == 1:
-                    wanted = await stream(part[0], run, consume, wanted)
-                else:
-                    wanted = await give([row for found in await for_each(part, run, matches) for row in found], run, consume, wanted)
+                found = [None] if len(part) == 1 else await for_each(part, run, partial(matches, max(wanted, MATCHES_MIN)))
+                joined: list[Row] = []
+                for row, own in zip(part, found):
+                    joined += own or ()
+                    if own is None:
+                        wanted, joined = await give(joined, run, consume, wanted), []
+                        wanted = await stream(row, run, consume, wanted) if wanted > 0 else wanted
+                wanted = await give(joined, run, consume, wanted)
                 if wanted <= 0:
                     break
             return wanted
@@ -60,6 +74,11 @@ def compile_nested_loop(join: NestedLoop, compile_: Compile) -> Producer:
 def compile_hash_join(join: HashJoin, compile_: Compile) -> Producer:
     """Compile a hash join."""
     return reading_ahead(join, _CompiledHashJoin(join, compile_).produce)
+
+
+def compile_merge_join(join: MergeJoin, compile_: Compile) -> Producer:
+    """Compile a merge join."""
+    return partial(_CompiledHashJoin(join, compile_).merge, join)
 
 
 class _CompiledHashJoin:
@@ -78,6 +97,42 @@ class _CompiledHashJoin:
         others = await collect(self._inner, run)
         if not others and self._kind is JoinKind.INNER:
             return wanted
+        numbers, matched = await self._hashed(others, run), set[int]()
+
+        async def take(rows: Sequence[Row]) -> int:
+            nonlocal wanted
+            wanted = await self._probe(rows, others, numbers, matched, run, consume, wanted)
+            return wanted
+
+        await self._source(run, take, wanted)
+        if self._kind is not JoinKind.FULL or wanted <= 0:
+            return wanted
+        return await give([self._no_source + other for number, other in enumerate(others) if number not in matched], run, consume, wanted)
+
+    async def merge(self, join: MergeJoin, run: Run, consume: Consumer, wanted: int) -> int:
+        """Give the joined rows of sorted sides: join each batch of the source with the inner rows from its first key to its last."""
+        ours, theirs = (positions_of(side.columns)[key.name] for side, key in zip((join.source, join.inner), join.keys[0]))
+        is_before: Callable[[Any, Any], bool] = operator.gt if join.is_descending else operator.lt
+        inner: PulledRows | None = None
+        others: list[Row] = []
+
+        async def take(rows: Sequence[Row]) -> int:
+            nonlocal wanted, inner, others
+            if keys := [row[ours] for row in rows if row[ours] is not None]:
+                inner = inner or await stack.enter_async_context(
+                    PulledRows(self._inner, run.with_arguments((keys[0],), join.arguments.after))
+                )
+                others = [other for other in others if not is_before(other[theirs], keys[0])]
+                while not (others and is_before(keys[-1], others[-1][theirs])) and (more := await inner.next(len(rows))):
+                    others += [other for other in more if not is_before(other[theirs], keys[0])]
+            wanted = await self._probe(rows, others, await self._hashed(others, run), set(), run, consume, wanted)
+            return wanted
+
+        async with AsyncExitStack() as stack:
+            return await self._source(run, take, wanted)
+
+    async def _hashed(self, others: Sequence[Row], run: Run) -> dict[object, list[int]]:
+        """Return the numbers of the inner rows with each key."""
         numbers: dict[object, list[int]] = {}
         for begin in range(0, len(others), BATCH_ROWS_MAX):
             for number, values in enumerate(await self._inner_keys(others[begin : begin + BATCH_ROWS_MAX], run), begin):
@@ -85,24 +140,27 @@ class _CompiledHashJoin:
             if begin:
                 await run.pause()
         numbers.pop(None, None)
-        matched: set[int] = set()
+        return numbers
 
-        async def take(rows: Sequence[Row]) -> int:
-            nonlocal wanted
-            joined: list[Row] = []
-            for row, values in zip(rows, await self._source_keys(rows, run)):
-                joined += await self._matches(row, numbers.get(self._key_of(values), ()), others, matched, run)
-                if len(joined) >= BATCH_ROWS_MAX:
-                    wanted, joined = await give(joined, run, consume, wanted), []
-                    if wanted <= 0:
-                        break
-            wanted = await give(joined, run, consume, wanted)
-            return wanted
-
-        await self._source(run, take, wanted)
-        if self._kind is not JoinKind.FULL or wanted <= 0:
-            return wanted
-        return await give([self._no_source + other for number, other in enumerate(others) if number not in matched], run, consume, wanted)
+    async def _probe(
+        self,
+        rows: Sequence[Row],
+        others: Sequence[Row],
+        numbers: Mapping[object, Sequence[int]],
+        matched: set[int],
+        run: Run,
+        consume: Consumer,
+        wanted: int,
+    ) -> int:
+        """Give the joined rows for a batch of the source."""
+        joined: list[Row] = []
+        for row, values in zip(rows, await self._source_keys(rows, run)):
+            joined += await self._matches(row, numbers.get(self._key_of(values), ()), others, matched, run)
+            if len(joined) >= BATCH_ROWS_MAX:
+                wanted, joined = await give(joined, run, consume, wanted), []
+                if wanted <= 0:
+                    break
+        return await give(joined, run, consume, wanted)
 
     async def _matches(self, row: Row, numbers: Sequence[int], others: Sequence[Row], matched: set[int], run: Run) -> Sequence[Row]:
         """Join a row with the inner rows that have its key.  matched: gets the numbers of those that a full join has used."""

@@ -13,13 +13,12 @@ from dsdb.sql.bind.rewriting import nodes_in
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.python_udfs import UDF_CALLS
+from dsdb.sql.plan.assumptions import LENGTHENING
 from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.resources.worker_thread import BYTES_MAX, evaluate_in_thread, mark_statement
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
 
-LENGTHENING = frozenset({"repeat", "lpad", "rpad", "format", "factorial", "array_fill"})
-"""Functions that can make very long values of short ones."""
 BATCH_BYTES = 4 << 20
 """Large values that an operator should make at a time."""
 ITEM_BYTES = 16

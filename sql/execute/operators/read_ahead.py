@@ -48,7 +48,7 @@ def reading_ahead(operator: Operator, source: Producer) -> Producer:
     joins: list[_Joined] = []
     while isinstance(first, NestedLoop):
         joins, first = [(first.inner, first.arguments), *joins], first.source
-    if isinstance(first, HashJoin):
+    if type(first) is HashJoin:
         joins, first = [(first.source, None), *joins], first.inner
     if not isinstance(first, Scan) or not _is_plain(first) or not (joins or (first.index is not None and not first.is_covering)):
         return source
@@ -62,7 +62,7 @@ def reading_ahead(operator: Operator, source: Producer) -> Producer:
 
 
 def _is_plain(scan: Scan) -> bool:
-    return scan.lock is None and scan.search is None and scan.nearest is None
+    return scan.lock is None and scan.search is None and scan.nearest is None and scan.access.skipped is None
 
 
 class _LookupPlan:
@@ -135,7 +135,7 @@ def _is_short(scan: Scan) -> bool:
     """Tell whether a scan reads one key, or the few rows that begin with some values."""
     access = scan.access
     is_prefix = bool(access.equal) and all(len(values) == 1 for values in access.equal)
-    is_bounded = access.lower or access.upper or access.is_present
+    is_bounded = access.is_bounded or access.branches
     return access.is_single or (is_prefix and not is_bounded and scan.estimate.rows <= SPAN_ROWS_MAX * scan.share)
 
 

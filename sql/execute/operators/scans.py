@@ -2,16 +2,19 @@
 
     whole keys   get ────────────────────────────────────────┐
     spans        scan some rows, then four times as many … ──┴─▶ of an index that lacks columns: get the rows ─▶ conditions
+                 a skipped column: first find its values, one request each
     a search     the next keys from inverted indexes ─▶ get the rows ─▶ conditions
 
 Invariants:
 - The transaction records what a scan has read, also of an index.  So a concurrent insert of a matching row is a conflict.
-- An ordered scan gives its rows in key order, also if they lie in several buckets.
+- An ordered scan gives its rows in key order, also if they lie in several spans or buckets.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
+from typing import Any
 
+from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.execute.operators.batching import BATCHED
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.inverted_search import InvertedSearch
@@ -22,12 +25,13 @@ from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, R
 from dsdb.sql.execute.operators.steps import filtering
 from dsdb.sql.plan.access.spans import SPANS_MAX
 from dsdb.sql.plan.operators import ReadPresent, Scan
-from dsdb.sql.plan.tree.scans import LOOKUP_COST
+from dsdb.sql.plan.tree.scans import LOOKUP_COST, SKIP_COST
 from dsdb.sql.ports.transactions import LockStrength, SpanScan
 from dsdb.sql.resources.worker_thread import BYTES_MAX, run_in_thread
 from dsdb.sql.table.inverted.operator_class import EVERYTHING
 from dsdb.sql.table.table_rows import Row, picker, rows_of
-from dsdb.storage.keys import Span, key_after, prefix_span
+from dsdb.storage.datum import Datum
+from dsdb.storage.keys import Span, key_after
 
 FILTERED_ROWS_MIN = 32
 """A scan with conditions reads at least so many rows at first, and a run among others (`batching`) at most twice as many."""
@@ -38,11 +42,11 @@ BYTES_OF_ROW = 256
 """So many bytes of values cost as much as a row."""
 
 
-def compile_scan(scan: Scan, compile_: Compile) -> Producer:
-    """Compile a scan."""
+def compile_scan(scan: Scan, compile_: Compile, count_read: Callable[[int], None] | None = None) -> Producer:
+    """Compile a scan.  count_read: is told how many rows or entries it reads from spans."""
     if scan.nearest is not None:
         return compile_nearest(scan, scan.nearest, compile_)
-    compiled = _CompiledScan(scan, compile_)
+    compiled = _CompiledScan(scan, compile_, count_read)
     return compiled.by_search if scan.search else reading_ahead(scan, compiled.by_keys if scan.access.is_point else compiled.by_spans)
 
 
@@ -60,8 +64,8 @@ def compile_read_present(present: ReadPresent, compile_: Compile) -> Producer:
 
 
 class _CompiledScan:
-    def __init__(self, scan: Scan, compile_: Compile) -> None:
-        self._scan = scan
+    def __init__(self, scan: Scan, compile_: Compile, count_read: Callable[[int], None] | None) -> None:
+        self._scan, self._count_read = scan, count_read
         self._entries = rows_of(scan.access.table)
         """The codec of what lies in the spans."""
         self._rows = rows_of(scan.table)
@@ -70,6 +74,7 @@ class _CompiledScan:
         self._keys = scan.access.key_finder()
         self._has_array = scan.access.has_array
         self._passing = filtering(scan.conditions, scan.columns, compile_) if scan.conditions else None
+        self._entry_tests = [compile_scalar(each, scan.index.columns) for each in scan.entry_conditions] if scan.index else []
 
     async def by_keys(self, run: Run, consume: Consumer, wanted: int) -> int:
         """Give the rows at whole keys.  Up to SPANS_MAX of them cost nothing, because the engine would not read them faster."""
@@ -128,15 +133,18 @@ class _CompiledScan:
         scan = self._scan
         if self._has_array:
             self._spend_on_list(run)
-        spans = list(await run_in_thread(scan.access.spans, run.values) if run.meter.is_heavy else scan.access.spans(run.values))
-        if scan.is_ordered and spans == [self._entries.span]:
-            spans = [prefix_span(start) for start in self._entries.starts(())]
+        access = scan.access if scan.access.skipped is None else scan.access.with_skipped(await self._skipped_values(run))
+        find = partial(access.sorted_spans, merged=scan.merged) if scan.is_ordered else access.spans
+        spans: list[Any] = list(await run_in_thread(find, run.values) if run.meter.is_heavy else find(run.values))
+        read = self._next
+        if scan.is_ordered and (scan.merged or self._entries.buckets) and len(spans) > 1:
+            read = self._merged
+        elif scan.is_ordered:
+            spans = [span for _, span in (reversed(spans) if scan.is_backwards else spans)]
         count = max(wanted, FILTERED_ROWS_MIN) if self._passing else wanted
         count = min(count, 2 * FILTERED_ROWS_MIN if run.reader is BATCHED else BATCH_ROWS_MAX)
         while spans and wanted > 0:
-            stored, spans = await (self._merged if scan.is_ordered and len(spans) > 1 else self._next)(spans, count, run)
-            if run.meter.spend(len(stored)):
-                await run.pause()
+            stored, spans = await read(spans, count, run)
             rows = self._decoded(stored if self._row_key is None else await self._looked_up(stored, run), run)
             if self._passing is not None:
                 rows = await self._passing(rows, run)
@@ -171,22 +179,45 @@ class _CompiledScan:
                     wanted = await consume(rows)
         return wanted
 
-    async def _next(self, spans: list[Span], count: int, run: Run) -> tuple[list[bytes], list[Span]]:
-        """Read about `count` values from the first spans.  Return them, and the spans that are left."""
-        first = spans[:SPANS_AT_ONCE]
-        limit = max(count // len(first), min(count, SPAN_ROWS_MIN))
-        found = await run.reader.scan_many([SpanScan(span, limit, self._scan.is_backwards) for span in first])
-        left = [self._after(span, pairs[-1][0]) for span, pairs in zip(first, found) if len(pairs) == limit]
-        return [value for pairs in found for _, value in pairs], left + spans[SPANS_AT_ONCE:]
+    async def _read(self, spans: Iterable[Span], limit: int, run: Run) -> list[list[tuple[bytes, bytes]]]:
+        found = await run.reader.scan_many([SpanScan(span, limit, self._scan.is_backwards) for span in spans])
+        count = sum(map(len, found))
+        if self._count_read is not None:
+            self._count_read(count)
+        if run.meter.spend(count + len(found) - 1):
+            await run.pause()
+        return found
 
-    async def _merged(self, spans: list[Span], count: int, run: Run) -> tuple[list[bytes], list[Span]]:
-        """Read the first `count` values of all buckets together.  Return as `_next` does."""
-        found = await run.reader.scan_many([SpanScan(span, count, self._scan.is_backwards) for span in spans])
-        offset = self._entries.columns_offset
-        merged = [(key[offset:], at, key, value) for at, pairs in enumerate(found) for key, value in pairs]
+    async def _skipped_values(self, run: Run) -> list[Datum]:
+        """Return the distinct values of the skipped column, among the keys that begin with the values of the columns before it."""
+        access, entries, values = self._scan.access, self._entries, []
+        for prefix in access.prefixes(run.values):
+            position, left = entries.key_positions[len(prefix)], entries.key_codec.span_of_prefix(prefix, entries.prefix)
+            while not left.is_empty and (pairs := (await self._read([left], 1, run))[0]):
+                run.meter.spend(int(SKIP_COST))
+                values.append(entries.decode(pairs[0][1])[position])
+                own = entries.key_codec.span_of_prefix((*prefix, values[-1]), entries.prefix)
+                left = Span(left.start, own.start) if self._scan.is_backwards else Span(own.end, left.end)
+        return values
+
+    async def _next(self, spans: list[Any], count: int, run: Run) -> tuple[list[bytes], list[Any]]:
+        """Read about `count` values from the first spans.  Return them, and the spans that are left."""
+        first = spans[: min(SPANS_AT_ONCE, count) if self._scan.is_ordered else SPANS_AT_ONCE]
+        limit = max(count // len(first), min(count, SPAN_ROWS_MIN))
+        found = await self._read(first, limit, run)
+        if self._scan.is_ordered:
+            # The rows after a span that has more would come too early.
+            found = found[: next((at + 1 for at, pairs in enumerate(found) if len(pairs) == limit), None)]
+        left = [self._after(span, pairs[-1][0]) for span, pairs in zip(first, found) if len(pairs) == limit]
+        return [value for pairs in found for _, value in pairs], left + spans[len(found) :]
+
+    async def _merged(self, spans: list[Any], count: int, run: Run) -> tuple[list[bytes], list[Any]]:
+        """Read the first `count` values of all `sorted_spans` together.  Return as `_next` does."""
+        found = await self._read([span for _, span in spans], count, run)
+        merged = [(key[spans[at][0] :], at, key, value) for at, pairs in enumerate(found) for key, value in pairs]
         merged.sort(reverse=self._scan.is_backwards)
         last = {at: key for _, at, key, _ in merged[:count]}
-        left = [self._after(span, last[at]) if at in last else span for at, span in enumerate(spans) if found[at]]
+        left = [(offset, self._after(span, last[at]) if at in last else span) for at, (offset, span) in enumerate(spans) if found[at]]
         return [value for *_, value in merged[:count]], left if len(merged) >= count else []
 
     def _after(self, span: Span, key: bytes) -> Span:
@@ -196,7 +227,10 @@ class _CompiledScan:
         """Return the stored rows for entries of an index."""
         key_of, row_key, decode = self._rows.key_of, self._row_key, self._entries.decode
         assert row_key is not None, "of an index that lacks columns"
-        keys = [key_of(row_key(decode(entry))) for entry in entries if entry is not None]
+        decoded = [decode(entry) for entry in entries if entry is not None]
+        for holds in self._entry_tests:
+            decoded = [entry for entry in decoded if holds(entry, run.values) is True]
+        keys = [key_of(row_key(entry)) for entry in decoded]
         if not keys:
             return []
         run.meter.spend(int((len(keys) - 1) * LOOKUP_COST))

@@ -2,10 +2,15 @@
 
 from collections import Counter
 from collections.abc import Sequence
+from contextlib import AsyncExitStack
+from itertools import accumulate
 
+from dsdb.sql.bind.call_clauses import sort_keys
 from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.groups import sorter
+from dsdb.sql.execute.operators.pulling import PulledRows
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, RowsFrom, Run, collect, give
-from dsdb.sql.execute.operators.steps import SeenRows, equality_key, through
+from dsdb.sql.execute.operators.steps import SeenRows, equality_key, projecting, through
 from dsdb.sql.plan.operators import Append, CteScan, RecursiveUnion, SetOperation, With
 from dsdb.sql.plan.tree.scalars import RUN_COST
 from dsdb.sql.resources.memory_budget import HeldRows
@@ -15,11 +20,37 @@ from dsdb.sql.table.table_rows import Row
 def compile_append(append: Append, compile_: Compile) -> Producer:
     """Compile UNION ALL."""
     sources = list(map(compile_, append.sources))
+    if append.order:
+        return _merging(sources, append, compile_)
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
         for source in sources:
             if wanted > 0:
                 wanted = await source(run, consume, wanted)
+        return wanted
+
+    return produce
+
+
+def _merging(sources: Sequence[Producer], append: Append, compile_: Compile) -> Producer:
+    """Merge sorted sources: sort their present batches together, and give the rows up to the end of the first batch that ends."""
+    order = sort_keys(append.order)
+    keys, numbers_of = projecting([element.value for element in order], append.columns, compile_), sorter(order)
+
+    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        async with AsyncExitStack() as stack:
+            waiting: dict[PulledRows, Sequence[Row]] = {await stack.enter_async_context(PulledRows(each, run)): () for each in sources}
+            while wanted > 0:
+                waiting = {source: found for source, rows in waiting.items() if (found := rows or await source.next(wanted))}
+                if not waiting:
+                    break
+                rows, ends = [row for batch in waiting.values() for row in batch], list(accumulate(map(len, waiting.values())))
+                numbers = numbers_of(await keys(rows, run))
+                places = [[number for number in numbers if end - len(batch) <= number < end] for end, batch in zip(ends, waiting.values())]
+                ready = numbers[: min(numbers.index(own[-1]) for own in places) + 1]
+                given = set(ready)
+                waiting = {source: [rows[number] for number in own if number not in given] for source, own in zip(waiting, places)}
+                wanted = await give([rows[number] for number in ready], run, consume, wanted)
         return wanted
 
     return produce

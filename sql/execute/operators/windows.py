@@ -12,20 +12,22 @@ from itertools import groupby
 from typing import Any, NamedTuple, TypeAlias
 
 from dsdb.sql.bind.bound import Scalar, arguments_of, overload_of, type_of
-from dsdb.sql.bind.call_clauses import FrameEnd, SortKey, WindowFrame, bare_call, filter_of, frame_of, sort_keys
+from dsdb.sql.bind.call_clauses import FrameEnd, WindowFrame, bare_call, filter_of, frame_of, sort_keys
 from dsdb.sql.errors import NullNotAllowedError
 from dsdb.sql.errors.values import FrameOffsetError, NthValueError, NtileError
 from dsdb.sql.execute.operators.expressions import Compile, compile_awaited
-from dsdb.sql.execute.operators.groups import ROWS_AT_ONCE_MAX, sorter, with_keys
+from dsdb.sql.execute.operators.groups import ROWS_AT_ONCE_MAX, in_runs, sorted_key, sorter
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
 from dsdb.sql.execute.operators.steps import equality_key, projecting
 from dsdb.sql.functions.registry import Fold
 from dsdb.sql.plan.operators import Window
+from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.resources.worker_thread import evaluate_in_thread
 from dsdb.sql.table.table_rows import Row
 
 FOLDED_ROWS = 8
 """Folding so many rows has a cost of 1."""
+_WHAT = "the rows of a window need"
 
 Frame: TypeAlias = tuple[range, ...]
 """The places of a frame's rows in their partition.  EXCLUDE cuts it into several parts."""
@@ -42,9 +44,11 @@ class Partition(NamedTuple):
 def compile_window(window: Window, compile_: Compile) -> Producer:
     """Compile the calls over one PARTITION BY and ORDER BY.  The rows leave in that order."""
     source, columns, width = compile_(window.source), window.source.columns, len(window.partition)
-    order = [*map(SortKey, window.partition), *sort_keys(window.order)]
+    order = sort_keys([*window.partition, *window.order])
+    run_of = sorted_key([element.value for element in order], range(window.presorted))
     keys, numbers_of = projecting([element.value for element in order], columns, compile_), sorter(order)
-    partition_of, peers_of = equality_key(list(map(type_of, window.partition))), equality_key([type_of(each.value) for each in order])
+    types = [type_of(each.value) for each in order]
+    partition_of, peers_of = equality_key(types[:width]), equality_key(types)
     calls = [_compile_call(node, columns, compile_) for node in window.calls]
 
     def partitions(rows: Sequence[Row], values: Sequence[Row]) -> list[Partition]:
@@ -58,11 +62,35 @@ def compile_window(window: Window, compile_: Compile) -> Producer:
         return found
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
-        rows, values = await with_keys(source, keys, run)
-        for part in await evaluate_in_thread(partitions, rows, values) if len(rows) > ROWS_AT_ONCE_MAX else partitions(rows, values):
-            results = zip(*[await call(part, run) for call in calls])
-            if (wanted := await give([row + more for row, more in zip(part.rows, results)], run, consume, wanted)) <= 0:
-                break
+        # If runs are parts of a partition, its rows so far, of which the first have been given.
+        rows, values, given = HeldRows[Row](_WHAT), list[Row](), 0
+
+        async def compute(rows: Sequence[Row], values: Sequence[Row], given: int) -> int:
+            """Give the rows after the first ones.  Return the size of the last partition."""
+            nonlocal wanted
+            parts = await evaluate_in_thread(partitions, rows, values) if len(rows) > ROWS_AT_ONCE_MAX else partitions(rows, values)
+            for part in parts:
+                if wanted > 0:
+                    results = zip(*[await call(part, run) for call in calls])
+                    wanted, given = await give([row + more for row, more in zip(part.rows, results)][given:], run, consume, wanted), 0
+            return len(parts[-1].rows) if parts else 0
+
+        async def process(new_rows: Sequence[Row], new_values: Sequence[Row]) -> int:
+            nonlocal rows, values, given
+            if window.presorted <= width:
+                await compute(new_rows, new_values, 0)
+                return wanted
+            rows.take(new_rows)
+            values += new_values
+            # Each computation begins at the partition's first row, so the next waits for twice as many.
+            if rows and len(rows) >= 2 * given:
+                given = await compute(rows, values, given)
+                last, rows, values = rows[-given:], HeldRows[Row](_WHAT), values[-given:]
+                rows.take(last)
+            return wanted
+
+        if await in_runs(source, keys, run_of, run, process, wanted) > 0 and len(rows) > given:
+            await compute(rows, values, given)
         return wanted
 
     return produce

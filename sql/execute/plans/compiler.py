@@ -34,6 +34,7 @@ COMPILERS: dict[type[operators.Operator], Callable[[Any, Compile], Producer]] = 
     operators.Snapshot: compile_snapshot,
     operators.NestedLoop: joins.compile_nested_loop,
     operators.HashJoin: joins.compile_hash_join,
+    operators.MergeJoin: joins.compile_merge_join,
     operators.Append: sets.compile_append,
     operators.SetOperation: sets.compile_set_operation,
     operators.RecursiveUnion: sets.compile_recursive_union,

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 import msgspec
 
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run
-from dsdb.sql.execute.operators.scans import FILTERED_ROWS_MIN
+from dsdb.sql.execute.operators.scans import FILTERED_ROWS_MIN, compile_scan
 from dsdb.sql.execute.operators.steps import filtering, through
 from dsdb.sql.execute.plans.compiler import COMPILERS
 from dsdb.sql.plan.explain.formats import Counts
@@ -58,7 +58,11 @@ class CountingCompiler:
 
     def _scan(self, scan: Scan, counts: Counts) -> Producer:
         """Test a scan's conditions apart from it, to count the rows that they remove."""
-        read = COMPILERS[Scan](msgspec.structs.replace(scan, conditions=()), self.compile)
+
+        def count_read(rows: int) -> None:
+            counts.rows_in_spans += rows
+
+        read = compile_scan(msgspec.structs.replace(scan, conditions=()), self.compile, count_read)
         passing = filtering(scan.conditions, scan.columns, self.compile) if scan.conditions else None
 
         async def step(rows: Sequence[Row], run: Run) -> Sequence[Row]:

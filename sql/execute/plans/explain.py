@@ -49,10 +49,9 @@ class ExplainPlan:
         """Describe the plan."""
         inner, options, seconds, stages = self._inner, self._options, None, list[StageLines]()
         if isinstance(inner, QueryPlan):
+            await inner.fetch_values(execution)
             tree = await inner.tree(execution)
             analysis = _Analysis(tree)
-            if options.analyze or inner.query.computed:
-                await inner.fetch_values(execution)
             if options.analyze:
                 if not inner.is_writing and (inner.sleeps or tree.in_engine is not None):
                     await execution.check_and_release_catalog()

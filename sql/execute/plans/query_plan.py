@@ -4,12 +4,13 @@
 
 Invariants:
 - The tree is planned again when the statistics that it rests on have changed.
+- A run takes only a tree whose assumptions about the parameters hold.  Another is planned beside it.
 """
 
 from collections.abc import AsyncGenerator, Coroutine
 from contextlib import aclosing
 from functools import cached_property
-from typing import Any
+from typing import Any, TypeAlias
 
 import pyarrow as pa
 
@@ -24,37 +25,43 @@ from dsdb.sql.execute.engine_queries.select import batches_of
 from dsdb.sql.execute.operators.engine import Trials, engine_result
 from dsdb.sql.execute.operators.engine_runs import gathered, row_parts, table_of
 from dsdb.sql.execute.operators.expressions import compile_awaited, compile_single_value
-from dsdb.sql.execute.operators.long_values import LENGTHENING
 from dsdb.sql.execute.operators.next_values import with_numbers, without_numbers
 from dsdb.sql.execute.operators.on_demand import CutPlan, RowsOnDemand, cut_plan
 from dsdb.sql.execute.operators.run import Producer, Run, begin_run, collect
 from dsdb.sql.execute.plans.compiler import compile_operator
+from dsdb.sql.execute.plans.loaded_tables import awaited_tables
 from dsdb.sql.functions.sessions.effects import EXPORT_SNAPSHOT, SLEEP
+from dsdb.sql.plan.assumptions import LENGTHENING, Assumptions
 from dsdb.sql.plan.operators import Adaptive, EngineQuery
 from dsdb.sql.plan.tree.queries import plan_tree
 from dsdb.sql.plan.tree.scope import Executor, Options
 from dsdb.sql.ports.transactions import RowWait
 from dsdb.sql.resources.memory_budget import FREE_BYTES, HeldRows
-from dsdb.sql.resources.worker_thread import mark_if_long, run_in_thread_if_heavy
+from dsdb.sql.resources.worker_thread import is_statement_heavy, mark_if_long, run_in_thread_if_heavy
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import arrow_schema
 from dsdb.sql.table.table_rows import Row
 
 LIMITED_ROWS_MAX = 2
 """A routine that wants at most so many rows of a query gets a plan with a LIMIT."""
+TREES_MAX = 12
+"""Trees of a query for different values of its parameters.  The one that was used least recently gives way."""
+
+_TreeKey: TypeAlias = tuple[str, bool, bool, bool, bool]
 
 
-def _tree_key(execution: Execution) -> tuple[str, bool, bool, bool]:
-    """Return what the `Options` of a tree take from the session and its transaction."""
-    settings = execution.session.settings
-    return settings["executor"], execution.may_use_indexes(), execution.session.reads_past, settings["enable_indexscan"] == "on"
+def _tree_key(execution: Execution) -> _TreeKey:
+    """Return what the `Options` of a tree take from the session and its transaction, and whether the parameters are large."""
+    session = execution.session
+    may_approximate = session.settings["enable_indexscan"] == "on"
+    return session.settings["executor"], execution.may_use_indexes(), session.reads_past, may_approximate, is_statement_heavy()
 
 
 class CompiledTree:
     """The operators of a query, ready to run.  Its root is the engine's, or the row executor's, or tries the one before the other."""
 
     def __init__(self, query: WholeQuery, options: Options) -> None:
-        self.root, self.statistics = plan_tree(query, options)
+        self.root, self.statistics, self.assumptions = plan_tree(query, options)
         root = without_numbers(self.root)
         self.adds_numbers = root is not self.root
         self.trials = Trials(root, compile_operator) if isinstance(root, Adaptive) else None
@@ -85,12 +92,12 @@ class QueryPlan:
         self.is_locking = query.effects.locks
         self.is_reading = any(shows_catalog(table) if is_virtual(table) else not is_given(table) for table in tables)
         self.is_reading |= query.effects.has_routines or query.effects.has_domains or EXPORT_SNAPSHOT in calls
-        self._cut_plans: dict[object, tuple[CompiledTree, CutPlan | None]] = {}
+        self._cut_plans: dict[object, tuple[CompiledTree, Assumptions, CutPlan | None]] = {}
         """By `_tree_key` and the isolation, each with the tree whose statistics it shares."""
         self._limited: dict[int, QueryPlan] = {}
         """The query with a LIMIT, by its count."""
-        self._trees: dict[tuple[str, bool, bool, bool], CompiledTree] = {}
-        """By `_tree_key`."""
+        self._trees: dict[_TreeKey, list[CompiledTree]] = {}
+        """The one that was used last comes first."""
 
     @cached_property
     def scalar(self) -> Compiled | None:
@@ -99,26 +106,38 @@ class QueryPlan:
 
     async def tree(self, execution: Execution) -> CompiledTree:
         """Return the operators for a run.  Raises FeatureNotSupportedError."""
+        if (growth := execution.services.growth).awaited:
+            await growth.wait_surveyed(awaited_tables(self.query, growth))
         tree = self._known_tree(execution)
         if tree is None:
+            key, options = _tree_key(execution), self._options(execution)
             mark_if_long(execution.text)
-            tree = self._trees[_tree_key(execution)] = await run_in_thread_if_heavy(CompiledTree, self.query, self._options(execution))
+            tree = await run_in_thread_if_heavy(CompiledTree, self.query, options)
+            self._trees[key] = [tree, *self._trees.get(key, ())][:TREES_MAX]
         return tree
 
     def _options(self, execution: Execution) -> Options:
         statistics_of = execution.services.statistics.of
-        executor, uses_indexes, reads_past, may_approximate = _tree_key(execution)
+        executor, uses_indexes, reads_past, may_approximate, is_heavy = _tree_key(execution)
         known = {source.table.table_id: statistics_of(source.table) for source in self.query.sources if source.is_stored}
-        values = execution.parameters
+        values = None if is_heavy else execution.parameters
         return Options(Executor(executor), uses_indexes, reads_past, lambda table: known[table.table_id], values, may_approximate)
 
     def _known_tree(self, execution: Execution) -> CompiledTree | None:
-        """Return the operators of an earlier run, unless statistics have changed since."""
-        tree = self._trees.get(_tree_key(execution))
-        for table, known in () if tree is None else tree.statistics:
-            if execution.services.statistics.of(table) is not known:
-                return None
-        return tree
+        """Return the operators of an earlier run with similar values, unless statistics have changed since."""
+        services, trees = execution.services, self._trees.get(_tree_key(execution), [])
+        if services.growth.awaited and awaited_tables(self.query, services.growth):
+            return None
+        for at, tree in enumerate(trees):
+            if tree.assumptions.hold_for(execution.parameters):
+                for table, known in tree.statistics:
+                    if services.statistics.of(table) is not known:
+                        del trees[at]
+                        return None
+                if at:
+                    trees.insert(0, trees.pop(at))
+                return tree
+        return None
 
     def run(self, execution: Execution) -> Coroutine[Any, Any, Result]:
         """Run it as a statement."""
@@ -185,12 +204,13 @@ class QueryPlan:
         if not self.has_effects:
             return None
         tree, key = await self.tree(execution), (_tree_key(execution), execution.is_weak)
-        if key not in self._cut_plans or self._cut_plans[key][0] is not tree:
+        known = self._cut_plans.get(key)
+        if known is None or known[0] is not tree or not known[1].hold_for(execution.parameters):
             # A serializable transaction that waited for a row after it has read others would have a conflict.  So it locks all at once.
             options = self._options(execution)._replace(locks_on_demand=frozenset(RowWait if execution.is_weak else [RowWait.SKIP]))
-            plan = await run_in_thread_if_heavy(lambda: cut_plan(plan_tree(self.query, options).root, compile_operator))
-            self._cut_plans[key] = (tree, plan)
-        cut = self._cut_plans[key][1]
+            own = await run_in_thread_if_heavy(plan_tree, self.query, options)
+            known = self._cut_plans[key] = (tree, own.assumptions, await run_in_thread_if_heavy(cut_plan, own.root, compile_operator))
+        cut = known[2]
         return None if cut is None else await RowsOnDemand.open(cut, begin_run(execution))
 
     async def _numbered(self, tree: CompiledTree, run: Run) -> Result:

@@ -9,6 +9,7 @@ from dsdb.sql.bind.rewriting import with_queries
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.tree.queries import plan_query
 from dsdb.sql.plan.tree.scalars import plan_scalar
 from dsdb.sql.plan.tree.scope import Executor, Options, Planning
@@ -28,6 +29,6 @@ class RowPolicy:
 
     def planned(self, execution: Execution) -> Scalar:
         """Return the condition, with plans for its sub-queries."""
-        options = Options(Executor.AUTO, execution.may_use_indexes(), False, execution.services.statistics.of, ())
-        scope = Planning([self._condition], self._state.sources, options, plan_query).scope()
+        options = Options(Executor.AUTO, execution.may_use_indexes(), False, execution.services.statistics.of, None)
+        scope = Planning([self._condition], self._state.sources, options, Assumptions(None), plan_query).scope()
         return plan_scalar(self._condition, self.columns, scope)

@@ -20,12 +20,14 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 import msgspec
+from sqlglot import exp
 
 from dsdb.sql.bind.bound import Scalar, column, conjuncts_of
+from dsdb.sql.bind.facts import PARAMETER
 from dsdb.sql.bind.implication import follows
 from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
-from dsdb.sql.bind.rewriting import is_effect, rewritten
+from dsdb.sql.bind.rewriting import column_names, is_effect, rewritten, substitute_parameters
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.bind.scalars.coerce import coerce_condition
 from dsdb.sql.bind.scalars.scalar import bind_scalar
@@ -37,10 +39,16 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.collation_versions import has_other_version
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import UndefinedObjectError
-from dsdb.sql.parse.trees import copy_of, walk
+from dsdb.sql.parse.trees import copy_of, find_all, walk
 from dsdb.sql.plan.access.spans import KeyAccess, key_access
+from dsdb.sql.plan.assumptions import Assumptions, is_variable
+from dsdb.sql.plan.rewrites.conditions import normal_form
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
+from dsdb.storage.datum import Datum
+
+_PROOFS_MAX = 64
+"""Values of parameters for which a plan remembers whether they imply a predicate."""
 
 
 class IndexPath(msgspec.Struct, frozen=True, kw_only=True):
@@ -48,8 +56,8 @@ class IndexPath(msgspec.Struct, frozen=True, kw_only=True):
 
     index: its descriptor; access: of its table, from the conditions; columns: position in an entry by engine name, of the columns that
     entries have; row_key: positions in an entry of the row's primary key; expressions: those of the index, each with its column;
-    predicate: conditions that all its rows satisfy; inputs: the table's columns by engine name; row_conditions: those that the row of an
-    entry may not satisfy, in terms of the table.
+    predicate: conditions that all its rows satisfy; inputs: the table's columns by engine name; conditions: each in terms of
+    the index, and of the table.
     """
 
     index: IndexDescriptor
@@ -59,12 +67,18 @@ class IndexPath(msgspec.Struct, frozen=True, kw_only=True):
     expressions: tuple[tuple[Scalar, Scalar], ...]
     predicate: tuple[Scalar, ...]
     inputs: Mapping[str, ColumnDescriptor]
-    row_conditions: tuple[Scalar, ...]
+    conditions: tuple[tuple[Scalar, Scalar], ...]
+
+    @property
+    def row_conditions(self) -> tuple[Scalar, ...]:
+        """Those that the row of an entry may not satisfy, in terms of the table."""
+        left = set(map(id, self.access.residual))
+        return tuple([original for translated, original in self.conditions if id(translated) in left])
 
     @property
     def is_narrowed(self) -> bool:
         """Whether it has fewer entries for the conditions than the table has rows."""
-        return bool(self.access.equal or self.access.lower or self.access.upper or self.predicate)
+        return self.access.is_narrowed or bool(self.predicate)
 
     @property
     def awaits(self) -> bool:
@@ -77,13 +91,19 @@ class IndexPath(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def index_paths(
-    table: TableDescriptor, conjuncts: Sequence[Scalar], positions: Mapping[str, int], names: Names | None = None
+    table: TableDescriptor,
+    conjuncts: Sequence[Scalar],
+    positions: Mapping[str, int],
+    names: Names | None = None,
+    assumptions: Assumptions | None = None,
 ) -> list[IndexPath]:
     """Return the paths by a table's indexes for bound conditions, also those that the conditions do not narrow.
 
     positions: of the table's columns, by engine name.  names: see `BaseSource.names`.
+    assumptions: let the values of parameters imply the predicate of a partial index.
     """
-    return [path for index in table.indexes if (path := _path(table, index, conjuncts, positions, names)) is not None]
+    bound = [(each, bound_index(table, each, conjuncts, positions, names, assumptions)) for each in table.indexes if not each.method]
+    return [_path(table, index, found, conjuncts, positions, names) for index, found in bound if found is not None]
 
 
 def _bound(text: str, use: Use, table: TableDescriptor, scope: QueryScope, names: Names | None) -> Scalar:
@@ -105,7 +125,12 @@ class BoundIndex(NamedTuple):
 
 
 def bound_index(
-    table: TableDescriptor, index: IndexDescriptor, conjuncts: Sequence[Scalar], positions: Mapping[str, int], names: Names | None
+    table: TableDescriptor,
+    index: IndexDescriptor,
+    conjuncts: Sequence[Scalar],
+    positions: Mapping[str, int],
+    names: Names | None,
+    assumptions: Assumptions | None = None,
 ) -> BoundIndex | None:
     """Bind the expressions of an index.  Return None if it may lack rows that satisfy some conditions."""
     if index.state is not IndexState.PUBLIC or is_outdated(index, names) or has_other_version(index):
@@ -118,15 +143,38 @@ def bound_index(
         keys = [_bound(found.text, Use.INDEX_KEY, table, scope, names) for found in index.expressions]
     except UndefinedObjectError:
         return None  # it names a type that no column has
-    implied = [] if predicate is None else conjuncts_of(coerce_condition(predicate, "WHERE"))
-    return BoundIndex(keys, implied) if all(follows(part, conjuncts) for part in implied) else None
+    implied = [] if predicate is None else conjuncts_of(normal_form(coerce_condition(predicate, "WHERE")))
+    unproved = [part for part in implied if not follows(part, conjuncts)]
+    return BoundIndex(keys, implied) if not unproved or (assumptions and _follow_now(unproved, conjuncts, assumptions)) else None
+
+
+def _follow_now(predicate: Sequence[Scalar], conjuncts: Sequence[Scalar], assumptions: Assumptions) -> bool:
+    """Tell whether some conditions follow from others with the values of this run, and assume the same of later runs."""
+    names = column_names(predicate)
+    given = [each for each in conjuncts if is_variable(each) and column_names([each]) <= names and assumptions.may_evaluate(each)]
+    if not given or not names <= column_names(conjuncts):
+        return False
+    places = sorted({PARAMETER.of(node) - 1 for each in given for node in find_all(each, exp.Parameter)})
+    known: dict[tuple[Datum, ...], bool] = {}
+
+    def follow(parameters: Sequence[Datum]) -> bool:
+        if (key := tuple([parameters[place] for place in places])) not in known:
+            if len(known) >= _PROOFS_MAX:
+                known.clear()
+            known[key] = all(follows(part, [substitute_parameters(each, parameters) for each in given]) for part in predicate)
+        return known[key]
+
+    return bool(assumptions.observe(follow))
 
 
 def _path(
-    table: TableDescriptor, index: IndexDescriptor, conjuncts: Sequence[Scalar], positions: Mapping[str, int], names: Names | None
-) -> IndexPath | None:
-    if index.method or (bound := bound_index(table, index, conjuncts, positions, names)) is None:
-        return None
+    table: TableDescriptor,
+    index: IndexDescriptor,
+    bound: BoundIndex,
+    conjuncts: Sequence[Scalar],
+    positions: Mapping[str, int],
+    names: Names | None,
+) -> IndexPath:
     entries, implied = index_table(table, index), bound.predicate
     ids = {found.column_id: position for position, found in enumerate(entries.columns)}
     columns = {
@@ -135,13 +183,11 @@ def _path(
     columns |= {_name(found): ids[found.column_id] for found in index.expressions}
     conditions = [condition for condition in conjuncts if not follows(condition, implied)] if implied else conjuncts
     expressions = tuple([(key, column(_name(found), found.type, nullable=True)) for key, found in zip(bound.keys, index.expressions)])
-    access = key_access(
-        entries, [_with_columns(condition, expressions) for condition in conditions] if expressions else conditions, columns
-    )
+    translated = [_with_columns(condition, expressions) for condition in conditions] if expressions else conditions
+    access = key_access(entries, translated, columns)
     if names is not None:
         # The caller tests the conditions that must be awaited.
         access = msgspec.structs.replace(access, residual=tuple(filter(_is_immediate, access.residual)))
-        conjuncts = list(filter(_is_immediate, conjuncts))
     return IndexPath(
         index=index,
         access=access,
@@ -150,8 +196,7 @@ def _path(
         expressions=expressions,
         predicate=tuple(implied),
         inputs={name: table.columns[position] for name, position in positions.items()},
-        # What is left of translated conditions names columns that the table has not.
-        row_conditions=tuple(conjuncts) if expressions else access.residual,
+        conditions=tuple([pair for pair in zip(translated, conditions) if names is None or _is_immediate(pair[1])]),
     )
 
 

@@ -19,20 +19,19 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import arguments_of, call_of, type_of
 from dsdb.sql.bind.queries.group_by import is_same
-from dsdb.sql.bind.rewriting import is_volatile
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.python_udfs import UDF_CALLS
 from dsdb.sql.parse.trees import walk
+from dsdb.sql.plan.access.constraints import is_value
 from dsdb.sql.plan.access.index_paths import bound_index
-from dsdb.sql.plan.access.spans import is_value, keeps_order
 from dsdb.sql.table.index_table import index_table, is_inverted
 from dsdb.sql.table.inverted.operator_class import EVERYTHING, NOTHING, AtLeast, Between, InvertedClass, Need, all_of, any_of
 from dsdb.sql.table.inverted.stored_entries import classes_of, stored_bounds
 from dsdb.sql.table.table_rows import TableRows, rows_of
-from dsdb.sql.types.key_forms import compare_alike
+from dsdb.sql.types.key_forms import compare_alike, keeps_order
 from dsdb.storage.datum import Datum
 from dsdb.storage.errors import ValueRangeError
 from dsdb.storage.keys import prefix_end
@@ -139,7 +138,7 @@ def _search(condition: exp.Expr, values: Sequence[_IndexedValue]) -> _Search | N
 def _of_operator(name: str, operands: Sequence[exp.Expr], values: Sequence[_IndexedValue]) -> _Search | None:
     for place, operand in enumerate(operands):
         others = [*operands[:place], *operands[place + 1 :]]
-        if not all(is_value(other) and not any(map(is_volatile, walk(other))) for other in others):
+        if not all(map(is_value, others)):
             continue
         if name in _COMPARISONS.values() and not compare_alike(type_of(operand), type_of(others[0])):
             continue

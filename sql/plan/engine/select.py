@@ -36,7 +36,8 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.parse.trees import walk
 from dsdb.sql.plan.access.index_paths import IndexPath, index_paths
-from dsdb.sql.plan.access.spans import KeyAccess, key_access, key_direction
+from dsdb.sql.plan.access.key_order import key_direction
+from dsdb.sql.plan.access.spans import KeyAccess, key_access
 from dsdb.sql.plan.engine.join_keys import KeyEdge, edges_to, key_edges
 from dsdb.sql.plan.engine.partial import LeafTail, PartialQuery, SplitQuery, split
 from dsdb.sql.plan.engine.repartition import repartition_blocks

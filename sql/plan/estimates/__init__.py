@@ -1,1 +1,1 @@
-"""Estimates the rows of leaves, by the statistics and samples of their tables."""
+"""Estimates rows, by the statistics and samples of tables."""

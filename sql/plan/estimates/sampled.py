@@ -3,7 +3,7 @@
 Comparisons, IN, IS NULL, LIKE and their combinations run over whole columns.  Other expressions that our evaluator knows run over
 `FEW_ROWS` rows, one by one.
 
-Not here: what this means for the whole table (`estimate`).
+Not here: what this means for the whole table (`selectivity`).
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -33,43 +33,27 @@ class UnclearError(Exception):
 
 
 class SampledRows:
-    """A sample, with the engine names that one use of its table gives the columns."""
+    """A sample.  columns: the name in it and the type of each column, by the engine name that one use of its table gives it."""
 
-    def __init__(self, columns: Mapping[str, tuple[pa.Array, SqlType]], row_count: int, parameters: Sequence[Datum]) -> None:
-        self._columns = columns
-        self.row_count = row_count
+    def __init__(self, rows: pa.Table, columns: Mapping[str, tuple[str, SqlType]], parameters: Sequence[Datum]) -> None:
+        self._rows = rows
+        self.columns = columns
+        self.row_count: int = rows.num_rows
         self._parameters = parameters
 
     def column(self, name: str) -> pa.Array:
         """Return a column.  Raises UnclearError if the sample does not have it."""
-        if name not in self._columns:
+        if name not in self.columns:
             raise UnclearError(name)
-        return self._columns[name][0]
+        return self._rows.column(self.columns[name][0]).chunk(0)
 
-    def passing(self, condition: exp.Expr) -> pa.Array:
-        """Say of each row whether it passes a bound condition, or NULL.  Raises UnclearError."""
+    def passing(self, condition: exp.Expr) -> pa.Array | None:
+        """Say of each row whether it passes a bound condition, or NULL.  Return None if that takes more than whole columns."""
         try:
             truth = self._truth(condition)
             # A condition without columns has one value for all rows.
             return pa.repeat(truth, self.row_count) if isinstance(truth, pa.Scalar) else truth
-        except (pa.ArrowException, SqlError, ValueRangeError, KeyError) as error:
-            raise UnclearError(str(error)) from error
-
-    def among(self, name: str, values: Sequence[Datum]) -> pa.Array | None:
-        """Say of each row whether a column has one of some values; None if that is unclear."""
-        try:
-            array, type_ = self._columns[name]
-            return pc.is_in(array, value_set=datums_to_arrow(layout_column(0, type_), values))
-        except (pa.ArrowException, ValueRangeError, KeyError):
-            return None
-
-    def beyond(self, name: str, bound: Datum, *, is_lower: bool, is_inclusive: bool) -> pa.Array | None:
-        """Say of each row whether a column lies above a lower bound, or below an upper one; None if that is unclear."""
-        try:
-            array, type_ = self._columns[name]
-            compare = _COMPARISONS[(exp.GTE if is_inclusive else exp.GT) if is_lower else (exp.LTE if is_inclusive else exp.LT)]
-            return compare(array, datums_to_arrow(layout_column(0, type_), [bound])[0])
-        except (pa.ArrowException, ValueRangeError, KeyError):
+        except (UnclearError, pa.ArrowException, SqlError, ValueRangeError, KeyError):
             return None
 
     def _truth(self, node: exp.Expr) -> pa.Array:
@@ -80,6 +64,8 @@ class SampledRows:
                 return pc.or_kleene(self._truth(node.this), self._truth(node.expression))
             case exp.Not():
                 return pc.invert(self._truth(node.this))
+            case exp.Column():
+                return self.column(node.name)
             case exp.Is() if isinstance(node.expression, exp.Null):
                 return pc.is_null(self._values(node.this))
             case exp.In() if node.expressions:
@@ -115,7 +101,7 @@ class SampledRows:
         raise UnclearError(node.key)
 
     def passing_share(self, condition: exp.Expr) -> float:
-        """Evaluate a condition on some rows; return the share that passes.  Raises UnclearError."""
+        """Evaluate a condition on some rows; return the share that passes, at least half a row.  Raises UnclearError."""
         if not is_evaluable(condition) or not self.row_count:
             raise UnclearError(condition.key)
         names = sorted({column.name for column in find_all(condition, exp.Column)})
@@ -123,12 +109,12 @@ class SampledRows:
         # The sample is in key order: take rows at equal distances.
         places = pa.array([number * self.row_count // rows for number in range(rows)])
         try:
-            columns = [array_to_datums(layout_column(0, self._columns[name][1]), self.column(name).take(places)) for name in names]
+            columns = [array_to_datums(layout_column(0, self.columns[name][1]), self.column(name).take(places)) for name in names]
             test = compile_scalar(condition, {name: at for at, name in enumerate(names)})
             passed = sum(test(row, self._parameters) is True for row in zip(*columns))
-        except (SqlError, KeyError) as error:
+        except (SqlError, ValueRangeError, KeyError) as error:
             raise UnclearError(str(error)) from error
-        return passed / rows
+        return max(passed, 0.5) / rows
 
 
 def constant_value(node: exp.Expr, parameters: Sequence[Datum]) -> Datum:

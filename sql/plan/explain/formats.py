@@ -17,11 +17,15 @@ from dsdb.sql.plan.operators import Estimate
 
 
 class Counts(msgspec.Struct, kw_only=True):
-    """What an operator did, summed over its runs.  first_s: until their first rows.  rows_read: by a scan, before its conditions."""
+    """What an operator did, summed over its runs.  first_s: until their first rows.
+
+    rows_read: by a scan, before its conditions.  rows_in_spans: all that it took from spans, also entries whose rows it did not fetch.
+    """
 
     loops: int = 0
     rows: int = 0
     rows_read: int = 0
+    rows_in_spans: int = 0
     first_s: float = 0.0
     total_s: float = 0.0
 
@@ -69,7 +73,9 @@ def _lines(node: Node, options: ExplainOptions, margin: str = "", arrow: str = "
         yield margin + node.heading
         margin += "  "
     estimate = node.estimate
-    costs = f"  (cost={estimate.startup:.2f}..{estimate.cost:.2f} rows={estimate.rows:.0f})" if estimate and options.has_costs else ""
+    costs = (
+        f"  (cost={estimate.startup:.2f}..{estimate.cost:.2f} rows={max(estimate.rows, 1):.0f})" if estimate and options.has_costs else ""
+    )
     yield f"{margin}{arrow}{node.title}{costs}{_actual(node.counts, options)}"
     margin += " " * (len(arrow) + 2)
     for name, value in node.details.items():
@@ -97,7 +103,7 @@ def _document(node: Node, options: ExplainOptions) -> dict[str, Any]:
     document: dict[str, Any] = {"Node Type": node.title} | node.facts | ({"Subplan Name": node.heading} if node.heading else {})
     if node.estimate is not None and options.has_costs:
         rows, cost, startup = node.estimate[:3]
-        document |= {"Startup Cost": round(startup, 2), "Total Cost": round(cost, 2), "Plan Rows": round(rows)}
+        document |= {"Startup Cost": round(startup, 2), "Total Cost": round(cost, 2), "Plan Rows": max(round(rows), 1)}
     if (counts := node.counts) is not None:
         document |= zip(("Actual Startup Time", "Actual Total Time"), _times_ms(counts) if options.has_timing else ())
         document |= {"Actual Rows": counts.of_one_run(counts.rows), "Actual Loops": counts.loops}

@@ -22,9 +22,11 @@ from dsdb.sql.plan.explain.scalars import Parameters, ScalarPrinter, joined_by_a
 from dsdb.sql.plan.explain.stages import StageLines, unusable_indexes
 from dsdb.sql.ports.stage_reports import FragmentCounts
 from dsdb.sql.ports.transactions import RowWait
+from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.names import quoted_name
 
 _WAITS = {RowWait.NOWAIT: "NOWAIT", RowWait.SKIP: "SKIP LOCKED"}
+_AGGREGATES = {"Sorted": "GroupAggregate", "Hashed": "HashAggregate", "Plain": "Aggregate"}
 _TAKING_FILTERS = ("Scan", "Join", "Loop", "Aggregate", "Result")
 """Ends of the types of nodes that may have a filter.  Below a Limit, for example, it would seem to come first."""
 
@@ -102,6 +104,8 @@ class Describer:
     # ---- Sources ----
 
     def _values(self, values: ops.Values, parameters: Parameters) -> Node:
+        if not values.rows and values.table is None:
+            return Node(title="Result", details={"One-Time Filter": "false"})
         node = Node(title="Result") if len(values.rows) == 1 else self._on("Values Scan", "*VALUES*", values.columns)
         self._printer(node, parameters).name_subplans([value for row in values.rows for value in row])
         return node
@@ -118,8 +122,11 @@ class Describer:
         for name, conditions in (("Index Cond", scan.search.conditions if scan.search else scan.access.taken), ("Filter", scan.conditions)):
             node.details |= {name: printer.conjunction(conditions)} if conditions else {}
         node.details |= {"Order By": printer.text(scan.nearest.distance)} if scan.nearest else {}
-        if scan.conditions and (counts := self._counts(scan)) is not None and counts.loops:
-            node.details["Rows Removed by Filter"] = counts.of_one_run(counts.rows_read - counts.rows)
+        if (skipped := scan.access.skipped) is not None:
+            node.details["Skipped Column"] = quoted_name(rows_of(scan.access.table).key_columns()[skipped].name)
+        if (counts := self._counts(scan)) is not None and counts.loops:
+            node.details |= {"Rows Removed by Filter": counts.of_one_run(counts.rows_read - counts.rows)} if scan.conditions else {}
+            node.details["Rows Read"] = counts.of_one_run(max(counts.rows_read, counts.rows_in_spans))
         conditions = scan.conditions if scan.index is None else ()
         unusable = unusable_indexes(scan.table, index_paths(scan.table, conditions, positions) if conditions else (), conditions, positions)
         node.details |= {f"Unused Index {name}": reason for name, reason in unusable}
@@ -224,8 +231,8 @@ class Describer:
         return node
 
     def _aggregate(self, aggregate: ops.Aggregate, parameters: Parameters) -> Node:
-        facts = {"Node Type": "Aggregate", "Strategy": "Hashed" if aggregate.keys else "Plain"}
-        node = self._above("HashAggregate" if aggregate.keys else "Aggregate", [aggregate.source], parameters, facts)
+        strategy = "Sorted" if aggregate.presorted else "Hashed" if aggregate.keys else "Plain"
+        node = self._above(_AGGREGATES[strategy], [aggregate.source], parameters, {"Node Type": "Aggregate", "Strategy": strategy})
         self._define(aggregate.columns, aggregate.aggregates, self._printer(node, parameters))
         if len(aggregate.sets) > 1:
             keys = {name: self._printer(node, parameters).text(key) for name, key in zip(aggregate.columns, aggregate.keys)}
@@ -249,7 +256,13 @@ class Describer:
         return node
 
     def _sort(self, sort: ops.Sort, parameters: Parameters) -> Node:
-        return self._with_keys(self._above("Sort", [sort.source], parameters), "Sort Key", sort.order, parameters)
+        node = self._above("Incremental Sort" if sort.presorted else "Sort", [sort.source], parameters)
+        self._with_keys(node, "Sort Key", sort.order, parameters)
+        return self._with_keys(node, "Presorted Key", sort.order[: sort.presorted], parameters)
+
+    def _append(self, append: ops.Append, parameters: Parameters) -> Node:
+        node = self._above("Merge Append" if append.order else "Append", append.sources, parameters)
+        return self._with_keys(node, "Sort Key", append.order, parameters)
 
     def _distinct(self, distinct: ops.Distinct, parameters: Parameters) -> Node:
         return self._with_keys(self._above("Unique", [distinct.source], parameters), "Group Key", distinct.keys, parameters)
@@ -294,12 +307,15 @@ class Describer:
         return node
 
     def _hash_join(self, join: ops.HashJoin, parameters: Parameters) -> Node:
-        node = _join("Hash Join" if join.keys else "Nested Loop", join.kind)
-        source, inner = self.node(join.source, parameters), self._above("Hash" if join.keys else "Materialize", [join.inner], parameters)
-        node.children = [source, self._measured(inner, join.inner)]
+        method = "Merge" if isinstance(join, ops.MergeJoin) else "Hash"
+        node = _join(f"{method} Join" if join.keys else "Nested Loop", join.kind)
+        node.children = [self.node(join.source, parameters), self.node(join.inner, parameters)]
+        if method == "Hash":
+            node.children[1] = self._measured(Node(title="Hash" if join.keys else "Materialize", children=node.children[1:]), join.inner)
         printer = self._printer(node, parameters)
         keys = joined_by_and([f"({printer.text(ours)} = {printer.text(theirs)})" for ours, theirs in join.keys])
-        node.details |= {name: text for name, text in (("Hash Cond", keys), ("Join Filter", printer.conjunction(join.conditions))) if text}
+        texts = {f"{method} Cond": keys, "Join Filter": printer.conjunction(join.conditions)}
+        node.details |= {name: text for name, text in texts.items() if text}
         return node
 
     def _set_operation(self, operation: ops.SetOperation, parameters: Parameters) -> Node:
@@ -361,6 +377,8 @@ _DESCRIPTIONS: dict[type[ops.Operator], Callable[[Describer, Any, Parameters], N
     ops.Snapshot: Describer._snapshot,
     ops.NestedLoop: Describer._nested_loop,
     ops.HashJoin: Describer._hash_join,
+    ops.MergeJoin: Describer._hash_join,
+    ops.Append: Describer._append,
     ops.SetOperation: Describer._set_operation,
     ops.RecursiveUnion: Describer._recursive_union,
 }

@@ -168,9 +168,6 @@ async def explain_stages(
             case GatherLeaves():
                 _add_query(stage, leaf, strategy.stages[leaf.input_name])
                 _add_inputs(stage, leaf, strategy)
-                if leaf.input_name in strategy.expected_lookups:
-                    stage.keys = "looked up"
-                    rows_read = rows_given = strategy.expected_lookups[leaf.input_name]
             case _:
                 assert_never(strategy)
         if estimate.is_known:

@@ -13,7 +13,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.parse.trees import find_all
-from dsdb.sql.plan.access.spans import Items, values_for
+from dsdb.sql.plan.access.constraints import Items, values_for
 from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.estimates.estimate import StatisticsOf
 from dsdb.sql.table.table_rows import rows_of
@@ -39,7 +39,7 @@ def scan_long_lists(query: SelectPlan, parameters: Sequence[Datum], statistics_o
 
 def _scanning(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: StatisticsOf) -> LeafPlan:
     access, rows = leaf.access, rows_of(leaf.table)
-    if not access.equal or access.lower or access.upper or access.is_present or access.listed or rows.buckets:
+    if not access.equal or access.is_bounded or access.branches or rows.buckets:
         return leaf
     (items, *others), column = access.equal[-1], rows.key_columns()[len(access.equal) - 1]
     if (

@@ -69,8 +69,6 @@ class GatherLeaves(msgspec.Struct, frozen=True, kw_only=True, tag="gather"):
     stages: Mapping[str, LeafStage]
     semi_joins: Mapping[str, Sequence[KeyEdge]]
     """Leaves that wait for the keys of others, and read only rows that join with them."""
-    expected_lookups: Mapping[str, float] = {}
-    """Always empty."""
 
 
 Strategy: TypeAlias = StreamLeaf | RunLocally | GatherLeaves

@@ -31,7 +31,7 @@ from dsdb.sql.bind.rewriting import (
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.plan.operators import Limit, LockedTable, LockRows, Operator, Project, Scan, SkipLocked, Sort
-from dsdb.sql.plan.tree.blocks import finished
+from dsdb.sql.plan.tree.results import finished
 from dsdb.sql.plan.tree.scalars import plan_scalar, projected
 from dsdb.sql.plan.tree.scope import Request, Scope
 from dsdb.sql.ports.transactions import LockStrength, RowWait
@@ -144,4 +144,4 @@ def _skip_locked(select: Select, keys: list[Output], tables: tuple[LockedTable, 
         offset=offset,
         after=scope.count,
     )
-    return finished(locked, select, scope, is_sorted=is_sorted)
+    return finished(locked, select, scope, order if is_sorted else ())

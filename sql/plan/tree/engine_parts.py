@@ -8,9 +8,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import cache, partial
 
+import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, conjunction, conjuncts_of, constant, is_typed, parameter, type_of
+from dsdb.sql.bind.guards import has_guarded_query
 from dsdb.sql.bind.queries.from_clause import push_down
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.whole_query import WholeQuery
@@ -23,11 +25,15 @@ from dsdb.sql.plan.operators import (
     EngineQuery,
     EngineStep,
     Estimate,
+    NestedLoop,
     Operator,
     ProjectSet,
     RecursiveUnion,
     Scan,
+    Subplan,
+    Unary,
     Window,
+    parts_of,
     walk_plan,
 )
 from dsdb.sql.plan.tree.scalars import is_immediate, projected
@@ -38,14 +44,19 @@ from dsdb.sql.types.sql_type import BOOL
 
 ENGINE_COST = 1_000
 """The least cost of a query in the engine, and that of each table in it: about 3 ms."""
-ENGINE_ROWS = 300
-"""The engine scans so many rows at the cost of one in the row executor."""
+ENGINE_CELLS = 600
+ENGINE_PAIRS = 100
+"""The engine reads so many values, or compares so many pairs of rows, at the cost of one row in the row executor."""
+ENGINE_ROW_COST = 1.0
+"""Cost of taking a row from the engine."""
 SEARCHED_ROWS = 50
-"""The same if it looks into texts or arrays.  If it calls Python for that, a row costs as much as in the row executor."""
+"""The engine looks into the texts or arrays of so many rows at the cost of one.  If it calls Python for that, each row costs one."""
 UNCOUNTED_ROWS = 100_000
 """Rows of a table that has an inverted index and no statistics."""
 ENGINE_DISTANCES = 20
 """The engine computes the distances of so many vectors at the cost of one row in the row executor."""
+JOIN_ERROR = 4
+"""The rows that a lookup join finds may be overestimated so many times, because a few common values raise the mean."""
 UNKNOWN = Estimate(1_000.0, 5.0 * ENGINE_COST, 5.0 * ENGINE_COST)
 """Of a query that only the engine can run."""
 
@@ -71,9 +82,9 @@ def engine_query(query: Query, scope: Scope, estimate: Estimate, columns: Sequen
 def engine_step(source: Operator, outputs: Mapping[str, exp.Expr], scope: Scope, group: tuple[GroupElement, ...] = ()) -> EngineStep:
     """Make the operator that computes aggregates or window functions in the engine, over the rows of a plan.
 
-    Raises EngineOnlyError in a trial, because the engine can then run the plan too.
+    Raises EngineOnlyError in a trial that looks no rows up by an index, because the engine can then run the plan as well.
     """
-    if scope.is_trial:
+    if scope.is_trial and not any(isinstance(each, Scan) and (each.index or each.search) for each in walk_plan(source)):
         raise EngineOnlyError("this aggregate or window function")
     planning, operands = scope.planning, dict[str, exp.Expr]()
 
@@ -125,14 +136,51 @@ def adaptive(by_rows: Operator, in_engine: EngineQuery, scope: Scope) -> Operato
         return by_rows
     are_listed = all(scan.access.is_point and not scan.access.has_array for scan in scans)
     is_cheap = by_rows.estimate.cost <= ENGINE_COST or len(scans) == 1
-    if are_listed and is_cheap and not any(isinstance(each, RecursiveUnion | ProjectSet | Window) for each in operators):
+    if are_listed and is_cheap and not any(isinstance(each, RecursiveUnion | ProjectSet | Window | EngineQuery) for each in operators):
         return by_rows
-    known = [scope.planning.statistics_of(scan.table) for scan in scans]
-    budget = ENGINE_COST * (1 + len(scans)) + sum(statistics.rows for statistics in known if statistics is not None) // ENGINE_ROWS
-    for scan, statistics in zip(scans, known):
-        if scan.search is not None:
+    budget = int(round(_engine_cost(by_rows, scope), -2))
+    is_unlikely = by_rows.estimate.cost > budget * (JOIN_ERROR if any(scan.in_engine.pairs for scan in scans) else 1)
+    return Adaptive(
+        columns=by_rows.columns, estimate=by_rows.estimate, by_rows=by_rows, in_engine=in_engine, budget=budget, is_unlikely=is_unlikely
+    )
+
+
+def cheaper_executor(item: Item, plan: Operator, scope: Scope, request: Request) -> Operator:
+    """Return the plan of a joined item, or the engine's if that is far cheaper: it scans many rows for a few, which then look up others."""
+    is_free = scope.is_trial and not scope.outer and scope.planning.options.executor is Executor.AUTO and not request.order
+    if not is_free or plan.estimate.cost < 4 * ENGINE_COST or not all(map(scope.suits_engine, [item, *request.conditions])):
+        return plan
+    own, query = _engine_cost(plan, scope), as_query(item, scope, request)
+    cost = own + plan.estimate.rows * ENGINE_ROW_COST
+    if 2 * cost > plan.estimate.cost or has_guarded_query(query):
+        return plan
+    return msgspec.structs.replace(engine_query(query, scope, Estimate(plan.estimate.rows, cost, own)), own_cost=own - ENGINE_COST)
+
+
+def _engine_cost(plan: Operator, scope: Scope) -> float:
+    """Return what the engine would cost in place of a plan."""
+    cells, cost = dict[str, float](), ENGINE_COST + _pairs(plan, 1.0) / ENGINE_PAIRS
+    for each in walk_plan(plan):
+        cost += each.own_cost if isinstance(each, EngineQuery) else ENGINE_COST if isinstance(each, EngineStep) else 0.0
+        if not isinstance(each, Scan):
+            continue
+        cells[each.input_name] = max(cells.get(each.input_name, 0.0), each.in_engine.cells)
+        statistics = scope.planning.statistics_of(each.table) if each.search or each.nearest else None
+        if each.search is not None:
             rows = UNCOUNTED_ROWS if statistics is None else statistics.rows
-            budget += rows if scan.search.is_slow_in_engine else rows // SEARCHED_ROWS
-        if scan.nearest is not None and statistics is not None:
-            budget += statistics.rows // ENGINE_DISTANCES
-    return Adaptive(columns=by_rows.columns, estimate=by_rows.estimate, by_rows=by_rows, in_engine=in_engine, budget=budget)
+            cost += rows if each.search.is_slow_in_engine else rows / SEARCHED_ROWS
+        if each.nearest is not None and statistics is not None:
+            cost += statistics.rows / ENGINE_DISTANCES
+    return cost + ENGINE_COST * len(cells) + sum(cells.values()) / ENGINE_CELLS
+
+
+def _pairs(operator: Operator, runs: float) -> float:
+    """Return the pairs of rows that the engine would compare in place of some runs of a plan."""
+    if isinstance(operator, Scan):
+        return runs * operator.in_engine.pairs
+    each_row = runs * (operator.source.estimate.rows if isinstance(operator, Unary) else 1.0)
+    inner = operator.inner if isinstance(operator, NestedLoop) else None
+    return sum(
+        _pairs(part.plan, each_row) if isinstance(part, Subplan) else _pairs(part, each_row if part is inner else runs)
+        for part in parts_of(operator)
+    )

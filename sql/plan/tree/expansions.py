@@ -1,6 +1,6 @@
 """Plans an expansion (`dsdb.sql.bind.queries.expansion`) for the row executor.
 
-The estimate does not depend on the arguments.  A run sees how many values they give before it makes any, and leaves many to the engine.
+A run sees how many values they give before it makes any, and leaves many to the engine.
 """
 
 from dsdb.sql.bind.bound import Scalar
@@ -21,7 +21,7 @@ def plan_expansion(expansion: Expansion, scope: Scope, request: Request) -> Oper
     if not column_names(request.order).isdisjoint(calls):
         raise NoOrderError
     may_push = not any(map(has_volatile, expansion.values))
-    pushed = [each for each in request.conditions if may_push and scope.names_in(each).isdisjoint(calls)]
+    pushed = [each for each in request.conditions if may_push and column_names([each]).isdisjoint(calls)]
     source = plan_from(expansion, scope, Request(tuple(pushed), request.order, request.rows))
 
     def planned(call: Scalar) -> Scalar:

@@ -4,44 +4,42 @@ The row executor lacks statistical and ordered-set aggregates, and RANGE with an
 If the rows come from a write or from calls with effects, it gets these rows, and runs only this step (`EngineStep`).
 """
 
-import math
 from collections.abc import Mapping, Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of
-from dsdb.sql.bind.call_clauses import bare_call, frame_of, order_by_of, partition_of, sort_keys_of
+from dsdb.sql.bind.bound import arguments_of, call_of
+from dsdb.sql.bind.call_clauses import WindowFrame, bare_call, frame_of, order_by_of, partition_of, sort_keys_of
 from dsdb.sql.bind.queries.group_by import GROUPING, grouping_sets, is_same
 from dsdb.sql.bind.relational import GroupElement, group_keys
-from dsdb.sql.bind.rewriting import columns_in, has_volatile, rewritten
+from dsdb.sql.bind.rewriting import columns_in, has_volatile, rewritten, sorted_by
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.parse.trees import copy_of
-from dsdb.sql.plan.operators import Aggregate, Estimate, Operator, Window
+from dsdb.sql.plan.operators import Aggregate, Operator, Window
 from dsdb.sql.plan.tree.engine_parts import engine_step
+from dsdb.sql.plan.tree.results import blocking
 from dsdb.sql.plan.tree.scalars import is_immediate, plan_scalar, with_scalars
-from dsdb.sql.plan.tree.scope import Scope
-
-SORT_COST = 0.2
-"""Cost of sorting or grouping a row."""
+from dsdb.sql.plan.tree.scope import NoOrderError, Order, Scope
 
 
-def blocking(source: Estimate) -> Estimate:
-    """Estimate an operator that needs all rows before it gives the first."""
-    cost = source.cost + source.rows * SORT_COST
-    return Estimate(source.rows, cost, cost, source.is_single)
+def aggregated(
+    source: Operator, group: tuple[GroupElement, ...], aggregates: Mapping[str, exp.Expr], scope: Scope, given: Sequence[exp.Expr]
+) -> Operator:
+    """Plan the keys of a GROUP BY, and aggregates by the names of their columns.  Raises EngineOnlyError, NoOrderError.
 
-
-def aggregated(source: Operator, group: tuple[GroupElement, ...], aggregates: Mapping[str, exp.Expr], scope: Scope) -> Operator:
-    """Plan the keys of a GROUP BY, and aggregates by the names of their columns.  Raises EngineOnlyError."""
+    given: the order of the rows, by some keys.  The groups have it too.
+    """
     keys = columns_in(group_keys(group))
     sets = tuple([frozenset(key.name for key in each) for each in grouping_sets(group)])
     # Each grouping set evaluates the arguments again.
     is_repeated = len(sets) > 1 and any(map(has_volatile, aggregates.values()))
     if is_repeated or not all(map(_is_by_rows, aggregates.values())):
+        if given:
+            raise NoOrderError
         return engine_step(source, {**keys, **aggregates}, scope, group)
     calls = tuple([_planned(call, source.columns, scope) for call in aggregates.values()])
-    estimate = blocking(with_scalars(source.estimate, calls))
-    rows = sum(math.sqrt(estimate.rows) if each else 1.0 for each in sets)
+    estimate = blocking(with_scalars(source.estimate, calls), given, scope)
+    rows = sum(scope.planning.groups([keys[name] for name in sorted(each)], estimate.rows) if each else 1.0 for each in sets)
     return Aggregate(
         columns=(*keys, *aggregates),
         estimate=estimate._replace(rows=rows, is_single=len(sets) == 1 and (estimate.is_single or not keys)),
@@ -49,30 +47,55 @@ def aggregated(source: Operator, group: tuple[GroupElement, ...], aggregates: Ma
         keys=tuple([plan_scalar(key, source.columns, scope) for key in keys.values()]),
         sets=sets,
         aggregates=calls,
+        presorted=tuple([list(keys).index(element.this.name) for element in given]),
     )
 
 
-def windowed(source: Operator, windows: Mapping[str, exp.Expr], scope: Scope) -> Operator:
-    """Add the values of calls with OVER to the rows of a plan, by the names of their columns.  Raises EngineOnlyError."""
+def windowed(source: Operator, windows: Mapping[str, exp.Expr], scope: Scope, given: Sequence[exp.Expr]) -> tuple[Operator, Order]:
+    """Add the values of calls with OVER to the rows of a plan, by the names of their columns.  Also return the order that the rows keep.
+
+    given: their order before, by the first keys of the first window.  Raises EngineOnlyError.
+    """
     if not all(_is_by_rows(node.this) and _suits_rows(node, scope) for node in windows.values()):
         used = {
             name: scope.planning.column(name) for name in source.columns if name in scope.planning.used and name in scope.planning.types
         }
-        return engine_step(source, {**used, **windows}, scope)
-    left = dict(windows)
+        return engine_step(source, {**used, **windows}, scope), ()
+    left, order = dict(windows), list(given)
     while left:
         first = next(iter(left.values()))
         names = [name for name, node in left.items() if node is first or is_same(_without_call(node), _without_call(first), may_miss=True)]
+        keys, width = list(map(ascending, partition_of(first))), len(partition_of(first))
+        if not all(_needs_no_later_row(left[name]) for name in names):
+            given = given[:width]
+        order = [*given[:width], *keys[len(given) :], *order_by_of(first)]
         calls = tuple([_planned(left.pop(name), source.columns, scope) for name in names])
         source = Window(
             columns=(*source.columns, *names),
-            estimate=blocking(with_scalars(source.estimate, calls)),
+            estimate=blocking(with_scalars(source.estimate, calls), given, scope),
             source=source,
-            partition=tuple(partition_of(calls[0])),
+            partition=tuple([sorted_by(element, copy_of(key)) for element, key in zip(order, partition_of(calls[0]))]),
             order=tuple(order_by_of(calls[0])),
             calls=calls,
+            presorted=len(given),
         )
-    return source
+        given = ()
+    return source, tuple(order)
+
+
+def ascending(key: exp.Expr) -> exp.Expr:
+    """Make the element of an order for a scalar."""
+    return exp.Ordered(this=copy_of(key), desc=False, nulls_first=False)
+
+
+def _needs_no_later_row(window: exp.Expr) -> bool:
+    """Tell whether a call has its value for a row as soon as the row's peers are there."""
+    overload, frame = OVERLOADS[call_of(bare_call(window)) or ""], frame_of(window) or WindowFrame()
+    if has_volatile(window) or overload.name in ("percent_rank", "cume_dist", "ntile", "lead"):
+        return False
+    if overload.name == "lag":
+        return len(arguments_of(bare_call(window))) == 1
+    return overload.name in ("row_number", "rank", "dense_rank") or frame.end.side != "FOLLOWING"
 
 
 def _without_call(window: exp.Expr) -> exp.Expr:

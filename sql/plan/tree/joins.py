@@ -4,8 +4,9 @@
 
         items: a, b, c (after those that its ON names), the distinct rows of the first sub-query, and the one row of the second
 
-The search is greedy.  It begins with each of the cheapest items, and always adds the item that costs least: by a nested loop that passes
-the join's columns into the item's plan, where they may pin a key, or by a hash join.
+The search adds one item after another: by a nested loop that passes the join's columns into the item's plan, where they may pin a key;
+by a hash join; or by a merge join.  It keeps the cheapest plan for each set of items [Selinger et al., 1979], and of many sets only the
+cheapest ones.  If only the first rows are wanted, it searches again for the plan that gives those soonest.
 
 Invariants:
 - Each condition is tested once.  A volatile one is tested last, for each joined row.
@@ -14,24 +15,32 @@ Invariants:
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
+import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, conjuncts_of, mark, type_of
-from dsdb.sql.bind.relational import Block, Derived, Item, JoinSide, Output, Quantified, Select, own_nodes
-from dsdb.sql.bind.rewriting import column_names, has_query, has_volatile, is_volatile
+from dsdb.sql.bind.bound import column_of, conjuncts_of, mark, type_of
+from dsdb.sql.bind.call_clauses import sort_keys
+from dsdb.sql.bind.relational import Block, Derived, Item, JoinSide, Select, TableInput
+from dsdb.sql.bind.rewriting import column_names, has_query, has_volatile
+from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.parse.trees import copy_of
-from dsdb.sql.plan.operators import Estimate, HashJoin, JoinKind, NestedLoop, Operator, Values
-from dsdb.sql.plan.tree.scalars import CONDITION_SHARE, RUN_COST, filtered, plan_scalar, with_scalars
-from dsdb.sql.plan.tree.scope import ALL_ROWS, EngineOnlyError, NoOrderError, Request, Scope
+from dsdb.sql.plan.estimates.selectivity import OTHER_SHARE
+from dsdb.sql.plan.operators import Arguments, Estimate, HashJoin, JoinKind, MergeJoin, NestedLoop, Operator, Values
+from dsdb.sql.plan.rewrites.filters import rejects_nulls
+from dsdb.sql.plan.tree.engine_parts import cheaper_executor
+from dsdb.sql.plan.tree.scalars import RUN_COST, filtered, plan_scalar, with_scalars
+from dsdb.sql.plan.tree.scope import ALL_ROWS, WHOLE, EngineOnlyError, NoOrderError, Order, Request, Scope
+from dsdb.sql.plan.tree.sub_queries import as_join
 from dsdb.sql.types.sql_type import BOOL
 
-STARTS_MAX = 3
-"""Items that are tried as the first."""
+SETS_MAX = 6
+"""Sets of items of one size that the search extends."""
+MERGED_ROWS_MIN = 100
+"""A merge join is not tried if fewer rows are wanted of its source."""
 ITEMS_PLANNED_MAX = 400
 """Plans for items that the planner makes for a statement, before it leaves the query to the engine."""
-_COMPARISONS = (exp.EQ, exp.LT, exp.LTE, exp.GT, exp.GTE)
 _ONE_ROW = Values(columns=(), estimate=Estimate(1.0, 0.0, is_single=True), rows=((),))
 
 
@@ -74,14 +83,13 @@ def plan_from(block: Block, scope: Scope, request: Request) -> Operator:
     names = frozenset(block.item_columns)
     joined, last = list[exp.Expr](), list[exp.Expr]()
     for condition in conditions:
-        extra = _as_join(condition, names, scope)
-        if extra is not None:
-            operands.append((extra[0], JoinKind.INNER, []))
-            condition = extra[1]
-        is_last = has_volatile(condition) or any(cte.has_effects for cte in scope.ctes_in(condition))
-        (last if is_last else joined).append(condition)
+        extra = as_join(condition, names, scope)
+        operands += [] if extra is None else [(extra.item, JoinKind.INNER, [])]
+        for each in [condition] if extra is None else extra.conditions:
+            is_last = has_volatile(each) or any(cte.has_effects for cte in scope.ctes_in(each))
+            (last if is_last else joined).append(each)
     if len(operands) == 1:
-        return filtered(scope.plan(operands[0][0], Request(tuple(joined), request.order, request.rows, is_derived=True)), last, scope)
+        return filtered(scope.plan(operands[0][0], request._replace(conditions=tuple(joined))), last, scope)
     return filtered(_JoinSearch(operands, joined, scope).best(request), last, scope)
 
 
@@ -98,24 +106,21 @@ def _operands(block: Block) -> list[tuple[Item, JoinKind, list[exp.Expr]]]:
     return found
 
 
-def _as_join(condition: exp.Expr, names: frozenset[str], scope: Scope) -> tuple[Item, exp.Expr] | None:
-    """Turn the comparison of a column with an uncorrelated sub-query into an item and a join condition, so that it can pin a key."""
-    among = condition.rows if isinstance(condition, Quantified) and condition.is_in else None
-    other = among or (condition.expression if isinstance(condition, _COMPARISONS) else None)
-    if other is None or not has_query(other) or not names.isdisjoint(scope.names_in(other)):
-        return None
-    if names.isdisjoint(column_names([condition.this])) or any(call_of(node) and is_volatile(node) for node in own_nodes(other)):
-        return None
-    value = scope.planning.new_column(type_of(other))
-    if among is None:
-        rows = Select((Output(value.name, copy_of(other)),))
-    else:
-        found = scope.planning.column(among.query.columns[0])
-        scope.planning.used.add(found.name)
-        keys = (found,) if type_of(value).has_spellings else ()
-        rows = Select((Output(value.name, found),), Derived(among.query, f"in_{value.name}"), is_distinct=True, distinct_on=keys)
-    comparison = type(condition) if among is None else exp.EQ
-    return Derived(rows, f"of_{value.name}"), mark(comparison(this=copy_of(condition.this), expression=value), BOOL)
+def nested_loop(outer: Operator, inner: Operator, arguments: Arguments, kind: JoinKind, *, has_effects: bool = False) -> NestedLoop:
+    """Make the nested loop of two plans."""
+    ours, theirs = outer.estimate, inner.estimate
+    rows = ours.rows * (theirs.rows if kind is JoinKind.INNER else max(theirs.rows, 1.0))
+    cost = ours.cost + max(ours.rows, 1.0) * (RUN_COST + theirs.cost)
+    startup = (ours.cost if ours.is_single else ours.startup) + theirs.startup
+    return NestedLoop(
+        columns=outer.columns + inner.columns,
+        estimate=Estimate(rows, cost, startup, ours.is_single and theirs.is_single),
+        source=outer,
+        inner=inner,
+        arguments=arguments,
+        kind=kind,
+        has_effects=has_effects,
+    )
 
 
 class _JoinSearch:
@@ -129,41 +134,44 @@ class _JoinSearch:
         self._items = [self._item(node, names, kind, on) for (node, kind, on), names in zip(operands, own)]
         self._plans: dict[tuple[object, ...], Operator] = {}
         """Cache of the plans of items."""
-        self._wanted = ALL_ROWS
-        """The rows that are probably read.  For a few, a nested loop beats a hash join, which reads all of its inner plan."""
+        self._share = 1.0
+        """Of the rows that are probably read.  For a few, a nested loop beats a hash join, which reads all of its inner plan."""
+        self._order: Order = ()
 
     def _condition(self, node: exp.Expr) -> _Condition:
-        return _Condition(node, self._names & self._scope.names_in(node))
+        return _Condition(node, self._names & column_names([node]))
 
     def _item(self, node: Item, names: frozenset[str], kind: JoinKind, on: Sequence[exp.Expr]) -> _Item:
-        if kind is JoinKind.LEFT and any(_rejects_nulls(condition.node, names) for condition in self._conditions):
+        if kind is JoinKind.LEFT and any(rejects_nulls(condition.node, names) for condition in self._conditions):
             self._conditions += tuple(map(self._condition, on))
             kind = JoinKind.INNER
         # The ON of an inner join is among the conditions, and does not constrain the order.
         on = () if kind is JoinKind.INNER else on
-        needs = (self._names - names) & self._scope.names_in(node)
+        needs = (self._names - names) & column_names([node])
         may_repeat = kind is not JoinKind.FULL and not has_volatile(node)
         return _Item(node, names, needs, kind, tuple(map(self._condition, on)), may_repeat)
 
     def best(self, request: Request) -> Operator:
         """Return the cheapest plan that the search finds.  Raises EngineOnlyError, NoOrderError."""
-        self._wanted = request.rows
         nothing = _Joined(None, frozenset(), tuple(range(len(self._items))), self._conditions)
         if self._items[1].kind is JoinKind.FULL:
             if request.order:
                 raise NoOrderError
             # No condition may filter a side of a full join.
             first = self._added(nothing._replace(conditions=()), 0)
-            starts = [self._added(first._replace(conditions=self._conditions), 1)]
-        elif request.order:
-            starts = [self._ordered(nothing, request.order)]
+            start = self._added(first._replace(conditions=self._conditions), 1)
         else:
-            starts = sorted([self._added(nothing, at) for at in self._ready(nothing)], key=_cost)[:STARTS_MAX]
-        return min(map(self._completed, starts), key=lambda plan: plan.estimate.cost_of_first(request.rows))
+            start = self._ordered(nothing, request) if request.order else nothing
+        self._order = request.order
+        whole = self._completed(start)
+        if request.rows >= whole.estimate.rows:
+            return whole
+        self._share = request.rows / whole.estimate.rows
+        return min(whole, self._completed(start), key=lambda plan: plan.estimate.cost_of_first(request.rows))
 
-    def _ordered(self, joined: _Joined, order: tuple[exp.Expr, ...]) -> _Joined:
+    def _ordered(self, joined: _Joined, request: Request) -> _Joined:
         """Join items that give one row, until the item that has the order can follow.  The later joins keep it."""
-        names = column_names(order)
+        names = column_names(request.order)
         holder = next((at for at, item in enumerate(self._items) if names <= item.names and item.kind is JoinKind.INNER), None)
         while holder is not None:
             others = [self._added(joined, at) for at in self._ready(joined) if at != holder]
@@ -173,13 +181,37 @@ class _JoinSearch:
             joined = single
         if holder is None or holder not in self._ready(joined):
             raise NoOrderError
-        return self._added(joined, holder, order)
+        return self._added(joined, holder, request._replace(conditions=(), columns=None))
 
-    def _completed(self, joined: _Joined) -> Operator:
-        while joined.items:
-            joined = min([self._added(joined, at) for at in self._ready(joined)], key=_cost)
-        assert joined.plan is not None, "there are items"
-        return joined.plan
+    def _completed(self, start: _Joined) -> Operator:
+        level = [start]
+        while level[0].items:
+            best: dict[tuple[int, ...], _Joined] = {}
+            for new in [self._added(joined, at) for joined in level for at in self._next(joined)]:
+                best[new.items] = min(best.get(new.items, new), new, key=self._rank)
+            level = sorted(best.values(), key=self._rank)[:SETS_MAX]
+        assert level[0].plan is not None, "there are items"
+        return level[0].plan
+
+    def _cost(self, plan: Operator) -> float:
+        return plan.estimate.startup + (plan.estimate.cost - plan.estimate.startup) * self._share
+
+    def _rank(self, joined: _Joined) -> float:
+        """Rank a step of the search.  Its rows count too, because each later join works for each of them."""
+        assert joined.plan is not None, "a step has joined an item"
+        return self._cost(joined.plan) + (joined.plan.estimate.rows * self._share * RUN_COST if joined.items else 0.0)
+
+    def _next(self, joined: _Joined) -> list[int]:
+        """Return the items that are worth joining next: no cross join of several rows while a condition links another item."""
+
+        def is_linked(item: _Item) -> bool:
+            conditions = [each for each in (*joined.conditions, *item.on) if each.names <= joined.names | item.names]
+            return bool(item.needs) or any(each.names & item.names and each.names & joined.names for each in conditions)
+
+        ready = self._ready(joined)
+        if joined.plan is None or joined.plan.estimate.is_single:
+            return ready
+        return [at for at in ready if is_linked(self._items[at])] or ready
 
     def _ready(self, joined: _Joined) -> list[int]:
         """Return the items that can be joined next."""
@@ -190,78 +222,94 @@ class _JoinSearch:
 
         return [at for at in joined.items if is_ready(self._items[at])]
 
-    def _added(self, joined: _Joined, at: int, order: tuple[exp.Expr, ...] = ()) -> _Joined:
-        """Join an item by the cheaper method, and test the conditions that it completes."""
+    def _added(self, joined: _Joined, at: int, ordered: Request = WHOLE) -> _Joined:
+        """Join an item by the cheapest method, and test the conditions that it completes.  ordered: the order that the item must give."""
         item, outer = self._items[at], joined.plan
         names = joined.names | item.names
         due = [condition for condition in joined.conditions if condition.names <= names]
         on, after = (due, []) if item.kind is JoinKind.INNER else (list(item.on), due)
         if outer is None:
-            plan = self._plan(at, on, order, self._scope)
+            plan = self._plan(at, on, ordered, self._scope)
         else:
             plans: list[Operator] = []
             if item.needs or item.may_repeat:
                 with suppress(NoOrderError):
-                    plans.append(self._nested_loop(outer, at, on, order))
-            if not item.needs and not order:
-                plans.append(self._hash_join(outer, at, on))
+                    plans.append(self._nested_loop(outer, at, on, ordered))
+            if not item.needs and not ordered.order:
+                plans += self._hash_and_merge_joins(outer, at, on, plans[0].estimate.rows if plans else None)
             if not plans:
                 raise NoOrderError
-            plan = min(plans, key=lambda each: each.estimate.cost_of_first(self._wanted))
+            plan = min(plans, key=self._cost)
         left = tuple([condition for condition in joined.conditions if not condition.names <= names])
         return _Joined(filtered(plan, _nodes(after), self._scope), names, tuple([each for each in joined.items if each != at]), left)
 
-    def _plan(self, at: int, conditions: Sequence[_Condition], order: tuple[exp.Expr, ...], scope: Scope) -> Operator:
-        key = (at, bool(order), scope.count, *(id(condition.node) for condition in conditions))
+    def _plan(self, at: int, conditions: Sequence[_Condition], ordered: Request, scope: Scope) -> Operator:
+        key = (at, bool(ordered.order), *scope.outer.items(), *(id(condition.node) for condition in conditions))
         if key not in self._plans:
             scope.planning.items_planned += 1
             if scope.is_trial and scope.planning.items_planned > ITEMS_PLANNED_MAX:
                 raise EngineOnlyError("a join of so many tables")
-            self._plans[key] = scope.plan(self._items[at].node, Request(_nodes(conditions), order, is_derived=True))
+            node, request = self._items[at].node, ordered._replace(conditions=_nodes(conditions))
+            is_sortable = request.rows < ALL_ROWS and scope.is_trial and all(column_of(each.this) for each in request.order)
+            if is_sortable and isinstance(node, TableInput):
+                # A query may sort the table's rows.  The joins then work only for the first of them.
+                node = Derived(Select(first=node, is_star=True), f"sorted_{node.name}")
+            self._plans[key] = cheaper_executor(node, scope.plan(node, request), scope, request)
         return self._plans[key]
 
-    def _nested_loop(self, outer: Operator, at: int, on: Sequence[_Condition], order: tuple[exp.Expr, ...]) -> Operator:
+    def _nested_loop(self, outer: Operator, at: int, on: Sequence[_Condition], ordered: Request) -> Operator:
         item = self._items[at]
         scope, arguments = self._scope.with_arguments(item.needs.union(*(condition.names for condition in on)) - item.names)
-        inner = self._plan(at, on, order, scope)
-        ours, theirs = outer.estimate, inner.estimate
-        cost = ours.cost + ours.rows * (RUN_COST + theirs.cost)
-        startup = ours.cost + theirs.startup if ours.is_single else ours.startup
-        return NestedLoop(
-            columns=outer.columns + inner.columns,
-            estimate=Estimate(ours.rows * theirs.rows, cost, startup, ours.is_single and theirs.is_single),
-            source=outer,
-            inner=inner,
-            arguments=arguments,
-            kind=item.kind,
-            has_effects=scope.has_effects(item.node) or any(map(scope.has_effects, _nodes(on))),
-        )
+        has_effects = scope.has_effects(item.node) or any(map(scope.has_effects, _nodes(on)))
+        return nested_loop(outer, self._plan(at, on, ordered, scope), arguments, item.kind, has_effects=has_effects)
 
-    def _hash_join(self, outer: Operator, at: int, on: Sequence[_Condition]) -> Operator:
+    def _hash_and_merge_joins(self, outer: Operator, at: int, on: Sequence[_Condition], rows: float | None) -> list[Operator]:
+        """rows: those of the nested loop, if there is one.  Its estimate has seen the join's conditions at the item's tables."""
         item, scope = self._items[at], self._scope
         own = [each for each in on if each.names <= item.names and item.kind is not JoinKind.FULL]
-        inner = self._plan(at, own, (), scope)
-        columns = outer.columns + inner.columns
-        keys, conditions = [], []
-        for condition in [each for each in on if not any(each is other for other in own)]:
-            sides = self._sides(condition.node, item)
-            if sides is None:
-                conditions.append(plan_scalar(condition.node, columns, scope))
-            else:
-                keys.append((plan_scalar(sides[0], outer.columns, scope), plan_scalar(sides[1], inner.columns, scope)))
-        ours, theirs = outer.estimate, inner.estimate
-        pairs = max(ours.rows, theirs.rows) if keys and not ours.is_single else ours.rows * theirs.rows
-        is_single = ours.is_single and theirs.is_single and item.kind is not JoinKind.FULL
-        estimate = Estimate(pairs, ours.cost + theirs.cost + theirs.rows + pairs, ours.startup + theirs.cost, is_single)
-        return HashJoin(
-            columns=columns,
-            estimate=with_scalars(estimate, conditions, CONDITION_SHARE if conditions else 1.0),
-            source=outer,
-            inner=inner,
-            keys=tuple(keys),
-            conditions=tuple(conditions),
-            kind=item.kind,
-        )
+        others = [each.node for each in on if not any(each is other for other in own)]
+        pairs = [sides for each in others if (sides := self._sides(each, item)) is not None]
+        rest = [each for each in others if self._sides(each, item) is None]
+
+        def joined(inner: Operator, pairs: Sequence[tuple[exp.Expr, exp.Expr]]) -> HashJoin:
+            columns, ours, theirs = outer.columns + inner.columns, outer.estimate, inner.estimate
+            conditions = tuple([plan_scalar(each, columns, scope) for each in rest])
+            count = (max(ours.rows, theirs.rows) if rows is None else rows) if pairs else ours.rows * theirs.rows
+            is_single = ours.is_single and theirs.is_single and item.kind is not JoinKind.FULL
+            build = theirs.cost + theirs.rows
+            estimate = with_scalars(Estimate(count, ours.cost + build + max(count, ours.rows), ours.startup + build, is_single), conditions)
+            return HashJoin(
+                columns=columns,
+                estimate=estimate if rows is None else estimate._replace(rows=rows),
+                source=outer,
+                inner=inner,
+                keys=tuple(
+                    [(plan_scalar(ours, outer.columns, scope), plan_scalar(theirs, inner.columns, scope)) for ours, theirs in pairs]
+                ),
+                conditions=conditions,
+                kind=item.kind,
+            )
+
+        plans: list[Operator] = [joined(self._plan(at, own, WHOLE, scope), pairs)]
+        merged = next((pair for pair in pairs if self._order and _may_merge(pair, self._order[0].this)), None)
+        if merged is not None and item.may_repeat and scope.is_trial and outer.estimate.rows * self._share >= MERGED_ROWS_MIN:
+            with suppress(NoOrderError):
+                inner, arguments = self._from_first_key(at, own, merged)
+                join = joined(inner, [merged, *[pair for pair in pairs if pair is not merged]])
+                # The bound does not shorten the inner rows if the source begins with the least key.
+                cost = join.estimate.cost + inner.estimate.cost * (1 / OTHER_SHARE - 1)
+                estimate = join.estimate._replace(cost=cost, startup=outer.estimate.startup + inner.estimate.startup)
+                fields: dict[str, Any] = msgspec.structs.asdict(join) | {"estimate": estimate}
+                plans.append(MergeJoin(**fields, arguments=arguments, is_descending=sort_keys(self._order)[0].is_descending))
+        return plans
+
+    def _from_first_key(self, at: int, own: Sequence[_Condition], keys: tuple[exp.Expr, exp.Expr]) -> tuple[Operator, Arguments]:
+        """Plan an item in the order of the search, from the value of an outer key on.  Raises NoOrderError."""
+        (ours, theirs), is_descending = keys, sort_keys(self._order)[0].is_descending
+        scope, arguments = self._scope.with_arguments([ours.name])
+        bound = mark((exp.LTE if is_descending else exp.GTE)(this=copy_of(theirs), expression=copy_of(ours)), BOOL)
+        order = exp.Ordered(this=copy_of(theirs), desc=is_descending, nulls_first=is_descending)
+        return scope.plan(self._items[at].node, Request((*_nodes(own), bound), (order,))), arguments
 
     def _sides(self, condition: exp.Expr, item: _Item) -> tuple[exp.Expr, exp.Expr] | None:
         """Return the operands of an equality between earlier items and an item, in this order."""
@@ -273,18 +321,12 @@ class _JoinSearch:
         return None
 
 
-def _cost(joined: _Joined) -> float:
-    """Rank a step of the search.  Its rows count too, because each later join works for each of them."""
-    assert joined.plan is not None, "a step has joined an item"
-    return joined.plan.estimate.cost + joined.plan.estimate.rows * RUN_COST
+def _may_merge(keys: tuple[exp.Expr, exp.Expr], sorted_by: exp.Expr) -> bool:
+    """Tell whether a join's keys are columns whose datums compare directly, and the outer one orders the rows."""
+    ours, theirs = keys
+    are_columns = column_of(theirs) is not None and column_of(ours) is not None and column_of(ours) == column_of(sorted_by)
+    return are_columns and type_of(ours).kind is type_of(theirs).kind and not any(comparison_key(type_of(key)) for key in keys)
 
 
 def _nodes(conditions: Iterable[_Condition]) -> tuple[exp.Expr, ...]:
     return tuple([condition.node for condition in conditions])
-
-
-def _rejects_nulls(condition: exp.Expr, names: frozenset[str]) -> bool:
-    """Tell whether a condition is never true for a row in which some columns are NULL, which makes their outer join an inner one."""
-    if not isinstance(condition, _COMPARISONS):
-        return False
-    return any(isinstance(side, exp.Column) and side.name in names for side in (condition.this, condition.expression))

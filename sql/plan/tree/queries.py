@@ -4,15 +4,13 @@ The engine gets the largest parts of a statement that have no effects and need n
 it.  If the row executor can run such a part too, both plans stand below an `Adaptive`.  The row executor runs whatever is above.
 """
 
-from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
 from typing import NamedTuple, assert_never
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import CellValue, column_for
+from dsdb.sql.bind.bound import CellValue, column_for, column_of
 from dsdb.sql.bind.guards import has_guarded_query
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.relational import (
@@ -23,24 +21,20 @@ from dsdb.sql.bind.relational import (
     Expansion,
     Item,
     Modify,
-    Quantified,
     Query,
     Select,
     SetOperator,
-    SubQuery,
-    SubQueryKind,
     TableInput,
     ValuesList,
 )
-from dsdb.sql.bind.rewriting import find_relations, has_volatile, nodes_in, with_columns
+from dsdb.sql.bind.rewriting import find_relations, with_columns
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.operators import (
-    Append,
     CteScan,
     EngineQuery,
     Estimate,
     Operator,
-    Project,
     ReadPresent,
     RecursiveUnion,
     Scan,
@@ -49,13 +43,15 @@ from dsdb.sql.plan.operators import (
     With,
     walk_plan,
 )
-from dsdb.sql.plan.tree.blocks import distinct, plan_block
+from dsdb.sql.plan.rewrites.rules import rewrite
+from dsdb.sql.plan.tree.blocks import plan_block
 from dsdb.sql.plan.tree.effects import plan_calls_last, plan_locking
 from dsdb.sql.plan.tree.engine_parts import UNKNOWN, adaptive, as_query, engine_query
 from dsdb.sql.plan.tree.expansions import plan_expansion
-from dsdb.sql.plan.tree.scalars import filtered, plan_scalar, projected, with_scalars
+from dsdb.sql.plan.tree.results import distinct
+from dsdb.sql.plan.tree.scalars import appended, filtered, plan_scalar, projected, with_scalars
 from dsdb.sql.plan.tree.scans import may_match_index, plan_scan
-from dsdb.sql.plan.tree.scope import EngineOnlyError, Executor, NoOrderError, Options, Planning, Request, Scope, WithQuery
+from dsdb.sql.plan.tree.scope import ALL_ROWS, WHOLE, EngineOnlyError, Executor, NoOrderError, Options, Planning, Request, Scope, WithQuery
 from dsdb.sql.plan.tree.writes import plan_write, with_snapshot
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.statistics.table import TableStatistics
@@ -69,14 +65,19 @@ class Tree(NamedTuple):
 
     root: Operator
     statistics: tuple[tuple[TableDescriptor, TableStatistics | None], ...]
+    assumptions: Assumptions
 
 
 def plan_tree(query: WholeQuery, options: Options) -> Tree:
-    """Plan the query of a statement.  Raises FeatureNotSupportedError."""
-    planning = Planning([query.tree], query.sources, options, plan_query)
+    """Rewrite and plan the query of a statement.  Raises FeatureNotSupportedError."""
+    assumptions = Assumptions(options.values)
+    query = rewrite(query, assumptions, uses_indexes=options.uses_indexes)
+    planning = Planning([query.tree], query.sources, options._replace(values=None), assumptions, plan_query)
     planning.types.update({name: column.type for name, column in zip(query.tree.columns, query.columns)} | planning.types)
     root = plan_query(query.tree, planning.scope(), Request(), query.columns)
-    return Tree(with_snapshot(root, query) if planning.write_count or query.effects.routines else root, tuple(planning.statistics.values()))
+    root = with_snapshot(root, query) if planning.write_count or query.effects.routines else root
+    planning.finish()
+    return Tree(root, tuple(planning.statistics.values()), assumptions)
 
 
 def plan_query(node: Query | Item, scope: Scope, request: Request, columns: tuple[ResultColumn, ...] | None = None) -> Operator:
@@ -129,13 +130,13 @@ def _by_rows(node: Query | Item, scope: Scope, request: Request) -> Operator:
             return _plan_with(node, scope, request)
         case Select():
             return plan_block(node, scope, request)
+        case Compound():
+            return _plan_set_operation(node, scope, request)
         case _ if request.order:
             raise NoOrderError
         case Modify(source=source):
             # The evaluator computes the values of VALUES, because they are stored.
             return plan_write(node, _plan_values(source, scope) if isinstance(source, ValuesList) else scope.plan(source), scope)
-        case Compound():
-            return _plan_set_operation(node, scope, request)
         case ValuesList():
             return filtered(_plan_values(node, scope), request.conditions, scope)
         case _:
@@ -166,56 +167,46 @@ def _plan_effects(select: Select, scope: Scope, request: Request) -> Operator | 
     return None if plan is None else filtered(plan, request.conditions, scope)
 
 
-def _renamed(plan: Operator, names: tuple[str, ...], scope: Scope) -> Operator:
-    """Give the columns of a query other names."""
-    values = tuple([scope.planning.column(name) for name in plan.columns])
-    return Project(columns=names, estimate=plan.estimate, source=plan, values=values)
-
-
-def _with_names(request: Request, names: tuple[str, ...], query: Query, scope: Scope) -> Request:
-    """Translate a request on some columns to the outputs of a query, which correspond to them by position."""
-    outputs = {name: scope.planning.column(own) for name, own in zip(names, query.columns)}
-    conditions, order = (tuple([with_columns(node, outputs) for node in nodes]) for nodes in (request.conditions, request.order))
-    return Request(conditions, order, request.rows)
-
-
 def _plan_set_operation(node: Compound, scope: Scope, request: Request) -> Operator:
-    names, is_distinct = node.columns, node.is_distinct
-    # Only in a trial can both sides test conditions: the engine's operator takes them for items of FROM alone.
-    pushed = Request(request.conditions if request.conditions and scope.is_trial and not any(map(_is_search, nodes_in(node))) else ())
-    left, right = (scope.plan(side, _with_names(pushed, names, side, scope)) for side in (node.left, node.right))
-    estimate = Estimate(left.estimate.rows + right.estimate.rows, left.estimate.cost + right.estimate.cost, left.estimate.startup)
-    plan: Operator
-    if node.operator is SetOperator.UNION:
-        plan = Append(columns=left.columns, estimate=estimate, sources=(left, right))
-        plan = distinct(plan, [scope.planning.column(name) for name in names], scope) if is_distinct else plan
+    names, is_union = node.columns, node.operator is SetOperator.UNION
+    # Only in a trial can both sides take a request: the engine's operator takes one for items of FROM alone.
+    if request.order and not (scope.is_trial and is_union and all(column_of(each.this) for each in request.order)):
+        raise NoOrderError
+    pushed = Request(request.conditions, request.order, request.rows if is_union else ALL_ROWS) if scope.is_trial else WHOLE
+    left, right = (_plan_side(side, names, scope, pushed) for side in (node.left, node.right))
+    plan = appended([left, right], request.order, scope)
+    if is_union:
+        plan = distinct(plan, [scope.planning.column(name) for name in names], scope) if node.is_distinct else plan
     else:
-        types = tuple([scope.planning.types[name] for name in names])
-        is_except = node.operator is SetOperator.EXCEPT
         plan = SetOperation(
-            columns=left.columns, estimate=estimate, source=left, other=right, types=types, is_except=is_except, is_all=not is_distinct
+            columns=left.columns,
+            estimate=plan.estimate._replace(rows=left.estimate.rows, startup=left.estimate.startup + right.estimate.cost),
+            source=left,
+            other=right,
+            types=tuple([scope.planning.types[name] for name in names]),
+            is_except=node.operator is SetOperator.EXCEPT,
+            is_all=not node.is_distinct,
         )
     return plan if pushed.conditions else filtered(plan, request.conditions, scope)
 
 
-def _is_search(node: exp.Expr) -> bool:
-    return isinstance(node, exp.In | Quantified) or (isinstance(node, SubQuery) and node.kind is SubQueryKind.EXISTS)
+def _plan_side(side: Query, names: tuple[str, ...], scope: Scope, request: Request) -> Operator:
+    """Plan a side of a set operation, for a request on the columns that correspond to its own by position."""
+    outputs = {name: scope.planning.column(own) for name, own in zip(names, side.columns)} if request.conditions or request.order else {}
+    conditions, order = (tuple([with_columns(node, outputs) for node in nodes]) for nodes in (request.conditions, request.order))
+    return scope.plan(side, Request(conditions, order, request.rows))
 
 
 def _plan_with(node: Query, scope: Scope, request: Request) -> Operator:
-    """Plan a query with WITH.  A query that is used once is planned where it is used, so that conditions reach its tables."""
-    uses = Counter(each.target for each in find_relations(node, CteReference))
+    """Plan a query with WITH.  The rewrites have put the queries that need not run on their own in the places of their uses."""
+    used = {each.target for each in find_relations(node, CteReference)}
     queries: list[tuple[str, Operator]] = []
     writes = tuple([cte.name for cte in node.ctes if find_relations(cte, Modify)])
     for cte in node.ctes:
-        name, query = cte.name, cte.query
-        has_effects = scope.has_effects(query)
-        if uses[name] <= 1 and not (has_effects or has_volatile(query) or cte.recursion or cte.is_materialized):
-            scope = scope.with_cte(name, WithQuery(query))
-        elif uses[name] or name in writes:
-            plan = _plan_recursive(name, query, scope) if cte.recursion else scope.plan(query)
-            queries.append((name, plan))
-            scope = scope.with_cte(name, WithQuery(None, plan.estimate.rows, has_effects))
+        if cte.name in used or cte.name in writes:
+            plan = _plan_recursive(cte.name, cte.query, scope) if cte.recursion else scope.plan(cte.query)
+            queries.append((cte.name, plan))
+            scope = scope.with_cte(cte.name, WithQuery(plan.estimate.rows, scope.has_effects(cte.query)))
     source = _by_rows(replace(node, ctes=()), scope, request)
     if not queries:
         return source
@@ -227,7 +218,7 @@ def _plan_with(node: Query, scope: Scope, request: Request) -> Operator:
 def _plan_recursive(name: str, union: Query, scope: Scope) -> Operator:
     assert isinstance(union, Compound), union
     start = scope.plan(union.left)
-    step = scope.with_cte(name, WithQuery(None, start.estimate.rows)).plan(union.right)
+    step = scope.with_cte(name, WithQuery(start.estimate.rows)).plan(union.right)
     ours, theirs = start.estimate, step.estimate
     return RecursiveUnion(
         columns=start.columns,
@@ -241,12 +232,7 @@ def _plan_recursive(name: str, union: Query, scope: Scope) -> Operator:
 
 
 def _plan_reference(node: CteReference, scope: Scope, request: Request) -> Operator:
-    cte, names = scope.ctes[node.target], node.columns
-    if cte.inlined is not None and scope.is_trial:
-        return _renamed(scope.plan(cte.inlined, _with_names(request, names, cte.inlined, scope)), names, scope)
     if request.order:
         raise NoOrderError
-    if cte.inlined is not None:
-        return filtered(_renamed(scope.plan(cte.inlined), names, scope), request.conditions, scope)
-    scan = CteScan(columns=names, estimate=Estimate(cte.rows, cte.rows / 10), name=node.target)
-    return filtered(scan, request.conditions, scope)
+    rows = scope.ctes[node.target].rows
+    return filtered(CteScan(columns=node.columns, estimate=Estimate(rows, rows / 10), name=node.target), request.conditions, scope)

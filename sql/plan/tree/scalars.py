@@ -3,6 +3,7 @@
 Also makes the operators that only evaluate scalars, with their estimates.
 """
 
+import math
 from collections.abc import Collection, Sequence
 
 from sqlglot import exp
@@ -10,19 +11,30 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import call_of, column, is_constant, mark, parameter, type_of
 from dsdb.sql.bind.facts import ORIGIN, OUTER_COLUMN
 from dsdb.sql.bind.relational import Quantified, SubQuery, SubQueryKind, own_nodes
-from dsdb.sql.bind.rewriting import is_awaited, is_effect, rewritten
+from dsdb.sql.bind.rewriting import column_names, is_awaited, is_effect, rewritten
 from dsdb.sql.bind.scalars.evaluate import is_fixed
 from dsdb.sql.bind.volatile_values import origin_of
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.parse.trees import copy_of, find
-from dsdb.sql.plan.operators import SUBPLAN, Estimate, Filter, NextValues, Operator, PlannedQuery, Project, Subplan, subplan_of, subplans_in
+from dsdb.sql.plan.estimates.selectivity import guessed_share
+from dsdb.sql.plan.operators import (
+    SUBPLAN,
+    Append,
+    Estimate,
+    Filter,
+    NextValues,
+    Operator,
+    PlannedQuery,
+    Project,
+    Subplan,
+    subplan_of,
+    subplans_in,
+)
 from dsdb.sql.plan.tree.scope import ALL_ROWS, EngineOnlyError, Request, Scope
 from dsdb.sql.types.sql_type import BIGINT, BOOL
 
 RUN_COST = 3.0
 """Cost of starting an inner plan."""
-CONDITION_SHARE = 0.5
-"""Share of the rows that pass a condition of which nothing is known."""
 _LAZY = (exp.Case, exp.Coalesce, exp.And, exp.Or, SubQuery)
 """Nodes that may not evaluate all their parts."""
 
@@ -51,7 +63,7 @@ def _of_subquery(node: exp.Expr, columns: Collection[str], scope: Scope) -> exp.
     if not isinstance(rows, SubQuery):
         return None
     kind, query = rows.kind, rows.query
-    names = scope.names_in(query)
+    names = column_names([query])
     inner, arguments = scope.with_arguments(names.intersection(columns))
     subplan = Subplan(
         kind=kind,
@@ -83,7 +95,23 @@ def with_scalars(source: Estimate, scalars: Sequence[exp.Expr], share: float = 1
     for subplan in [subplan for node in scalars for subplan in subplans_in(node)]:
         cost = RUN_COST + subplan.plan.estimate.cost_of_first(1 if subplan.kind is SubQueryKind.EXISTS else ALL_ROWS)
         once, each = (once, each + cost) if subplan.arguments.columns else (once + cost, each)
-    return Estimate(max(source.rows * share, 1.0), source.cost + once + source.rows * each, source.startup + once, source.is_single)
+    rows = max(source.rows * share, min(source.rows, share))
+    return Estimate(rows, source.cost + once + source.rows * each, source.startup + once, source.is_single)
+
+
+def share_of(conditions: Sequence[exp.Expr], scope: Scope) -> float:
+    """Guess the share of the rows that pass planned conditions.  Only the three strongest count, because they may depend on each other."""
+    return math.prod(sorted([guessed_share(each, scope.planning.distinct) for each in conditions])[:3])
+
+
+def appended(sources: Sequence[Operator], order: Sequence[exp.Expr], scope: Scope) -> Operator:
+    """Return the rows of some plans, under the names of the first.  order: all have it, and their rows are merged."""
+    estimates, columns = [source.estimate for source in sources], sources[0].columns
+    startup = sum(each.startup for each in (estimates if order else estimates[:1]))
+    estimate = Estimate(sum(each.rows for each in estimates), sum(each.cost for each in estimates), startup)
+    return Append(
+        columns=columns, estimate=estimate, sources=tuple(sources), order=tuple([plan_scalar(each, columns, scope) for each in order])
+    )
 
 
 def filtered(source: Operator, conditions: Sequence[exp.Expr], scope: Scope) -> Operator:
@@ -91,7 +119,7 @@ def filtered(source: Operator, conditions: Sequence[exp.Expr], scope: Scope) -> 
     if not conditions:
         return source
     planned = tuple([plan_scalar(each, source.columns, scope) for each in sorted(conditions, key=is_immediate, reverse=True)])
-    estimate = with_scalars(source.estimate, planned, CONDITION_SHARE ** min(len(planned), 3))
+    estimate = with_scalars(source.estimate, planned, share_of(planned, scope))
     return Filter(columns=source.columns, estimate=estimate, source=source, conditions=planned)
 
 

@@ -1,112 +1,71 @@
-"""Chooses how the row executor reads one table: by its primary key or by an index, whichever costs least.
+"""Chooses how the row executor reads one table, whichever way costs least.
 
-The estimates do not depend on the values of parameters, so one choice serves all runs.  If a run finds far more rows, the engine takes
-over (`operators.Adaptive`).
+    one scan             of the primary key or an index, perhaps skipping over a leading column of few values
+    a union of scans     a = 1 OR b = 2     ─▶   the rows with a = 1, then those with b = 2 for which a = 1 is not true
+    two scans in turn    ORDER BY a NULLS FIRST   ─▶   the rows with NULL, then the others
 
-Invariants:
-- Any path that the conditions narrow is preferred to reading the whole table.  The transaction then conflicts with fewer others.
+If a run finds far more rows than expected, the engine takes over (`operators.Adaptive`).
 """
 
 import math
-from collections.abc import Sequence
-from functools import partial
+from collections.abc import Iterator, Sequence
+from functools import cached_property, partial
 
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import routine_of
+from dsdb.sql.bind.bound import balanced, column, conjuncts_of, constant, constant_of, disjuncts_of, has_value, mark, null_test, routine_of
+from dsdb.sql.bind.call_clauses import sort_keys
+from dsdb.sql.bind.facts import OUTER_COLUMN
+from dsdb.sql.bind.queries.row_security import is_harmless
 from dsdb.sql.bind.queries.scope import BaseSource
-from dsdb.sql.bind.rewriting import column_names, has_query, is_effect
-from dsdb.sql.parse.trees import walk
+from dsdb.sql.bind.rewriting import column_names, has_query, has_volatile, is_effect, nodes_in
+from dsdb.sql.bind.scalars.conditions import negated
+from dsdb.sql.parse.trees import copy_of, walk
+from dsdb.sql.plan.access.constraints import Items
 from dsdb.sql.plan.access.index_paths import IndexPath, index_paths
 from dsdb.sql.plan.access.inverted_paths import InvertedPath, inverted_path
-from dsdb.sql.plan.access.nearest_paths import NearestOrder, nearest_order
-from dsdb.sql.plan.access.spans import NULL_VALUE, Items, KeyAccess, Value, key_access, key_direction
-from dsdb.sql.plan.estimates.estimate import ROWS_DEFAULT
-from dsdb.sql.plan.operators import Estimate, Operator, Scan
-from dsdb.sql.plan.tree.scalars import CONDITION_SHARE, filtered, is_immediate, plan_scalar
+from dsdb.sql.plan.access.key_order import KeyOrder, key_order
+from dsdb.sql.plan.access.nearest_paths import nearest_order
+from dsdb.sql.plan.access.spans import KeyAccess, key_access, skipping_access
+from dsdb.sql.plan.estimates.selectivity import ROWS_DEFAULT, Selectivity
+from dsdb.sql.plan.operators import EngineWork, Estimate, Operator, Scan, Values
+from dsdb.sql.plan.tree.scalars import appended, filtered, is_immediate, plan_scalar, projected
 from dsdb.sql.plan.tree.scope import EngineOnlyError, NoOrderError, Request, Scope
-from dsdb.sql.statistics.table import TableStatistics
 from dsdb.sql.table.table_rows import rows_of
+from dsdb.sql.types.sql_type import BOOL
 
 LOOKUP_COST = 3.0
 """Cost of reading a row by its key."""
 SPAN_COST = 8.0
 """Cost of beginning to scan a span."""
-EQUAL_SHARE = 0.005
-"""Share of the rows that have one value of a column without statistics, or lie between two bounds.  PostgreSQL assumes the same."""
+SKIP_COST = 100.0
+"""Cost of finding the next value of a skipped column, which takes a request of its own."""
+WHOLE_TABLE_COST = 400.0
+"""Counts against a scan that no condition narrows, because its transaction conflicts with every writer of the table."""
 SEARCH_SHARE = 0.002
 SEARCH_SPANS = 2
 """Share of the rows that a search of inverted indexes finds, and the entries that it reads."""
 NEAREST_COST = 50.0
 NEAREST_ROWS = 500
 """The least cost of a search by a vector index, and the rows that it searches at a cost of 1."""
-BOUND_SHARE = 1 / 3
-"""Share of the rows beyond one bound."""
-PREDICATE_SHARE = 0.1
-"""Share of the rows that a partial index has."""
-ARRAY_ITEMS = 10
-"""Items of an array parameter."""
 BUCKETS_MERGED_MAX = 16
 """Buckets of a hash-sharded key that a scan merges to give their order."""
+UNION_SCANS_MAX = 8
+UNION_COST_MIN = 100.0
+"""A union has at most so many scans, and is not tried in place of a scan that costs less."""
 
 
 def plan_scan(source: BaseSource, scope: Scope, request: Request) -> Operator:
     """Plan the rows of a table that satisfy its filters and a request.  Raises EngineOnlyError, NoOrderError."""
-    table, positions = source.table, source.positions
     if not source.is_stored:
-        raise EngineOnlyError(f'reading "{table.name}"')
+        raise EngineOnlyError(f'reading "{source.table.name}"')
     conditions = source.conditions(request.conditions)
-    immediate = [plan_scalar(each, positions, scope) for each in conditions if is_immediate(each)]
-    access = key_access(table, immediate, positions)
-    paths: list[IndexPath | None] = [None]
-    statistics = search = None
-    if not access.is_point or (request.order and not access.is_single):
-        indexed = [plan_scalar(each, positions, scope) for each in conditions if may_match_index(each, scope)]
-        if scope.planning.options.uses_indexes:
-            paths += index_paths(table, [*immediate, *indexed], positions, source.names)
-            search = None if access.is_point else inverted_path(table, [*immediate, *indexed], positions, source.names)
-        statistics = scope.planning.statistics_of(table)
-    scans = [scan for path in paths if (scan := _scan(source, access, path, request.order, statistics, scope)) is not None]
-    if search is not None:
-        # Few rows may match, so a scan in another order could read the whole table for the first of them.
-        searching = [_searching(scan, search, immediate, statistics) for scan in scans if scan.index is None and not scan.is_backwards]
-        scans = [*searching, *[scan for scan in scans if _is_narrowed(scan.access, scan.index)]]
-    if not scans and not access.is_point:
-        order = nearest_order(source, request.order, immediate, scope.outer, partial(plan_scalar, columns=positions, scope=scope))
-        scans = [] if order is None else [_by_distance(source, access, order, statistics, scope)]
-    if not scans:
-        raise NoOrderError
-    best = min(scans, key=_rank)
-    return filtered(best, [each for each in conditions if not is_immediate(each)], scope)
-
-
-def _rank(scan: Scan) -> tuple[bool, float, int]:
-    return scan.search is None and not _is_narrowed(scan.access, scan.index), scan.estimate.cost, -len(scan.access.equal)
-
-
-def _searching(scan: Scan, search: InvertedPath, conditions: Sequence[exp.Expr], statistics: TableStatistics | None) -> Scan:
-    """Return a scan of a table that finds its rows by inverted indexes.  These give the order of the primary key."""
-    in_spans = _estimate(scan.access, None, False, 1.0, statistics).rows
-    read, startup = max(in_spans * SEARCH_SHARE, 1.0), SEARCH_SPANS * SPAN_COST
-    share = min(scan.share / CONDITION_SHARE ** len(search.conditions), 1.0)
-    return msgspec.structs.replace(
-        scan,
-        search=search,
-        conditions=tuple(conditions),
-        share=share,
-        wanted=scan.wanted | {at for at, name in enumerate(scan.columns) if name in column_names(conditions)},
-        estimate=Estimate(max(read * share, 1.0), startup + read * (1 + LOOKUP_COST), startup),
-    )
-
-
-def _by_distance(source: BaseSource, access: KeyAccess, order: NearestOrder, statistics: TableStatistics | None, scope: Scope) -> Scan:
-    """Return the scan by a vector index.  It has no entries, so it also serves reads that are older than it."""
-    scan = _scan(source, access, None, (), statistics, scope)
-    assert scan is not None, "the primary key has all rows"
-    rows, cost, startup, _ = scan.estimate
-    search = NEAREST_COST + (cost - startup) / NEAREST_ROWS
-    return msgspec.structs.replace(scan, nearest=order, estimate=Estimate(rows, search + rows / scan.share, search))
+    if any(has_value(each) and constant_of(each) is not True for each in conditions):
+        return Values(columns=tuple(source.positions), estimate=Estimate(0.0, 0.0, is_single=True), rows=())
+    awaited = [each for each in conditions if not is_immediate(each)]
+    immediate = [plan_scalar(each, source.positions, scope) for each in conditions if is_immediate(each)]
+    return filtered(_TableReads(source, scope, request, awaited).cheapest(immediate), awaited, scope)
 
 
 def may_match_index(condition: exp.Expr, scope: Scope) -> bool:
@@ -120,83 +79,233 @@ def may_match_index(condition: exp.Expr, scope: Scope) -> bool:
     return are_immutable and any(names and names <= source.positions.keys() for source in tables)
 
 
-def _is_narrowed(access: KeyAccess, index: IndexPath | None) -> bool:
-    return bool(access.equal or access.lower or access.upper or (index is not None and index.predicate))
+class _Path(msgspec.Struct, frozen=True):
+    """Spans of the primary key or of an index.  spans: their expected number.  read: their rows.  skips: values of a skipped column."""
+
+    access: KeyAccess
+    index: IndexPath | None
+    spans: float
+    read: float
+    skips: float = 0.0
 
 
-def _scan(
-    source: BaseSource,
-    of_table: KeyAccess,
-    index: IndexPath | None,
-    order: Sequence[exp.Expr],
-    statistics: TableStatistics | None,
-    scope: Scope,
-) -> Scan | None:
-    """Return the scan by the primary key or an index; None if it lacks the order, or has no advantage."""
-    access, positions = (of_table, source.positions) if index is None else (index.access, index.columns)
-    is_backwards: bool | None = False
-    if order and not access.is_single:
-        is_backwards = key_direction(order if index is None else list(map(index.translated, order)), positions, access)
-        if is_backwards is None or (access.is_scattered and access.table.primary.buckets > BUCKETS_MERGED_MAX):
-            return None
-    elif index is not None and not index.is_narrowed:
+class _TableReads:
+    """The ways to read one table for one request.  awaited: the conditions that are tested above the scans."""
+
+    def __init__(self, source: BaseSource, scope: Scope, request: Request, awaited: Sequence[exp.Expr]) -> None:
+        self._source, self._scope, self._request, self._awaited = source, scope, request, awaited
+        used = scope.planning.used if request.columns is None else request.columns
+        self._needed = {name for name in source.positions if name in used} | column_names(awaited).intersection(source.positions)
+
+    @cached_property
+    def _selectivity(self) -> Selectivity:
+        return self._scope.planning.selectivity(self._source)
+
+    def cheapest(self, conditions: Sequence[exp.Expr]) -> Operator:
+        """Return the cheapest plan for planned conditions.  Raises NoOrderError."""
+        source, order = self._source, self._request.order
+        access = key_access(source.table, conditions, source.positions)
+        if access.is_point and (access.is_single or not order):
+            return self._by_keys(access)
+        scans, rows = self._scans(conditions, order, access)
+        plans: list[Operator] = [*scans]
+        if not scans or min(map(self._rank, scans))[0] > UNION_COST_MIN:
+            plans += self._unions(conditions, rows)
+        if not scans and order:
+            plans += self._with_nulls_apart(conditions, rows) or self._by_distance(conditions, access)
+        if not plans:
+            raise NoOrderError
+        return min(plans, key=self._rank)
+
+    def _rank(self, plan: Operator) -> tuple[float, int]:
+        cost = plan.estimate.cost_of_first(self._request.rows)
+        if not isinstance(plan, Scan):
+            return cost, 0
+        return cost + (0 if _is_narrowed(plan) else WHOLE_TABLE_COST), -len(plan.access.equal)
+
+    def _by_keys(self, access: KeyAccess) -> Scan:
+        """Return the scan of whole keys.  It rests on statistics only if it filters the rows of a join."""
+        is_inner = any(map(_is_correlated, access.taken))
+        selectivity = self._selectivity if is_inner and access.residual else self._scope.planning.selectivity(self._source, is_blind=True)
+        path = self._path(access, None, selectivity)
+        rows = path.read * selectivity.share(access.residual)
+        return self._scan(path, None, rows if is_inner else max(rows, 1.0), EngineWork(0.0, 0.0))
+
+    # ---- Single scans ----
+
+    def _scans(
+        self, conditions: Sequence[exp.Expr], order: Sequence[exp.Expr], access: KeyAccess | None = None
+    ) -> tuple[list[Scan], float]:
+        """Return the scans that give an order, and the rows that pass the conditions."""
+        source, planning = self._source, self._scope.planning
+        table, positions = source.table, source.positions
+        access = access or key_access(table, conditions, positions)
+        indexes, search = list[IndexPath](), None
+        if planning.options.uses_indexes and table.indexes:
+            indexed = [plan_scalar(each, positions, self._scope) for each in self._awaited if may_match_index(each, self._scope)]
+            indexes = index_paths(table, [*conditions, *indexed], positions, source.names, planning.assumptions)
+            search = None if access.is_point else inverted_path(table, [*conditions, *indexed], positions, source.names)
+        paths = [*self._paths(access, None), *[path for index in indexes for path in self._paths(index.access, index)]]
+        rows = min(self._selectivity.rows * self._selectivity.share(conditions), *[path.read for path in paths])
+        rows = rows if any(map(_is_correlated, conditions)) else max(rows, 1.0)
+        work, scans = self._engine_work(paths, conditions), []
+        for path in paths:
+            if order and not path.access.is_single:
+                if (found := _order_of(path, order, positions)) is not None:
+                    scans.append(self._scan(path, found, rows, work))
+            elif path.index is None or path.index.is_narrowed:
+                scans.append(self._scan(path, None, rows, work))
+        if search is not None:
+            # Few rows may match, so a scan in another order could read the whole table for the first of them.
+            usable = [scan for scan in scans if scan.index is None and not (scan.is_backwards or scan.merged or scan.access.skipped)]
+            scans = [*[self._searching(scan, search, conditions, paths[0]) for scan in usable[:1]], *filter(_is_narrowed, scans)]
+        return scans, rows
+
+    def _paths(self, access: KeyAccess, index: IndexPath | None) -> Iterator[_Path]:
+        """Yield the path by an access, and the one that skips over its next column if statistics tell how many values that has."""
+        planning, columns = self._scope.planning, self._source.positions if index is None else index.columns
+        is_used = index is None or index.is_narrowed or self._request.order
+        selectivity = planning.selectivity(self._source, index if is_used else None)
+        yield self._path(access, index, selectivity)
+        skipping, position = skipping_access(access, columns), access.next_position
+        if skipping is not None and position is not None:
+            selectivity = planning.selectivity(self._source, index)
+            if (skips := selectivity.distinct(access.table.columns[position].column_id)) is not None:
+                path = self._path(skipping, index and msgspec.structs.replace(index, access=skipping), selectivity)
+                yield msgspec.structs.replace(path, skips=skips)
+
+    def _path(self, access: KeyAccess, index: IndexPath | None, selectivity: Selectivity) -> _Path:
+        def count(values: Sequence[object]) -> float:
+            return max(sum(selectivity.items(value) if isinstance(value, Items) else 1 for value in values), 1)
+
+        spans = sum(math.prod(map(count, branch.equal)) for branch in access.branches or [access])
+        return _Path(access, index, spans, spans if access.is_point else selectivity.rows * selectivity.share_of_spans(access))
+
+    def _is_covering(self, path: _Path) -> bool:
+        return path.index is not None and (self._needed | column_names(path.access.residual)).issubset(path.index.columns)
+
+    def _engine_work(self, paths: Sequence[_Path], conditions: Sequence[exp.Expr]) -> EngineWork:
+        """The engine scans the table or a covering index once.  It compares each outer row with all rows that equalities leave."""
+        usable = [path for path in paths if (path.index is None or self._is_covering(path)) and not path.skips]
+        total = self._selectivity.rows
+        read = min([total, *[path.read for path in usable if not any(map(_is_correlated, path.access.taken))]])
+        joining = [each for each in conditions if isinstance(each, exp.EQ) or not _is_correlated(each)]
+        pairs = total * self._selectivity.share(joining) if any(map(_is_correlated, conditions)) else 0.0
+        return EngineWork(read * max(len(self._needed | column_names(conditions)), 1), pairs)
+
+    def _scan(self, path: _Path, order: KeyOrder | None, rows: float, work: EngineWork) -> Scan:
+        source, access, index, is_covering = self._source, path.access, path.index, self._is_covering(path)
+        conditions = access.residual if index is None or is_covering else index.row_conditions
+        positions = index.columns if index is not None and is_covering else source.positions
+        names = {position: name for name, position in positions.items()}
+        stored, needed = access.table if is_covering else source.table, self._needed | column_names(conditions)
+        looked_up, on_entries = 0.0, []
+        if index is not None and not is_covering:
+            on_entries = [each for each in access.residual if column_names([each]).issubset(index.columns) and is_harmless(each)]
+            looked_up = max(path.read * self._selectivity.share(on_entries), min(rows, path.read))
+        if access.is_point:
+            startup, cost = path.spans * LOOKUP_COST, 0.0
+        else:
+            spans = path.spans * max(path.skips, 1)
+            # A merge reads the first rows of every span.  A small table may have grown since its statistics were collected.
+            first = min(spans * min(self._request.rows, 64), path.read) if order is not None and order.merged else 0.0
+            startup = spans * SPAN_COST + path.skips * SKIP_COST + first
+            cost = max(path.read, 1.0 if access.is_narrowed or (index is not None and index.predicate) else ROWS_DEFAULT)
+        return Scan(
+            columns=tuple([names.get(position, "") for position in range(len(stored.columns))]),
+            # Row locks find a row by its key.
+            wanted=frozenset([*rows_of(stored).key_positions, *[position for position, name in names.items() if name in needed]]),
+            estimate=Estimate(rows, startup + cost + looked_up * LOOKUP_COST, startup, access.is_single),
+            input_name=source.input_name,
+            table=source.table,
+            access=access,
+            conditions=tuple(conditions),
+            entry_conditions=tuple(on_entries),
+            share=min(max(rows, 1e-9) / max(path.read, 1e-9), 1.0) if conditions else 1.0,
+            index=index,
+            is_covering=is_covering,
+            is_ordered=order is not None,
+            is_backwards=order is not None and order.is_backwards,
+            merged=0 if order is None else order.merged,
+            in_engine=work,
+        )
+
+    def _searching(self, scan: Scan, search: InvertedPath, conditions: Sequence[exp.Expr], path: _Path) -> Scan:
+        """Return a scan of a table that finds its rows by inverted indexes.  These give the order of the primary key."""
+        read, startup = max(path.read * SEARCH_SHARE, 1.0), SEARCH_SPANS * SPAN_COST
+        share = self._selectivity.share([each for each in scan.conditions if not any(each is other for other in search.conditions)])
+        return msgspec.structs.replace(
+            scan,
+            search=search,
+            conditions=tuple(conditions),
+            share=share,
+            wanted=scan.wanted | {at for at, name in enumerate(scan.columns) if name in column_names(conditions)},
+            estimate=Estimate(max(read * share, 1.0), startup + read * (1 + LOOKUP_COST), startup),
+        )
+
+    def _by_distance(self, conditions: Sequence[exp.Expr], access: KeyAccess) -> list[Operator]:
+        """Return the scan by a vector index, if there is one.  It has no entries, so it also serves reads that are older than it."""
+        source, scope = self._source, self._scope
+        plan = partial(plan_scalar, columns=source.positions, scope=scope)
+        if access.is_point or (order := nearest_order(source, self._request.order, conditions, scope.outer, plan)) is None:
+            return []
+        path = self._path(access, None, self._selectivity)
+        rows = max(min(self._selectivity.rows * self._selectivity.share(conditions), path.read), 1.0)
+        scan = self._scan(path, None, rows, self._engine_work([path], conditions))
+        search = NEAREST_COST + (scan.estimate.cost - scan.estimate.startup) / NEAREST_ROWS
+        return [msgspec.structs.replace(scan, nearest=order, estimate=Estimate(rows, search + rows / scan.share, search))]
+
+    # ---- Several scans ----
+
+    def _unions(self, conditions: Sequence[exp.Expr], rows: float) -> Iterator[Operator]:
+        """Yield a union for each OR whose branches all narrow some index.  Branches with the same columns stay together."""
+        order = self._request.order
+        for at, condition in enumerate(conditions):
+            by_columns: dict[frozenset[str], list[exp.Expr]] = {}
+            for branch in disjuncts_of(condition) if isinstance(condition, exp.Or) else ():
+                by_columns.setdefault(frozenset(column_names([branch])), []).append(copy_of(branch))
+            if not 2 <= len(by_columns) <= UNION_SCANS_MAX or any(map(has_volatile, conditions)):
+                continue
+            parts, before = list[tuple[Sequence[exp.Expr], Sequence[exp.Expr]]](), list[exp.Expr]()
+            for branches in by_columns.values():
+                own = balanced(exp.Or, branches)
+                parts.append(([*conditions[:at], *before, *conjuncts_of(own), *conditions[at + 1 :]], order))
+                before.append(mark(exp.NullSafeNEQ(this=copy_of(own), expression=constant(True, BOOL)), BOOL, nullable=False))
+            yield from self._appended(parts, order, rows)
+
+    def _with_nulls_apart(self, conditions: Sequence[exp.Expr], rows: float) -> list[Operator]:
+        """Return the plan for an order whose first column has its NULLs at the other end than keys have."""
+        order = self._request.order
+        value, is_descending, nulls_first = sort_keys(order)[0]
+        if not isinstance(value, exp.Column) or nulls_first == is_descending:
+            return []
+        nulls, others = ([*conditions, null_test(copy_of(value))], order[1:]), ([*conditions, negated(null_test(copy_of(value)))], order)
+        return self._appended([nulls, others] if nulls_first else [others, nulls], (), rows)
+
+    def _appended(
+        self, parts: Sequence[tuple[Sequence[exp.Expr], Sequence[exp.Expr]]], order: Sequence[exp.Expr], rows: float
+    ) -> list[Operator]:
+        """Return the plan that combines a narrowed scan for each pair of conditions and order, if all have one."""
+        table, positions, sources = self._source.table, self._source.positions, []
+        outputs = [(name, column(name, table.columns[positions[name]].type, nullable=True)) for name in sorted(self._needed)]
+        for conditions, own_order in parts:
+            if not (scans := list(filter(_is_narrowed, self._scans(conditions, own_order)[0]))):
+                return []
+            sources.append(projected(min(scans, key=self._rank), outputs, self._scope))
+        plan = appended(sources, order, self._scope)
+        return [msgspec.structs.replace(plan, estimate=plan.estimate._replace(rows=min(rows, plan.estimate.rows)))]
+
+
+def _order_of(path: _Path, order: Sequence[exp.Expr], positions: dict[str, int]) -> KeyOrder | None:
+    access, index = path.access, path.index
+    if access.is_scattered and access.table.primary.buckets > BUCKETS_MERGED_MAX:
         return None
-    needed = scope.planning.used.intersection(source.positions) | column_names(access.residual)
-    is_covering = index is not None and needed.issubset(index.columns)
-    conditions = access.residual if index is None or is_covering else index.row_conditions
-    names = {position: name for name, position in (positions if is_covering else source.positions).items()}
-    stored, needed = access.table if is_covering else source.table, needed | column_names(conditions)
-    share = math.prod(_condition_share(condition, source, statistics) for condition in conditions)
-    return Scan(
-        columns=tuple([names.get(position, "") for position in range(len(stored.columns))]),
-        # Row locks find a row by its key.
-        wanted=frozenset([*rows_of(stored).key_positions, *[position for position, name in names.items() if name in needed]]),
-        estimate=_estimate(access, index, is_covering, share, statistics),
-        input_name=source.input_name,
-        table=source.table,
-        access=access,
-        conditions=tuple(conditions),
-        share=share,
-        index=index,
-        is_covering=is_covering,
-        is_ordered=bool(order),
-        is_backwards=bool(is_backwards),
-    )
+    return key_order(order, positions, access) if index is None else key_order(list(map(index.translated, order)), index.columns, access)
 
 
-def _estimate(access: KeyAccess, index: IndexPath | None, is_covering: bool, share: float, statistics: TableStatistics | None) -> Estimate:
-    """Estimate a scan.  share: of the rows in its spans that pass its conditions."""
-    total = ROWS_DEFAULT if statistics is None else max(statistics.rows, 1)
-    spans = math.prod(map(_count, access.equal)) if access.listed is None else len(access.listed)
-    if access.is_point:
-        read, startup, cost = float(spans), spans * LOOKUP_COST, 0.0
-    else:
-        pinned = zip(access.table.primary.columns, access.equal)
-        narrowed = math.prod(_equal_share(part.column_id, statistics, is_null=NULL_VALUE in values) for part, values in pinned)
-        narrowed *= EQUAL_SHARE if access.lower and access.upper else BOUND_SHARE if access.lower or access.upper else 1.0
-        narrowed *= PREDICATE_SHARE if index is not None and index.predicate else 1.0
-        read, startup = max(total * min(narrowed * spans, 1.0), 1.0), spans * SPAN_COST
-        # A small table may have grown since its statistics were collected.
-        cost = read if _is_narrowed(access, index) else max(read, ROWS_DEFAULT)
-    cost += read * LOOKUP_COST if index is not None and not is_covering else 0.0
-    return Estimate(max(read * share, 1.0), startup + cost, startup, access.is_single)
+def _is_narrowed(scan: Scan) -> bool:
+    return scan.search is not None or (scan.access.is_narrowed if scan.index is None else scan.index.is_narrowed)
 
 
-def _count(values: Sequence[Value]) -> int:
-    return sum(ARRAY_ITEMS if isinstance(value, Items) else 1 for value in values)
-
-
-def _equal_share(column_id: int, statistics: TableStatistics | None, *, is_null: bool = False) -> float:
-    known = None if statistics is None else statistics.column(column_id)
-    if known is not None and is_null:
-        return known.null_share
-    return EQUAL_SHARE if known is None or known.distinct is None else (1 - known.null_share) / max(known.distinct, 1.0)
-
-
-def _condition_share(condition: exp.Expr, source: BaseSource, statistics: TableStatistics | None) -> float:
-    """Return the share of the rows that pass a condition."""
-    names = column_names([condition]) if isinstance(condition, exp.EQ | exp.In) else ()
-    position = source.positions.get(min(names)) if len(names) == 1 else None
-    if position is None:
-        return CONDITION_SHARE
-    return min(_equal_share(source.table.columns[position].column_id, statistics) * max(len(condition.expressions), 1), 1.0)
+def _is_correlated(condition: exp.Expr) -> bool:
+    return any(map(OUTER_COLUMN.is_on, nodes_in(condition)))

@@ -9,20 +9,24 @@ Invariants:
 import copy
 import enum
 import itertools
+import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, column, parameter_of, type_of
+from dsdb.sql.bind.bound import call_of, column, column_of, parameter_of, type_of
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.relational import Block, CommonTable, CteReference, Item, Modify, Query, Relational, TableInput, ValuesList
 from dsdb.sql.bind.rewriting import Tree, column_names, find_relations, has_effects, is_effect, nodes_in, reads_session, relations_in
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.sessions.effects import NEXT_VALUE
-from dsdb.sql.plan.estimates.estimate import StatisticsOf
+from dsdb.sql.plan.access.index_paths import IndexPath
+from dsdb.sql.plan.assumptions import Assumptions
+from dsdb.sql.plan.estimates.index_statistics import index_statistics
+from dsdb.sql.plan.estimates.selectivity import Selectivity, StatisticsOf, distinct_left
 from dsdb.sql.plan.operators import Arguments, Operator
 from dsdb.sql.plan.tree.recursions import needs_lazy_steps
 from dsdb.sql.ports.transactions import RowWait
@@ -30,7 +34,12 @@ from dsdb.sql.statistics.table import TableStatistics
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
 
+Order: TypeAlias = tuple[exp.Expr, ...]
+"""The elements of an ORDER BY."""
+
 ALL_ROWS = float("inf")
+PREDICATE_SHARE = 0.1
+"""Share of the rows that a partial index has, if no sample tells."""
 
 
 class Executor(enum.Enum):
@@ -54,7 +63,7 @@ class Options(NamedTuple):
     """What a plan depends on besides its query.
 
     uses_indexes: false for reads that are older than an index.  reads_past: the statement is AS OF SYSTEM TIME.
-    values: the parameters of the first run, which only suggest a LIMIT.  may_approximate: vector indexes may be used.
+    values: the parameters of the run that is planned (`Assumptions`).  may_approximate: vector indexes may be used.
     locks_on_demand: the ways of waiting for which a query locks one row after another, even if it could lock all at once.
     """
 
@@ -62,7 +71,7 @@ class Options(NamedTuple):
     uses_indexes: bool
     reads_past: bool
     statistics_of: StatisticsOf
-    values: Sequence[Datum]
+    values: Sequence[Datum] | None
     may_approximate: bool = True
     locks_on_demand: frozenset[RowWait] = frozenset()
 
@@ -70,14 +79,14 @@ class Options(NamedTuple):
 class Request(NamedTuple):
     """What an outer plan asks of a query.
 
-    conditions: on its outputs.  order: the elements of an ORDER BY that an index must give.  rows: how many are probably read.
-    is_derived: the query stands in FROM, so that its columns are found by name, and unused ones may be missing.
+    conditions: on its outputs.  order: which its rows must have.  rows: how many are probably read.
+    columns: of a table, the only ones that are needed; None for all that the statement uses.
     """
 
     conditions: tuple[exp.Expr, ...] = ()
-    order: tuple[exp.Expr, ...] = ()
+    order: Order = ()
     rows: float = ALL_ROWS
-    is_derived: bool = False
+    columns: frozenset[str] | None = None
 
 
 WHOLE = Request()
@@ -99,9 +108,11 @@ class Planning:
         trees: Iterable[Tree],
         sources: Sequence[BaseSource],
         options: Options,
+        assumptions: Assumptions,
         plan_query: "Callable[[Query | Item, Scope, Request], Operator]",
     ) -> None:
         self.options = options
+        self.assumptions = assumptions
         self.plan_query = plan_query
         self.sources = {source.input_name: source for source in sources}
         self.used: set[str] = set()
@@ -122,6 +133,11 @@ class Planning:
         """Whether nextval() is the only effect, and nothing can observe when it is called."""
         self.lazy_recursions: set[str] = set()
         """The names of the recursive queries that only the row executor may run."""
+        self.counts: dict[int, tuple[exp.Expr, float]] = {}
+        """Cache of the values of LIMITs and OFFSETs, by the ids of their scalars."""
+        self._origins: dict[str, str] = {}
+        """For each column that only renames another, the name of that."""
+        self._selectivities: dict[tuple[str, int], Selectivity] = {}
         self._numbers = itertools.count(1)
         for tree in trees:
             for node in nodes_in(tree):
@@ -131,12 +147,14 @@ class Planning:
         for node in [node for source in sources for condition in source.conditions() for node in nodes_in(condition)]:
             if isinstance(node, exp.Parameter):
                 self._note(node)
+        assumptions.count = self.parameter_count
 
     def _note_relation(self, node: Relational) -> None:
         if isinstance(node, Query):
             self.lazy_recursions.update(cte.name for cte in node.ctes if needs_lazy_steps(cte, node))
         if isinstance(node, Block):
             self.types.update({name: type_of(value) for name, value in node.outputs})
+            self._origins.update({name: own for name, value in node.outputs if (own := column_of(value)) not in (None, name) and own})
         elif isinstance(node, Modify):
             self.write_count += 1
             self.written_tables.append(node.write.table.table_id)
@@ -154,6 +172,11 @@ class Planning:
         elif reads_session(node) or (call_of(node) is not None and is_effect(node) and node.name != NEXT_VALUE):
             self.only_numbers = False
 
+    def finish(self) -> None:
+        """Drop what only the search needed.  The plan keeps this object, for the stages of the engine."""
+        self.assumptions.finish()
+        self._selectivities.clear()
+
     def scope(self) -> "Scope":
         """Return the scope of the outermost query."""
         return Scope(planning=self, count=self.parameter_count, reads_past=self.options.reads_past)
@@ -162,23 +185,60 @@ class Planning:
         """Return a table's statistics, and note that the plan rests on them."""
         return self.statistics.setdefault(table.table_id, (table, self.options.statistics_of(table)))[1]
 
+    def selectivity(self, source: BaseSource, index: IndexPath | None = None, *, is_blind: bool = False) -> Selectivity:
+        """Return the estimator of a table, or of an index whose entries differ from its rows.  is_blind: without statistics."""
+        if is_blind:
+            return Selectivity(source.table, source.positions, None, self.assumptions)
+        index = index if index is not None and (index.expressions or index.predicate) else None
+        key = (source.input_name, 0 if index is None else index.index.index_id)
+        if key not in self._selectivities:
+            statistics = self.statistics_of(source.table)
+            if index is None:
+                found = Selectivity(source.table, source.positions, statistics, self.assumptions, self.distinct)
+            else:
+                own = statistics and index_statistics(statistics, index)
+                found = Selectivity(index.access.table, index.columns, own, self.assumptions, self.distinct)
+                found.rows *= PREDICATE_SHARE if index.predicate and own is statistics else 1.0
+            self._selectivities[key] = found
+        return self._selectivities[key]
+
+    def _stored_column(self, name: str) -> tuple[Selectivity, int] | None:
+        while name in self._origins:
+            name = self._origins[name]
+        source = next((each for each in self.sources.values() if name in each.positions and each.is_stored), None)
+        return None if source is None else (self.selectivity(source), source.table.columns[source.positions[name]].column_id)
+
+    def distinct(self, name: str) -> float | None:
+        """Return how many distinct values a column has in its whole table; None if unknown."""
+        found = self._stored_column(name)
+        return found and found[0].distinct(found[1])
+
+    def groups(self, keys: Sequence[exp.Expr], rows: float) -> float:
+        """Return how many combinations of some keys' values there are among some rows."""
+        groups = 1.0
+        for name in sorted(column_names(keys)) if rows > 1 else ():
+            found, distinct = self._stored_column(name), self.distinct(name)
+            groups *= math.sqrt(rows) if found is None or distinct is None else distinct_left(distinct, rows, found[0].rows)
+        return min(max(groups, 1.0), rows)
+
     def column(self, name: str) -> exp.Expr:
         """Make the node for a used column or an output."""
         return column(name, self.types[name], nullable=True)
 
-    def new_column(self, type_: SqlType) -> exp.Expr:
-        """Make the node for a column that the plan adds."""
+    def new_column(self, type_: SqlType, like: exp.Expr | None = None) -> exp.Expr:
+        """Make the node for a column that the plan adds.  like: the scalar whose values it has."""
         name = f"v{next(self._numbers)}"
+        if isinstance(like, exp.Column):
+            self._origins[name] = like.name
         self.types[name] = type_
         self.used.add(name)
         return self.column(name)
 
 
 class WithQuery(NamedTuple):
-    """A query of WITH.  inlined: its tree, if it is planned where it is used; else it runs once, and has so many `rows`."""
+    """A query of WITH, which runs once."""
 
-    inlined: Query | None
-    rows: float = 1.0
+    rows: float
     has_effects: bool = False
 
 
@@ -220,10 +280,6 @@ class Scope(msgspec.Struct, frozen=True, kw_only=True):
     def ctes_in(self, node: Tree) -> list[WithQuery]:
         """Return the outer queries of WITH that a tree reads."""
         return [self.ctes[each.target] for each in find_relations(node, CteReference) if each.target in self.ctes] if self.ctes else []
-
-    def names_in(self, node: Tree) -> set[str]:
-        """Return the columns that a tree names, also through the queries of WITH that are planned in it."""
-        return column_names([node]).union(*(self.names_in(cte.inlined) for cte in self.ctes_in(node) if cte.inlined is not None))
 
     def has_effects(self, node: Tree) -> bool:
         """Tell whether a tree locks rows or makes calls with effects, also through queries of WITH."""

@@ -16,8 +16,8 @@ INSERT 0 100
 EXPLAIN SELECT * FROM orders o LEFT JOIN customers c ON c.id = o.customer ORDER BY o.id DESC LIMIT 3;
 ---
 QUERY PLAN
-Limit  (cost=8.00..29.00 rows=3)
-  ->  Nested Loop Left Join  (cost=8.00..7008.00 rows=1000)
+Limit  (cost=11.00..31.99 rows=3)
+  ->  Nested Loop Left Join  (cost=11.00..7008.00 rows=1000)
         ->  Index Scan Backward using orders_pkey on orders o  (cost=8.00..1008.00 rows=1000)
         ->  Index Scan using customers_pkey on customers c  (cost=3.00..3.00 rows=1)
               Index Cond: (id = o.customer)
@@ -65,7 +65,7 @@ EXPLAIN (COSTS OFF) SELECT count(*) FROM orders WHERE customer = 3 AND placed BE
 QUERY PLAN
 Aggregate
   ->  Index Only Scan using by_customer on orders
-        Index Cond: ((customer = 3) AND (placed >= '2024-01-01'::date))
+        Index Cond: ((customer = 3) AND (placed >= '2024-01-01'::date) AND ((placed)::timestamp with time zone <= now()))
         Filter: ((placed)::timestamp with time zone <= now())
 Executor: rows on the gateway, or the engine if they are many
 EXPLAIN
@@ -131,6 +131,7 @@ Sort (actual rows=1 loops=1)
         ->  Seq Scan on customers (actual rows=19 loops=1)
               Filter: (name <> 'n1'::text)
               Rows Removed by Filter: 1
+              Rows Read: 20
 Executor: rows on the gateway, or the engine if they are many
 EXPLAIN
 
@@ -141,11 +142,13 @@ WHERE id IN (1, 2) AND (EXISTS (SELECT FROM orders o WHERE o.id = c.id) OR id > 
 QUERY PLAN
 Index Scan using customers_pkey on customers c (actual rows=2 loops=1)
   Index Cond: (id = ANY (ARRAY[1, 2]))
+  Rows Read: 2
   Filter: (EXISTS(SubPlan 1) OR (c.id > ALL (InitPlan 2)))
   Rows Removed by Filter: 0
   SubPlan 1
     ->  Index Scan using orders_pkey on orders o (actual rows=1 loops=2)
           Index Cond: (id = c.id)
+          Rows Read: 1
   InitPlan 2
     ->  Index Scan using orders_pkey on orders (never executed)
           Index Cond: (id < 3)
@@ -153,6 +156,7 @@ Index Scan using customers_pkey on customers c (actual rows=2 loops=1)
     ->  Aggregate (actual rows=1 loops=2)
           ->  Index Scan using by_customer on orders (actual rows=5 loops=2)
                 Index Cond: (customer = c.id)
+                Rows Read: 5
 Executor: rows on the gateway, or the engine if they are many
 EXPLAIN
 
@@ -167,11 +171,13 @@ Limit (actual rows=1 loops=1)
                 Executor: rows on the gateway, or the engine if they are many
                 ->  Index Scan using by_customer on orders (actual rows=5 loops=1)
                       Index Cond: (customer = 1)
+                      Rows Read: 5
         For Each Locked Candidate
           ->  Index Scan using orders_pkey on orders (actual rows=1 loops=1)
                 Index Cond: (id = $1)
                 Filter: (customer = 1)
                 Rows Removed by Filter: 0
+                Rows Read: 1
 EXPLAIN
 
 # ANALYZE performs writes, and EXPLAIN alone does not.
@@ -189,11 +195,13 @@ QUERY PLAN
 Update on orders o (actual rows=0 loops=1)
   ->  Index Scan using by_customer on orders o (actual rows=5 loops=1)
         Index Cond: (customer = 2)
+        Rows Read: 5
         Executor: rows on the gateway, or the engine if they are many
         SubPlan 1
           ->  Aggregate (actual rows=1 loops=5)
                 ->  Index Scan using customers_pkey on customers (actual rows=1 loops=5)
                       Index Cond: (id = o.customer)
+                      Rows Read: 1
 EXPLAIN
 
 EXPLAIN (ANALYZE, COSTS OFF, TIMING OFF, SUMMARY OFF) INSERT INTO customers VALUES (1, 'n1', 'Rome'), (21, 'n21', 'Rome')
@@ -215,10 +223,12 @@ Merge on customers c (actual rows=0 loops=1)
     ->  Delete on orders (actual rows=1 loops=1)
           ->  Index Scan using orders_pkey on orders (actual rows=1 loops=1)
                 Index Cond: (id = 100)
+                Rows Read: 1
   ->  Nested Loop Left Join (actual rows=1 loops=1)
         ->  CTE Scan on gone (actual rows=1 loops=1)
         ->  Index Scan using customers_pkey on customers c (actual rows=0 loops=1)
               Index Cond: (id = gone.id)
+              Rows Read: 0
 EXPLAIN
 
 SELECT (SELECT total FROM orders WHERE id = 1), (SELECT count(*) FROM orders), (SELECT count(*) FROM customers WHERE city = 'Rome');
@@ -277,8 +287,10 @@ Aggregate (actual rows=1 loops=1)
         Hash Cond: (a.city = b.city)
         Join Filter: (a.id < b.id)
         ->  Seq Scan on customers a (actual rows=20 loops=1)
+              Rows Read: 20
         ->  Hash (actual rows=20 loops=1)
               ->  Seq Scan on customers b (actual rows=20 loops=1)
+                    Rows Read: 20
 EXPLAIN
 
 EXPLAIN SHOW TABLES;

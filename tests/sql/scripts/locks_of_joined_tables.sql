@@ -98,8 +98,8 @@ SELECT * FROM a JOIN system.nodes ON true FOR UPDATE;
 EXPLAIN SELECT * FROM a JOIN b ON b.a = a.id FOR UPDATE OF b;
 ---
 QUERY PLAN
-LockRows  (cost=1016.00..4016.00 rows=1000)
-  ->  Custom Scan (Engine)  (cost=1016.00..4016.00 rows=1000)
+LockRows  (cost=2016.00..4016.00 rows=1000)
+  ->  Custom Scan (Engine)  (cost=2016.00..4016.00 rows=1000)
         Executor: the engine at first; later runs also try rows
         gateway
           SELECT CAST(c1 AS INTEGER) AS c6, CAST(c2 AS INTEGER) AS c7, CAST(c3 AS INTEGER) AS c8, CAST(c4 AS INTEGER) AS c9, CAST(c5 AS INTEGER) AS c10, CAST(c3 AS INTEGER) AS v1, CAST(c4 AS INTEGER) AS v2 FROM t1 JOIN t2 ON (c5 = c1)

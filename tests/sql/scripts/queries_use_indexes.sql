@@ -46,10 +46,9 @@ EXPLAIN
 EXPLAIN SELECT count(email) FROM users WHERE lower(note) = 'n40' AND age > 30;
 ---
 QUERY PLAN
-Aggregate  (cost=12.20..12.20 rows=1)
-  ->  Index Scan using users_lower on users  (cost=8.00..12.00 rows=1)
+Aggregate  (cost=10.70..10.70 rows=1)
+  ->  Index Scan using users_lower on users  (cost=8.00..10.50 rows=1)
         Index Cond: (lower(note) = 'n40'::text)
-        Filter: ((lower(note) = 'n40'::text) AND (age > 30))
 Executor: rows on the gateway, or the engine beyond a cost of 2000
 EXPLAIN
 
@@ -109,7 +108,7 @@ QUERY PLAN
       "c4": "age",
       "c5": "note"
     },
-    "estimated_rows_read": 200,
+    "estimated_rows_read": 1,
     "estimated_rows_given": 1,
     "index": "users_email"
   }
@@ -125,8 +124,8 @@ ANALYZE
 EXPLAIN SELECT count(note) FROM users WHERE city = 'Oslo';
 ---
 QUERY PLAN
-Aggregate  (cost=428.00..428.00 rows=1)
-  ->  Index Scan using users_city on users  (cost=8.00..408.00 rows=100)
+Aggregate  (cost=764.00..764.00 rows=1)
+  ->  Index Scan using users_city on users  (cost=8.00..728.00 rows=180)
         Index Cond: (city = 'Oslo'::text)
 Executor: rows on the gateway, or the engine beyond a cost of 2000
 EXPLAIN
@@ -175,8 +174,8 @@ EXPLAIN
 EXPLAIN DELETE FROM users WHERE city = 'Rome' AND age > 20;
 ---
 QUERY PLAN
-Delete on users  (cost=8.00..141.33 rows=33)
-  ->  Index Scan using users_city on users  (cost=8.00..141.33 rows=33)
+Delete on users  (cost=8.00..40.00 rows=8)
+  ->  Index Scan using users_city on users  (cost=8.00..40.00 rows=8)
         Index Cond: ((city = 'Rome'::text) AND (age > 20))
         Executor: rows on the gateway, or the engine beyond a cost of 2000
 EXPLAIN
@@ -191,14 +190,14 @@ EXPLAIN SELECT max(age), min(age) FROM users WHERE city = 'Rome';
 ---
 QUERY PLAN
 Aggregate  (cost=18.40..18.40 rows=1)
-  ->  Append  (cost=18.00..18.00 rows=2)
+  ->  Append  (cost=8.00..18.00 rows=2)
         ->  Limit  (cost=8.00..9.00 rows=1)
-              ->  Index Only Scan Backward using users_city on users  (cost=8.00..108.00 rows=100)
+              ->  Index Only Scan Backward using users_city on users  (cost=8.00..28.00 rows=20)
                     Index Cond: ((city = 'Rome'::text) AND (age IS NOT NULL))
         ->  Limit  (cost=8.00..9.00 rows=1)
-              ->  Index Only Scan using users_city on users  (cost=8.00..108.00 rows=100)
+              ->  Index Only Scan using users_city on users  (cost=8.00..28.00 rows=20)
                     Index Cond: ((city = 'Rome'::text) AND (age IS NOT NULL))
-Executor: rows on the gateway, or the engine beyond a cost of 3001
+Executor: rows on the gateway, or the engine beyond a cost of 2000
 EXPLAIN
 
 SELECT max(age), min(age) FROM users WHERE city = 'Rome';
@@ -246,14 +245,14 @@ SELECT id, city FROM users ORDER BY city DESC, age LIMIT 2;
 ---
 id | city
 202 | NULL
-50 | Rome
+200 | Rome
 SELECT 2
 
 EXPLAIN SELECT id, city FROM users WHERE city IS NOT NULL ORDER BY city DESC NULLS LAST, age DESC LIMIT 2;
 ---
 QUERY PLAN
-Limit  (cost=8.00..18.00 rows=2)
-  ->  Index Only Scan Backward using users_city on users  (cost=8.00..1008.00 rows=200)
+Limit  (cost=8.00..10.00 rows=2)
+  ->  Index Only Scan Backward using users_city on users  (cost=8.00..208.00 rows=200)
         Index Cond: (city IS NOT NULL)
 Executor: rows on the gateway, or the engine beyond a cost of 2000
 EXPLAIN
@@ -287,8 +286,8 @@ INSERT 0 3
 EXPLAIN SELECT id FROM mail WHERE status = 'new' ORDER BY sent DESC LIMIT 5;
 ---
 QUERY PLAN
-Limit  (cost=8.00..408.00 rows=1)
-  ->  Index Scan using mail_open on mail  (cost=8.00..408.00 rows=1)
+Limit  (cost=8.00..408.00 rows=5)
+  ->  Index Scan using mail_open on mail  (cost=8.00..408.00 rows=5)
         Filter: (status = 'new'::text)
 Executor: rows on the gateway, or the engine beyond a cost of 2000
 EXPLAIN
@@ -343,30 +342,28 @@ CREATE INDEX
 EXPLAIN SELECT count(email) FROM users WHERE left(city, 1) = 'B';
 ---
 QUERY PLAN
-Aggregate  (cost=30.41..30.41 rows=1)
-  ->  Index Scan using users_initial on users  (cost=8.00..30.04 rows=2)
-        Index Cond: (left(city, 1) = 'B'::text)
+Aggregate  (cost=1289.63..1289.63 rows=1)
+  ->  Seq Scan on users  (cost=8.00..1110.00 rows=898)
         Filter: (left(city, 1) = 'B'::text)
-Executor: rows on the gateway, or the engine beyond a cost of 2003
+        Unused Index users_old: the query's conditions do not imply its own: age > 48
+Executor: rows on the gateway, or the engine beyond a cost of 2000
 EXPLAIN
 
 EXPLAIN SELECT count(email) FROM users WHERE upper(note) = 'N1007';
 ---
 QUERY PLAN
-Aggregate  (cost=30.24..30.24 rows=1)
-  ->  Index Scan using users_note on users  (cost=8.00..30.04 rows=1)
+Aggregate  (cost=12.20..12.20 rows=1)
+  ->  Index Scan using users_note on users  (cost=8.00..12.00 rows=1)
         Index Cond: (upper(note) = 'N1007'::text)
-        Filter: (upper(note) = 'N1007'::text)
-Executor: rows on the gateway, or the engine beyond a cost of 2003
+Executor: rows on the gateway, or the engine beyond a cost of 2000
 EXPLAIN
 
 EXPLAIN SELECT count(email) FROM users WHERE age > 48;
 ---
 QUERY PLAN
-Aggregate  (cost=459.82..459.82 rows=1)
-  ->  Index Scan using users_lower on users  (cost=8.00..448.80 rows=55)
-        Filter: (age > 48)
-Executor: rows on the gateway, or the engine beyond a cost of 2003
+Aggregate  (cost=24.80..24.80 rows=1)
+  ->  Index Scan using users_old on users  (cost=8.00..24.00 rows=4)
+Executor: rows on the gateway, or the engine beyond a cost of 2000
 EXPLAIN
 
 # The predicate of an index decides no condition that depends on a parameter, or on chance.

@@ -43,7 +43,7 @@ SELECT 4
 EXPLAIN SELECT id FROM visits WHERE city = 'oslo';
 ---
 QUERY PLAN
-Custom Scan (Engine)  (cost=8.00..1008.00 rows=38)
+Custom Scan (Engine)  (cost=8.00..1008.00 rows=25)
   gateway: rows as they come
   t1: leaf over visits on node 1 (1 range)
     keys: all
@@ -55,7 +55,7 @@ EXPLAIN
 EXPLAIN SELECT city, count(*) FROM visits WHERE id <= 40 AND paid > 2 GROUP BY city;
 ---
 QUERY PLAN
-Custom Scan (Engine)  (cost=44.67..44.67 rows=4)
+Custom Scan (Engine)  (cost=54.40..54.40 rows=2)
   gateway
     SELECT CAST(c2 AS VARCHAR) AS c5, CAST(CAST(coalesce(sum(p1), 0) AS BIGINT) AS BIGINT) AS c6 FROM t1 GROUP BY c2
     estimated: at most 3 rows gathered
@@ -70,7 +70,7 @@ EXPLAIN
 EXPLAIN SELECT id FROM visits WHERE city = 'rome' AND id < 50 AND day < DATE '2026-02-20' LIMIT 3;
 ---
 QUERY PLAN
-Custom Scan (Engine)  (cost=8.00..24.00 rows=3)
+Custom Scan (Engine)  (cost=8.00..14.12 rows=3)
   gateway: rows as they come, limit 3
   t1: leaf over visits on node 1 (1 range)
     keys: () to (50)

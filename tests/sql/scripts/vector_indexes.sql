@@ -143,7 +143,7 @@ Limit
                 Index Cond: (id = 1)
         ->  Limit
               ->  Index Scan using by_l2 on items
-                    Filter: (id <> 1)
+                    Index Cond: (id <> 1)
                     Order By: (v <-> (InitPlan 1))
                     InitPlan 1
                       ->  Index Scan using items_pkey on items

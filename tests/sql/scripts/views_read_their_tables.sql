@@ -46,12 +46,12 @@ EXPLAIN
 EXPLAIN SELECT s.n FROM (SELECT id AS key, n FROM t) s JOIN named USING (key) WHERE s.key > 1 AND s.n < 30;
 ---
 QUERY PLAN
-Nested Loop  (cost=8.00..1341.33 rows=167)
-  ->  Index Scan using t_pkey on t  (cost=8.00..341.33 rows=167)
+Nested Loop  (cost=11.00..1008.00 rows=37)
+  ->  Index Scan using t_pkey on t  (cost=8.00..341.33 rows=111)
         Index Cond: (id > 1)
         Filter: (n < 30)
   ->  Index Scan using t_pkey on t  (cost=3.00..3.00 rows=1)
-        Index Cond: (s.key = id)
+        Index Cond: (t.id = id)
         Filter: (n > 10)
 Executor: rows on the gateway, or the engine beyond a cost of 3000
 EXPLAIN

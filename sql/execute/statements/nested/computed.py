@@ -102,7 +102,7 @@ class _Function:
             query = bind_statement(statement.parsed, binder)
             if not isinstance(query, WholeQuery) or query.sources or not query.effects.calls.isdisjoint(EFFECTS):
                 raise _cannot_wait(self.call.routine)
-            root = plan_tree(query, Options(Executor.ROWS, False, False, lambda _: None, ())).root
+            root = plan_tree(query, Options(Executor.ROWS, False, False, lambda _: None, None)).root
             root = root.source if isinstance(root, Snapshot) else root
             if any(isinstance(each, EngineQuery | EngineStep) for each in walk_plan(root)):
                 raise _cannot_wait(self.call.routine)

@@ -1,0 +1,94 @@
+"""Lets the planner see the values of parameters, and records what it has concluded from them.
+
+    WHERE ($1 IS NULL OR status = $1) AND tenant = $2       assumes: $1 is not NULL; about 40 rows have the tenant $2
+
+A plan serves every run for which its assumptions hold.  Another run gets another plan, so a statement has a few plans.
+
+Invariants:
+- A plan depends on a value for its result only through `observe`.
+- Looking at a value has no effect, and raises no error.
+"""
+
+import operator
+import sys
+from collections.abc import Callable, Sequence
+from typing import Any, TypeAlias, TypeVar
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import call_of, has_value, parameter_of, routine_of
+from dsdb.sql.bind.facts import COMPUTE, OUTER_COLUMN
+from dsdb.sql.bind.relational import own_nodes
+from dsdb.sql.bind.rewriting import is_awaited
+from dsdb.sql.bind.scalars.evaluate import is_evaluable, is_fixed
+from dsdb.sql.errors import SqlError
+from dsdb.storage.datum import Datum
+from dsdb.storage.errors import ValueRangeError
+
+LENGTHENING = frozenset({"repeat", "lpad", "rpad", "format", "factorial", "array_fill"})
+"""Functions that can make very long values of short ones.  They run only where their time and memory count."""
+
+T = TypeVar("T")
+Measure: TypeAlias = Callable[[Sequence[Datum]], T]
+"""A function of a run's parameters."""
+
+
+class Assumptions:
+    """The assumptions of one plan.
+
+    values: the parameters of the run that is being planned; None if the planner must not evaluate anything.
+    count: the highest number of the statement's own parameters.  Later ones get their values from outer plans.
+    """
+
+    def __init__(self, values: Sequence[Datum] | None, count: int = sys.maxsize) -> None:
+        self.values = values
+        self.count = count
+        self._observed: list[tuple[Measure[Any], Any, Callable[[Any, Any], bool]]] = []
+
+    def may_evaluate(self, node: exp.Expr) -> bool:
+        """Tell whether the planner may evaluate a scalar, if it has a row for the columns."""
+        return self.values is not None and all(map(self._is_plain, own_nodes(node))) and is_evaluable(node)
+
+    def knows(self, node: exp.Expr) -> bool:
+        """Tell whether a scalar has one value in the whole run, which the planner may compute."""
+        return has_value(node) or (self.may_evaluate(node) and is_fixed(node))
+
+    def _is_plain(self, node: exp.Expr) -> bool:
+        if type(node) is exp.Parameter:
+            return not OUTER_COLUMN.is_on(node) and (parameter_of(node) or 0) <= self.count
+        if call_of(node) is None:
+            return True
+        return not (is_awaited(node) or routine_of(node) is not None or COMPUTE.is_on(node) or node.name in LENGTHENING)
+
+    def peek(self, measure: Measure[T]) -> T | None:
+        """Return a measure of this run, on which no other run must agree.  Return None if it fails."""
+        return _taken(measure, self.values or ())
+
+    def observe(self, measure: Measure[T], is_alike: Callable[[T, T], bool] = operator.eq) -> T | None:
+        """Do the same, and keep the plan for runs whose measure is alike."""
+        self._observed.append((measure, found := self.peek(measure), is_alike))
+        return found
+
+    def finish(self) -> None:
+        """Forget the values, which the plan must not keep in memory.  Parts that are planned later see none."""
+        self.values = None
+
+    def hold_for(self, parameters: Sequence[Datum]) -> bool:
+        """Tell whether the plan serves a run."""
+        for measure, planned, is_alike in self._observed:
+            found = _taken(measure, parameters)
+            if found != planned and (found is None or planned is None or not is_alike(found, planned)):
+                return False
+        return True
+
+
+def _taken(measure: Measure[T], parameters: Sequence[Datum]) -> T | None:
+    try:
+        return measure(parameters)
+    except (SqlError, ValueRangeError):
+        return None
+
+
+def is_variable(node: exp.Expr) -> bool:
+    """Tell whether a scalar has a parameter, so that its value may differ between runs."""
+    return exp.Parameter in map(type, own_nodes(node))

@@ -1,0 +1,377 @@
+"""Estimates the share of a table's rows that satisfy some conditions.  The plans of both executors rest on it.
+
+    a = 5, a IN (…)         the shares of common values; the others have equal parts of the rest
+    a > 5 AND a < 9         common values, and a histogram of the others
+    any other condition     the share of the sampled rows that pass
+    several conditions      the product, as if they were independent; if k of n sampled rows pass all, clamped to (k ± 2 √k) ÷ n
+
+A plan assumes that the constraints on each column keep about as many rows as they did for its first run (`Assumptions`).
+Without statistics or values, conditions have fixed shares [Selinger et al., "Access path selection in a relational database
+management system", 1979].
+
+Invariants:
+- An estimate reads only memory and never raises about a query.  It affects speed, never results.
+"""
+
+import bisect
+import math
+from collections.abc import Callable, Mapping, Sequence
+from decimal import Decimal
+from functools import cached_property, partial, reduce
+from typing import Any, NamedTuple, TypeAlias
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import call_of, column_of, conjuncts_of, constant_of, disjuncts_of, has_value, mark
+from dsdb.sql.bind.facts import OUTER_COLUMN
+from dsdb.sql.bind.relational import own_nodes
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.plan.access.constraints import NULL_VALUE, Constraint, Items, constraint_of, values_for
+from dsdb.sql.plan.access.spans import KeyAccess
+from dsdb.sql.plan.assumptions import Assumptions, Measure, is_variable
+from dsdb.sql.plan.estimates.sampled import SampledRows, UnclearError
+from dsdb.sql.statistics.table import TableStatistics, has_histogram
+from dsdb.sql.types.sql_type import BOOL
+from dsdb.storage.datum import Datum
+from dsdb.storage.encoding.row_arrow import field_name
+
+ROWS_DEFAULT = 1_000
+"""Rows of a table without statistics."""
+EQUAL_SHARE = 0.005
+"""Share of the rows that have one value of an unknown column, or lie between two unknown bounds.  PostgreSQL assumes the same."""
+OTHER_SHARE = 1 / 3
+"""Share of the rows that lie beyond one unknown bound, or pass any other unknown condition."""
+ARRAY_ITEMS = 10
+"""Items of an unknown array."""
+ALIKE_RATIO = 3.0
+FEW_ROWS = 50.0
+"""One plan serves values whose rows differ by at most this ratio.  Fewer rows count as these."""
+_PARTS_MAX = 64
+"""Of more values or branches, only so many are looked at."""
+_TESTED_NODES_MAX = 200
+"""A larger condition is not tested on the sample."""
+
+StatisticsOf: TypeAlias = Callable[[TableDescriptor], TableStatistics | None]
+"""Gives the statistics of a table, from memory."""
+DistinctOf: TypeAlias = Callable[[str], float | None]
+"""Gives the number of distinct values of a column of the statement, by its engine name."""
+
+
+class _Tested(NamedTuple):
+    """A condition.  passing: which sampled rows pass it; None if the sample cannot tell."""
+
+    node: exp.Expr
+    constraint: Constraint | None
+    passing: pa.Array | None
+
+    @property
+    def is_pattern(self) -> bool:
+        """Whether its constraint has only the beginning of a pattern."""
+        return self.constraint is not None and not self.constraint.is_exact and call_of(self.node) is not None
+
+
+class Selectivity:
+    """The estimates for one use of a table.  columns: the position in the table of each engine name."""
+
+    def __init__(
+        self,
+        table: TableDescriptor,
+        columns: Mapping[str, int],
+        statistics: TableStatistics | None,
+        assumptions: Assumptions,
+        distinct_of: DistinctOf = lambda _: None,
+    ) -> None:
+        self._table, self._columns = table, columns
+        self._statistics, self._assumptions, self._distinct_of = statistics, assumptions, distinct_of
+        self.rows = float(ROWS_DEFAULT if statistics is None else max(statistics.rows, 1))
+        """Of the table."""
+        self._tests: dict[int, _Tested] = {}
+        self._shares: dict[tuple[int, ...], float] = {}
+        """Caches, by the ids of conditions.  `_tests` keeps these alive."""
+
+    def share(self, conditions: Sequence[exp.Expr], *, of_spans: bool = False) -> float:
+        """Return the share of the rows that pass all of some conditions.  of_spans: a pattern counts only by its beginning."""
+        tests = list(map(self._tested, conditions))
+        tests = [each._replace(passing=None) if of_spans and each.is_pattern else each for each in tests]
+        sampled = unsampled = 1.0
+        for group in _by_interval(tests):
+            if all(each.passing is not None for each in group):
+                sampled *= self._of_group(group, of_spans=of_spans)
+            else:
+                unsampled *= self._of_group(group, of_spans=of_spans)
+        if self._sample is not None and (truths := [each.passing for each in tests if each.passing is not None]):
+            together, rows = _count(reduce(pc.and_kleene, truths)), self._sample.row_count
+            # A sample of the whole table is exact.
+            deviation, more = (0.0, 0) if rows >= self.rows else (2 * math.sqrt(together), 3)
+            sampled = min(max(sampled, (together - deviation) / rows), (together + deviation + more) / rows)
+        return min(sampled * unsampled, 1.0)
+
+    def share_of_spans(self, access: KeyAccess) -> float:
+        """Return the share of the rows that lie in the spans of an access."""
+        if access.branches and any(each is other for each in access.taken for other in access.residual):
+            shares = list(map(self.share_of_spans, access.branches[:_PARTS_MAX]))
+            return min(sum(shares) * len(access.branches) / len(shares), 1.0)
+        return self.share(access.taken, of_spans=True)
+
+    def items(self, array: Items) -> float:
+        """Return the length of an array that pins a column."""
+        is_known = self._assumptions.knows(array.condition.expressions[1])
+        count = self._assumptions.peek(lambda parameters: len(values_for(array, parameters))) if is_known else None
+        return ARRAY_ITEMS if count is None else max(count, 1)
+
+    def distinct(self, column_id: int) -> float | None:
+        """Return the number of a column's distinct values; None if unknown."""
+        known = None if self._statistics is None else self._statistics.column(column_id)
+        return None if known is None or known.distinct is None else max(known.distinct, 1.0)
+
+    def sampled(self, name: str, conditions: Sequence[exp.Expr]) -> pa.Array | None:
+        """Return a column's sampled values in the rows that pass some conditions, as far as the sample can tell; None if it lacks them."""
+        if self._sample is None or name not in self._sample.columns:
+            return None
+        values, truths = self._sample.column(name), [each.passing for each in map(self._tested, conditions) if each.passing is not None]
+        return values.filter(reduce(pc.and_kleene, truths)) if truths else values
+
+    # ---- The sample ----
+
+    @cached_property
+    def _sample(self) -> SampledRows | None:
+        rows = None if self._statistics is None else self._statistics.sample_rows
+        if rows is None or not rows.num_rows:
+            return None
+        names = set(rows.column_names)
+        fields = {name: self._table.columns[position] for name, position in self._columns.items()}
+        columns = {name: (field_name(each.column_id), each.type) for name, each in fields.items() if field_name(each.column_id) in names}
+        return SampledRows(rows, columns, self._assumptions.values or ())
+
+    def _is_testable(self, node: exp.Expr) -> bool:
+        return self._sample is not None and len(own_nodes(node)) <= _TESTED_NODES_MAX and self._assumptions.may_evaluate(node)
+
+    def _tested(self, node: exp.Expr) -> _Tested:
+        if id(node) not in self._tests:
+            passing = self._sample.passing(node) if self._sample is not None and self._is_testable(node) else None
+            self._tests[id(node)] = _Tested(node, constraint_of(node, self._table, self._columns), passing)
+        return self._tests[id(node)]
+
+    def _counted(self, test: _Tested) -> float | None:
+        """Return the share of the sample that passes, at least half a row; None if the sample cannot tell."""
+        if self._sample is None or not self._is_testable(test.node):
+            return None
+        if test.passing is not None:
+            return max(_count(test.passing), 0.5) / self._sample.row_count
+        try:
+            return self._sample.passing_share(test.node)
+        except UnclearError:
+            return None
+
+    # ---- One condition, or the bounds of one column ----
+
+    def _of_group(self, group: Sequence[_Tested], *, of_spans: bool = False) -> float:
+        key, first = tuple([id(each.node) for each in group]), group[0]
+        if key not in self._shares:
+            constraints = [each.constraint for each in group if each.constraint is not None]
+            self._shares[key] = self._of_constraints(constraints, group) if constraints else self._of_other(first)
+        if of_spans or not first.is_pattern:
+            return self._shares[key]
+        return min(self._shares[key], self._counted(first) or OTHER_SHARE)
+
+    def _of_other(self, test: _Tested) -> float:
+        node = test.node
+        match node:
+            case exp.And():
+                return self._of_parts(conjuncts_of(node))
+            case exp.Or():
+                branches = disjuncts_of(node)
+                shares = [self._of_parts(conjuncts_of(each)) for each in branches[:_PARTS_MAX]]
+                return 1 - math.pow(math.prod(1 - each for each in shares), len(branches) / len(shares))
+            case exp.NEQ() if self._statistics is not None:
+                equal = self._tested(mark(exp.EQ(this=copy_of(node.this), expression=copy_of(node.expression)), BOOL))
+                if equal.constraint is not None and equal.constraint.values:
+                    return max(1 - self._null_share(equal.constraint.position) - self._of_group([equal]), 1 / self.rows)
+        return self._counted(test) or guessed_share(node, self._distinct_of)
+
+    def _of_parts(self, conditions: Sequence[exp.Expr]) -> float:
+        """Multiply the shares of the parts of a condition, which is tested on the sample as a whole."""
+        for node in conditions:
+            self._tests.setdefault(id(node), _Tested(node, constraint_of(node, self._table, self._columns), None))
+        return math.prod(map(self._of_group, _by_interval(list(map(self._tested, conditions)))))
+
+    def _null_share(self, position: int) -> float:
+        known = None if self._statistics is None else self._statistics.column(self._table.columns[position].column_id)
+        return EQUAL_SHARE if known is None else known.null_share
+
+    def _of_constraints(self, constraints: Sequence[Constraint], group: Sequence[_Tested]) -> float:
+        first, statistics = constraints[0], self._statistics
+        column, operands = self._table.columns[first.position], [node for each in constraints for node in each.operands]
+        has_lower, has_upper = any(each.lower for each in constraints), any(each.upper for each in constraints)
+        if not (first.values or has_lower or has_upper):
+            return 1 - self._null_share(first.position)
+        is_known = statistics is not None and statistics.column(column.column_id) is not None
+        measure: Measure[float] | None = None
+        if statistics is not None and is_known and all(map(self._assumptions.knows, operands)):
+            values = _ColumnValues(statistics, column)
+            if first.values and not column.type.has_key_bytes:
+                measure = partial(values.among, first)
+            elif not first.values and values.histogram:
+                measure = partial(values.within, constraints)
+            is_even = len(first.values) > 0 and not any(isinstance(each, Items) for each in first.values) and values.is_even
+            if measure is not None and (share := self._measured(measure, is_varying=not is_even and any(map(is_variable, operands)))):
+                return share
+        if first.values:
+            return min(
+                sum(self._of_unknown(first, value) for value in first.values[:_PARTS_MAX]) * max(len(first.values) / _PARTS_MAX, 1), 1
+            )
+        counted = self._counted(group[0]) if len(group) == 1 else None
+        return counted or (EQUAL_SHARE if has_lower and has_upper else OTHER_SHARE)
+
+    def _measured(self, measure: Measure[float], *, is_varying: bool) -> float | None:
+        """Return a share for this run, at least half a row.  Assume that later runs have about as many rows."""
+        floor = FEW_ROWS / self.rows
+
+        def is_alike(one: float, other: float) -> bool:
+            return one <= max(other, floor) * ALIKE_RATIO and other <= max(one, floor) * ALIKE_RATIO
+
+        is_varying &= floor * ALIKE_RATIO < 1
+        share = self._assumptions.observe(measure, is_alike) if is_varying else self._assumptions.peek(measure)
+        return None if share is None else max(share, 0.5 / self.rows)
+
+    def _of_unknown(self, constraint: Constraint, value: object) -> float:
+        """Return the share of the rows that have a value which the planner does not see."""
+        null_share, distinct = self._null_share(constraint.position), self.distinct(self._table.columns[constraint.position].column_id)
+        if value is NULL_VALUE:
+            return null_share
+        if isinstance(value, Items):
+            return self.items(value) * (EQUAL_SHARE if distinct is None else 1 / distinct)
+        # In a join, the fewer values of one side are taken to be among those of the other.
+        outer = OUTER_COLUMN.get(constraint.operands[0]) if len(constraint.operands) == 1 else None
+        return EQUAL_SHARE if distinct is None else (1 - null_share) / max(distinct, (outer and self._distinct_of(outer)) or 1.0)
+
+
+def _by_interval(tests: Sequence[_Tested]) -> list[list[_Tested]]:
+    """Put the bounds of each column into one group, and any other condition into its own."""
+    groups: dict[object, list[_Tested]] = {}
+    for each in tests:
+        is_bound = each.constraint is not None and not each.constraint.values and not each.is_pattern
+        groups.setdefault(each.constraint.position if each.constraint and is_bound else (id(each.node),), []).append(each)
+    return list(groups.values())
+
+
+class _ColumnValues:
+    """The distribution of a column's values."""
+
+    def __init__(self, statistics: TableStatistics, column: ColumnDescriptor) -> None:
+        known, layout = statistics.column(column.column_id), layout_column(column.column_id, column.type)
+        assert known is not None, "the caller has checked it"
+        self._statistics, self._column, self._null_share = statistics, column, known.null_share
+        self._common: dict[Any, float] = dict(statistics.common_of(layout))
+        self._rest = max(1 - known.null_share - sum(self._common.values()), 0.0)
+        """Share of the rows with a value that is not common."""
+        self._each = EQUAL_SHARE if known.distinct is None else self._rest / max(known.distinct - len(self._common), 1.0)
+
+    @cached_property
+    def histogram(self) -> Sequence[Any]:
+        """Ascending values, between which lie equal parts of the rest; none if the type's datums have no order."""
+        column = self._column
+        return self._statistics.histogram_of(layout_column(column.column_id, column.type)) if has_histogram(column.type) else ()
+
+    @property
+    def is_even(self) -> bool:
+        """Whether one plan serves every single value."""
+        shares = [*self._common.values(), *([self._each] if self._rest > 0.01 or not self._common else [])]
+        return max(shares) <= max(min(shares), FEW_ROWS / max(self._statistics.rows, 1)) * ALIKE_RATIO
+
+    def among(self, constraint: Constraint, parameters: Sequence[Datum]) -> float:
+        """Return the share of the rows that have one of a constraint's values."""
+        share = 0.0
+        for value in constraint.values:
+            if value is NULL_VALUE:
+                share += self._null_share
+                continue
+            found = values_for(value, parameters)
+            shares = [self._common.get(each, self._each) for each in found[:_PARTS_MAX] if each is not None]
+            share += sum(shares) * max(len(found) / _PARTS_MAX, 1)
+        return min(share, 1.0)
+
+    def within(self, constraints: Sequence[Constraint], parameters: Sequence[Datum]) -> float:
+        """Return the share of the rows within the limits of some constraints."""
+        low, high = 0.0, 1 - self._null_share
+        for constraint in constraints:
+            for limit, is_lower in ((constraint.lower, True), (constraint.upper, False)):
+                if limit is None or (bound := limit(parameters)) is None:
+                    continue
+                if bound.value is None:
+                    return 0.0
+                below = self._below(bound.value, is_inclusive=bound.inclusive != is_lower)
+                low, high = (max(low, below), high) if is_lower else (low, min(high, below))
+        return max(high - low, self._each)
+
+    @cached_property
+    def _cumulated(self) -> tuple[list[Any], list[float]]:
+        """The ascending common values, and for each place among them the share of those before it."""
+        values, shares = sorted(each for each in self._common if each == each), [0.0]
+        for value in values:
+            shares.append(shares[-1] + self._common[value])
+        return values, shares
+
+    def _below(self, value: Any, *, is_inclusive: bool) -> float:
+        """Return the share of the rows with a smaller value, or also with this one."""
+        if value != value:
+            return 1 - self._null_share  # NaN is the largest number
+        (common, shares), bounds = self._cumulated, self.histogram
+        place_of = bisect.bisect_right if is_inclusive else bisect.bisect_left
+        place = place_of(bounds, value)
+        if 0 < place < len(bounds):
+            part = (place - 1 + _part_between(bounds[place - 1], value, bounds[place])) / (len(bounds) - 1)
+        else:
+            part = float(place > 0)
+        return shares[place_of(common, value)] + part * self._rest
+
+
+def _part_between(low: Any, value: Any, high: Any) -> float:
+    """Return where a value lies between two others, from 0 to 1."""
+    if isinstance(value, str | bytes):
+        texts = [each.encode() if isinstance(each, str) else each for each in (low, value, high)]
+        same = next((at for at, pair in enumerate(zip(texts[0], texts[2])) if pair[0] != pair[1]), len(texts[0]))
+        low, value, high = [int.from_bytes(each[same : same + 8].ljust(8, b"\0")) for each in texts]
+    elif isinstance(value, Decimal) or isinstance(low, Decimal):
+        low, value, high = float(low), float(value), float(high)
+    part = (value - low) / (high - low) if high > low else 0.5
+    return float(part) if 0 <= part <= 1 else 0.5
+
+
+def guessed_share(condition: exp.Expr, distinct_of: DistinctOf) -> float:
+    """Return the share of any rows that pass a condition, by its form and the distinct values of its columns."""
+    if has_value(condition):
+        return float(constant_of(condition) is True)
+    match condition:
+        case exp.And():
+            return math.prod(guessed_share(each, distinct_of) for each in conjuncts_of(condition))
+        case exp.Or():
+            return 1 - math.prod(1 - guessed_share(each, distinct_of) for each in disjuncts_of(condition))
+        case exp.Not():
+            return 1 - guessed_share(condition.this, distinct_of)
+        case exp.NEQ() | exp.NullSafeNEQ():
+            return 1 - EQUAL_SHARE
+        case exp.EQ() | exp.NullSafeEQ() | exp.In():
+            sides = [condition.this] if isinstance(condition, exp.In) else [condition.this, condition.expression]
+            names = [name for side in sides if (name := column_of(side) or OUTER_COLUMN.get(side))]
+            distinct = max(filter(None, map(distinct_of, names)), default=1 / EQUAL_SHARE)
+            return min(max(len(condition.expressions), 1) / distinct, 0.5 if condition.expressions else 1.0)
+    return OTHER_SHARE
+
+
+def distinct_left(distinct: float, rows: float, total: float) -> float:
+    """Return how many distinct values of a column are expected among some rows of a table, taken at random.
+
+    [Yao, "Approximating block accesses in database organizations", 1977, simplified: each value has equally many rows]
+    """
+    if rows >= total:
+        return distinct
+    return float(distinct * (1 - (1 - rows / total) ** (total / max(distinct, 1.0))))
+
+
+def _count(truth: pa.Array) -> int:
+    return int(truth.true_count)

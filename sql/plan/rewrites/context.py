@@ -1,0 +1,72 @@
+"""What the rules know about their statement, and the ways in which they replace the conditions of a node."""
+
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import replace
+from functools import cached_property
+from typing import TypeAlias
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import conjunction, conjuncts_of, constant, type_of
+from dsdb.sql.bind.queries.scope import BaseSource
+from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.relational import Block, Item, Relational, Select, TableInput
+from dsdb.sql.bind.rewriting import columns_in, find_relations
+from dsdb.sql.plan.assumptions import Assumptions
+from dsdb.sql.types.sql_type import BOOL, SqlType
+
+Change: TypeAlias = Callable[[list[exp.Expr]], list[exp.Expr]]
+"""Returns conjuncts that are all true for the same rows as the given ones."""
+
+
+class Context:
+    """One statement.  uses_indexes: it reads at a time at which all its indexes were there."""
+
+    def __init__(self, query: WholeQuery, assumptions: Assumptions, *, uses_indexes: bool) -> None:
+        self._tree = query.tree
+        self.sources = {source.input_name: source.copy() for source in query.sources}
+        """Copies of its tables by input name.  The rules change their filters."""
+        self.assumptions = assumptions
+        self.uses_indexes = uses_indexes
+        self.has_effects = not query.effects.is_repeatable or bool(query.effects.routines)
+        """Whether it may change the session while it runs."""
+        self.materialised: set[str] = set()
+        """The queries of WITH that have effects or volatile calls, also through others."""
+
+    @cached_property
+    def types(self) -> dict[str, SqlType]:
+        """The types of the named columns and of all outputs."""
+        outputs = [output for block in find_relations(self._tree, Select) for output in block.outputs]
+        return {name: type_of(value) for name, value in [*columns_in([self._tree]).items(), *outputs]}
+
+    @cached_property
+    def _uses(self) -> Counter[str]:
+        return Counter(each.name for each in find_relations(self._tree, TableInput))
+
+    def filterable(self, item: Item) -> BaseSource | None:
+        """Return the table of an item if it may take further filters: it is stored, and the tree has no second copy of the item."""
+        source = self.sources.get(item.name) if isinstance(item, TableInput) else None
+        return source if source is not None and source.is_stored and self._uses[source.input_name] == 1 else None
+
+    def with_conditions(self, node: Relational, change: Change) -> Relational:
+        """Replace the conjuncts of a block's WHERE, HAVING and ONs, or the filters of a table."""
+        if isinstance(node, TableInput) and (source := self.sources[node.name]).filters:
+            source.filters = change(source.filters)
+        if not isinstance(node, Block):
+            return node
+        joins = tuple([join if (on := changed(join.on, change)) is join.on else join._replace(on=on) for join in node.joins])
+        node = node if all(new is old for new, old in zip(joins, node.joins)) else replace(node, joins=joins)
+        if not isinstance(node, Select):
+            return node
+        # HAVING also makes a query grouped.
+        where, having = changed(node.where, change), node.having and (changed(node.having, change) or constant(True, BOOL))
+        return node if where is node.where and having is node.having else replace(node, where=where, having=having)
+
+
+def changed(condition: exp.Expr | None, change: Change) -> exp.Expr | None:
+    """Return a condition with its conjuncts replaced; the condition itself if they all stay."""
+    if condition is None:
+        return None
+    new = change(list(old := conjuncts_of(condition)))
+    return condition if len(new) == len(old) and all(one is other for one, other in zip(new, old)) else conjunction(new)

@@ -1,0 +1,210 @@
+"""The rules that bring conditions to the tables that they filter."""
+
+from collections.abc import Sequence, Set
+from dataclasses import replace
+from functools import partial
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import column_for, column_of, conjunction, conjuncts_of, disjuncts_of, has_value, mark, type_of
+from dsdb.sql.bind.call_clauses import partition_of
+from dsdb.sql.bind.queries.barriers import is_barrier
+from dsdb.sql.bind.queries.from_clause import push_down
+from dsdb.sql.bind.queries.group_by import is_same
+from dsdb.sql.bind.queries.outer_aggregates import is_grouped
+from dsdb.sql.bind.queries.row_security import is_harmless
+from dsdb.sql.bind.relational import Compound, Derived, Item, Join, JoinSide, Query, Relational, Select, TableInput, own_nodes
+from dsdb.sql.bind.rewriting import (
+    column_names,
+    columns_in,
+    has_effects,
+    has_query,
+    has_unseen_spellings,
+    has_volatile,
+    has_window,
+    with_columns,
+)
+from dsdb.sql.bind.scalars.calls import contains_aggregate
+from dsdb.sql.bind.scalars.overloads import is_null_with
+from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.plan.rewrites.context import Context, changed
+from dsdb.sql.types.sql_type import BOOL, SqlType
+
+_SIDES = {(side.extends_left, side.extends_right): side for side in JoinSide}
+
+
+def make_joins_inner(node: Relational, context: Context) -> Relational:
+    """Drop the extension by NULLs from an outer join if a later condition rejects those rows.  Either side may then drive the join.
+
+    FROM a LEFT JOIN b ON … WHERE b.x = 1     ─▶   FROM a JOIN b ON … WHERE b.x = 1
+    """
+    if not isinstance(node, Select) or all(join.side is JoinSide.INNER for join in node.joins):
+        return node
+    later, joins = conjuncts_of(node.where), list(node.joins)
+    for at, (item, side, on) in reversed(list(enumerate(node.joins))):
+        before = {name for each in node.items[: at + 1] for name in each.columns}
+        extends_left = side.extends_left and not any(rejects_nulls(each, before) for each in later)
+        extends_right = side.extends_right and not any(rejects_nulls(each, set(item.columns)) for each in later)
+        joins[at] = joins[at]._replace(side=_SIDES[extends_left, extends_right])
+        later += conjuncts_of(on) if joins[at].side is JoinSide.INNER else []
+    return node if all(new.side is old.side for new, old in zip(joins, node.joins)) else replace(node, joins=tuple(joins))
+
+
+def rejects_nulls(condition: exp.Expr, names: Set[str]) -> bool:
+    """Tell whether a condition is never true for a row in which all of some columns are NULL."""
+    if isinstance(condition, exp.And):
+        return any(rejects_nulls(each, names) for each in conjuncts_of(condition))
+    if isinstance(condition, exp.Or):
+        return all(rejects_nulls(each, names) for each in disjuncts_of(condition))
+    is_present = isinstance(condition, exp.Not) and isinstance(condition.this, exp.Is)
+    return is_null_with(condition.this.this if is_present else condition, lambda node: column_of(node) in names)
+
+
+def _preserved(select: Select) -> list[bool]:
+    """Tell for each item whether no outer join extends it by NULLs."""
+    sides = [JoinSide.INNER, *[join.side for join in select.joins]]
+    return [not side.extends_right and not any(each.extends_left for each in sides[at + 1 :]) for at, side in enumerate(sides)]
+
+
+def imply_equalities(node: Relational, context: Context) -> Relational:
+    """Give a column's value to the columns that a join makes equal to it.  Each table then has its own spans.
+
+    FROM a JOIN b ON b.tenant = a.tenant AND … WHERE a.tenant = $1     ─▶   FROM a JOIN b ON b.tenant = $1 AND … WHERE a.tenant = $1
+    """
+    if not isinstance(node, Select) or not node.joins or any(join.side.extends_left for join in node.joins):
+        return node
+    tables = [item for item, is_preserved in zip(node.items, _preserved(node)) if is_preserved and isinstance(item, TableInput)]
+    certain = [*conjuncts_of(node.where), *[each for join in node.joins if join.side is JoinSide.INNER for each in conjuncts_of(join.on)]]
+    certain += [each for table in tables for each in context.sources[table.name].filters]
+    own, select = set(node.item_columns), node
+    values = {side.name: other for each in certain for side, other in _equated(each) if side.name in own and _is_plain_value(other)}
+
+    def replaced(conditions: list[exp.Expr], names: Set[str], learnt: dict[str, exp.Expr]) -> list[exp.Expr]:
+        for at, condition in enumerate(conditions):
+            for known, other in _equated(condition):
+                is_new = column_of(other) in names and other.name not in values
+                if is_new and known.name in values and _have_one_equality(type_of(known), type_of(other)):
+                    conditions[at] = mark(exp.EQ(this=copy_of(other), expression=copy_of(values[known.name])), BOOL)
+                    learnt[other.name] = values[known.name]
+        return conditions
+
+    count = 0
+    while count < len(values):
+        count, joins = len(values), list[Join]()
+        for item, side, on in select.joins:
+            # A condition of an outer join does not hold for all its rows.
+            names, learnt = (own, values) if side is JoinSide.INNER else (set(item.columns), {})
+            joins.append(Join(item, side, changed(on, partial(replaced, names=names, learnt=learnt))))
+        select = replace(select, joins=tuple(joins), where=changed(select.where, partial(replaced, names=own, learnt=values)))
+    return select
+
+
+def _equated(condition: exp.Expr) -> list[tuple[exp.Expr, exp.Expr]]:
+    """Return each column that is a side of an equality, with the other side."""
+    sides = [(condition.this, condition.expression), (condition.expression, condition.this)] if isinstance(condition, exp.EQ) else []
+    return [(side, other) for side, other in sides if isinstance(side, exp.Column)]
+
+
+def _is_plain_value(node: exp.Expr) -> bool:
+    return has_value(node) or isinstance(node, exp.Parameter)
+
+
+def _have_one_equality(one: SqlType, other: SqlType) -> bool:
+    return (one.is_integer and other.is_integer) or (one == other and one.has_plain_equality)
+
+
+def push_filters(node: Relational, context: Context) -> Relational:
+    """Move each condition on one item into it: to a table, or through views, unions, groups and windows.  It can narrow spans there.
+
+    FROM (SELECT a, count(*) FROM t GROUP BY a) v WHERE v.a = 1     ─▶   FROM (SELECT a, count(*) FROM t WHERE a = 1 GROUP BY a) v
+    """
+    if not isinstance(node, Select) or node.first is None or not (node.where or node.having or node.joins):
+        return node
+    select, items = _with_having_pushed(node), node.items
+    preserved = [at for at, is_preserved in enumerate(_preserved(node)) if is_preserved]
+
+    def kept(conditions: list[exp.Expr], places: Sequence[int]) -> list[exp.Expr]:
+        left = []
+        for condition in conditions:
+            names = column_names([condition])
+            at = next((at for at in places if names and names.issubset(items[at].columns)), None)
+            if at is None or (item := _filtered(items[at], condition, context)) is None:
+                left.append(condition)
+            else:
+                items[at] = item
+        return left
+
+    joins = []
+    for at, join in enumerate(select.joins, 1):
+        places = [at] if join.side is JoinSide.LEFT else [each for each in preserved if each <= at] if join.side is JoinSide.INNER else []
+        joins.append(join._replace(on=changed(join.on, partial(kept, places=places))))
+    where = changed(select.where, partial(kept, places=preserved))
+    if where is select.where and all(new.on is old.on for new, old in zip(joins, select.joins)):
+        return select
+    return replace(select, joins=tuple(joins), where=where).with_items(items)
+
+
+def _with_having_pushed(select: Select) -> Select:
+    if select.having is None or not (keys := _group_keys(select)):
+        return select
+    parts = conjuncts_of(select.having)
+    are_early = [_may_move(each) and not contains_aggregate(each) and column_names([each]) <= keys for each in parts]
+    if not any(are_early):
+        return select
+    where = conjunction([*conjuncts_of(select.where), *[each for each, is_early in zip(parts, are_early) if is_early]])
+    return replace(select, where=where, having=conjunction([each for each, is_early in zip(parts, are_early) if not is_early]))
+
+
+def _group_keys(select: Select) -> set[str]:
+    """Return the keys of a GROUP BY without grouping sets."""
+    keys = [key.name for key in select.group if isinstance(key, exp.Column)]
+    return set(keys) if len(keys) == len(select.group) else set()
+
+
+def _may_move(node: exp.Expr) -> bool:
+    return not has_query(node) and not has_volatile(node) and not has_effects(node)
+
+
+def _filtered(item: Item, condition: exp.Expr, context: Context) -> Item | None:
+    """Return an item that gives only the rows which satisfy a condition; None if the condition must stay above it."""
+    if not _may_move(condition):
+        return None
+    if (source := context.filterable(item)) is not None:
+        return None if push_down([condition], [source]) else item
+    query = _with_condition(item.query, condition) if isinstance(item, Derived) else None
+    return None if query is None or not isinstance(item, Derived) else replace(item, query=query)
+
+
+def _with_condition(query: Query, condition: exp.Expr) -> Query | None:
+    if isinstance(query, Compound):
+        names = dict(zip(query.columns, query.right.columns))
+        theirs = with_columns(condition, {name: column_for(names[name], node) for name, node in columns_in([condition]).items()})
+        left, right = _with_condition(query.left, condition), _with_condition(query.right, theirs)
+        return None if left is None or right is None else replace(query, left=left, right=right)
+    below = condition_below(query, condition)
+    return None if below is None else replace(query, where=conjunction([*conjuncts_of(query.where), copy_of(below)]))
+
+
+def condition_below(select: Select, condition: exp.Expr) -> exp.Expr | None:
+    """Translate a condition on the outputs of a SELECT to the rows of its FROM; None if testing it there would change the answer."""
+    outputs = dict(select.outputs)
+    if select.offset or any(map(has_volatile, select.values)):
+        return None
+    own = set(select.columns)
+    values = [outputs.get(name, node) for name, node in columns_in([condition]).items() if name in own]
+    if any(contains_aggregate(value) or has_query(value) or has_window([value]) for value in values):
+        return None
+    below = with_columns(condition, outputs)
+    if (select.limit and not (is_barrier(select.limit) and is_harmless(below))) or (is_grouped(select) and not _group_keys(select)):
+        return None
+    # The condition must keep or drop whole partitions, and all rows that DISTINCT ON takes for the same.
+    partitions = [partition_of(node) for node in own_nodes(*select.results) if isinstance(node, exp.Window)]
+    partitions += [[with_columns(key, outputs) for key in select.distinct_on]] if select.distinct_on else []
+    if not all(any(_is_key(value, key) for key in keys) for keys in partitions for value in values):
+        return None
+    types = [type_of(value) for value in values] if partitions else []
+    return below if is_harmless(condition) or all(each.has_plain_equality and not has_unseen_spellings(each) for each in types) else None
+
+
+def _is_key(value: exp.Expr, key: exp.Expr) -> bool:
+    return value.name == column_of(key) if isinstance(value, exp.Column) else is_same(value, key, may_miss=True)

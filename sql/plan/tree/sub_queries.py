@@ -1,0 +1,90 @@
+"""Turns a condition with a sub-query into an item of FROM and conditions of a join.  Either side may then drive, and pin the other's key.
+
+    a.x IN (SELECT y FROM …)                      (SELECT DISTINCT y FROM …) s          a.x = s.y
+    EXISTS (SELECT FROM b WHERE b.y = a.x …)      (SELECT DISTINCT y FROM b WHERE …) s  a.x = s.y
+    a.x > (SELECT …)                              (SELECT (SELECT …) AS y) s            a.x > s.y
+
+Invariants:
+- At most one row of the item matches a row of the others, so the join repeats no row.
+"""
+
+from collections.abc import Sequence, Set
+from dataclasses import replace
+from typing import NamedTuple
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import arguments_of, call_of, conjunction, conjuncts_of, constant_of, has_value, mark, type_of
+from dsdb.sql.bind.implication import MIRRORED
+from dsdb.sql.bind.queries.outer_aggregates import is_grouped
+from dsdb.sql.bind.relational import Derived, Item, Output, Quantified, Select, SubQuery, SubQueryKind, own_nodes
+from dsdb.sql.bind.rewriting import column_names, has_query, has_volatile, is_volatile, rewritten
+from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.plan.tree.scope import Scope
+from dsdb.sql.types.sql_type import BOOL
+
+
+class JoinedQuery(NamedTuple):
+    """The item and the conditions that take the place of a condition."""
+
+    item: Item
+    conditions: Sequence[exp.Expr]
+
+
+def as_join(condition: exp.Expr, names: Set[str], scope: Scope) -> JoinedQuery | None:
+    """Return the join for a conjunct of WHERE; None if it has no such form.  names: the columns of FROM."""
+    if not has_query(condition):
+        return None
+    if isinstance(condition, SubQuery):
+        return _of_exists(condition, names, scope) if condition.kind is SubQueryKind.EXISTS else None
+    if isinstance(condition, Quantified):
+        query = condition.rows.query
+        if not condition.is_in or not names.isdisjoint(column_names([query])) or names.isdisjoint(column_names([condition.this])):
+            return None
+        found = scope.planning.column(query.columns[0])
+        scope.planning.used.add(found.name)
+        return _distinct(Select(first=Derived(query, f"in_{found.name}")), [(condition.this, found)], scope)
+    return _of_value(condition, names, scope) if type(condition) in MIRRORED or call_of(condition) == "=ANY(any,anyarray)" else None
+
+
+def _of_exists(exists: SubQuery, names: Set[str], scope: Scope) -> JoinedQuery | None:
+    query = exists.query
+    if not isinstance(query, Select) or query.first is None or is_grouped(query) or has_volatile(query) or scope.has_effects(query):
+        return None
+    # ORMs write LIMIT 1 here.
+    if query.ctes or query.offset or not (query.limit is None or (has_value(query.limit) and constant_of(query.limit) != 0)):
+        return None
+    own, pairs, local = set(query.item_columns), [], []
+    for condition in conjuncts_of(query.where):
+        sides = [condition.this, condition.expression] if isinstance(condition, exp.EQ) and not has_query(condition) else []
+        found = [(outer, inner) for outer, inner in zip(sides, sides[::-1]) if _is_of(outer, names, own) and _is_of(inner, own, names)]
+        pairs += found
+        local += [] if found else [condition]
+    rows = replace(query.only_rows(()), where=conjunction(local))
+    return _distinct(rows, pairs, scope) if pairs and names.isdisjoint(column_names([rows])) else None
+
+
+def _is_of(node: exp.Expr, names: Set[str], others: Set[str]) -> bool:
+    named = column_names([node])
+    return not named.isdisjoint(names) and named.isdisjoint(others)
+
+
+def _distinct(rows: Select, pairs: Sequence[tuple[exp.Expr, exp.Expr]], scope: Scope) -> JoinedQuery:
+    """Join the distinct values of some rows.  pairs: each outer value with the inner one that it must equal."""
+    values = [scope.planning.new_column(type_of(inner), like=inner) for _, inner in pairs]
+    outputs = tuple([Output(value.name, inner) for value, (_, inner) in zip(values, pairs)])
+    keys = tuple([inner for _, inner in pairs]) if any(type_of(value).has_spellings for value in values) else ()
+    item = Derived(replace(rows, outputs=outputs, is_distinct=True, distinct_on=keys), f"of_{values[0].name}")
+    return JoinedQuery(item, [mark(exp.EQ(this=copy_of(outer), expression=value), BOOL) for value, (outer, _) in zip(values, pairs)])
+
+
+def _of_value(condition: exp.Expr, names: Set[str], scope: Scope) -> JoinedQuery | None:
+    def is_fixed(node: exp.Expr) -> bool:
+        return names.isdisjoint(column_names([node])) and not any(call_of(part) and is_volatile(part) for part in own_nodes(node))
+
+    other = next((each for each in arguments_of(condition) if has_query(each) and is_fixed(each)), None)
+    if other is None or is_fixed(condition):
+        return None
+    value = scope.planning.new_column(type_of(other))
+    item = Derived(Select((Output(value.name, copy_of(other)),)), f"of_{value.name}")
+    return JoinedQuery(item, [rewritten(condition, lambda part: value if part is other else None)])
