@@ -26,6 +26,7 @@ nav:
       - Django: guides/django.md
       - SQLAlchemy: guides/sqlalchemy.md
       - Data frames: guides/data-frames.md
+      - Slow queries: guides/slow-queries.md
       - Moving data: data.md
       - Changefeeds: changefeeds.md
       - Testing with pytest: guides/pytest.md
@@ -60,6 +61,7 @@ nav:
           - Overview: architecture/README.md
           - Connections: architecture/network.md
           - Queries: architecture/queries.md
+          - The optimiser: architecture/optimiser.md
           - Tables: architecture/tables.md
           - Transactions: architecture/transactions.md
           - The rules of transactions: architecture/rules.md

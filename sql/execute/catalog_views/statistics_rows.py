@@ -1,6 +1,6 @@
 """Rows for SHOW STATISTICS FOR TABLE and system.table_statistics.
 
-Not here: how statistics are collected (`dsdb.sql.statistics`) and used (`dsdb.sql.plan.estimates.estimate`).
+Not here: how statistics are collected (`dsdb.sql.statistics`) and used (`dsdb.sql.plan.estimates.selectivity`).
 """
 
 from collections.abc import Iterator

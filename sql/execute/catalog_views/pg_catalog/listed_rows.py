@@ -1,15 +1,22 @@
 """Rows of the views that list relations by name: pg_tables, pg_indexes, pg_views, pg_stat_user_tables and the like."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
-from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
+import numpy as np
+
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.execute.catalog_views.pg_catalog.definitions import index_definition
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, Wanted, relation_oid
 from dsdb.sql.execute.catalog_views.show_sequences import type_of_sequence
+from dsdb.sql.statistics.table import ColumnStatistics, TableStatistics, has_histogram
+from dsdb.sql.types.sql_type import TEXT, array_of
+from dsdb.sql.types.text_format import format_text
+from dsdb.storage.datum import Datum
 
 
 def _own(shown: Shown, wanted: Wanted, names: str) -> Iterator[TableDescriptor]:
@@ -100,6 +107,42 @@ def table_statistics_rows(shown: Shown, wanted: Wanted) -> Rows:
                 "n_live_tup": 0 if known is None else known.rows,
                 "last_autoanalyze": None if known is None else known.made_us,
             }
+
+
+def column_statistics_rows(shown: Shown, wanted: Wanted) -> Rows:
+    """Yield pg_stats: what this node's planner knows of the columns that the user may read, unless their reads are audited."""
+    for table in _own(shown, wanted, "tablename"):
+        statistics = None if table.is_view or "read" in table.audited else shown.execution.services.statistics.of(table)
+        for column in () if statistics is None else table.columns:
+            known = statistics and statistics.column(column.column_id)
+            if statistics and known and not column.hidden and shown.access.may_read(table, [column.column_id]):
+                names: Fields = {"schemaname": shown.schema_name(table), "tablename": table.name, "attname": column.name}
+                yield names | _distribution(statistics, known, column)
+
+
+def _distribution(statistics: TableStatistics, known: ColumnStatistics, column: ColumnDescriptor) -> Fields:
+    layout, distinct = layout_column(column.column_id, column.type), known.distinct or 0.0
+    # The sample cuts long values, which only texts and bytes survive.
+    common = [] if column.type.has_key_bytes else statistics.common_of(layout)
+    bounds = statistics.histogram_of(layout) if has_histogram(column.type) and distinct > len(common) else []
+
+    def text(values: Sequence[Datum]) -> str | None:
+        return format_text(tuple([format_text(value, column.type) for value in values]), array_of(TEXT)) if values else None
+
+    return {
+        "inherited": False,
+        "null_frac": _real(known.null_share),
+        "avg_width": round(known.width_bytes),
+        # As in PostgreSQL, a negative number is a share of the rows.
+        "n_distinct": _real(-distinct / statistics.rows if distinct > statistics.rows / 10 > 0 else round(distinct)),
+        "most_common_vals": text([value for value, _ in common]),
+        "most_common_freqs": tuple([_real(share) for _, share in common]) or None,
+        "histogram_bounds": text(list(dict.fromkeys(bounds))),
+    }
+
+
+def _real(value: float) -> float:
+    return float(np.float32(value))
 
 
 def index_statistics_rows(shown: Shown, wanted: Wanted) -> Rows:

@@ -89,6 +89,7 @@ _TABLES: Mapping[str, Callable[[Shown, Wanted], Rows]] = {
     "pg_stat_user_tables": listed_rows.table_statistics_rows,
     "pg_statio_all_tables": listed_rows.table_statistics_rows,
     "pg_statio_user_tables": listed_rows.table_statistics_rows,
+    "pg_stats": listed_rows.column_statistics_rows,
     "pg_tables": listed_rows.table_rows,
     "pg_tablespace": server_rows.tablespace_rows,
     "pg_timezone_names": server_rows.time_zone_rows,
