@@ -133,10 +133,12 @@ def _indexed(nodes: list[tuple[int, exp.Literal]], tables: Iterable[TableDescrip
     A wrong guess costs a plan or an index, never a row.
     """
     in_predicates, in_keys, columns = set[str](), set[str](), set[str]()
+    has_numbers = False
     for table in tables:
         columns.update(column.name for column in table.columns if not table.is_view)
         for index in table.indexes:
-            in_predicates |= _beside_literals(index.predicate)
+            in_predicates |= (named := _beside_literals(index.predicate))
+            has_numbers |= any(column.name in named and not column.type.is_text for column in table.columns)
             in_keys = in_keys.union(*(_beside_literals(key.text) for key in index.expressions))
 
     def may_name(tree: exp.Expr, indexed: set[str]) -> bool:
@@ -150,7 +152,9 @@ def _indexed(nodes: list[tuple[int, exp.Literal]], tables: Iterable[TableDescrip
         ):
             operand = operand.parent
         condition = operand.parent if operand.parent is not None and _is_test(operand.parent) else operand
-        if not isinstance(condition.parent, exp.Update) and (may_name(operand, in_keys) or may_name(condition, in_predicates)):
+        # In `(owner, status) IN ((7, 'open'))`, a predicate about texts does not depend on the number.
+        is_implying = (node.is_string or has_numbers) and may_name(condition, in_predicates)
+        if not isinstance(condition.parent, exp.Update) and (may_name(operand, in_keys) or is_implying):
             yield slot
 
 
