@@ -11,14 +11,15 @@ Invariants:
 - A condition that does not follow is never said to.  Of those that do, some are not recognised.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from decimal import Decimal
 from typing import NamedTuple
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, constant_of, is_constant, type_of
+from dsdb.sql.bind.bound import call_of, column, conjuncts_of, constant_of, disjuncts_of, is_constant, type_of
 from dsdb.sql.bind.queries.group_by import is_same
+from dsdb.sql.bind.relational import Quantified
 from dsdb.sql.bind.rewriting import is_volatile, rewritten
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.scalars.overloads import is_null_with
@@ -61,8 +62,22 @@ def _entails(known: exp.Expr, condition: exp.Expr) -> bool:
         case exp.Or():
             return _entails(known.this, condition) and _entails(known.expression, condition)
     if isinstance(condition, exp.Not) and isinstance(condition.this, exp.Is) and isinstance(condition.this.expression, exp.Null):
-        return is_null_with(known, lambda node: is_same(node, condition.this.this))
+        return rejects_null(known, lambda node: is_same(node, condition.this.this))
     return any(_passes(comparison, condition) for comparison in _comparisons(known))
+
+
+def rejects_null(condition: exp.Expr, is_subject: Callable[[exp.Expr], bool]) -> bool:
+    """Tell whether a condition is never true if some parts of it, the subjects, are NULL."""
+    match condition:
+        case exp.And():
+            return any(rejects_null(each, is_subject) for each in conjuncts_of(condition))
+        case exp.Or():
+            return all(rejects_null(each, is_subject) for each in disjuncts_of(condition))
+        case exp.Not(this=exp.Is()):
+            return is_null_with(condition.this.this, is_subject)
+        case Quantified() if condition.is_in:
+            return is_null_with(condition.this, is_subject)
+    return is_null_with(condition.expressions[0] if call_of(condition) == "=ANY(any,anyarray)" else condition, is_subject)
 
 
 def _comparisons(node: exp.Expr) -> Iterator[_Comparison]:

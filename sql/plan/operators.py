@@ -124,6 +124,8 @@ class Scan(Operator, frozen=True, kw_only=True, eq=False):
     """Those of the conditions that are tested on the entries of the index, before their rows are fetched."""
     is_ordered: bool = False
     is_backwards: bool = False
+    first_rows: int = 0
+    """The rows that it is expected to read if a `Limit` stops it.  So one request usually suffices."""
     merged: int = 0
     """The number of first key columns that do not count for the order (`KeyOrder`)."""
     lock: RowWait | None = None
@@ -155,8 +157,13 @@ class Adaptive(Operator, frozen=True, kw_only=True, eq=False):
     by_rows: Operator
     in_engine: EngineQuery
     budget: int
-    is_unlikely: bool
-    """Whether the rows are expected to cost more than the budget, so that the first run goes to the engine at once."""
+    engine_runs: int
+    """How many first runs go to the engine at once, because the rows are expected to cost more than the budget."""
+
+    @property
+    def is_unlikely(self) -> bool:
+        """Whether there are any."""
+        return self.engine_runs > 0
 
 
 class CteScan(Operator, frozen=True, kw_only=True, eq=False):

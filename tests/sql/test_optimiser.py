@@ -42,7 +42,7 @@ CASES = [
     ("SELECT id FROM events WHERE tenant IN (1, 5, 7) ORDER BY at DESC LIMIT 5", "events_tenant_at_idx|events_at_id_idx", 40),
     ("SELECT id FROM events WHERE tenant IN (3, 5, 7) ORDER BY at DESC LIMIT 2", "events_tenant_at_idx", 6),
     ("SELECT id FROM events ORDER BY score DESC NULLS LAST LIMIT 5", "Append", 5),
-    ("SELECT id FROM events ORDER BY score NULLS FIRST LIMIT 5", "Append", 5),
+    ("SELECT id FROM events ORDER BY score NULLS FIRST LIMIT 5", "Append", 6),
     ("SELECT id FROM events ORDER BY author DESC, ref LIMIT 8", "Incremental Sort", 50),
     ("SELECT author, sum(kind) FROM events GROUP BY author ORDER BY author LIMIT 3", "GroupAggregate", 90),
     ("SELECT id, sum(kind) OVER (ORDER BY id), lag(ref) OVER (ORDER BY id) FROM events ORDER BY id LIMIT 30", "WindowAgg", 160),

@@ -21,7 +21,7 @@ def _tries(cost: int, runs: int) -> list[tuple[int, int]]:
         run.meter.spend(cost)
         return wanted
 
-    adaptive = Adaptive(columns=(), estimate=Estimate(1e6, 1e6), by_rows=unused, in_engine=unused, budget=BUDGET, is_unlikely=True)
+    adaptive = Adaptive(columns=(), estimate=Estimate(1e6, 1e6), by_rows=unused, in_engine=unused, budget=BUDGET, engine_runs=1)
     trials = Trials(adaptive, lambda _: produce)
     while (number := number + 1) <= runs:
         trio.run(trials.rows, Run(unused, (), unused, Meter(ALL, False)))

@@ -39,7 +39,7 @@ class Trials:
         self._budget = adaptive.budget
         self.by_rows = compile_(adaptive.by_rows)
         self._is_unlikely = adaptive.is_unlikely
-        self.engine_runs = int(self._is_unlikely)
+        self.engine_runs = adaptive.engine_runs
         """How many of the next runs go to the engine at once."""
         self._failures = 0
         """Tries that have failed since the last success."""
@@ -86,6 +86,7 @@ def compile_engine_query(query: EngineQuery, compile_: Compile) -> Producer:
     """Compile a query in the engine.  It runs to its end first, so that its consumer may lock and write."""
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        run.meter.spend(int(query.own_cost))
         result = await engine_result(query, run, run.execution.with_parameters(run.values), compile_)
         return await _give_result(result, run, consume, wanted)
 

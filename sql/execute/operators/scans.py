@@ -1,7 +1,7 @@
 """Reads the rows of a table, by key or by scanning spans, from its primary key or through an index.
 
     whole keys   get ────────────────────────────────────────┐
-    spans        scan some rows, then four times as many … ──┴─▶ of an index that lacks columns: get the rows ─▶ conditions
+    spans        scan some rows, then up to four times as many ──┴─▶ of an index that lacks columns: get the rows ─▶ conditions
                  a skipped column: first find its values, one request each
     a search     the next keys from inverted indexes ─▶ get the rows ─▶ conditions
 
@@ -21,7 +21,7 @@ from dsdb.sql.execute.operators.inverted_search import InvertedSearch
 from dsdb.sql.execute.operators.matching_rows import lock_ahead, lock_matching
 from dsdb.sql.execute.operators.nearest import compile_nearest
 from dsdb.sql.execute.operators.read_ahead import reading_ahead
-from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run, give
+from dsdb.sql.execute.operators.run import ALL, BATCH_ROWS_MAX, Consumer, Producer, Run, give
 from dsdb.sql.execute.operators.steps import filtering
 from dsdb.sql.plan.access.spans import SPANS_MAX
 from dsdb.sql.plan.operators import ReadPresent, Scan
@@ -141,8 +141,9 @@ class _CompiledScan:
             read = self._merged
         elif scan.is_ordered:
             spans = [span for _, span in (reversed(spans) if scan.is_backwards else spans)]
-        count = max(wanted, FILTERED_ROWS_MIN) if self._passing else wanted
-        count = min(count, 2 * FILTERED_ROWS_MIN if run.reader is BATCHED else BATCH_ROWS_MAX)
+        count = max(wanted, scan.first_rows, FILTERED_ROWS_MIN if self._passing else 0)
+        count = min(count, 2 * FILTERED_ROWS_MIN if run.reader is BATCHED else 4 * BATCH_ROWS_MAX if wanted < ALL // 2 else BATCH_ROWS_MAX)
+        first_wanted, total = wanted, 0
         while spans and wanted > 0:
             stored, spans = await read(spans, count, run)
             rows = self._decoded(stored if self._row_key is None else await self._looked_up(stored, run), run)
@@ -150,7 +151,10 @@ class _CompiledScan:
                 rows = await self._passing(rows, run)
             if rows:
                 wanted = await consume(rows)
-            count = min(4 * count, 4 * BATCH_ROWS_MAX)
+            total += len(stored)
+            # Expect the consumer to need as many rows for each further one as so far, but let the total grow by half at least.
+            needed = wanted * total // (first_wanted - wanted) if wanted < first_wanted else ALL
+            count = min(max(needed + needed // 4, total // 2, SPAN_ROWS_MIN // 2), 4 * count, 4 * BATCH_ROWS_MAX)
         return wanted
 
     async def by_search(self, run: Run, consume: Consumer, wanted: int) -> int:

@@ -69,6 +69,11 @@ class _Tested(NamedTuple):
     passing: pa.Array | None
 
     @property
+    def is_joining(self) -> bool:
+        """Whether it pins a column to that of an outer row."""
+        return self.constraint is not None and bool(self.constraint.values) and any(map(OUTER_COLUMN.is_on, self.constraint.operands))
+
+    @property
     def is_pattern(self) -> bool:
         """Whether its constraint has only the beginning of a pattern."""
         return self.constraint is not None and not self.constraint.is_exact and call_of(self.node) is not None
@@ -97,10 +102,12 @@ class Selectivity:
         """Return the share of the rows that pass all of some conditions.  of_spans: a pattern counts only by its beginning."""
         tests = list(map(self._tested, conditions))
         tests = [each._replace(passing=None) if of_spans and each.is_pattern else each for each in tests]
-        sampled = unsampled = 1.0
+        sampled, unsampled, joining = 1.0, 1.0, [1.0]
         for group in _by_interval(tests):
             if all(each.passing is not None for each in group):
                 sampled *= self._of_group(group, of_spans=of_spans)
+            elif group[0].is_joining:
+                joining.append(self._of_group(group))
             else:
                 unsampled *= self._of_group(group, of_spans=of_spans)
         if self._sample is not None and (truths := [each.passing for each in tests if each.passing is not None]):
@@ -108,7 +115,8 @@ class Selectivity:
             # A sample of the whole table is exact.
             deviation, more = (0.0, 0) if rows >= self.rows else (2 * math.sqrt(together), 3)
             sampled = min(max(sampled, (together - deviation) / rows), (together + deviation + more) / rows)
-        return min(sampled * unsampled, 1.0)
+        # The columns of a join have no more combinations of values than the table has rows.
+        return min(sampled * unsampled * max(math.prod(joining), min(*joining, 1 / self.rows)), 1.0)
 
     def share_of_spans(self, access: KeyAccess) -> float:
         """Return the share of the rows that lie in the spans of an access."""

@@ -6,8 +6,9 @@ from functools import partial
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column_for, column_of, conjunction, conjuncts_of, disjuncts_of, has_value, mark, type_of
+from dsdb.sql.bind.bound import column_for, column_of, conjunction, conjuncts_of, has_value, mark, type_of
 from dsdb.sql.bind.call_clauses import partition_of
+from dsdb.sql.bind.implication import rejects_null
 from dsdb.sql.bind.queries.barriers import is_barrier
 from dsdb.sql.bind.queries.from_clause import push_down
 from dsdb.sql.bind.queries.group_by import is_same
@@ -25,7 +26,6 @@ from dsdb.sql.bind.rewriting import (
     with_columns,
 )
 from dsdb.sql.bind.scalars.calls import contains_aggregate
-from dsdb.sql.bind.scalars.overloads import is_null_with
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.plan.rewrites.context import Context, changed
 from dsdb.sql.types.sql_type import BOOL, SqlType
@@ -52,12 +52,7 @@ def make_joins_inner(node: Relational, context: Context) -> Relational:
 
 def rejects_nulls(condition: exp.Expr, names: Set[str]) -> bool:
     """Tell whether a condition is never true for a row in which all of some columns are NULL."""
-    if isinstance(condition, exp.And):
-        return any(rejects_nulls(each, names) for each in conjuncts_of(condition))
-    if isinstance(condition, exp.Or):
-        return all(rejects_nulls(each, names) for each in disjuncts_of(condition))
-    is_present = isinstance(condition, exp.Not) and isinstance(condition.this, exp.Is)
-    return is_null_with(condition.this.this if is_present else condition, lambda node: column_of(node) in names)
+    return rejects_null(condition, lambda node: column_of(node) in names)
 
 
 def _preserved(select: Select) -> list[bool]:

@@ -97,7 +97,8 @@ def _plan_clauses(select: Select, scope: Scope, request: Request) -> Operator:
                 plans.append(completed(_first_rows(select, list(aggregates.values()), request.conditions, scope), ()))
         for order in _useful_orders(select, list(windows.values()), is_limited=rows < source.estimate.rows):
             with suppress(NoOrderError):
-                plans.append(_ordered(select, scope, request._replace(order=order, rows=rows), completed))
+                needed = rows if select.joins else _rows_needed(select, order, rows, source.estimate.rows, scope)
+                plans.append(_ordered(select, scope, request._replace(order=order, rows=needed), completed))
                 break
     best = min(plans, key=lambda plan: plan.estimate.cost_of_first(request.rows))
     is_plain = not (has_groups or has_windows or select.is_distinct or select.is_star)
@@ -123,6 +124,17 @@ def _useful_orders(select: Select, windows: Sequence[exp.Expr], *, is_limited: b
         order = (*[directed.get(key) or ascending(key) for key in partition_of(windows[0])], *order_by_of(windows[0]))
     order = order[: next((at for at, each in enumerate(order) if has_volatile(each)), len(order))]
     return [order[:count] for count in range(len(order), 0, -1) if is_limited or count == len(select.order)]
+
+
+def _rows_needed(select: Select, order: Order, wanted: float, total: float, scope: Scope) -> float:
+    """Return how many of a total of sorted rows a SELECT needs for its first results."""
+    keys = [key for key in select.group if isinstance(key, exp.Column)] or [
+        with_columns(key, dict(select.outputs)) for key in select.distinct_on
+    ]
+    keys = keys or (select.values if select.is_distinct else [])
+    rows = wanted * total / max(scope.planning.groups(keys, total), 1.0) if keys else wanted
+    is_partial = bool(select.group) or len(order) < len(select.order)
+    return rows + (total / max(scope.planning.groups([each.this for each in order], total), 1.0) if is_partial else 0.0)
 
 
 def _ordered(select: Select, scope: Scope, request: Request, completed: Callable[[Operator, Order], Operator]) -> Operator:

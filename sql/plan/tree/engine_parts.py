@@ -4,6 +4,7 @@ Invariants:
 - The stages of a part are planned only when it runs or is explained, because most parts with an `Adaptive` never need them.
 """
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import cache, partial
@@ -57,6 +58,8 @@ ENGINE_DISTANCES = 20
 """The engine computes the distances of so many vectors at the cost of one row in the row executor."""
 JOIN_ERROR = 4
 """The rows that a lookup join finds may be overestimated so many times, because a few common values raise the mean."""
+FIRST_RUNS_MAX = 16
+"""The more the rows are expected to exceed their budget, the later they are tried, but after so many runs at the latest."""
 UNKNOWN = Estimate(1_000.0, 5.0 * ENGINE_COST, 5.0 * ENGINE_COST)
 """Of a query that only the engine can run."""
 
@@ -139,9 +142,10 @@ def adaptive(by_rows: Operator, in_engine: EngineQuery, scope: Scope) -> Operato
     if are_listed and is_cheap and not any(isinstance(each, RecursiveUnion | ProjectSet | Window | EngineQuery) for each in operators):
         return by_rows
     budget = int(round(_engine_cost(by_rows, scope), -2))
-    is_unlikely = by_rows.estimate.cost > budget * (JOIN_ERROR if any(scan.in_engine.pairs for scan in scans) else 1)
+    excess = by_rows.estimate.cost / budget / (JOIN_ERROR if any(scan.in_engine.pairs for scan in scans) else 1)
+    engine_runs = 0 if excess <= 1 else min(math.ceil(excess), FIRST_RUNS_MAX)
     return Adaptive(
-        columns=by_rows.columns, estimate=by_rows.estimate, by_rows=by_rows, in_engine=in_engine, budget=budget, is_unlikely=is_unlikely
+        columns=by_rows.columns, estimate=by_rows.estimate, by_rows=by_rows, in_engine=in_engine, budget=budget, engine_runs=engine_runs
     )
 
 

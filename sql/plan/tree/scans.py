@@ -211,6 +211,7 @@ class _TableReads:
             first = min(spans * min(self._request.rows, 64), path.read) if order is not None and order.merged else 0.0
             startup = spans * SPAN_COST + path.skips * SKIP_COST + first
             cost = max(path.read, 1.0 if access.is_narrowed or (index is not None and index.predicate) else ROWS_DEFAULT)
+        share = min(max(rows, 1e-9) / max(path.read, 1e-9), 1.0) if conditions else 1.0
         return Scan(
             columns=tuple([names.get(position, "") for position in range(len(stored.columns))]),
             # Row locks find a row by its key.
@@ -221,7 +222,8 @@ class _TableReads:
             access=access,
             conditions=tuple(conditions),
             entry_conditions=tuple(on_entries),
-            share=min(max(rows, 1e-9) / max(path.read, 1e-9), 1.0) if conditions else 1.0,
+            share=share,
+            first_rows=round(self._request.rows / share) if self._request.rows < rows else 0,
             index=index,
             is_covering=is_covering,
             is_ordered=order is not None,
