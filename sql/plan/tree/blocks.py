@@ -24,7 +24,7 @@ from dsdb.sql.bind.queries.barriers import is_barrier
 from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate, is_grouped, is_key_aggregate
 from dsdb.sql.bind.relational import Output, Select, TableInput
-from dsdb.sql.bind.rewriting import column_names, has_volatile, has_window, rewritten_by_level, with_columns, written_order
+from dsdb.sql.bind.rewriting import column_names, has_volatile, has_window, rewritten_by_level, sorted_by, with_columns, written_order
 from dsdb.sql.bind.scalars.conditions import negated
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.plan.access.nearest_paths import as_approximate
@@ -69,7 +69,7 @@ def _first_of_one_key(select: Select, request: Request) -> Select:
     pairs = [(each.this, each.expression) for each in request.conditions if isinstance(each, exp.EQ) and not has_volatile(each)]
     pinned = [side for pair in pairs for side, other in (pair, pair[::-1]) if own.isdisjoint(column_names([other]))]
     keys = [with_columns(key, outputs) for key in select.distinct_on] or select.values
-    if not all(any(key == side and type_of(key) == type_of(side) for side in pinned) for key in keys):
+    if not all(any(is_same(key, side, may_miss=True) for side in pinned) for key in keys):
         return select
     return replace(select, is_distinct=False, distinct_on=(), limit=constant(1, BIGINT))
 
@@ -121,7 +121,10 @@ def _useful_orders(select: Select, windows: Sequence[exp.Expr], *, is_limited: b
         if not is_limited:
             return []
         directed = {element.this: element for element in order}
-        order = (*[directed.get(key) or ascending(key) for key in partition_of(windows[0])], *order_by_of(windows[0]))
+        order = (
+            *[sorted_by(directed.get(key) or ascending(key), copy_of(key)) for key in partition_of(windows[0])],
+            *order_by_of(windows[0]),
+        )
     order = order[: next((at for at, each in enumerate(order) if has_volatile(each)), len(order))]
     return [order[:count] for count in range(len(order), 0, -1) if is_limited or count == len(select.order)]
 

@@ -157,7 +157,9 @@ class _TableReads:
                 scans.append(self._scan(path, None, rows, work))
         if search is not None:
             # Few rows may match, so a scan in another order could read the whole table for the first of them.
-            usable = [scan for scan in scans if scan.index is None and not (scan.is_backwards or scan.merged or scan.access.skipped)]
+            usable = [
+                scan for scan in scans if scan.index is None and scan.access.skipped is None and not (scan.is_backwards or scan.merged)
+            ]
             scans = [*[self._searching(scan, search, conditions, paths[0]) for scan in usable[:1]], *filter(_is_narrowed, scans)]
         return scans, rows
 
