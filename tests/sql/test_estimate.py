@@ -154,6 +154,9 @@ def test_range_conditions_are_estimated_anywhere_in_the_table(first: int, number
     [
         "price > 'NaN'::numeric",
         "price < 1e60",
+        "price < 'Infinity'",
+        "number >= '-Infinity'::numeric AND part IN (1, 'Infinity'::numeric)",
+        "sent < 'infinity' AND got > TIMESTAMP '-infinity'",
         "city = NULL",
         "city IN (NULL, 'city 1')",
         "number > 'Infinity'::float8",

@@ -7,6 +7,7 @@ Not here: what this means for the whole table (`selectivity`).
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from decimal import Decimal
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -53,7 +54,7 @@ class SampledRows:
             truth = self._truth(condition)
             # A condition without columns has one value for all rows.
             return pa.repeat(truth, self.row_count) if isinstance(truth, pa.Scalar) else truth
-        except (UnclearError, pa.ArrowException, SqlError, ValueRangeError, KeyError):
+        except (UnclearError, pa.ArrowException, SqlError, ValueRangeError, KeyError, TypeError, OverflowError):
             return None
 
     def _truth(self, node: exp.Expr) -> pa.Array:
@@ -89,6 +90,8 @@ class SampledRows:
             return self.column(node.name)
         if find(node, exp.Column) is None:
             value, layout = constant_value(node, self._parameters), layout_column(0, type_of(node))
+            if isinstance(value, Decimal) and not value.is_finite():
+                raise UnclearError(node.key)
             return pa.scalar(value) if layout.is_unbounded else datums_to_arrow(layout, [value])[0]
         if isinstance(node, exp.Cast):
             source, target = type_of(node.this), type_of(node)
