@@ -15,7 +15,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import Render, arguments_of, case_of, constant, type_of
 from dsdb.sql.bind.call_clauses import bare_call, filter_of, sort_keys_of
 from dsdb.sql.bind.queries.row_security import is_harmless
-from dsdb.sql.bind.relational import Query, Select, SubQuery
+from dsdb.sql.bind.relational import Block, Query, Select, SubQuery
 from dsdb.sql.bind.rewriting import find_relations, has_query, is_volatile, relations_in
 from dsdb.sql.parse.trees import copy_of, find, walk
 
@@ -30,9 +30,11 @@ def has_guard(condition: exp.Expr) -> bool:
 
 
 def has_guarded_query(query: Query) -> bool:
-    """Tell whether a query has a sub-query that PostgreSQL may leave out for some rows: behind a guard, or beyond a LIMIT."""
+    """Tell whether a query has a sub-query that PostgreSQL may leave out for some rows: behind a guard, beyond a LIMIT, or in an ON."""
     holders = [node for node in relations_in(query) if node.sub_queries]
     if holders and any(select.limit for select in find_relations(query, Select)):
+        return True
+    if any(has_query(join.on) for holder in holders if isinstance(holder, Block) for join in holder.joins):
         return True
     return any(isinstance(node, _LAZY) and has_query(node) for holder in holders for node in holder.scalar_nodes)
 

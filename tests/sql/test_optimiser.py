@@ -52,6 +52,12 @@ CASES = [
     ("SELECT id FROM details d WHERE EXISTS (SELECT FROM events WHERE author = d.id AND todo)", "events_todo_idx", 8),
     ("SELECT id FROM details d WHERE id = 2 AND EXISTS (SELECT FROM events WHERE tenant = d.size)", "Limit", 2),
     ("SELECT id FROM events WHERE (author, kind) IN (SELECT size, 1 FROM details WHERE id < 5)", "events_author_idx", 12),
+    (
+        "SELECT d.id, e.id FROM details d LEFT JOIN events e ON e.id = (SELECT max(id) FROM events WHERE author = d.id) WHERE d.id < 7",
+        "events_pkey",
+        30,
+    ),
+    ("SELECT count(*) FROM events WHERE amount < 'Infinity' AND id = 1.0", "events_pkey", 1),
     ("SELECT stddev(kind) FROM events WHERE author = 9", "events_author_idx", 5),
     ("SELECT id FROM events WHERE 1 = 0", "One-Time Filter", 0),
 ]
@@ -86,6 +92,14 @@ def test_ordinary_statements_read_few_rows():
             found, expected = await run(query), await run(f"SET executor = engine; {query}; RESET executor")
             arranged = list if "ORDER BY" in query else sorted
             assert arranged(found.splitlines()) == arranged(expected.splitlines()[1:-1]), query
+
+    in_database(work)
+
+
+def test_the_row_executor_takes_a_join_that_the_engine_refuses():
+    async def work(run):
+        query = "SELECT count(x) FROM events e LEFT JOIN unnest(ARRAY[e.kind]) x ON x IN (SELECT size FROM details WHERE id < 3)"
+        assert (await run(query)).splitlines()[1] == "1334"
 
     in_database(work)
 

@@ -28,8 +28,8 @@ ENGINE_RUNS_MAX = 64
 """The row executor tries a query again after so many runs in the engine, at the latest."""
 FULL_BUDGET_RUNS = 32
 """A query that is expected to exceed its budget gets all of it only after so many runs in the engine, and a part after fewer."""
-_ABOUT_VALUES = ("21", "22", "23")
-"""Classes of SQLSTATEs: a sub-query with several rows, a bad value, a violated domain."""
+_OF_SUB_QUERIES = ("21", "22", "23", "0A")
+"""Classes of SQLSTATEs: a sub-query with several rows, a bad value, a violated domain, and a sub-query that the engine cannot place."""
 
 
 class Trials:
@@ -66,11 +66,11 @@ class Trials:
 
 
 async def engine_result(query: EngineQuery, run: Run, execution: Execution, compile_: Compile) -> Result:
-    """Run a query in the engine.  If it fails on a value that the query may not need, the row executor decides."""
+    """Run a query in the engine.  If it fails on a sub-query that it may not need, the row executor decides."""
     try:
         return await run_stages(query, execution)
     except SqlError as error:
-        if query.by_rows is None or not error.sqlstate.startswith(_ABOUT_VALUES):
+        if query.by_rows is None or not error.sqlstate.startswith(_OF_SUB_QUERIES):
             raise
         try:
             found = await gathered(compile_(query.by_rows()), run, query.results)

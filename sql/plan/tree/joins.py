@@ -250,10 +250,10 @@ class _JoinSearch:
             if scope.is_trial and scope.planning.items_planned > ITEMS_PLANNED_MAX:
                 raise EngineOnlyError("a join of so many tables")
             node, request = self._items[at].node, ordered._replace(conditions=_nodes(conditions))
-            is_sortable = request.rows < ALL_ROWS and scope.is_trial and all(column_of(each.this) for each in request.order)
-            if is_sortable and isinstance(node, TableInput):
-                # A query may sort the table's rows.  The joins then work only for the first of them.
-                node = Derived(Select(first=node, is_star=True), f"sorted_{node.name}")
+            may_sort = request.rows < ALL_ROWS and all(column_of(each.this) for each in request.order)
+            if scope.is_trial and isinstance(node, TableInput) and (may_sort or has_query(*request.conditions)):
+                # A query may sort the table's rows, so that the joins work only for the first.  Or a sub-query may pin its key.
+                node = Derived(Select(first=node, is_star=True), f"of_{node.name}")
             self._plans[key] = cheaper_executor(node, scope.plan(node, request), scope, request)
         return self._plans[key]
 
