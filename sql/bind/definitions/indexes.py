@@ -65,7 +65,7 @@ class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def notices(self) -> list[str]:
-        """Where the index differs from the statement.  It serves the same queries, but for ORDER BY with NULLs at the other end."""
+        """Where the index differs from the statement.  An ORDER BY may move only the NULLs of its first column."""
         has_other_nulls = any(key.has_other_nulls for key in self.keys)
         found = ["indexes have NULLs last in ascending columns, and first in descending ones"] if has_other_nulls else []
         return [*found, 'substituting access method "btree" for "brin"'] if self.method == _BRIN else found

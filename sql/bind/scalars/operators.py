@@ -18,7 +18,7 @@ from dsdb.sql.bind.bound import (
     type_of,
 )
 from dsdb.sql.bind.literal_parameters import SLOT, converted
-from dsdb.sql.bind.scalars.arrays import as_array
+from dsdb.sql.bind.scalars.arrays import as_array, as_query
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import (
     coerce,
@@ -42,7 +42,7 @@ from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.extensions.citext import IGNORING_CASE
 from dsdb.sql.functions.texts.similar import similar_pattern
-from dsdb.sql.parse.dialect.nodes import PrefixOperator, QualifiedOperator, symbol_of
+from dsdb.sql.parse.dialect.nodes import PrefixOperator, QualifiedOperator, symbol_of, without_parentheses
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.builtin.vectors import vector_type
@@ -182,7 +182,9 @@ def _pattern(node: exp.Expr, binder: Binder, escape: exp.Expr | None) -> exp.Exp
     if type_of(operand).name is TypeName.LTREE and (quantified := _bind_quantified(_PATTERNS[type(node)], node, binder)) is not None:
         return quantified
     if isinstance(pattern, exp.Any | exp.All):
-        return _match_items(node, operand, binder.bind(pattern.this.unnest()), position, every=isinstance(pattern, exp.All))
+        return _match_items(
+            node, operand, binder.bind(_array_of_any(pattern, position).unnest()), position, every=isinstance(pattern, exp.All)
+        )
     operands = [with_blanks(operand), binder.bind(pattern)]
     if escape is not None:
         operands.append(constant(escape.name, TEXT) if escape.is_string else coerce(binder.bind(escape), TEXT))
@@ -193,6 +195,16 @@ def _pattern(node: exp.Expr, binder: Binder, escape: exp.Expr | None) -> exp.Exp
         operands[1:] = [constant(similar_pattern(*known), TEXT) if is_known else make_call("similar_to_escape", operands[1:], position)]
     result = make_call(_PATTERNS[type(node)], operands, position)
     return negated(result) if node.args.get("negate") else result
+
+
+def _array_of_any(quantifier: exp.Expr, position: int | None) -> exp.Expr:
+    """Return the operand of ANY or ALL after another operator than a comparison.  Raises FeatureNotSupportedError for a query."""
+    inner: exp.Expr = quantifier.this
+    if isinstance(as_query(without_parentheses(inner)), exp.Query):
+        raise FeatureNotSupportedError(
+            "ANY and ALL take a sub-query only after a comparison", hint="Write ARRAY(SELECT ...).", position=position
+        )
+    return inner
 
 
 def _match_items(node: exp.Expr, operand: exp.Expr, array: exp.Expr, position: int | None, *, every: bool) -> exp.Expr:
@@ -225,10 +237,7 @@ def _bind_quantified(symbol: str, node: exp.Expr, binder: Binder) -> exp.Expr | 
     right, position = node.expression, position_of(node)
     if not isinstance(right, exp.Any | exp.All):
         return None
-    inner = right.this
-    if isinstance(inner.unnest(), exp.Query):
-        raise FeatureNotSupportedError(f"{symbol} ANY and ALL only take an array", hint="Write ARRAY(SELECT ...).", position=position)
-    value, array = binder.bind(node.this), binder.bind(inner)
+    value, array = binder.bind(node.this), binder.bind(_array_of_any(right, position))
     item_type = None if is_unknown(array) or is_text_list(array) else type_of(as_array(array, value)).element
     operands = [value, constant(None, UNKNOWN) if item_type is None else column("item", item_type, nullable=True)]
     overload = choose_overload(symbol, operands, position)

@@ -248,7 +248,13 @@ class Cursor(sqlglot.Parser):
         text, quote = without_passwords(self.tokens[self.index].text)[:_SHOWN_CHARS_MAX], "'" * (self.kind() is TokenType.STRING)
         message = f'syntax error at or near "{quote}{text}{quote}"'
         for word in (self.peek(), self.words[self.index - 1]):
-            is_unknown = word.isalpha() and word not in _OFTEN_MISSPELLED and word not in NO_OPTIONAL_NAME
+            # A plural such as "orders" is a name.
+            is_unknown = (
+                word.isalpha()
+                and word not in _OFTEN_MISSPELLED
+                and word.removesuffix("S") not in _OFTEN_MISSPELLED
+                and word not in NO_OPTIONAL_NAME
+            )
             if is_unknown and (close := difflib.get_close_matches(word, _OFTEN_MISSPELLED, 1, _SIMILARITY_MIN)):
                 return SqlSyntaxError(message, detail=detail, hint=f"did you mean {close[0]}?", position=self.position())
         return SqlSyntaxError(message, detail=detail, position=self.position())

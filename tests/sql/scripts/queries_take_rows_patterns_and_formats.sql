@@ -384,3 +384,18 @@ SELECT a, FROM t;
 SELECT 1 +;
 ---
 42601 syntax error at end of input
+
+SELECT 'ab' LIKE ANY (SELECT 'a%');
+---
+0A000 ANY and ALL take a sub-query only after a comparison
+hint: Write ARRAY(SELECT ...).
+
+REINDEX INDEX r;
+---
+42809 "r" is not an index
+hint: It is a table.
+
+SELECT 1 FORM orders;
+---
+42601 syntax error at or near "orders"
+hint: did you mean FROM?

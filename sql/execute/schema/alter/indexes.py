@@ -76,7 +76,7 @@ class DropIndexPlan:
         return Result("DROP INDEX", notices=tuple(notices))
 
     async def _edit(self, execution: Execution, parts: TableName, editor: CatalogEditor) -> TableChange | tuple[Notice, ...]:
-        found = named_index(parts, editor.catalog, self._binder)
+        found = named_index(parts, editor.catalog, self._binder, is_dropped=True)
         name = parts[-1]
         if found is None and names_of(editor.catalog, self._binder.session).relation(parts) is not None:
             raise WrongObjectTypeError(f'"{name}" is not an index')
@@ -97,13 +97,16 @@ class DropIndexPlan:
         return TableChange(found[0], _replace(table, indexes=left), tuple(alteration.notices))
 
 
-def named_index(parts: Sequence[str], catalog: Catalog, binder: StatementBinder) -> tuple[TableDescriptor, IndexDescriptor] | None:
+def named_index(
+    parts: Sequence[str], catalog: Catalog, binder: StatementBinder, *, is_dropped: bool = False
+) -> tuple[TableDescriptor, IndexDescriptor] | None:
     """Return an index by name, with its table; None if no relation has the name.  Raises WrongObjectTypeError."""
     names = names_of(catalog, binder.session)
     found = names.index(parts)
     if found is None and (relation := names.relation(parts)) is not None:
         kind = "table" if isinstance(relation, TableDescriptor) else "sequence"
-        raise WrongObjectTypeError(f'"{parts[-1]}" is not an index', hint=f"Use DROP {kind.upper()} to remove a {kind}.")
+        hint = f"Use DROP {kind.upper()} to remove a {kind}." if is_dropped else f"It is a {kind}."
+        raise WrongObjectTypeError(f'"{parts[-1]}" is not an index', hint=hint)
     return found
 
 
