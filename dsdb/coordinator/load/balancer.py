@@ -52,7 +52,7 @@ MEASURE_S = 6.0
 """Least measurement before the first plan.  Each further plan in a row adds half of it."""
 SETTLE_S = 30.0
 """The load has settled if a measurement of this length leads to no plan."""
-MARGIN, MARGIN_STEP, NOISE_S = 0.015, 0.015, 0.3
+MARGIN, MARGIN_STEP, NOISE_S = 0.015, 0.01, 0.3
 """The least gain of a plan is MARGIN, plus MARGIN_STEP for each plan before it, plus NOISE_S ÷ the length of the measurement."""
 SHIFT = 0.12
 """A settled load is planned anew if a node's share has changed by this part of the mean.  That is also the least gain without a change."""
