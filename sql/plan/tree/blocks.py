@@ -23,7 +23,7 @@ from dsdb.sql.bind.call_clauses import order_by_of, partition_of
 from dsdb.sql.bind.queries.barriers import is_barrier
 from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate, is_grouped, is_key_aggregate
-from dsdb.sql.bind.relational import Output, Select, TableInput
+from dsdb.sql.bind.relational import Output, Select, TableInput, group_keys
 from dsdb.sql.bind.rewriting import column_names, has_volatile, has_window, rewritten_by_level, sorted_by, with_columns, written_order
 from dsdb.sql.bind.scalars.conditions import negated
 from dsdb.sql.parse.trees import copy_of
@@ -131,10 +131,8 @@ def _useful_orders(select: Select, windows: Sequence[exp.Expr], *, is_limited: b
 
 def _rows_needed(select: Select, order: Order, wanted: float, total: float, scope: Scope) -> float:
     """Return how many of a total of sorted rows a SELECT needs for its first results."""
-    keys = [key for key in select.group if isinstance(key, exp.Column)] or [
-        with_columns(key, dict(select.outputs)) for key in select.distinct_on
-    ]
-    keys = keys or (select.values if select.is_distinct else [])
+    distinct_on = [with_columns(key, dict(select.outputs)) for key in select.distinct_on]
+    keys = group_keys(select.group) or distinct_on or (select.values if select.is_distinct else [])
     rows = wanted * total / max(scope.planning.groups(keys, total), 1.0) if keys else wanted
     is_partial = bool(select.group) or len(order) < len(select.order)
     return rows + (total / max(scope.planning.groups([each.this for each in order], total), 1.0) if is_partial else 0.0)
