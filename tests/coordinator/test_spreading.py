@@ -13,7 +13,7 @@ from dsdb.coordinator.groups.key_shapes import KeyShapes
 from dsdb.coordinator.load.cost_model import workload_of
 from dsdb.coordinator.load.families import cuts_by_size
 from dsdb.coordinator.load.layout import Layout, current_layout
-from dsdb.coordinator.load.spreading import Situation, Spread, plan_spread, present_sites
+from dsdb.coordinator.load.spreading import Situation, Spread, _is_worthwhile, plan_spread, present_sites
 from dsdb.coordinator.load.usage import NodeUsage, SampledTxn, UsageHistory
 from dsdb.coordinator.plan_context import PlanContext, Settings
 from dsdb.coordinator.view import ClusterView, RangeView, StoreView
@@ -166,6 +166,11 @@ def test_commits_that_hold_a_hot_row_or_often_conflict_are_not_divided(counters:
         return [Access((row,), 100), *[Access((counter, row), 2, is_write=True)] * (chance.random() < 0.4)]
 
     assert (World().plan(draw, retries=retries) is not None) is is_cut
+
+
+@pytest.mark.parametrize(("after", "is_made"), [((1.5, 1.14, 0.59, 0.25), False), ((1.5, 0.9, 0.8, 0.8), True)])
+def test_a_plan_that_relieves_only_the_least_busy_node_is_not_made(after: tuple[float, ...], is_made: bool) -> None:
+    assert _is_worthwhile(dict(enumerate((1.56, 1.23, 0.64, 0.56))), dict(enumerate(after)), 0.065) == is_made
 
 
 def test_a_range_stays_with_its_only_gateway() -> None:

@@ -318,8 +318,8 @@ class LoadBalancer:
             self._settled, self._plans = (self._clock.now(), _shares(loads)), 0
 
     async def _carry_out(self, spread: Spread, shares: Mapping[StoreId, float]) -> None:
-        view, busiest = self._view, max(shares, key=shares.__getitem__)
-        reason = f"store {busiest} uses {shares[busiest]:.2f} times the mean processor time"
+        view, relieved = self._view, max(shares, key=lambda store_id: shares[store_id] - spread.loads[store_id])
+        reason = f"store {relieved} uses {shares[relieved]:.2f} times the mean processor time and should use {spread.loads[relieved]:.2f}"
         self._restart_measurement()
         if spread.keys:
             self._ways.add(spread.way)

@@ -159,7 +159,8 @@ def _keys_of(cuts: Sequence[Cut]) -> list[bytes]:
 def _is_worthwhile(before: Mapping[StoreId, float], after: Mapping[StoreId, float], margin: float) -> bool:
     added = max(sum(after.values()) / sum(before.values()) - 1, 0.0)
     rise_max = margin / 2
-    for old, new in zip(sorted(before.values(), reverse=True), sorted(after.values(), reverse=True)):
+    # The least busy node is left out: to relieve it alone only gathers the load on the others.
+    for old, new in zip(sorted(before.values(), reverse=True)[:-1], sorted(after.values(), reverse=True)):
         if old - new >= max((margin + ADDED_WORK_PART * added) * max(old, 1.0), EXCESS_PART * (old - 1)):
             return True
         if new - old > rise_max:
