@@ -264,7 +264,8 @@ def _no_backup(folder: BackupFolder, name: str) -> UndefinedFileError:
                 hint="Write LATEST IN before the path to take the newest backup below it. SHOW BACKUPS IN lists them.",
             )
     why = f"there is no {name}" if sizes else "it is empty"
-    return UndefinedFileError(f"{folder.name} holds no backup: {why}", hint="Check the path.")
+    hint = "It holds a dump: use dsdb import --dump." if "manifest.json" in sizes else "Check the path."
+    return UndefinedFileError(f"{folder.name} holds no backup: {why}", hint=hint)
 
 
 class _Format(msgspec.Struct):

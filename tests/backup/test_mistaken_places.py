@@ -46,9 +46,16 @@ def test_missing_empty_and_outer_directories_differ(connection: Connection, tmp_
         assert (message.endswith(f"{tmp_path}/all/monday"), "LATEST IN" in hint) == (True, True)
 
 
+def test_a_dump_is_told_from_a_backup(connection: Connection, tmp_path: Path) -> None:
+    (tmp_path / "manifest.json").write_text("{}")
+    assert "dsdb import --dump" in error_of(connection, f"RESTORE FROM '{tmp_path}'")[2]
+
+
 @pytest.mark.parametrize(
     ("text", "sqlstate", "hint"),
     [
+        ("ALTER TABLE t_pkey SPLIT AT VALUES (1)", "42809", "Use ALTER INDEX."),
+        ("ALTER INDEX t SPLIT AT VALUES (1)", "42809", "It is a table."),
         ("BACKUP DATABASE d TO '/b'", "42601", "TABLE name, ...] INTO 'directory or URL'"),
         ("RESTORE d FROM '/b'", "42601", "Write RESTORE [CLUSTER | DATABASE name"),
         ("CHECK BACKUP LATEST '/b'", "42601", "Write CHECK BACKUP [LATEST IN]"),

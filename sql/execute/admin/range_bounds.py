@@ -11,9 +11,11 @@ from dsdb.sql.errors import (
     ObjectNotInStateError,
     SqlSyntaxError,
     UndefinedObjectError,
+    WrongObjectTypeError,
 )
 from dsdb.sql.execute.connection.result import Result
 from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.schema.alter.indexes import named_index
 from dsdb.sql.parse.admin.ranges import SplitAtStatement
 from dsdb.sql.ports.cluster import RefusedError
 from dsdb.sql.table.index_table import index_table, is_inverted
@@ -63,9 +65,11 @@ class SplitPlan:
 def _stored_table(statement: SplitAtStatement, binder: StatementBinder) -> TableDescriptor:
     """Return the table that a statement names, or its index as a table.  The user must own it."""
     if statement.kind == "TABLE":
+        if names_of(binder.catalog, binder.session).index(statement.table) is not None:
+            raise WrongObjectTypeError(f'"{statement.table[-1]}" is not a table', hint="Use ALTER INDEX.")
         table = find_table(statement.table, binder.catalog, binder.session)
         index = table.primary
-    elif (found := names_of(binder.catalog, binder.session).index(statement.table)) is not None:
+    elif (found := named_index(statement.table, binder.catalog, binder)) is not None:
         table, index = found
     else:
         raise UndefinedObjectError(f'index "{statement.table[-1]}" does not exist')
