@@ -63,7 +63,7 @@ _EXPRESSIONS: dict[str, Sequence[tuple[str, str]]] = {
     "timestamp": (("timestamp", "({} + INTERVAL '1 day')"), ("timestamptz", "({} AT TIME ZONE 'UTC')"), ("timestamptz", "{}::timestamp")),
     "timestamptz": (("timestamptz", "date_trunc('day', {})"), ("timestamp", "{}::timestamptz"), ("date", "{}::timestamptz")),
     "jsonb": (("jsonb", "({} -> 'm')"),),
-    "hstore": (("hstore", "({} || 'n=>1')"), ("hstore", "delete({}, 'k')"), ("text", "hstore('k', {})")),
+    "hstore": (("hstore", "({} || 'n=>1')"), ("hstore", "delete({}, 'k')"), ("hstore", "hstore('k', {} -> 'm')")),
     "ltree": (("ltree", "({} || 'c')"),),
     "int[]": (("int[]", "array_replace({}, 2, 1)"), ("int[]", "({})[1:2]")),
     "tsvector": (("text", "to_tsvector('english', {})"), ("tsvector", "setweight({}, 'B')")),

@@ -26,6 +26,26 @@ def select_in_order(draw: Draw) -> str:
     return f"SELECT {listed(columns)} FROM {draw.name(relation)}{draw.where(relation.columns)} ORDER BY {order}{draw.maybe(' LIMIT 3')}"
 
 
+@kind(5)
+def select_by_index(draw: Draw) -> Iterator[str]:
+    """Ask for what the optimiser answers from few entries of an index, which later steps change, rebuild or drop."""
+    relation = draw.relation("rvm")
+    first, second, rows = draw.pick(keyable(relation.columns)), draw.pick(keyable(relation.columns)), draw.name(relation)
+    if relation.kind != "v" and draw.chance(0.4):
+        yield f"CREATE INDEX ON {rows} ({first}, {second})"
+    a, b, c = draw.constant(first), draw.constant(first), draw.constant(second)
+    pairs, order = f"SELECT {first}, {second} FROM {rows}", draw.one("ORDER BY 1, 2", "ORDER BY 1 DESC, 2 DESC", "ORDER BY 2, 1")
+    yield draw.one(
+        f"{pairs} WHERE ({first}, {second}) {draw.one('>', '<=')} ({a}, {c}) {order} LIMIT 3",
+        f"{pairs} WHERE {first} IN ({a}, {b}) {order} LIMIT 3 OFFSET 1",
+        f"{pairs} WHERE {first} = {a} OR {second} = {c}",
+        f"{pairs} WHERE {second} = {c}",
+        f"{pairs} WHERE {first} = {a} UNION ALL {pairs} WHERE {first} >= {b} {order} LIMIT 4",
+        f"SELECT * FROM (SELECT {first} AS k, count({second}) FROM {rows} GROUP BY 1) AS counted WHERE k >= {a} ORDER BY 1 LIMIT 2",
+        f"SELECT DISTINCT ON (1) {first}, {second} FROM {rows} ORDER BY 1, 2 LIMIT 3",
+    )
+
+
 @kind(3)
 def select_parameters(draw: Draw) -> Statement:
     relation = draw.relation("rvm")
