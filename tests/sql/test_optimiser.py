@@ -31,6 +31,10 @@ CASES = [
     ("SELECT id FROM events WHERE ref LIKE 'ab%'", "events_ref_idx", 30),
     ("SELECT id FROM events WHERE author = 7 OR ref = md5('36') OR id = 900", "Append", 7),
     ("SELECT id FROM events WHERE at > TIMESTAMPTZ '2024-04-11 15:00+00'", "events_at_id_idx", 5),
+    ("SELECT id FROM events WHERE id = 9 OR author = (SELECT max(id) FROM details WHERE id < 50)", "Append", 30),
+    ("SELECT id FROM events WHERE author IN (3, (SELECT size FROM details WHERE id = 8), (SELECT 1 WHERE false))", "Index Cond", 11),
+    ("SELECT id FROM events WHERE at::date IN ('2024-03-05', '2024-03-09', NULL)", "events_at_id_idx", 192),
+    ("SELECT id FROM events WHERE ref LIKE 'a'", "events_ref_idx", 0),
     ("SELECT id FROM events WHERE at::date = '2024-03-05'", "events_at_id_idx", 96),
     (
         "SELECT id FROM events WHERE at AT TIME ZONE 'Europe/Berlin' BETWEEN '2024-03-31 01:00+00' AND '2024-03-31 01:20+00'",

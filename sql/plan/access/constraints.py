@@ -181,7 +181,10 @@ class _Reader(msgspec.Struct, frozen=True):
             return None if None in texts else _PREFIXES[key](*texts)
 
         def upper(parameters: Sequence[Datum]) -> Bound | None:
-            return _after(text) if (text := prefix(parameters)) else None
+            if not (text := prefix(parameters)):
+                return None
+            is_whole = _PREFIXES[key] is _like_prefix and text == compiled[0]((), parameters)
+            return Bound(text, True) if is_whole else _after(text)
 
         return Constraint(position, operands, lower=lambda parameters: Bound(prefix(parameters), True), upper=upper, is_exact=False)
 

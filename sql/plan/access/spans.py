@@ -29,7 +29,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.plan.access.constraints import NULL_VALUE, Constraint, Items, Value, constraint_of, fixed_value, values_for
-from dsdb.sql.plan.access.monotonic import Limit
+from dsdb.sql.plan.access.monotonic import Limit, monotonic_column
 from dsdb.sql.ports.table_scan import ColumnBound
 from dsdb.sql.table.table_rows import TableRows, rows_of
 from dsdb.sql.types.sql_type import BOOL, SqlType, TypeName
@@ -42,6 +42,8 @@ SPANS_MAX = 4_096
 """Spans of one access; where IN lists multiply to more, the last column stays in the residual."""
 _DEPTH_MAX = 4
 """ORs inside the branches of others that are still divided into branches."""
+_SEARCHES_MAX = 64
+"""Longest IN whose values each become a branch, because a search must find their bounds."""
 
 
 class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
@@ -318,6 +320,8 @@ def _alternatives(node: exp.Expr) -> Sequence[Sequence[exp.Expr]]:
     """Return the conjuncts of each branch of an OR; none for other conditions.  `a <> 1` is `a < 1 OR a > 1`."""
     if isinstance(node, exp.NEQ):
         return [[mark(class_(this=copy_of(node.this), expression=copy_of(node.expression)), BOOL)] for class_ in (exp.LT, exp.GT)]
+    if isinstance(node, exp.In) and len(node.expressions) <= _SEARCHES_MAX and monotonic_column(node.this) is not None:
+        return [[mark(exp.EQ(this=copy_of(node.this), expression=copy_of(each)), BOOL)] for each in node.expressions]
     return list(map(conjuncts_of, disjuncts_of(node))) if isinstance(node, exp.Or) else ()
 
 

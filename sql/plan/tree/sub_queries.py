@@ -2,7 +2,7 @@
 
     a.x IN (SELECT y FROM …)                      (SELECT DISTINCT y FROM …) s          a.x = s.y
     EXISTS (SELECT FROM b WHERE b.y = a.x …)      (SELECT DISTINCT y FROM b WHERE …) s  a.x = s.y
-    a.x > (SELECT …)                              (SELECT (SELECT …) AS y) s            a.x > s.y
+    a.x > (SELECT …), also in OR and IN           (SELECT (SELECT …) AS y) s            a.x > s.y
 
 Invariants:
 - At most one row of the item matches a row of the others, so the join repeats no row.
@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import arguments_of, call_of, conjunction, conjuncts_of, constant_of, has_value, mark, type_of
+from dsdb.sql.bind.bound import arguments_of, call_of, conjunction, conjuncts_of, constant_of, disjuncts_of, has_value, mark, type_of
 from dsdb.sql.bind.implication import MIRRORED
 from dsdb.sql.bind.queries.outer_aggregates import is_grouped
 from dsdb.sql.bind.relational import Derived, Item, Output, Quantified, Select, SubQuery, SubQueryKind, own_nodes
@@ -44,7 +44,7 @@ def as_join(condition: exp.Expr, names: Set[str], scope: Scope) -> JoinedQuery |
         found = scope.planning.column(query.columns[0])
         scope.planning.used.add(found.name)
         return _distinct(Select(first=Derived(query, f"in_{found.name}")), [(condition.this, found)], scope)
-    return _of_value(condition, names, scope) if type(condition) in MIRRORED or call_of(condition) == "=ANY(any,anyarray)" else None
+    return _of_values(condition, names, scope)
 
 
 def _of_exists(exists: SubQuery, names: Set[str], scope: Scope) -> JoinedQuery | None:
@@ -78,13 +78,27 @@ def _distinct(rows: Select, pairs: Sequence[tuple[exp.Expr, exp.Expr]], scope: S
     return JoinedQuery(item, [mark(exp.EQ(this=copy_of(outer), expression=value), BOOL) for value, (outer, _) in zip(values, pairs)])
 
 
-def _of_value(condition: exp.Expr, names: Set[str], scope: Scope) -> JoinedQuery | None:
+def _of_values(condition: exp.Expr, names: Set[str], scope: Scope) -> JoinedQuery | None:
     def is_fixed(node: exp.Expr) -> bool:
         return names.isdisjoint(column_names([node])) and not any(call_of(part) and is_volatile(part) for part in own_nodes(node))
 
-    other = next((each for each in arguments_of(condition) if has_query(each) and is_fixed(each)), None)
-    if other is None or is_fixed(condition):
+    found = [
+        each for part in _comparisons(condition) if not is_fixed(part) for each in _operands(part) if has_query(each) and is_fixed(each)
+    ]
+    if not found:
         return None
-    value = scope.planning.new_column(type_of(other))
-    item = Derived(Select((Output(value.name, copy_of(other)),)), f"of_{value.name}")
-    return JoinedQuery(item, [rewritten(condition, lambda part: value if part is other else None)])
+    values = {id(each): scope.planning.new_column(type_of(each)) for each in found}
+    outputs = tuple([Output(values[id(each)].name, copy_of(each)) for each in found])
+    return JoinedQuery(Derived(Select(outputs), f"of_{outputs[0].name}"), [rewritten(condition, lambda part: values.get(id(part)))])
+
+
+def _comparisons(condition: exp.Expr) -> list[exp.Expr]:
+    """Return the parts of a condition that may narrow a key.  An OR needs some in each branch."""
+    if isinstance(condition, exp.Or):
+        branches = [[each for part in conjuncts_of(branch) for each in _comparisons(part)] for branch in disjuncts_of(condition)]
+        return [each for branch in branches for each in branch] if all(branches) else []
+    return [condition] if type(condition) in MIRRORED or isinstance(condition, exp.In) or call_of(condition) == "=ANY(any,anyarray)" else []
+
+
+def _operands(comparison: exp.Expr) -> Sequence[exp.Expr]:
+    return comparison.expressions if isinstance(comparison, exp.In) else arguments_of(comparison)
