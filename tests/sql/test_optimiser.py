@@ -22,6 +22,7 @@ INSERT INTO events SELECT g, CASE WHEN g % 2 = 0 THEN 1 ELSE g % 200 + 2 END, g 
 INSERT INTO details SELECT g * 2, g FROM generate_series(1, 2000) g;
 CREATE INDEX ON events (tenant, at); CREATE INDEX ON events (author); CREATE INDEX ON events (at, id); CREATE UNIQUE INDEX ON events (ref);
 CREATE INDEX ON events (todo); CREATE INDEX ON events (kind, amount); CREATE INDEX ON events (score);
+CREATE INDEX ON events (upper(ref));
 CREATE INDEX rare_events ON events (id) WHERE note = 'rare';
 ANALYZE events; ANALYZE details;
 """
@@ -34,6 +35,7 @@ CASES = [
     ("SELECT id FROM events WHERE id = 9 OR author = (SELECT max(id) FROM details WHERE id < 50)", "Append", 30),
     ("SELECT id FROM events WHERE author IN (3, (SELECT size FROM details WHERE id = 8), (SELECT 1 WHERE false))", "Index Cond", 11),
     ("SELECT id FROM events WHERE at::date IN ('2024-03-05', '2024-03-09', NULL)", "events_at_id_idx", 192),
+    ("SELECT id FROM events WHERE ref = md5('3') OR upper(ref) = upper(md5('4'))", "Append", 2),
     ("SELECT id FROM events WHERE ref LIKE 'a'", "events_ref_idx", 0),
     ("SELECT id FROM events WHERE at::date = '2024-03-05'", "events_at_id_idx", 96),
     (

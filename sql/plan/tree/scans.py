@@ -14,7 +14,20 @@ from functools import cached_property, partial
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import balanced, column, conjuncts_of, constant, constant_of, disjuncts_of, has_value, mark, null_test, routine_of
+from dsdb.sql.bind.bound import (
+    arguments_of,
+    balanced,
+    call_of,
+    column,
+    conjuncts_of,
+    constant,
+    constant_of,
+    disjuncts_of,
+    has_value,
+    mark,
+    null_test,
+    routine_of,
+)
 from dsdb.sql.bind.call_clauses import sort_keys
 from dsdb.sql.bind.facts import OUTER_COLUMN
 from dsdb.sql.bind.queries.row_security import is_harmless
@@ -262,16 +275,16 @@ class _TableReads:
     # ---- Several scans ----
 
     def _unions(self, conditions: Sequence[exp.Expr], rows: float) -> Iterator[Operator]:
-        """Yield a union for each OR whose branches all narrow some index.  Branches with the same columns stay together."""
+        """Yield a union for each OR whose branches all narrow some index.  Branches with the same subjects stay together."""
         order = self._request.order
         for at, condition in enumerate(conditions):
-            by_columns: dict[frozenset[str], list[exp.Expr]] = {}
+            by_subjects: dict[frozenset[object], list[exp.Expr]] = {}
             for branch in disjuncts_of(condition) if isinstance(condition, exp.Or) else ():
-                by_columns.setdefault(frozenset(column_names([branch])), []).append(copy_of(branch))
-            if not 2 <= len(by_columns) <= UNION_SCANS_MAX or any(map(has_volatile, conditions)):
+                by_subjects.setdefault(_subjects(branch), []).append(copy_of(branch))
+            if not 2 <= len(by_subjects) <= UNION_SCANS_MAX or any(map(has_volatile, conditions)):
                 continue
             parts, before = list[tuple[Sequence[exp.Expr], Sequence[exp.Expr]]](), list[exp.Expr]()
-            for branches in by_columns.values():
+            for branches in by_subjects.values():
                 own = balanced(exp.Or, branches)
                 parts.append(([*conditions[:at], *before, *conjuncts_of(own), *conditions[at + 1 :]], order))
                 before.append(mark(exp.NullSafeNEQ(this=copy_of(own), expression=constant(True, BOOL)), BOOL, nullable=False))
@@ -305,6 +318,12 @@ def _order_of(path: _Path, order: Sequence[exp.Expr], positions: dict[str, int])
     if access.is_scattered and access.table.primary.buckets > BUCKETS_MERGED_MAX:
         return None
     return key_order(order, positions, access) if index is None else key_order(list(map(index.translated, order)), index.columns, access)
+
+
+def _subjects(condition: exp.Expr) -> frozenset[object]:
+    """Return the columns that a condition tests, and the calls on them, which may have indexes of their own."""
+    calls = [each for part in conjuncts_of(condition) for each in arguments_of(part) if call_of(each) and column_names([each])]
+    return frozenset([*column_names([condition]), *calls])
 
 
 def _is_narrowed(scan: Scan) -> bool:
