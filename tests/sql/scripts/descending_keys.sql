@@ -63,4 +63,3 @@ DELETE 2
 CREATE TABLE e (a INT, b INT, PRIMARY KEY (a, b DESC NULLS LAST));
 ---
 42601 syntax error at or near "NULLS"
-hint: did you mean NULL?

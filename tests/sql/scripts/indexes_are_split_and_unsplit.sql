@@ -60,7 +60,8 @@ ALTER INDEX by_tags SPLIT AT VALUES ('{}');
 
 ALTER INDEX t SPLIT AT VALUES (1);
 ---
-42704 index "t" does not exist
+42809 "t" is not an index
+hint: It is a table.
 
 ALTER INDEX by_name UNSPLIT ALL VALUES (1);
 ---
