@@ -36,6 +36,7 @@ CASES = [
     ("SELECT id FROM events WHERE author IN (3, (SELECT size FROM details WHERE id = 8), (SELECT 1 WHERE false))", "Index Cond", 11),
     ("SELECT id FROM events WHERE at::date IN ('2024-03-05', '2024-03-09', NULL)", "events_at_id_idx", 192),
     ("SELECT id FROM events WHERE ref = md5('3') OR upper(ref) = upper(md5('4'))", "Append", 2),
+    ("SELECT id FROM events WHERE ref LIKE md5('5')", "events_ref_idx", 1),
     ("SELECT id FROM events WHERE ref LIKE 'a'", "events_ref_idx", 0),
     ("SELECT id FROM events WHERE at::date = '2024-03-05'", "events_at_id_idx", 96),
     (
