@@ -143,6 +143,8 @@ class BaseSource:
         """Whether a policy's sub-query reads it, which reads the present also in a statement about the past."""
         self.names: Names | None = None
         """Finds the users' objects in its indexes, if they have any."""
+        self.engine_index: int | None = None
+        """Id of the covering index that the engine reads in place of the table.  The optimiser sets it on a copy."""
 
     @property
     def is_stored(self) -> bool:

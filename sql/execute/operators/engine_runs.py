@@ -16,7 +16,7 @@ from dsdb.sql.execute.operators.run import ALL, Collected, Producer, Run
 from dsdb.sql.plan.engine.select import SelectPlan
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.operators import EngineQuery
-from dsdb.sql.plan.runs.index_choice import IndexedQuery, with_indexes
+from dsdb.sql.plan.runs.long_lists import scan_long_lists
 from dsdb.sql.plan.runs.strategy import Strategy
 from dsdb.sql.resources.memory_budget import UNCOUNTED_ROWS, HeldRows
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX
@@ -31,18 +31,18 @@ PART_ROWS_MAX = 4_096
 """Rows of one part of a query's result, for callers that process the result in parts."""
 
 
-async def indexed_stages(query: EngineQuery, execution: Execution) -> IndexedQuery:
+async def stages_of_run(query: EngineQuery, execution: Execution) -> SelectPlan:
     """Return the stages of a query for this run.  Raises SqlErrors about a parameter's value."""
     mark_if_long(execution.text)
     stages = await run_in_thread_if_heavy(query.stages)
-    return with_indexes(stages, execution.parameters, execution.services.statistics.of, may_use=execution.may_use_indexes())
+    return scan_long_lists(stages, execution.parameters, execution.services.statistics.of)
 
 
 async def run_stages(query: EngineQuery, execution: Execution) -> Result:
     """Run a query in the engine."""
     if execution.explain_stages is not None:
         return await execution.explain_stages(query, execution)
-    return await run_strategy((await indexed_stages(query, execution)).query, execution)
+    return await run_strategy(await stages_of_run(query, execution), execution)
 
 
 async def run_strategy(

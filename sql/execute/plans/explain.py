@@ -14,7 +14,7 @@ from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.connection.result import Result
 from dsdb.sql.execute.context.services import Execution, Plan
 from dsdb.sql.execute.engine_queries.select import batches_of
-from dsdb.sql.execute.operators.engine_runs import indexed_stages, run_strategy, table_of
+from dsdb.sql.execute.operators.engine_runs import run_strategy, stages_of_run, table_of
 from dsdb.sql.execute.operators.run import ALL, begin_run
 from dsdb.sql.execute.plans.counting import CountingCompiler
 from dsdb.sql.execute.plans.query_plan import CompiledTree, QueryPlan
@@ -109,9 +109,9 @@ class _Analysis:
 
     async def _choose(self, query: EngineQuery, execution: Execution) -> Strategy:
         runner, statistics_of = execution.services.runner, execution.services.statistics.of
-        stages, choices = await indexed_stages(query, execution)
+        stages = await stages_of_run(query, execution)
         strategy = await choose_strategy(stages, execution.parameters, runner, statistics_of)
-        self.stages[query] = await explain_stages(strategy, execution.parameters, runner, statistics_of, choices)
+        self.stages[query] = await explain_stages(strategy, execution.parameters, runner, statistics_of)
         return strategy
 
     async def _run_stages(self, query: EngineQuery, execution: Execution) -> Result:

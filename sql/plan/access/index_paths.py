@@ -13,7 +13,7 @@ Invariants:
 - A leaf gives the same rows, by whichever index it finds them.
 - Only public indexes are used: others may lack entries.
 
-Not here: which of them a run uses (`index_choice`).
+Not here: which of them a plan uses (`tree.scans`).
 """
 
 from collections.abc import Mapping, Sequence
@@ -84,6 +84,10 @@ class IndexPath(msgspec.Struct, frozen=True, kw_only=True):
     def awaits(self) -> bool:
         """Whether its expressions or its predicate call a user's function that is not inlined."""
         return not all(map(_is_immediate, [*self.predicate, *[expression for expression, _ in self.expressions]]))
+
+    def covers(self, needed: set[str]) -> bool:
+        """Tell whether its entries have some columns, and those of the conditions that its spans do not decide."""
+        return (needed | column_names(self.access.residual)).issubset(self.columns)
 
     def translated(self, node: Scalar) -> Scalar:
         """Return a bound expression with columns of the index in place of its expressions."""

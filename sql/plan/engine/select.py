@@ -16,7 +16,8 @@ Invariants:
 - Each condition of the text stands in exactly one place: a leaf's spans, a leaf's query, or the gateway's query.
 - A plan holds no parameter's value: one plan serves every execution of its text.
 
-Not here: binding (`dsdb.sql.bind.queries`); how a plan runs with given values (`strategy`).
+Not here: binding (`dsdb.sql.bind.queries`); the choice of a leaf's index (`tree.scans`); how a plan runs with given values
+(`strategy`).
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -68,8 +69,6 @@ class LeafPlan(msgspec.Struct, frozen=True, kw_only=True):
     tail: LeafTail | None = None
     texts: dict[str, str] = {}
     """Cache of its queries as texts, where they do not depend on parameters (`stages`)."""
-    covering: "tuple[LeafPlan, ...]" = ()
-    """Leaves that give the same rows from an index."""
     indexes: tuple[IndexPath, ...] = ()
     """All indexes that have all its rows."""
     index: IndexPath | None = None
@@ -138,29 +137,22 @@ class SelectPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Plans with a broadcast join, of a plain plan with several leaves."""
     repartitioned: "Callable[[], SelectPlan | None] | None" = None
     """Of a plain plan: gives the one that repartitions rows for windows, groups or a sort, if there is one."""
-    covered: "dict[tuple[tuple[str, str], ...], SelectPlan]" = {}
-    """Cache of the plans in which some leaves read an index in place of their table, by these leaves and indexes."""
 
-    def with_leaves(self, change: Callable[[LeafPlan], LeafPlan], *, keeps_texts: bool) -> "SelectPlan":
-        """Return the plan, in all its forms, with other leaves that give the same rows.
+    def with_leaves(self, change: Callable[[LeafPlan], LeafPlan]) -> "SelectPlan":
+        """Return the plan, in all its forms, with other leaves that give the same rows."""
 
-        keeps_texts: the leaves have the same queries as before.
-        """
-        again = partial(_changed, change=change, keeps_texts=keeps_texts)
+        def again(plan: SelectPlan | None) -> SelectPlan | None:
+            return None if plan is None else plan.with_leaves(change)
+
         broadcasts, repartitioned = self.broadcasts, self.repartitioned
         return msgspec.structs.replace(
             self,
             leaves=tuple(map(change, self.leaves)),
             plain=again(self.plain),
-            texts=self.texts if keeps_texts else {},
+            texts={},
             broadcasts=None if broadcasts is None else BroadcastPlans(lambda driver: again(broadcasts.by(driver))),
             repartitioned=None if repartitioned is None else lambda: again(repartitioned()),
-            covered={},
         )
-
-
-def _changed(plan: SelectPlan | None, change: Callable[[LeafPlan], LeafPlan], *, keeps_texts: bool) -> SelectPlan | None:
-    return None if plan is None else plan.with_leaves(change, keeps_texts=keeps_texts)
 
 
 class BroadcastPlans:
@@ -271,12 +263,12 @@ def _leaf(source: BaseSource, used: set[str], outputs: tuple[Output, ...] | None
     leaf = _leaf_of(source, source.table, source.positions, access, used, outputs)
     if not source.table.indexes or access.is_point:
         return leaf
-    indexes, covering = index_paths(source.table, source.filters, source.positions, source.names), []
-    for path in () if in_key_order else indexes:
-        if path.is_narrowed and used.intersection(source.positions) | column_names(path.access.residual) <= set(path.columns):
-            reading = _leaf_of(source, path.access.table, path.columns, path.access, used, outputs)
-            covering.append(msgspec.structs.replace(reading, index=path))
-    return msgspec.structs.replace(leaf, covering=tuple(covering), indexes=tuple(indexes))
+    indexes = index_paths(source.table, source.filters, source.positions, source.names)
+    path = next((each for each in indexes if each.index.index_id == source.engine_index), None)
+    # The optimiser may have seen more conditions than the leaf has, and values that imply the predicate of a partial index.
+    if path is not None and path.is_narrowed and not in_key_order and path.covers(used.intersection(source.positions)):
+        leaf = msgspec.structs.replace(_leaf_of(source, path.access.table, path.columns, path.access, used, outputs), index=path)
+    return msgspec.structs.replace(leaf, indexes=tuple(indexes))
 
 
 def _leaf_of(
@@ -310,8 +302,7 @@ def _leaf_of(
 def _gathered_leaf(source: BaseSource, used: set[str], parts: SplitQuery) -> LeafPlan:
     aggregation, tail = parts.partials.get(source.input_name), parts.tails.get(source.input_name)
     leaf = _leaf(source, used if aggregation is None else column_names([aggregation.query]))
-    replace = partial(msgspec.structs.replace, partial=aggregation, tail=tail if aggregation is None else None)
-    return replace(leaf, covering=tuple(map(replace, leaf.covering)))
+    return msgspec.structs.replace(leaf, partial=aggregation, tail=tail if aggregation is None else None)
 
 
 def _given_input(source: BaseSource, used: set[str]) -> GivenInput:

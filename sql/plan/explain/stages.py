@@ -36,7 +36,6 @@ from dsdb.sql.plan.engine.partial import Partitioning
 from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.estimates.estimate import StatisticsOf, estimate_leaf, nothing_known
 from dsdb.sql.plan.explain.report import QueryReport
-from dsdb.sql.plan.runs.index_choice import NO_CHOICES, IndexChoice
 from dsdb.sql.plan.runs.stages import INPUT, gateway_sql, view_sql
 from dsdb.sql.plan.runs.strategy import GatherLeaves, RunLocally, Strategy, StreamLeaf
 from dsdb.sql.ports.stage_reports import FragmentCounts, StageReport
@@ -125,12 +124,8 @@ async def explain_stages(
     parameters: Sequence[Datum],
     runner: StageRunner,
     statistics_of: StatisticsOf = nothing_known,
-    choices: Mapping[str, IndexChoice] = NO_CHOICES,
 ) -> list[StageLines]:
-    """Return the stages of a query, the gateway first.  Raises SqlErrors about a parameter's value, PortError.
-
-    choices: how leaves use their indexes, by input name.
-    """
+    """Return the stages of a query, the gateway first.  Raises SqlErrors about a parameter's value, PortError."""
     plan = strategy.plan
     if isinstance(strategy, StreamLeaf):
         found = [StageLines(name="gateway", kind="stream", cut=_spelled_cut(strategy))]
@@ -147,10 +142,8 @@ async def explain_stages(
             keys=_spelled_spans(leaf, spans),
             columns={name: leaf.table.columns[position].name for name, position in leaf.columns},
         )
-        choice = choices.get(leaf.input_name)
-        if choice is not None:
-            stage.index, stage.unused = choice.name, choice.unused
-        stage.unused += unusable_indexes(leaf.table, leaf.indexes, leaf.filters, leaf.positions)
+        stage.index = None if leaf.index is None else leaf.index.index.name
+        stage.unused = unusable_indexes(leaf.table, leaf.indexes, leaf.filters, leaf.positions)
         estimate = estimate_leaf(leaf, parameters, statistics_of(leaf.table), runner.seen_rows(spans))
         rows_read = estimate.rows_read
         # Each node gives its own groups, or first rows.

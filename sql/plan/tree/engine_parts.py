@@ -6,6 +6,7 @@ Invariants:
 
 import math
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import cache, partial
 
@@ -38,6 +39,7 @@ from dsdb.sql.plan.operators import (
     walk_plan,
 )
 from dsdb.sql.plan.tree.scalars import is_immediate, projected
+from dsdb.sql.plan.tree.scans import plan_scan
 from dsdb.sql.plan.tree.scope import EngineOnlyError, Executor, Request, Scope
 from dsdb.sql.rows.client_tables import given_descriptor
 from dsdb.sql.rows.result_columns import ResultColumn
@@ -82,6 +84,15 @@ def engine_query(query: Query, scope: Scope, estimate: Estimate, columns: Sequen
     return EngineQuery(columns=names, estimate=estimate, results=tuple(columns), stages=stages, is_correlated=is_correlated)
 
 
+def choose_indexes(query: Query, scope: Scope) -> None:
+    """Choose the engine's paths to the tables of a query that the row executor has given up on before it planned them all."""
+    for table in find_relations(query, TableInput):
+        source = scope.planning.sources[table.name]
+        if source.is_stored and source.table.indexes and table.name not in scope.planning.engine_paths:
+            with suppress(EngineOnlyError):
+                plan_scan(source, msgspec.structs.replace(scope, is_trial=True), Request())
+
+
 def engine_step(source: Operator, outputs: Mapping[str, exp.Expr], scope: Scope, group: tuple[GroupElement, ...] = ()) -> EngineStep:
     """Make the operator that computes aggregates or window functions in the engine, over the rows of a plan.
 
@@ -120,6 +131,8 @@ def _stages(query: Query, scope: Scope, columns: tuple[ResultColumn, ...]) -> Se
     tree = with_scalars_rewritten(query, passed) if scope.outer else query
     named = {table.name for table in find_relations(tree, TableInput)}
     sources = [source.copy() for name, source in scope.planning.sources.items() if name in named]
+    for source in sources:
+        _, source.engine_index = scope.planning.engine_paths.get(source.input_name, (0.0, None))
     if isinstance(tree, Select) and isinstance(tree.first, TableInput) and not tree.joins and tree.where:
         # Conditions that an outer plan has added can narrow the spans of the only table.
         table = [source for source in sources if source.input_name == tree.first.name and source.is_stored]

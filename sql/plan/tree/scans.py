@@ -1,4 +1,4 @@
-"""Chooses how the row executor reads one table, whichever way costs least.
+"""Chooses how the row executor reads one table, whichever way costs least, and whether the engine reads a covering index instead.
 
     one scan             of the primary key or an index, perhaps skipping over a leading column of few values
     a union of scans     a = 1 OR b = 2     ─▶   the rows with a = 1, then those with b = 2 for which a = 1 is not true
@@ -149,10 +149,10 @@ class _TableReads:
     def _scans(
         self, conditions: Sequence[exp.Expr], order: Sequence[exp.Expr], access: KeyAccess | None = None
     ) -> tuple[list[Scan], float]:
-        """Return the scans that give an order, and the rows that pass the conditions."""
+        """Return the scans that give an order, and the rows that pass the conditions.  access: by the primary key; None in a union."""
         source, planning = self._source, self._scope.planning
         table, positions = source.table, source.positions
-        access = access or key_access(table, conditions, positions)
+        is_whole, access = access is not None, access or key_access(table, conditions, positions)
         indexes, search = list[IndexPath](), None
         if planning.options.uses_indexes and table.indexes:
             indexed = [plan_scalar(each, positions, self._scope) for each in self._awaited if may_match_index(each, self._scope)]
@@ -161,7 +161,7 @@ class _TableReads:
         paths = [*self._paths(access, None), *[path for index in indexes for path in self._paths(index.access, index)]]
         rows = min(self._selectivity.rows * self._selectivity.share(conditions), *[path.read for path in paths])
         rows = rows if any(map(_is_correlated, conditions)) else max(rows, 1.0)
-        work, scans = self._engine_work(paths, conditions), []
+        work, scans = self._engine_work(paths, conditions, is_whole=is_whole), []
         for path in paths:
             if order and not path.access.is_single:
                 if (found := _order_of(path, order, positions)) is not None:
@@ -197,16 +197,32 @@ class _TableReads:
         return _Path(access, index, spans, spans if access.is_point else selectivity.rows * selectivity.share_of_spans(access))
 
     def _is_covering(self, path: _Path) -> bool:
-        return path.index is not None and (self._needed | column_names(path.access.residual)).issubset(path.index.columns)
+        return path.index is not None and path.index.covers(self._needed)
 
-    def _engine_work(self, paths: Sequence[_Path], conditions: Sequence[exp.Expr]) -> EngineWork:
-        """The engine scans the table or a covering index once.  It compares each outer row with all rows that equalities leave."""
-        usable = [path for path in paths if (path.index is None or self._is_covering(path)) and not path.skips]
-        total = self._selectivity.rows
-        read = min([total, *[path.read for path in usable if not any(map(_is_correlated, path.access.taken))]])
+    def _engine_work(self, paths: Sequence[_Path], conditions: Sequence[exp.Expr], *, is_whole: bool = True) -> EngineWork:
+        """The engine scans the table or a covering index once.  It compares each outer row with all rows that equalities leave.
+
+        is_whole: the conditions are not those of one part of a union, so the engine can take the path with the fewest rows.
+        """
+        planning, name, total = self._scope.planning, self._source.input_name, self._selectivity.rows
+        needed = planning.used.intersection(self._source.positions)
+        usable = [self._for_all_outer_rows(path) for path in paths if not path.skips and (path.index is None or path.index.covers(needed))]
+        best = min([path for path in usable if path.index is None or path.index.is_narrowed], key=lambda path: (path.read, not path.index))
+        read = min(total, best.read)
+        if is_whole and (name not in planning.engine_paths or read < planning.engine_paths[name][0]):
+            planning.engine_paths[name] = read, None if best.index is None else best.index.index.index_id
         joining = [each for each in conditions if isinstance(each, exp.EQ) or not _is_correlated(each)]
         pairs = total * self._selectivity.share(joining) if any(map(_is_correlated, conditions)) else 0.0
         return EngineWork(read * max(len(self._needed | column_names(conditions)), 1), pairs)
+
+    def _for_all_outer_rows(self, path: _Path) -> _Path:
+        """Return the path by the same key without the conditions on outer rows."""
+        if not any(map(_is_correlated, path.access.taken)):
+            return path
+        index, own = path.index, [each for each in path.access.taken if not _is_correlated(each)]
+        access = key_access(path.access.table, own, self._source.positions if index is None else index.columns)
+        selectivity = self._scope.planning.selectivity(self._source, index)
+        return self._path(access, index and msgspec.structs.replace(index, access=access), selectivity)
 
     def _scan(self, path: _Path, order: KeyOrder | None, rows: float, work: EngineWork) -> Scan:
         source, access, index, is_covering = self._source, path.access, path.index, self._is_covering(path)

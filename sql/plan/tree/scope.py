@@ -123,6 +123,8 @@ class Planning:
         """The highest number of a parameter."""
         self.statistics: dict[int, tuple[TableDescriptor, TableStatistics | None]] = {}
         """Those that the plan rests on, by table id."""
+        self.engine_paths: dict[str, tuple[float, int | None]] = {}
+        """For each table, by input name: the rows that the engine would read, and the id of the covering index that has them."""
         self.write_count = 0
         """The number of writes."""
         self.written_tables: list[int] = []
