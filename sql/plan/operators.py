@@ -56,10 +56,14 @@ class Estimate(NamedTuple):
 
 
 class EngineWork(NamedTuple):
-    """What the engine would do in place of a scan.  cells: the values that it reads.  pairs: the rows that it tests for each outer row."""
+    """What the engine would do in place of a scan.
+
+    cells: the values that it reads.  pairs: the rows that it tests for each outer row.  index_id: of the covering index that it scans.
+    """
 
     cells: float
     pairs: float
+    index_id: int | None = None
 
 
 class Operator(msgspec.Struct, frozen=True, kw_only=True, eq=False):
@@ -136,6 +140,19 @@ class Scan(Operator, frozen=True, kw_only=True, eq=False):
     search: InvertedPath | None = None
 
 
+class KeySearch(NamedTuple):
+    """Finds the few rows of a table that the engine then reads by their keys.
+
+    key: the columns of the plan that have the primary key.  budget: beyond this cost, the engine scans the table after all.
+    """
+
+    input_name: str
+    table: TableDescriptor
+    plan: Operator
+    key: tuple[str, ...]
+    budget: int
+
+
 class EngineQuery(Operator, frozen=True, kw_only=True, eq=False):
     """A query that runs in stages, in the engine.
 
@@ -147,6 +164,7 @@ class EngineQuery(Operator, frozen=True, kw_only=True, eq=False):
     stages: Callable[[], SelectPlan]
     is_correlated: bool
     by_rows: Callable[[], Operator] | None = None
+    searches: tuple[KeySearch, ...] = ()
     own_cost: float = 0.0
     """What it would add to the cost of a larger query in the engine."""
 

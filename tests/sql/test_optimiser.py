@@ -45,6 +45,8 @@ CASES = [
         30,
     ),
     ("SELECT id FROM events WHERE amount = 21", "Skipped Column: kind", 5),
+    ("SELECT id FROM events WHERE amount NOT BETWEEN 3 AND 3996", "Skipped Column: kind", 10),
+    ("SELECT id FROM events WHERE (kind = 1 AND amount < 9) OR amount > 3995 ORDER BY amount DESC LIMIT 7", "Skipped Column: kind", 20),
     ("SELECT id FROM events WHERE (at, id) > ('2024-03-20', 5) ORDER BY at, id LIMIT 5", "Index Only Scan", 10),
     ("SELECT id FROM events WHERE tenant IN (1, 5, 7) ORDER BY at DESC LIMIT 5", "events_tenant_at_idx|events_at_id_idx", 40),
     ("SELECT id FROM events WHERE tenant IN (3, 5, 7) ORDER BY at DESC LIMIT 2", "events_tenant_at_idx", 6),
@@ -107,6 +109,42 @@ def test_the_row_executor_takes_a_join_that_the_engine_refuses():
     async def work(run):
         query = "SELECT count(x) FROM events e LEFT JOIN unnest(ARRAY[e.kind]) x ON x IN (SELECT size FROM details WHERE id < 3)"
         assert (await run(query)).splitlines()[1] == "1334"
+
+    in_database(work)
+
+
+IN_ENGINE = [
+    ("author = 7", "Keys of t", 5),
+    ("author = 7 OR ref = md5('900')", "Keys of t", 6),
+    ("ref = 'none'", "Keys of t", 0),
+    ("author = 7 AND e.id > 37", "Keys of t", 2),
+    ("tenant = 5 AND kind >= 0", "keys: all", 4000),
+]
+"""A condition on events, a part of the engine's plan, and the events that the engine reads."""
+
+
+def test_the_engine_reads_a_table_by_the_optimisers_path():
+    async def work(run):
+        # The row executor has no standard deviation, and the engine must scan `details`.
+        join = "SELECT e.id, e.note, (SELECT round(stddev(size)::numeric, 3) FROM details) FROM events e, details d WHERE size % 900 = 0"
+        for condition, part, count in IN_ENGINE:
+            query = f"{join} AND ({condition}) ORDER BY 1"
+            plan = await run(f"EXPLAIN (ANALYZE, COSTS OFF) {query}")
+            assert part in plan, plan
+            assert re.search(r"estimated: (\d+) rows? read", plan)[1] == str(count), plan
+            assert (await run(query)).splitlines() == (await run(f"SET executor = engine; {query}; RESET executor")).splitlines()[1:-1]
+        covered = await run("EXPLAIN ANALYZE SELECT count(DISTINCT at) FROM events WHERE tenant = 1")
+        assert "by index: events_tenant_at_idx" in covered, covered
+
+    in_database(work)
+
+
+def test_the_engine_sees_the_transactions_own_writes_through_found_keys():
+    async def work(run):
+        query = "SELECT sum(kind), max((SELECT stddev(size) FROM details)) > 0 FROM events, details WHERE author = 7 AND size = 1"
+        await run("BEGIN; UPDATE events SET author = 7, kind = 100 WHERE id = 1; DELETE FROM events WHERE id = 35")
+        assert "Keys of t" in await run(f"EXPLAIN ANALYZE {query}")
+        assert (await run(query)).splitlines()[1].startswith("103")
 
     in_database(work)
 

@@ -143,8 +143,8 @@ class BaseSource:
         """Whether a policy's sub-query reads it, which reads the present also in a statement about the past."""
         self.names: Names | None = None
         """Finds the users' objects in its indexes, if they have any."""
-        self.engine_index: int | None = None
-        """Id of the covering index that the engine reads in place of the table.  The optimiser sets it on a copy."""
+        self.index_id: int | None = None
+        """The covering index that the optimiser has chosen for the engine's scan."""
 
     @property
     def is_stored(self) -> bool:

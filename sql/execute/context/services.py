@@ -45,6 +45,7 @@ from dsdb.sql.functions.call_record import Call, CallRecord
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.schema.databases import CreateDatabaseStatement
 from dsdb.sql.parse.transfer.backups import BackupRequest
+from dsdb.sql.plan.engine.select import SelectPlan
 from dsdb.sql.plan.operators import EngineQuery
 from dsdb.sql.ports.cluster import ClusterSteering, ClusterView
 from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation, KeyParts, LockStrength, RowWait, StageRunner, Transaction
@@ -273,7 +274,7 @@ class Execution(msgspec.Struct, eq=False):
     """Messages for the client."""
     queue: StatementQueue | None = None
     """What the statement must still do at its end; None if no constraint or trigger has asked for anything."""
-    explain_stages: "Callable[[EngineQuery, Execution], Awaitable[Result]] | None" = None
+    explain_stages: "Callable[[EngineQuery, SelectPlan, Execution], Awaitable[Result]] | None" = None
     """Under EXPLAIN ANALYZE: runs the queries of the engine, and notes what they did."""
     written: set[int] = set()
     """Ids of the tables whose rows the statement has changed."""

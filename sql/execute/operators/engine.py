@@ -19,10 +19,10 @@ from dsdb.sql.execute.engine_queries.select import batches_of
 from dsdb.sql.execute.operators.engine_runs import gathered, row_parts, run_stages, run_strategy, table_of
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Consumer, Meter, OverBudgetError, Producer, Run, collect, give
-from dsdb.sql.plan.operators import Adaptive, EngineQuery, EngineStep
-from dsdb.sql.plan.tree.engine_parts import ENGINE_COST
+from dsdb.sql.plan.operators import Adaptive, EngineQuery, EngineStep, KeySearch
+from dsdb.sql.plan.tree.engine_parts import ENGINE_COST, ENGINE_KEY_COST
 from dsdb.sql.rows.client_tables import GivenTable
-from dsdb.sql.table.table_rows import Row
+from dsdb.sql.table.table_rows import Row, rows_of
 
 ENGINE_RUNS_MAX = 64
 """The row executor tries a query again after so many runs in the engine, at the latest."""
@@ -67,8 +67,9 @@ class Trials:
 
 async def engine_result(query: EngineQuery, run: Run, execution: Execution, compile_: Compile) -> Result:
     """Run a query in the engine.  If it fails on a sub-query that it may not need, the row executor decides."""
+    keys = {each.input_name: own for each in query.searches if (own := await _keys(each, run, compile_)) is not None}
     try:
-        return await run_stages(query, execution)
+        return await run_stages(query, execution, keys)
     except SqlError as error:
         if query.by_rows is None or not error.sqlstate.startswith(_OF_SUB_QUERIES):
             raise
@@ -80,6 +81,23 @@ async def engine_result(query: EngineQuery, run: Run, execution: Execution, comp
         rows: list[Row] = found if query.results else [()] * len(found)
         return Result(f"SELECT {len(rows)}", columns=query.results, rows=rows, row_count=len(rows))
     return Result("SELECT", columns=query.results, batches=batches_of(found), row_count=found.num_rows)
+
+
+async def _keys(search: KeySearch, run: Run, compile_: Compile) -> tuple[bytes, ...] | None:
+    """Return the ascending keys that a search finds; None if they are too many, or if a condition fails."""
+    trial = Run(run.execution, run.values, run.reader, Meter(search.budget, run.meter.is_heavy), run.shared, run.ctes)
+    try:
+        rows = await collect(compile_(search.plan), trial)
+        trial.meter.spend(int(len(rows) * ENGINE_KEY_COST))
+    except OverBudgetError:
+        return None
+    except SqlError as error:
+        # The engine raises it too, if the query needs the row.
+        if error.sqlstate.startswith(_OF_SUB_QUERIES):
+            return None
+        raise
+    places, key_of = list(map(search.plan.columns.index, search.key)), rows_of(search.table).key_of
+    return tuple(sorted([key_of([row[place] for place in places]) for row in rows]))
 
 
 def compile_engine_query(query: EngineQuery, compile_: Compile) -> Producer:

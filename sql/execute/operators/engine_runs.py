@@ -1,8 +1,10 @@
 """Runs the engine's part of a statement, and converts its result."""
 
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import ExitStack, aclosing
+from typing import TypeAlias
 
+import msgspec
 import pyarrow as pa
 import trio
 
@@ -13,7 +15,7 @@ from dsdb.sql.execute.engine.spool import SpoolPart
 from dsdb.sql.execute.engine_queries.query_inputs import ChangeInputs
 from dsdb.sql.execute.engine_queries.select import QueryRun
 from dsdb.sql.execute.operators.run import ALL, Collected, Producer, Run
-from dsdb.sql.plan.engine.select import SelectPlan
+from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.operators import EngineQuery
 from dsdb.sql.plan.runs.long_lists import scan_long_lists
@@ -30,19 +32,27 @@ PART_BYTES_MAX = 16 << 20
 PART_ROWS_MAX = 4_096
 """Rows of one part of a query's result, for callers that process the result in parts."""
 
+Keys: TypeAlias = Mapping[str, tuple[bytes, ...]]
+"""What the searches of a query have found, by input name (`LeafPlan.keys`)."""
 
-async def stages_of_run(query: EngineQuery, execution: Execution) -> SelectPlan:
+
+async def stages_of(query: EngineQuery, execution: Execution, keys: Keys) -> SelectPlan:
     """Return the stages of a query for this run.  Raises SqlErrors about a parameter's value."""
+
+    def by_keys(leaf: LeafPlan) -> LeafPlan:
+        return msgspec.structs.replace(leaf, keys=keys[leaf.input_name]) if leaf.input_name in keys and leaf.index is None else leaf
+
     mark_if_long(execution.text)
-    stages = await run_in_thread_if_heavy(query.stages)
-    return scan_long_lists(stages, execution.parameters, execution.services.statistics.of)
+    stages = scan_long_lists(await run_in_thread_if_heavy(query.stages), execution.parameters, execution.services.statistics.of)
+    return stages.with_leaves(by_keys, keeps_texts=True) if keys else stages
 
 
-async def run_stages(query: EngineQuery, execution: Execution) -> Result:
+async def run_stages(query: EngineQuery, execution: Execution, keys: Keys) -> Result:
     """Run a query in the engine."""
-    if execution.explain_stages is not None:
-        return await execution.explain_stages(query, execution)
-    return await run_strategy(await stages_of_run(query, execution), execution)
+    stages = await stages_of(query, execution, keys)
+    return await (
+        run_strategy(stages, execution) if execution.explain_stages is None else execution.explain_stages(query, stages, execution)
+    )
 
 
 async def run_strategy(

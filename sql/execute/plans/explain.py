@@ -14,11 +14,12 @@ from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.connection.result import Result
 from dsdb.sql.execute.context.services import Execution, Plan
 from dsdb.sql.execute.engine_queries.select import batches_of
-from dsdb.sql.execute.operators.engine_runs import run_strategy, stages_of_run, table_of
+from dsdb.sql.execute.operators.engine_runs import run_strategy, stages_of, table_of
 from dsdb.sql.execute.operators.run import ALL, begin_run
 from dsdb.sql.execute.plans.counting import CountingCompiler
 from dsdb.sql.execute.plans.query_plan import CompiledTree, QueryPlan
 from dsdb.sql.parse.session.explain_options import ExplainOptions
+from dsdb.sql.plan.engine.select import SelectPlan
 from dsdb.sql.plan.explain.formats import Counts, Node, json_text, text_of
 from dsdb.sql.plan.explain.nodes import Describer, Facts
 from dsdb.sql.plan.explain.report import QueryReport
@@ -90,7 +91,7 @@ class _Analysis:
         """Plan the stages of the queries that the engine would run at once, unless they depend on outer rows."""
         for query in _first_in_engine(self._tree.root):
             if not query.is_correlated:
-                await self._choose(query, execution)
+                await self._choose(query, await stages_of(query, execution, {}), execution)
 
     async def run(self, execution: Execution) -> float:
         """Run the tree.  Return the seconds that it took."""
@@ -107,15 +108,14 @@ class _Analysis:
             execution.explain_stages = None
         return time.perf_counter() - begun
 
-    async def _choose(self, query: EngineQuery, execution: Execution) -> Strategy:
+    async def _choose(self, query: EngineQuery, stages: SelectPlan, execution: Execution) -> Strategy:
         runner, statistics_of = execution.services.runner, execution.services.statistics.of
-        stages = await stages_of_run(query, execution)
         strategy = await choose_strategy(stages, execution.parameters, runner, statistics_of)
         self.stages[query] = await explain_stages(strategy, execution.parameters, runner, statistics_of)
         return strategy
 
-    async def _run_stages(self, query: EngineQuery, execution: Execution) -> Result:
-        strategy = await self._choose(query, execution)
+    async def _run_stages(self, query: EngineQuery, plan: SelectPlan, execution: Execution) -> Result:
+        strategy = await self._choose(query, plan, execution)
         stages, report, begun = self.stages[query], QueryReport(), time.perf_counter()
         result = await run_strategy(strategy.plan, execution, strategy, report)
         if query is self._tree.in_engine and not self._tree.adds_numbers:

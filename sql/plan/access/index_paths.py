@@ -85,10 +85,6 @@ class IndexPath(msgspec.Struct, frozen=True, kw_only=True):
         """Whether its expressions or its predicate call a user's function that is not inlined."""
         return not all(map(_is_immediate, [*self.predicate, *[expression for expression, _ in self.expressions]]))
 
-    def covers(self, needed: set[str]) -> bool:
-        """Tell whether its entries have some columns, and those of the conditions that its spans do not decide."""
-        return (needed | column_names(self.access.residual)).issubset(self.columns)
-
     def translated(self, node: Scalar) -> Scalar:
         """Return a bound expression with columns of the index in place of its expressions."""
         return _with_columns(node, self.expressions) if self.expressions else node

@@ -24,6 +24,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import conjuncts_of, disjuncts_of, mark
+from dsdb.sql.bind.rewriting import column_names
 from dsdb.sql.bind.scalars.inlining import row_maker
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import NumericOutOfRangeError
@@ -113,7 +114,9 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
         """Give the skipped column its values, of which one may be NULL."""
         found = tuple([NULL_VALUE if value is None else fixed_value(value) for value in values])
         equal = tuple([found if place == self.skipped else own for place, own in enumerate(self.equal)])
-        return msgspec.structs.replace(self, equal=equal, skipped=None)
+        return msgspec.structs.replace(
+            self, equal=equal, skipped=None, branches=tuple([each.with_skipped(values) for each in self.branches])
+        )
 
     def between(self, least: Datum, most: Datum, condition: exp.Expr) -> "KeyAccess":
         """Bound the last pinned column instead of pinning it.  condition: the one that pinned it, which then remains."""
@@ -267,19 +270,23 @@ def skipping_access(access: KeyAccess, columns: Mapping[str, int]) -> KeyAccess 
     key, pinned = rows_of(access.table).key_positions, len(access.equal)
     if access.next_position is None or access.table.primary.buckets or not all(map(is_one_value, access.equal)):
         return None
-    if not any(each.position in key[pinned + 1 : pinned + 2] for each in access.bounding):
+    behind = {name for name, position in columns.items() if position in key[pinned + 1 : pinned + 2]}
+    if behind.isdisjoint(column_names(access.residual)):
         return None
     conjuncts = [*[each for each in access.taken if not _among([each], access.residual)], *access.residual]
-    return _box(access.table, _read(conjuncts, access.table, columns), skipped=pinned)
+    found = _access(access.table, _read(conjuncts, access.table, columns), columns, 0, skipped=pinned)
+    return found if found.rank[1:] > (pinned + 1, 0) else None
 
 
 def _read(conjuncts: Sequence[exp.Expr], table: TableDescriptor, columns: Mapping[str, int]) -> list[_Conjunct]:
     return [_Conjunct(node, constraint_of(node, table, columns)) for node in conjuncts]
 
 
-def _access(table: TableDescriptor, conjuncts: Sequence[_Conjunct], columns: Mapping[str, int], depth: int) -> KeyAccess:
+def _access(
+    table: TableDescriptor, conjuncts: Sequence[_Conjunct], columns: Mapping[str, int], depth: int, skipped: int | None = None
+) -> KeyAccess:
     """Return the best of the access by all constraints, and those by the branches of one OR."""
-    best = plain = _box(table, conjuncts)
+    best = plain = _box(table, conjuncts, skipped)
     if plain.is_point or depth >= _DEPTH_MAX:
         return plain
     constrained = [each for each in conjuncts if each.constraint is not None]
@@ -287,7 +294,7 @@ def _access(table: TableDescriptor, conjuncts: Sequence[_Conjunct], columns: Map
         branches: list[KeyAccess] = []
         is_exact, count, alternatives = True, 0, _alternatives(node) if constraint is None else ()
         for own in alternatives:
-            branch = _access(table, [*constrained, *_read(own, table, columns)], columns, depth + 1)
+            branch = _access(table, [*constrained, *_read(own, table, columns)], columns, depth + 1, skipped)
             count += sum(math.prod(map(_count, each.equal)) for each in branch.branches or [branch])
             if count > SPANS_MAX or not (_among(own, branch.taken) and branch.rank >= plain.rank):
                 break

@@ -16,8 +16,7 @@ Invariants:
 - Each condition of the text stands in exactly one place: a leaf's spans, a leaf's query, or the gateway's query.
 - A plan holds no parameter's value: one plan serves every execution of its text.
 
-Not here: binding (`dsdb.sql.bind.queries`); the choice of a leaf's index (`tree.scans`); how a plan runs with given values
-(`strategy`).
+Not here: binding (`dsdb.sql.bind.queries`); how a plan runs with given values (`strategy`).
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -47,7 +46,8 @@ from dsdb.sql.plan.engine_rewrites.passes import rewrite_for_engine
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import NUMERIC
-from dsdb.storage.datum import Kind
+from dsdb.storage.datum import Datum, Kind
+from dsdb.storage.keys import Span, point_span
 
 
 class LeafPlan(msgspec.Struct, frozen=True, kw_only=True):
@@ -73,6 +73,8 @@ class LeafPlan(msgspec.Struct, frozen=True, kw_only=True):
     """All indexes that have all its rows."""
     index: IndexPath | None = None
     """The index that it reads in place of a table."""
+    keys: tuple[bytes, ...] | None = None
+    """In one run, the ascending keys of all rows that can match, if the row executor has found them."""
     positions: Mapping[str, int] = {}
     """Position of each column of the table, by engine name, also of those that it does not read."""
 
@@ -80,6 +82,13 @@ class LeafPlan(msgspec.Struct, frozen=True, kw_only=True):
     def has_volatile_filter(self) -> bool:
         """Whether its conditions may choose other rows each time."""
         return any(is_volatile(node) for condition in self.filters for node in walk(condition))
+
+    def spans(self, parameters: Sequence[Datum]) -> tuple[Span, ...]:
+        """Return what it reads.  Raises SqlErrors about a parameter's value."""
+        spans = self.access.spans(parameters)
+        if self.keys is None:
+            return spans
+        return tuple([point_span(key) for key in self.keys if any(span.start <= key < span.end for span in spans)])
 
     def is_numeric(self, position: int) -> bool:
         """Return whether a column is a DECIMAL without precision, which is stored as text."""
@@ -138,21 +147,25 @@ class SelectPlan(msgspec.Struct, frozen=True, kw_only=True):
     repartitioned: "Callable[[], SelectPlan | None] | None" = None
     """Of a plain plan: gives the one that repartitions rows for windows, groups or a sort, if there is one."""
 
-    def with_leaves(self, change: Callable[[LeafPlan], LeafPlan]) -> "SelectPlan":
-        """Return the plan, in all its forms, with other leaves that give the same rows."""
+    def with_leaves(self, change: Callable[[LeafPlan], LeafPlan], *, keeps_texts: bool) -> "SelectPlan":
+        """Return the plan, in all its forms, with other leaves that give the same rows.
 
-        def again(plan: SelectPlan | None) -> SelectPlan | None:
-            return None if plan is None else plan.with_leaves(change)
-
+        keeps_texts: the leaves have the same queries as before.
+        """
+        again = partial(_changed, change=change, keeps_texts=keeps_texts)
         broadcasts, repartitioned = self.broadcasts, self.repartitioned
         return msgspec.structs.replace(
             self,
             leaves=tuple(map(change, self.leaves)),
             plain=again(self.plain),
-            texts={},
+            texts=self.texts if keeps_texts else {},
             broadcasts=None if broadcasts is None else BroadcastPlans(lambda driver: again(broadcasts.by(driver))),
             repartitioned=None if repartitioned is None else lambda: again(repartitioned()),
         )
+
+
+def _changed(plan: SelectPlan | None, change: Callable[[LeafPlan], LeafPlan], *, keeps_texts: bool) -> SelectPlan | None:
+    return None if plan is None else plan.with_leaves(change, keeps_texts=keeps_texts)
 
 
 class BroadcastPlans:
@@ -260,15 +273,12 @@ def _leaf(source: BaseSource, used: set[str], outputs: tuple[Output, ...] | None
     used: names of the columns that the query needs, besides those of the leaf's filters; in_key_order: its rows must come so.
     """
     access = key_access(source.table, source.filters, source.positions)
-    leaf = _leaf_of(source, source.table, source.positions, access, used, outputs)
-    if not source.table.indexes or access.is_point:
-        return leaf
-    indexes = index_paths(source.table, source.filters, source.positions, source.names)
-    path = next((each for each in indexes if each.index.index_id == source.engine_index), None)
-    # The optimiser may have seen more conditions than the leaf has, and values that imply the predicate of a partial index.
-    if path is not None and path.is_narrowed and not in_key_order and path.covers(used.intersection(source.positions)):
-        leaf = msgspec.structs.replace(_leaf_of(source, path.access.table, path.columns, path.access, used, outputs), index=path)
-    return msgspec.structs.replace(leaf, indexes=tuple(indexes))
+    is_indexed = source.table.indexes and not access.is_point
+    indexes = index_paths(source.table, source.filters, source.positions, source.names) if is_indexed else []
+    path = next((each for each in indexes if each.index.index_id == source.index_id and not in_key_order), None)
+    if path is not None and used.intersection(source.positions) | column_names(path.access.residual) <= set(path.columns):
+        return msgspec.structs.replace(_leaf_of(source, path.access.table, path.columns, path.access, used, outputs), index=path)
+    return msgspec.structs.replace(_leaf_of(source, source.table, source.positions, access, used, outputs), indexes=tuple(indexes))
 
 
 def _leaf_of(

@@ -53,6 +53,8 @@ class LeafEstimate:
         most = access.count_prefixes(parameters) / self._total if access.is_point else 1.0
         self.rows_read = self._total * min(in_spans, most) if seen_rows is None else float(seen_rows)
         self.rows = min(self._selectivity.share(self._conditions) / max(in_spans, 1e-12), 1.0) * self.rows_read
+        if leaf.keys is not None:
+            self.is_known, self.rows_read, self.rows = True, float(len(leaf.keys)), float(len(leaf.keys))
         self.rows_given = min(self._given(), self.rows)
 
     @property

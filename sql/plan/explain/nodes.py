@@ -168,6 +168,9 @@ class Describer:
         node.stages = self._facts.stages.get(query, ())
         if not node.stages and (tables := [quoted_name(leaf.table.name) for leaf in query.stages().leaves]):
             node.details["Tables"] = tables
+        for search in query.searches:
+            node.children.append(self.node(search.plan, parameters))
+            node.children[-1].heading = f"Keys of {search.input_name}"
         return node
 
     def _adaptive(self, adaptive: ops.Adaptive, parameters: Parameters) -> Node:

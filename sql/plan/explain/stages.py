@@ -79,7 +79,7 @@ class StageLines(msgspec.Struct, kw_only=True):
     calls: tuple[str, ...] = ()
     """The calls that are computed on whole columns of its scan."""
     index: str | None = None
-    """The index that it reads, or that has found its keys."""
+    """The index that it reads."""
     unused: tuple[tuple[str, str], ...] = ()
     """Other indexes that fit the conditions, each with the reason why it is not used."""
     actual: list[str] = []
@@ -120,10 +120,7 @@ def _printed(query: Callable[[], str]) -> str:
 
 
 async def explain_stages(
-    strategy: Strategy,
-    parameters: Sequence[Datum],
-    runner: StageRunner,
-    statistics_of: StatisticsOf = nothing_known,
+    strategy: Strategy, parameters: Sequence[Datum], runner: StageRunner, statistics_of: StatisticsOf = nothing_known
 ) -> list[StageLines]:
     """Return the stages of a query, the gateway first.  Raises SqlErrors about a parameter's value, PortError."""
     plan = strategy.plan
@@ -141,9 +138,9 @@ async def explain_stages(
             nodes=placement,
             keys=_spelled_spans(leaf, spans),
             columns={name: leaf.table.columns[position].name for name, position in leaf.columns},
+            index=None if leaf.index is None else leaf.index.index.name,
+            unused=unusable_indexes(leaf.table, leaf.indexes, leaf.filters, leaf.positions),
         )
-        stage.index = None if leaf.index is None else leaf.index.index.name
-        stage.unused = unusable_indexes(leaf.table, leaf.indexes, leaf.filters, leaf.positions)
         estimate = estimate_leaf(leaf, parameters, statistics_of(leaf.table), runner.seen_rows(spans))
         rows_read = estimate.rows_read
         # Each node gives its own groups, or first rows.

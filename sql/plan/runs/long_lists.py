@@ -34,7 +34,7 @@ def scan_long_lists(query: SelectPlan, parameters: Sequence[Datum], statistics_o
     """Return the plan for one run.  Raises SqlErrors about a parameter's value."""
     if not any(type(value) is tuple and len(value) >= KEYS_MIN for value in parameters):
         return query
-    return query.with_leaves(lambda leaf: _scanning(leaf, parameters, statistics_of))
+    return query.with_leaves(lambda leaf: _scanning(leaf, parameters, statistics_of), keeps_texts=False)
 
 
 def _scanning(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: StatisticsOf) -> LeafPlan:

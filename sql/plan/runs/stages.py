@@ -81,7 +81,7 @@ def leaf_scan(leaf: LeafPlan, parameters: Sequence[Datum], *, limit: int | None 
     return rows_of(leaf.table).scan(
         [position for _, position in leaf.columns],
         [name for name, _ in leaf.columns],
-        spans=leaf.access.spans(parameters),
+        spans=leaf.spans(parameters),
         limit=limit,
         bounds=leaf.access.bounds(parameters),
     )

@@ -34,8 +34,8 @@ from dsdb.sql.plan.tree.groups import aggregated, ascending, windowed
 from dsdb.sql.plan.tree.joins import nested_loop, plan_from
 from dsdb.sql.plan.tree.results import finished, limited, rows_of
 from dsdb.sql.plan.tree.scalars import appended, filtered, projected
+from dsdb.sql.plan.tree.scans import key_columns
 from dsdb.sql.plan.tree.scope import ALL_ROWS, NoOrderError, Order, Request, Scope
-from dsdb.sql.table import table_rows
 from dsdb.sql.types.sql_type import BIGINT, BOOL
 
 LATE_FETCH_COST_MIN = 400.0
@@ -159,8 +159,7 @@ def _fetching_late(select: Select, scope: Scope, request: Request) -> list[Opera
     source, order = planning.sources[item.name], written_order(select)
     if any(map(has_volatile, [*order, *request.conditions, *source.conditions()])):
         return []
-    names = {position: name for name, position in source.positions.items()}
-    key = [column(names[at], source.table.columns[at].type, nullable=False) for at in table_rows.rows_of(source.table).key_positions]
+    key = [column(name, source.table.columns[source.positions[name]].type, nullable=False) for name in key_columns(source)]
     found = [planning.new_column(type_of(part)) for part in key]
     keys = Select(tuple(map(Output, [each.name for each in found], key)), item, order=order, limit=select.limit, offset=select.offset)
     first = _plan_clauses(keys, scope, request._replace(columns=frozenset(column_names([*key, *order, *request.conditions]))))

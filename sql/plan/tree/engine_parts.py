@@ -1,12 +1,17 @@
 """Makes the engine's operator for a part of a query, and decides whether the row executor tries that part first.
 
+The engine reads each table by the path that is cheapest for the table's own conditions (`scans.own_read`):
+
+    few rows by the primary key or a covering index     it scans these spans
+    few rows by another index                           the row executor finds their keys (`KeySearch`)
+    many rows                                           it scans the table
+
 Invariants:
 - The stages of a part are planned only when it runs or is explained, because most parts with an `Adaptive` never need them.
 """
 
 import math
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from functools import cache, partial
 
@@ -27,6 +32,7 @@ from dsdb.sql.plan.operators import (
     EngineQuery,
     EngineStep,
     Estimate,
+    KeySearch,
     NestedLoop,
     Operator,
     ProjectSet,
@@ -39,8 +45,8 @@ from dsdb.sql.plan.operators import (
     walk_plan,
 )
 from dsdb.sql.plan.tree.scalars import is_immediate, projected
-from dsdb.sql.plan.tree.scans import plan_scan
-from dsdb.sql.plan.tree.scope import EngineOnlyError, Executor, Request, Scope
+from dsdb.sql.plan.tree.scans import WHOLE_TABLE_COST, key_columns, own_read
+from dsdb.sql.plan.tree.scope import EngineOnlyError, Executor, OwnRead, Request, Scope
 from dsdb.sql.rows.client_tables import given_descriptor
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import BOOL
@@ -52,6 +58,8 @@ ENGINE_PAIRS = 100
 """The engine reads so many values, or compares so many pairs of rows, at the cost of one row in the row executor."""
 ENGINE_ROW_COST = 1.0
 """Cost of taking a row from the engine."""
+ENGINE_KEY_COST = 30.0
+"""Cost of a row that the engine reads by its key."""
 SEARCHED_ROWS = 50
 """The engine looks into the texts or arrays of so many rows at the cost of one.  If it calls Python for that, each row costs one."""
 UNCOUNTED_ROWS = 100_000
@@ -80,17 +88,33 @@ def engine_query(query: Query, scope: Scope, estimate: Estimate, columns: Sequen
     names = query.columns
     if columns is None:
         columns = [ResultColumn(name, scope.planning.types.get(name, BOOL)) for name in names]
-    stages, is_correlated = cache(partial(_stages, query, scope, tuple(columns))), scope.count > scope.planning.parameter_count
-    return EngineQuery(columns=names, estimate=estimate, results=tuple(columns), stages=stages, is_correlated=is_correlated)
+    planning, is_correlated = scope.planning, scope.count > scope.planning.parameter_count
+    sources = [planning.sources[name] for name in sorted({table.name for table in find_relations(query, TableInput)})]
+    indexed = [each for each in sources if each.is_stored and each.table.indexes and each.conditions() and planning.options.uses_indexes]
+    reads = [(source, own_read(source, scope)) for source in indexed]
+    index_ids = {source.input_name: read.in_engine.index_id for source, read in reads if read.in_engine.index_id is not None}
+    # A query of one table runs in the engine because its rows are many.
+    may_search = len(sources) > 1 and planning.options.executor is Executor.AUTO
+    return EngineQuery(
+        columns=names,
+        estimate=estimate,
+        results=tuple(columns),
+        stages=cache(partial(_stages, query, scope, tuple(columns), index_ids)),
+        is_correlated=is_correlated,
+        searches=tuple([search for source, read in reads if may_search and (search := _key_search(source, read)) is not None]),
+    )
 
 
-def choose_indexes(query: Query, scope: Scope) -> None:
-    """Choose the engine's paths to the tables of a query that the row executor has given up on before it planned them all."""
-    for table in find_relations(query, TableInput):
-        source = scope.planning.sources[table.name]
-        if source.is_stored and source.table.indexes and table.name not in scope.planning.engine_paths:
-            with suppress(EngineOnlyError):
-                plan_scan(source, msgspec.structs.replace(scope, is_trial=True), Request())
+def _key_search(source: BaseSource, read: OwnRead) -> KeySearch | None:
+    """Return the search for a table's keys if it costs less than the engine's scan."""
+    plan, budget = read.plan, read.in_engine.cells / ENGINE_CELLS + WHOLE_TABLE_COST
+    is_engines_path = (
+        isinstance(plan, Scan) and not (plan.search or plan.access.skipped is not None) and (plan.is_covering or not plan.index)
+    )
+    if is_engines_path or plan.estimate.cost + plan.estimate.rows * ENGINE_KEY_COST > budget:
+        return None
+    # EXPLAIN ANALYZE counts the copy apart from the plan of the row executor.
+    return KeySearch(source.input_name, source.table, msgspec.structs.replace(plan), key_columns(source), int(budget))
 
 
 def engine_step(source: Operator, outputs: Mapping[str, exp.Expr], scope: Scope, group: tuple[GroupElement, ...] = ()) -> EngineStep:
@@ -124,7 +148,7 @@ def engine_step(source: Operator, outputs: Mapping[str, exp.Expr], scope: Scope,
     return EngineStep(columns=step.columns, estimate=step.estimate, source=rows, inputs=inputs, stages=step.stages)
 
 
-def _stages(query: Query, scope: Scope, columns: tuple[ResultColumn, ...]) -> SelectPlan:
+def _stages(query: Query, scope: Scope, columns: tuple[ResultColumn, ...], index_ids: Mapping[str, int]) -> SelectPlan:
     def passed(node: exp.Expr) -> exp.Expr | None:
         return parameter(scope.outer[node.name], type_of(node)) if isinstance(node, exp.Column) and node.name in scope.outer else None
 
@@ -132,7 +156,7 @@ def _stages(query: Query, scope: Scope, columns: tuple[ResultColumn, ...]) -> Se
     named = {table.name for table in find_relations(tree, TableInput)}
     sources = [source.copy() for name, source in scope.planning.sources.items() if name in named]
     for source in sources:
-        _, source.engine_index = scope.planning.engine_paths.get(source.input_name, (0.0, None))
+        source.index_id = index_ids.get(source.input_name)
     if isinstance(tree, Select) and isinstance(tree.first, TableInput) and not tree.joins and tree.where:
         # Conditions that an outer plan has added can narrow the spans of the only table.
         table = [source for source in sources if source.input_name == tree.first.name and source.is_stored]

@@ -46,7 +46,7 @@ from dsdb.sql.plan.operators import (
 from dsdb.sql.plan.rewrites.rules import rewrite
 from dsdb.sql.plan.tree.blocks import plan_block
 from dsdb.sql.plan.tree.effects import plan_calls_last, plan_locking
-from dsdb.sql.plan.tree.engine_parts import UNKNOWN, adaptive, as_query, choose_indexes, engine_query
+from dsdb.sql.plan.tree.engine_parts import UNKNOWN, adaptive, as_query, engine_query
 from dsdb.sql.plan.tree.expansions import plan_expansion
 from dsdb.sql.plan.tree.results import distinct
 from dsdb.sql.plan.tree.scalars import appended, filtered, plan_scalar, projected, with_scalars
@@ -107,7 +107,6 @@ def plan_query(node: Query | Item, scope: Scope, request: Request, columns: tupl
     except EngineOnlyError:
         if request.order:
             raise NoOrderError from None
-        choose_indexes(query, scope)
         return filtered(in_engine(UNKNOWN, lambda: as_in_engine(_by_rows(node, scope.with_any_executor(), request))), kept, scope)
     by_rows = trial if scope.planning.options.executor is Executor.ROWS else as_in_engine(trial)
     return filtered(adaptive(by_rows, in_engine(trial.estimate, lambda: by_rows), scope), kept, scope)

@@ -1,4 +1,4 @@
-"""Chooses how the row executor reads one table, whichever way costs least, and whether the engine reads a covering index instead.
+"""Chooses how the row executor reads one table, whichever way costs least.
 
     one scan             of the primary key or an index, perhaps skipping over a leading column of few values
     a union of scans     a = 1 OR b = 2     ─▶   the rows with a = 1, then those with b = 2 for which a = 1 is not true
@@ -44,7 +44,7 @@ from dsdb.sql.plan.access.spans import KeyAccess, key_access, skipping_access
 from dsdb.sql.plan.estimates.selectivity import ROWS_DEFAULT, Selectivity
 from dsdb.sql.plan.operators import EngineWork, Estimate, Operator, Scan, Values
 from dsdb.sql.plan.tree.scalars import appended, filtered, is_immediate, plan_scalar, projected
-from dsdb.sql.plan.tree.scope import EngineOnlyError, NoOrderError, Request, Scope
+from dsdb.sql.plan.tree.scope import WHOLE, EngineOnlyError, NoOrderError, OwnRead, Request, Scope
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import BOOL
 
@@ -78,7 +78,25 @@ def plan_scan(source: BaseSource, scope: Scope, request: Request) -> Operator:
         return Values(columns=tuple(source.positions), estimate=Estimate(0.0, 0.0, is_single=True), rows=())
     awaited = [each for each in conditions if not is_immediate(each)]
     immediate = [plan_scalar(each, source.positions, scope) for each in conditions if is_immediate(each)]
-    return filtered(_TableReads(source, scope, request, awaited).cheapest(immediate), awaited, scope)
+    reads = _TableReads(source, scope, request, awaited)
+    plan = reads.cheapest(immediate)
+    if not (request.conditions or request.order or request.columns or awaited) and all(_is_own(each, source) for each in conditions):
+        scope.planning.own_reads.setdefault(source.input_name, OwnRead(plan, reads.in_engine))
+    return filtered(plan, awaited, scope)
+
+
+def own_read(source: BaseSource, scope: Scope) -> OwnRead:
+    """Plan at least the rows of a stored table that satisfy its filters, whatever the query around it."""
+    known = scope.planning.own_reads
+    if source.input_name not in known:
+        reads = _TableReads(source, scope, WHOLE, ())
+        plan = reads.cheapest([plan_scalar(each, source.positions, scope) for each in source.conditions() if _is_own(each, source)])
+        known[source.input_name] = OwnRead(plan, reads.in_engine)
+    return known[source.input_name]
+
+
+def _is_own(condition: exp.Expr, source: BaseSource) -> bool:
+    return is_immediate(condition) and not has_volatile(condition) and column_names([condition]) <= source.positions.keys()
 
 
 def may_match_index(condition: exp.Expr, scope: Scope) -> bool:
@@ -109,6 +127,8 @@ class _TableReads:
         self._source, self._scope, self._request, self._awaited = source, scope, request, awaited
         used = scope.planning.used if request.columns is None else request.columns
         self._needed = {name for name in source.positions if name in used} | column_names(awaited).intersection(source.positions)
+        self.in_engine = EngineWork(0.0, 0.0)
+        """The engine's scan in place of the cheapest plan."""
 
     @cached_property
     def _selectivity(self) -> Selectivity:
@@ -121,6 +141,7 @@ class _TableReads:
         if access.is_point and (access.is_single or not order):
             return self._by_keys(access)
         scans, rows = self._scans(conditions, order, access)
+        self.in_engine = scans[0].in_engine if scans else self.in_engine
         plans: list[Operator] = [*scans]
         if not scans or min(map(self._rank, scans))[0] > UNION_COST_MIN:
             plans += self._unions(conditions, rows)
@@ -149,10 +170,10 @@ class _TableReads:
     def _scans(
         self, conditions: Sequence[exp.Expr], order: Sequence[exp.Expr], access: KeyAccess | None = None
     ) -> tuple[list[Scan], float]:
-        """Return the scans that give an order, and the rows that pass the conditions.  access: by the primary key; None in a union."""
+        """Return the scans that give an order, and the rows that pass the conditions."""
         source, planning = self._source, self._scope.planning
         table, positions = source.table, source.positions
-        is_whole, access = access is not None, access or key_access(table, conditions, positions)
+        access = access or key_access(table, conditions, positions)
         indexes, search = list[IndexPath](), None
         if planning.options.uses_indexes and table.indexes:
             indexed = [plan_scalar(each, positions, self._scope) for each in self._awaited if may_match_index(each, self._scope)]
@@ -161,7 +182,7 @@ class _TableReads:
         paths = [*self._paths(access, None), *[path for index in indexes for path in self._paths(index.access, index)]]
         rows = min(self._selectivity.rows * self._selectivity.share(conditions), *[path.read for path in paths])
         rows = rows if any(map(_is_correlated, conditions)) else max(rows, 1.0)
-        work, scans = self._engine_work(paths, conditions, is_whole=is_whole), []
+        work, scans = self._engine_work(paths, conditions), []
         for path in paths:
             if order and not path.access.is_single:
                 if (found := _order_of(path, order, positions)) is not None:
@@ -197,32 +218,19 @@ class _TableReads:
         return _Path(access, index, spans, spans if access.is_point else selectivity.rows * selectivity.share_of_spans(access))
 
     def _is_covering(self, path: _Path) -> bool:
-        return path.index is not None and path.index.covers(self._needed)
+        return path.index is not None and (self._needed | column_names(path.access.residual)).issubset(path.index.columns)
 
-    def _engine_work(self, paths: Sequence[_Path], conditions: Sequence[exp.Expr], *, is_whole: bool = True) -> EngineWork:
-        """The engine scans the table or a covering index once.  It compares each outer row with all rows that equalities leave.
-
-        is_whole: the conditions are not those of one part of a union, so the engine can take the path with the fewest rows.
-        """
-        planning, name, total = self._scope.planning, self._source.input_name, self._selectivity.rows
-        needed = planning.used.intersection(self._source.positions)
-        usable = [self._for_all_outer_rows(path) for path in paths if not path.skips and (path.index is None or path.index.covers(needed))]
-        best = min([path for path in usable if path.index is None or path.index.is_narrowed], key=lambda path: (path.read, not path.index))
-        read = min(total, best.read)
-        if is_whole and (name not in planning.engine_paths or read < planning.engine_paths[name][0]):
-            planning.engine_paths[name] = read, None if best.index is None else best.index.index.index_id
+    def _engine_work(self, paths: Sequence[_Path], conditions: Sequence[exp.Expr]) -> EngineWork:
+        """The engine scans the table or a covering index once.  It compares each outer row with all rows that equalities leave."""
+        usable = [path for path in paths if path.index is None or (self._is_covering(path) and path.index.is_narrowed)]
+        usable = [path for path in usable if not path.skips and not any(map(_is_correlated, path.access.taken))]
+        total, best = self._selectivity.rows, min(usable, key=lambda path: (path.read, path.index is None), default=None)
+        read, index = (total, None) if best is None else (min(total, best.read), best.index)
         joining = [each for each in conditions if isinstance(each, exp.EQ) or not _is_correlated(each)]
         pairs = total * self._selectivity.share(joining) if any(map(_is_correlated, conditions)) else 0.0
-        return EngineWork(read * max(len(self._needed | column_names(conditions)), 1), pairs)
-
-    def _for_all_outer_rows(self, path: _Path) -> _Path:
-        """Return the path by the same key without the conditions on outer rows."""
-        if not any(map(_is_correlated, path.access.taken)):
-            return path
-        index, own = path.index, [each for each in path.access.taken if not _is_correlated(each)]
-        access = key_access(path.access.table, own, self._source.positions if index is None else index.columns)
-        selectivity = self._scope.planning.selectivity(self._source, index)
-        return self._path(access, index and msgspec.structs.replace(index, access=access), selectivity)
+        return EngineWork(
+            read * max(len(self._needed | column_names(conditions)), 1), pairs, None if index is None else index.index.index_id
+        )
 
     def _scan(self, path: _Path, order: KeyOrder | None, rows: float, work: EngineWork) -> Scan:
         source, access, index, is_covering = self._source, path.access, path.index, self._is_covering(path)
@@ -320,13 +328,20 @@ class _TableReads:
     ) -> list[Operator]:
         """Return the plan that combines a narrowed scan for each pair of conditions and order, if all have one."""
         table, positions, sources = self._source.table, self._source.positions, []
-        outputs = [(name, column(name, table.columns[positions[name]].type, nullable=True)) for name in sorted(self._needed)]
+        names = sorted(self._needed.union(key_columns(self._source)))
+        outputs = [(name, column(name, table.columns[positions[name]].type, nullable=True)) for name in names]
         for conditions, own_order in parts:
             if not (scans := list(filter(_is_narrowed, self._scans(conditions, own_order)[0]))):
                 return []
             sources.append(projected(min(scans, key=self._rank), outputs, self._scope))
         plan = appended(sources, order, self._scope)
         return [msgspec.structs.replace(plan, estimate=plan.estimate._replace(rows=min(rows, plan.estimate.rows)))]
+
+
+def key_columns(source: BaseSource) -> tuple[str, ...]:
+    """Return the engine names of a table's primary key."""
+    names = {position: name for name, position in source.positions.items()}
+    return tuple([names[position] for position in rows_of(source.table).key_positions])
 
 
 def _order_of(path: _Path, order: Sequence[exp.Expr], positions: dict[str, int]) -> KeyOrder | None:

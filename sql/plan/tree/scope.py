@@ -27,7 +27,7 @@ from dsdb.sql.plan.access.index_paths import IndexPath
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.estimates.index_statistics import index_statistics
 from dsdb.sql.plan.estimates.selectivity import Selectivity, StatisticsOf, distinct_left
-from dsdb.sql.plan.operators import Arguments, Operator
+from dsdb.sql.plan.operators import Arguments, EngineWork, Operator
 from dsdb.sql.plan.tree.recursions import needs_lazy_steps
 from dsdb.sql.ports.transactions import RowWait
 from dsdb.sql.statistics.table import TableStatistics
@@ -93,6 +93,13 @@ WHOLE = Request()
 """Asks for all rows, in any order."""
 
 
+class OwnRead(NamedTuple):
+    """The cheapest plan for a table's own conditions, and the engine's scan in its place."""
+
+    plan: Operator
+    in_engine: EngineWork
+
+
 class NoOrderError(Exception):
     """No index gives the order of a request."""
 
@@ -123,8 +130,6 @@ class Planning:
         """The highest number of a parameter."""
         self.statistics: dict[int, tuple[TableDescriptor, TableStatistics | None]] = {}
         """Those that the plan rests on, by table id."""
-        self.engine_paths: dict[str, tuple[float, int | None]] = {}
-        """For each table, by input name: the rows that the engine would read, and the id of the covering index that has them."""
         self.write_count = 0
         """The number of writes."""
         self.written_tables: list[int] = []
@@ -137,6 +142,8 @@ class Planning:
         """The names of the recursive queries that only the row executor may run."""
         self.counts: dict[int, tuple[exp.Expr, float]] = {}
         """Cache of the values of LIMITs and OFFSETs, by the ids of their scalars."""
+        self.own_reads: dict[str, OwnRead] = {}
+        """Cache, by input name."""
         self._origins: dict[str, str] = {}
         """For each column that only renames another, the name of that."""
         self._selectivities: dict[tuple[str, int], Selectivity] = {}
@@ -178,6 +185,7 @@ class Planning:
         """Drop what only the search needed.  The plan keeps this object, for the stages of the engine."""
         self.assumptions.finish()
         self._selectivities.clear()
+        self.own_reads.clear()
 
     def scope(self) -> "Scope":
         """Return the scope of the outermost query."""
@@ -204,23 +212,28 @@ class Planning:
             self._selectivities[key] = found
         return self._selectivities[key]
 
-    def _stored_column(self, name: str) -> tuple[Selectivity, int] | None:
+    def _stored_column(self, name: str) -> tuple[BaseSource, int] | None:
         while name in self._origins:
             name = self._origins[name]
         source = next((each for each in self.sources.values() if name in each.positions and each.is_stored), None)
-        return None if source is None else (self.selectivity(source), source.table.columns[source.positions[name]].column_id)
+        return None if source is None else (source, source.table.columns[source.positions[name]].column_id)
 
     def distinct(self, name: str) -> float | None:
         """Return how many distinct values a column has in its whole table; None if unknown."""
         found = self._stored_column(name)
-        return found and found[0].distinct(found[1])
+        return found and self.selectivity(found[0]).distinct(found[1])
 
     def groups(self, keys: Sequence[exp.Expr], rows: float) -> float:
         """Return how many combinations of some keys' values there are among some rows."""
         groups = 1.0
         for name in sorted(column_names(keys)) if rows > 1 else ():
             found, distinct = self._stored_column(name), self.distinct(name)
-            groups *= math.sqrt(rows) if found is None or distinct is None else distinct_left(distinct, rows, found[0].rows)
+            if found is None or distinct is None:
+                groups *= math.sqrt(rows)
+            else:
+                # A join may repeat the rows that pass the table's own conditions.
+                own = self.own_reads.get(found[0].input_name)
+                groups *= distinct_left(distinct, min(rows, own.plan.estimate.rows) if own else rows, self.selectivity(found[0]).rows)
         return min(max(groups, 1.0), rows)
 
     def column(self, name: str) -> exp.Expr:
