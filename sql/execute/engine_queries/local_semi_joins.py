@@ -39,8 +39,10 @@ from dsdb.storage.columnar.scans.engine_scan import SELECTED
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import array_to_datums, arrow_type
 
-LARGE_ROWS_MIN = 400_000
+LARGE_ROWS_MIN = 1_000_000
 """The engine joins fewer rows in about the time that it takes to find the keys."""
+THREAD_ROWS_MIN = 400_000
+"""Rows that one thread filters, at least."""
 FEW_ROWS_MAX = 200
 """Testing so many rows one by one takes less time than a query in the engine."""
 PASSING_SHARE_MAX = 0.4
@@ -79,7 +81,9 @@ async def reduce_scans(
         edges = [edge for edge in edges if edge.target != name]
         useful = _leading_to({other for other in waiting if tables[other].num_rows >= LARGE_ROWS_MIN}, edges)
         own = [edge for edge in edges if edge.source == name and edge.target in useful]
-        if own and tables[name].num_rows <= KEYS_MAX:
+        # Most rows find a partner in a whole table, and its keys take long to collect.
+        is_whole = not filters and not leaves[name].filters and not leaves[name].access.is_narrowed
+        if own and tables[name].num_rows <= (LARGE_ROWS_MIN if is_whole else KEYS_MAX):
             keys = await _keys(leaves[name], tables[name], sorted({edge.source_column for edge in own}), parameters, engine)
             for target, found in await trio.to_thread.run_sync(_strict_filters, keys, own, tables):
                 waiting[target].append(found)
@@ -88,7 +92,7 @@ async def reduce_scans(
 
 async def _filtered(table: pa.Table, filters: Sequence[_Filter], threads_max: int) -> pa.Table:
     """Filter parts of a table in parallel.  The result keeps the table's place in the statement's memory."""
-    size = max(math.ceil(table.num_rows / threads_max), LARGE_ROWS_MIN)
+    size = max(math.ceil(table.num_rows / threads_max), THREAD_ROWS_MIN)
     begins = range(0, max(table.num_rows, 1), size)
     keys = [(each.column, each.keys) for each in filters]
     parts: dict[int, outcome.Outcome[pa.Table]] = {}
