@@ -5,7 +5,7 @@ from functools import partial
 from dsdb.sql.functions.arrays.engine import guarded
 from dsdb.sql.functions.arrays.texts import engine_array_to_text, engine_text_to_array
 from dsdb.sql.functions.casts import CAST_UDFS
-from dsdb.sql.functions.json.engine import number_of_part
+from dsdb.sql.functions.json.engine import by_integer, number_of_part
 from dsdb.sql.functions.rows.general import ENGINE_ROW_CASTS
 from dsdb.sql.functions.short_decimals import of_fixed
 from dsdb.sql.types.engine_operands import once
@@ -24,6 +24,10 @@ def engine_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool =
     """
     if target.name in (TypeName.DECIMAL, TypeName.DOUBLE) and (number := number_of_part(text)) is not None:
         return f"coalesce({engine_cast(number, NUMERIC, target)}, {engine_cast(str(text), source, target, explicit=explicit)})"
+    if target.name in (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT):
+        of_others = partial(engine_cast, source=source, target=target, explicit=explicit)
+        if (integer := by_integer(text, engine_type(target), str, of_others)) is not None:
+            return integer
     if source != target and (source.element or source).modifier is not None:
         source = source.evaluated
     item = target.element or target

@@ -10,6 +10,7 @@ Invariants:
 - A function that the engine lacks is computed here if all arguments are constants.  Otherwise it is rejected (0A000).
 """
 
+import re
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from decimal import Decimal
@@ -70,7 +71,7 @@ from dsdb.sql.functions.decimals import (
     sum_aggregate_type,
 )
 from dsdb.sql.functions.domains import TESTED_ITEMS
-from dsdb.sql.functions.json.engine import needed_text
+from dsdb.sql.functions.json.engine import by_integer, needed_text
 from dsdb.sql.functions.short_decimals import engine_plain_call
 from dsdb.sql.functions.sort_keys import engine_equality_key, engine_first_of_keys, engine_sort_key
 from dsdb.sql.parse.dialect.nodes import COMPARISONS, SYMBOLS
@@ -414,9 +415,27 @@ def _render_parameter(node: exp.Expr) -> str:
     return f"CAST(${PARAMETER.of(node)} AS {engine_type(type_of(node))})"
 
 
+_SHORT_INTEGER = re.compile("-?[0-9]{1,18}")
+
+
 def _render_comparison(node: exp.Expr) -> str:
+    if (quick := _render_json_integer(node)) is not None:
+        return quick
     one, other = _comparable(node.this, node.expression, key=_key_for(type(node)))
     return f"({one} {SYMBOLS[type(node)]} {other})"
+
+
+def _render_json_integer(node: exp.Expr) -> str | None:
+    """Print the order of a part of a JSONB and a constant integer, so that integers need no keys.  None for other comparisons."""
+    if _key_for(type(node)) is not engine_sort_key or call_of(node.this) not in _JSON_PARTS or not is_constant(node.expression):
+        return None
+    type_, symbol, bound = type_of(node.this), SYMBOLS[type(node)], str(constant_of(node.expression))
+    if not type_.is_json or not _SHORT_INTEGER.fullmatch(bound):
+        return None
+    key = engine_sort_key(render(node.expression), type_)
+    return by_integer(
+        render(node.this), "BIGINT", f"{{}} {symbol} {bound}".format, lambda part: f"{engine_sort_key(part, type_)} {symbol} {key}"
+    )
 
 
 def _key_for(comparison: type[exp.Expr]) -> Callable[[str, SqlType], str]:

@@ -53,19 +53,21 @@ SHORT_MACROS = (
     f"""short_number(a) AS invoke(lambda x:
         CAST(x >> 4 AS DECIMAL(19,0)) * CAST(1 / short_power(x & 15) AS DECIMAL({SCALE_MAX + 1},{SCALE_MAX})), a)""",
     # A number's first group of four digits, plus 20,000 times its position.  Zero has neither.
-    """short_lead(a) AS invoke(lambda d, s: CASE WHEN d = 0 THEN 0 WHEN d < 1e12 THEN invoke(lambda digits, scale, w:
-        w * 20000 + CAST(floor(digits * 1000 / pow(10, scale + 4 * w + 3)) AS BIGINT),
-        d, s, (CAST(floor(log10(d + 0.5)) AS BIGINT) - s) >> 2) END, abs(short_digits(a)), a & 15)""",
+    """short_lead(a) AS invoke(lambda v, x: CASE WHEN v >= 1 AND v < 1e4 THEN floor(v)
+        WHEN v >= 1e12 THEN NULL WHEN v >= 1e8 THEN floor(v / 1e8) + 40000 WHEN v >= 1e4 THEN floor(v / 1e4) + 20000
+        WHEN v >= 1e-4 THEN floor(abs(short_digits(x)) * 1e4 / short_power(x & 15)) - 20000
+        WHEN v >= 1e-8 THEN floor(abs(short_digits(x)) * 1e8 / short_power(x & 15)) - 40000
+        WHEN v = 0 THEN 0 END, abs(short_value(a)), a)""",
     # The scale of `decimals.quotient`, if that is 12, 16 or 20.
     """short_quotient_scale(a, b) AS invoke(lambda w: CASE WHEN w BETWEEN -1 AND 1 THEN 16 - 4 * w END,
-        CAST(floor((short_lead(a) - short_lead(b) - 0.5) / 20000e0) AS BIGINT))""",
-    # A long division of integers in two steps, the last of which finds ten digits and rounds.
+        CAST(floor((short_lead(a) - short_lead(b) - 0.5e0) / 20000e0) AS BIGINT))""",
+    # A long division by a positive integer in two steps, the last of which finds ten digits and rounds.  All parts have the sign of n.
     """short_long_division(n, d, q) AS invoke(lambda whole, r, divisor, unit:
-        CAST(whole AS HUGEINT) * 100000000000000000000
-        + (CAST(r // divisor AS HUGEINT) * 10000000000 + (r % divisor * 10000000000 + divisor // 2) // divisor) * unit,
+        (CAST(whole AS HUGEINT) * 10000000000 + r // divisor * unit) * 10000000000
+        + (r % divisor * 10000000000 + sign(r) * (divisor >> 1)) // divisor * unit,
         n // d, n % d * CAST(short_power(q - 10) AS BIGINT), d, CAST(short_power(20 - q) AS BIGINT))""",
     """short_quotient(a, b, scale) AS invoke(lambda n, d, q: CASE WHEN abs(n) < 1e15 AND abs(d) BETWEEN 1 AND 9e8 THEN
-        CAST(short_long_division(CAST(abs(n) AS BIGINT), CAST(abs(d) AS BIGINT), q) * sign(n * d) AS DECIMAL(38,0))
+        CAST(invoke(lambda i, j, k: short_long_division(i, j, k), CAST(n * sign(d) AS BIGINT), CAST(abs(d) AS BIGINT), q) AS DECIMAL(38,0))
         * CAST('1e-20' AS DECIMAL(21,20)) END,
         short_digits(a) * short_power(greatest((b & 15) - (a & 15), 0)), short_digits(b) * short_power(greatest((a & 15) - (b & 15), 0)),
         scale)""",

@@ -112,6 +112,7 @@ def test_plain_decimals() -> None:
 def test_sums_of_quotients() -> None:
     chance = random.Random(2)
     texts = [f"{chance.randrange(-(10 ** (at % 9)), 10 ** (at % 13))}e-{at % 5}" for at in range(60)]
+    texts += ["9999.99999999", "99999999.9999", "100000000", "-0.9999999999", "0.00009999", "0.00000001", "-0.000000009", "-7"]
 
     async def main() -> None:
         async with _compared(*_table("n", "numeric", [*texts, "0", "1", "3", "9999", "10000", "0.0001", "2097152", None])) as compare:
@@ -151,6 +152,11 @@ def test_jsonb() -> None:
                 "SELECT v, v ? 'a', v ? 'b', v ?| '{x,0,a}', v ?& '{a,b}', v -> 'a' ? 'a', '[1]' <@ v, v['a']['0'] FROM j ORDER BY id"
             )
             await compare("SELECT v, jsonb_typeof(v), v -> 'a' = '1.0', v -> 'a' > '0.05', rank() OVER (ORDER BY v) FROM j ORDER BY id")
+            await compare("SELECT v, v -> 'a' > '1', v -> 'a' <= '-120', v -> 0 >= '0', v #> '{b,a}' < '100' FROM j ORDER BY id")
+            await compare("SELECT v, (v -> 'a')::int FROM j WHERE v -> 'a' BETWEEN '-1000' AND '1000' ORDER BY id")
+            await compare("SELECT v, (v ->> 'a')::smallint FROM j WHERE v ->> 'a' IN ('1', '-120') OR v ->> 'a' IS NULL ORDER BY id")
+            for wrong in ("(v -> 'a')::int", "(v ->> 'a')::bigint"):
+                await compare(f"""SELECT count({wrong}) FROM j WHERE v -> 'a' IN ('"1"', '1.0')""", fails=True)
             await compare("SELECT v, v = '[1, 2.0]', v <> '{}', v IN (SELECT v -> 'a' FROM j) FROM j ORDER BY id")
             await compare("SELECT v, jsonb_extract_path_text(v, 'a', '0') FROM j ORDER BY id")
             await compare("SELECT min(id), count(*) FROM j GROUP BY v -> 'a' ORDER BY 1")

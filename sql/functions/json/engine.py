@@ -74,7 +74,8 @@ StepsOf: TypeAlias = Callable[[str], Sequence[Step | None]]
 class _Part(str):
     """A printed part of a document, which also knows where it is.  An operator on it extends the path."""
 
-    __slots__ = ("document", "steps")
+    __slots__ = ("as_text", "document", "steps")
+    as_text: bool
     document: str
     steps: Sequence[Step]
 
@@ -126,10 +127,28 @@ def part(steps_of: StepsOf, document: str, place: str, *, as_text: bool = False,
         return _exact(document, steps, as_text=as_text)
     if isinstance(document, _Part):
         steps, document = [*document.steps, *steps], document.document
-    extract = "json_extract_string({}, '{}')".format if as_text else _extracted
-    made = _Part(once(lambda whole: once(partial(_mended, steps, as_text), whole, extract(whole, _path(steps))), document))
-    made.document, made.steps = document, steps
+    made = _Part(_with_found(document, steps, as_text, partial(_mended, steps, as_text)))
+    made.document, made.steps, made.as_text = document, steps, as_text
     return made
+
+
+def _with_found(document: str, steps: Sequence[Step], as_text: bool, printed: Callable[[str, str], str]) -> str:
+    """Print a function of a document and of the engine's text of its part, which parses the document once."""
+    extract = "json_extract_string({}, '{}')".format if as_text else _extracted
+    return once(lambda whole: once(printed, whole, extract(whole, _path(steps))), document)
+
+
+def by_integer(text: str, engine_type: str, of_integer: Callable[[str], str], of_part: Callable[[str], str]) -> str | None:
+    """Print a function of a part, with a quick form for the parts that are integers of a type.  None for SQL that is no part."""
+    if not isinstance(text, _Part):
+        return None
+
+    def printed(whole: str, found: str) -> str:
+        # The engine's cast also takes fractions and other spellings.
+        number = once("CASE WHEN CAST({0} AS VARCHAR) = {1} THEN {0} END".format, f"TRY_CAST({found} AS {engine_type})", found)
+        return f"coalesce({of_integer(number)}, {of_part(_mended(text.steps, text.as_text, whole, found))})"
+
+    return _with_found(text.document, text.steps, text.as_text, printed)
 
 
 def part_as_text(text: str) -> str | None:
