@@ -130,6 +130,8 @@ class QueryPrinter(NamedTuple):
                 return f"({self.query(item.query)}) AS {item.name}"
             case Expansion():
                 return f"({self._expansion(item)}) AS {item.name}"
+            case ValuesList(rows=()):
+                return f"(SELECT {', '.join([render_constant(None, type_) for type_ in item.types])} WHERE FALSE) AS {_alias(item)}"
             case ValuesList():
                 rows = _values(map(self.value, row) for row in item.rows) if item.table is None else _evaluated(item, item.table)
                 return f"({rows}) AS {_alias(item)}"

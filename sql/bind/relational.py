@@ -405,7 +405,7 @@ class ParameterTable(NamedTuple):
 
 @dataclass(frozen=True, eq=False)
 class ValuesList(_Node):
-    """Rows of scalars.  A value that its column can hold may have another type.
+    """Rows of scalars, perhaps none.  A value that its column can hold may have another type.
 
     table: the only row is evaluated for each row of this.  It names the columns by `Var`s, because a `Column` is one of an outer query.
     """

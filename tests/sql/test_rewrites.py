@@ -15,11 +15,18 @@ CREATE INDEX ON users (tenant); CREATE INDEX ON posts (tenant); CREATE INDEX ON 
 INSERT INTO users SELECT g, nullif(g % 4, 0), 'u' || g, nullif(g % 3, 0) = 1, CASE g % 3 WHEN 0 THEN 1.0 WHEN 1 THEN 1.00 END
     FROM generate_series(1, 20) g;
 INSERT INTO posts SELECT g, nullif(g % 4, 0), nullif(g % 25, 0), g % 5 FROM generate_series(1, 60) g;
+CREATE TABLE tasks (id int PRIMARY KEY, owner int, size int NOT NULL, state text);
+CREATE INDEX ON tasks (owner) WHERE owner IS NOT NULL; CREATE INDEX ON tasks (size);
+INSERT INTO tasks SELECT g, CASE WHEN g % 10 = 0 THEN g / 10 END, g / 3, CASE g % 3 WHEN 0 THEN 'open' WHEN 1 THEN 'done' END
+    FROM generate_series(1, 40) g;
 CREATE VIEW signed AS SELECT p.*, u.name FROM posts p LEFT JOIN users u ON u.id = p.author;
 CREATE VIEW totals AS SELECT author, count(*) AS n FROM posts GROUP BY author;
 CREATE VIEW ranked AS SELECT id, author, stars, rank() OVER (PARTITION BY author ORDER BY id) AS place FROM posts;
 CREATE VIEW names AS SELECT id, name FROM users UNION ALL SELECT id, 'post' FROM posts;
 """
+
+LISTS = ("RULES", "RULES_AFTERWARDS")
+NAMES = list(dict.fromkeys(rule.__name__ for order in LISTS for rule in getattr(rules, order)))
 
 EFFECTS = [
     ("inline_common_tables", "rows", "WITH w AS (SELECT * FROM posts) SELECT stars FROM w WHERE id = 3", "Index Cond: (id = 3)"),
@@ -28,6 +35,48 @@ EFFECTS = [
         "rows",
         "SELECT p.id FROM posts p, LATERAL (SELECT * FROM users WHERE id = p.author) u WHERE u.name = 'u3'",
         "using posts_author_idx",
+    ),
+    (
+        "inline_common_tables",
+        "rows",
+        "WITH w AS NOT MATERIALIZED (SELECT * FROM posts) SELECT b.stars FROM w a JOIN w b ON b.id = a.author WHERE a.id = 3",
+        "Index Cond: (id = 3)",
+    ),
+    ("join_compared_rows", "rows", "SELECT id FROM posts WHERE (id, tenant) = (SELECT id, tenant FROM users WHERE name = 'u3')", "(id = "),
+    (
+        "merge_sub_queries",
+        "rows",
+        "SELECT p.id, n FROM posts p LEFT JOIN LATERAL (SELECT name, upper(name) AS n FROM users WHERE id = p.author) u ON true "
+        "WHERE length('x') = 2 OR u.name = 'u3'",
+        "using posts_author_idx",
+    ),
+    (
+        "merge_sub_queries",
+        "rows",
+        "SELECT p.id, t.id FROM tasks t RIGHT JOIN posts p ON t.id = p.id, "
+        "LATERAL (SELECT * FROM users WHERE id = p.author AND name = 'u3') u",
+        "using posts_author_idx",
+    ),
+    ("rule_out_contradictions", "rows", "SELECT id FROM posts WHERE stars = 1 AND stars = 2", "One-Time Filter: false"),
+    ("rule_out_contradictions", "rows", "SELECT id FROM posts WHERE stars < 3 AND 3 <= stars", "One-Time Filter: false"),
+    ("rule_out_contradictions", "rows", "SELECT id FROM users WHERE score IS NULL AND score > 0", "One-Time Filter: false"),
+    ("rule_out_contradictions", "rows", "SELECT id FROM tasks WHERE state = 'open' AND (state IN ('a', 'b') OR id = 3)", "Cond: (id = 3)"),
+    ("limit_numbered_rows", "rows", "SELECT * FROM (SELECT id, row_number() OVER (ORDER BY id DESC) n FROM posts) s WHERE n < 4", "Limit"),
+    ("limit_numbered_rows", "rows", "SELECT * FROM (SELECT id, rank() OVER (ORDER BY size) n FROM tasks) s WHERE n <= 4", "Cond: (size <="),
+    (
+        "remove_unused_clauses",
+        "rows",
+        "SELECT id FROM posts p WHERE EXISTS (SELECT DISTINCT tenant FROM users WHERE id = author AND name = 'u3' ORDER BY 1 LIMIT 5)",
+        "using posts_author_idx",
+    ),
+    ("imply_not_null", "engine", "SELECT t.id FROM users u JOIN tasks t ON t.owner = u.id", "tasks_owner_idx"),
+    ("imply_not_null", "engine", "SELECT name FROM users WHERE id IN (SELECT owner FROM tasks)", "tasks_owner_idx"),
+    ("push_filters", "engine", "SELECT n FROM totals WHERE (author = 3 AND n > 1) OR (author = 4 AND n > 9)", "posts_author_idx"),
+    (
+        "push_filters",
+        "engine",
+        "SELECT author FROM posts GROUP BY author HAVING author = 3 OR (author = 4 AND count(*) > 9)",
+        "posts_author_idx",
     ),
     ("fold_known_values", "rows", "SELECT name FROM users WHERE length('x') = 2 OR id = 3", "Index Cond: (id = 3)"),
     ("fold_known_values", "rows", "SELECT name FROM users WHERE id = coalesce(length('x'), id)", "Index Cond"),
@@ -86,6 +135,66 @@ TRAPS = [
     "WITH w AS (SELECT id FROM users WHERE id < 3) SELECT a.id, b.id FROM w a, w b WHERE a.id = 1",
     "SELECT id FROM users WHERE (id, tenant) IN (SELECT author, tenant FROM posts) OR NOT (id, tenant) IN (SELECT author, 1 FROM posts)",
     "SELECT id FROM users WHERE (SELECT max(stars) FROM (SELECT * FROM posts) p WHERE author = users.id) BETWEEN 2 AND 3",
+    # Contradictions, and conditions that only look like them.
+    "SELECT id FROM posts WHERE stars <= 3 AND stars >= 3 AND stars <> 2 AND stars IN (1, NULL, 3)",
+    "SELECT id FROM users WHERE score = 1.0 AND score = 1.00 AND score = 1",
+    "SELECT id FROM posts WHERE NOT (author = 1 AND author = 2)",
+    "SELECT id, author = 1 AND author = 2 FROM posts WHERE (author = 1 AND author = 2) IS NULL",
+    "SELECT id FROM posts WHERE (stars = 0 OR 10 / stars > 3) AND stars > 0",
+    "SELECT count(*), max(stars) FROM posts WHERE id = 1 AND id = 2",
+    "SELECT u.id, n FROM users u, (SELECT count(*) AS n FROM posts WHERE id = 1 AND id = 2) s",
+    "SELECT u.id, n FROM users u, (SELECT count(*) AS n FROM posts WHERE id = 1 AND id = 2 GROUP BY ROLLUP (tenant)) s",
+    "SELECT u.id, p.id FROM users u LEFT JOIN posts p ON p.id = 1 AND p.id = 2",
+    "SELECT u.id, t.id FROM users u JOIN posts p ON p.id = 1 AND p.id = 2 RIGHT JOIN tasks t ON t.id = p.id",
+    "SELECT u.id, p.id FROM users u FULL JOIN posts p ON p.id = u.id AND u.id = 1 AND u.id = 2",
+    "SELECT u.id FROM users u LEFT JOIN posts p ON p.author = u.id AND p.stars = 1 WHERE p.stars IS NULL OR u.id = 1",
+    "SELECT tenant FROM posts WHERE tenant = 1 GROUP BY ROLLUP (tenant) HAVING tenant IS NULL",
+    "SELECT u.id FROM users u JOIN (SELECT id FROM posts EXCEPT SELECT id FROM tasks WHERE id < 1 AND id > 1) s ON s.id = u.id",
+    "SELECT * FROM (SELECT id, score FROM users WHERE id > 18 UNION ALL SELECT id, score FROM users WHERE id < 3) s WHERE id < 9",
+    "SELECT id, (SELECT count(*) FROM posts WHERE author = u.id AND stars = 1 AND stars = 2) FROM users u",
+    "SELECT id FROM users WHERE tenant NOT IN (SELECT tenant FROM posts WHERE id = 1 AND id = 2)",
+    # Clauses that EXISTS and IN need.
+    "SELECT id FROM users u WHERE EXISTS (SELECT FROM posts WHERE author = u.id LIMIT 0)",
+    "SELECT id FROM users u WHERE EXISTS (SELECT DISTINCT stars FROM posts WHERE author = u.id OFFSET 1)",
+    "SELECT id FROM users u WHERE EXISTS (SELECT max(id) FROM posts WHERE author = u.id + 9 LIMIT 1)",
+    "SELECT id FROM users u WHERE EXISTS (SELECT FROM posts WHERE author = u.id + 9 ORDER BY max(id))",
+    "SELECT id FROM users u WHERE EXISTS (SELECT stars, count(*) FROM posts WHERE author = u.id + 9 GROUP BY stars)",
+    "SELECT id FROM users u WHERE NOT EXISTS (SELECT stars FROM posts WHERE author = u.id GROUP BY stars HAVING count(*) > 2 LIMIT 1)",
+    "SELECT id FROM users u WHERE EXISTS (SELECT count(*) FROM posts WHERE author = u.id HAVING count(*) < 3)",
+    "SELECT id FROM users u WHERE EXISTS (SELECT generate_series(9, id) FROM posts WHERE id = u.id ORDER BY 1)",
+    "SELECT id FROM users WHERE id IN (SELECT DISTINCT ON (stars) id FROM posts ORDER BY stars, id)",
+    "SELECT id FROM users WHERE id > ALL (SELECT id FROM posts ORDER BY id LIMIT 17)",
+    # Numbered rows.
+    "SELECT * FROM (SELECT id, row_number() OVER (ORDER BY id) n, count(*) OVER () FROM posts) s WHERE n <= 2",
+    "SELECT * FROM (SELECT id, row_number() OVER (ORDER BY id) n, rank() OVER (ORDER BY id DESC) r FROM posts) s WHERE n <= 2",
+    "SELECT * FROM (SELECT id, row_number() OVER (ORDER BY author DESC, id) n FROM posts WHERE stars < 4) s WHERE n BETWEEN 2 AND 4",
+    "SELECT * FROM (SELECT row_number() OVER () n FROM posts) s WHERE n = 2",
+    "SELECT * FROM (SELECT id, row_number() OVER (ORDER BY id) n FROM posts) s WHERE n <= -1",
+    "SELECT * FROM (SELECT id, rank() OVER (ORDER BY size DESC) n FROM tasks WHERE state IS NOT NULL) s WHERE n <= 4",
+    "SELECT * FROM (SELECT id, dense_rank() OVER (ORDER BY size) n FROM tasks) s WHERE 3 > n",
+    "SELECT * FROM (SELECT id, rank() OVER (ORDER BY size, id) n FROM tasks WHERE id < 3) s WHERE n <= 9",
+    "SELECT * FROM (SELECT id, rank() OVER (ORDER BY owner) n FROM tasks) s WHERE n <= 5",
+    "SELECT u.id, n FROM users u LEFT JOIN (SELECT id, row_number() OVER (ORDER BY id DESC) n FROM users) s ON s.id = u.id AND n <= 2",
+    # Copies of queries.
+    "WITH v AS NOT MATERIALIZED (SELECT * FROM totals), w AS NOT MATERIALIZED (SELECT a.author, b.n FROM v a JOIN v b USING (author)) "
+    "SELECT * FROM w WHERE author = 1 UNION ALL SELECT * FROM w WHERE author = 2",
+    "WITH w AS NOT MATERIALIZED (WITH i AS (SELECT id FROM users WHERE id < 4) SELECT a.id, g, x, (SELECT max(id) FROM i WHERE id < a.id) "
+    "FROM i a, generate_series(1, a.id) g, (VALUES (1), (2)) v (x)) SELECT * FROM w a JOIN w b ON b.id = a.id + 1 WHERE a.id = 1",
+    "SELECT id, (WITH w AS NOT MATERIALIZED (SELECT id FROM posts WHERE author = u.id) SELECT count(*) FROM w a, w b) FROM users u",
+    "WITH w AS NOT MATERIALIZED (SELECT id, random() AS r FROM users) SELECT count(*) FROM w a JOIN w b USING (id, r)",
+    "SELECT id FROM posts WHERE (author, id) > (SELECT author, id FROM posts WHERE id = 23)",
+    "SELECT id FROM posts WHERE (author, id) <> (SELECT author, id FROM posts WHERE id = 0)",
+    "SELECT u.id FROM users u LEFT JOIN posts p ON p.id = u.id WHERE (p.stars, u.tenant) = (SELECT max(stars), min(tenant) FROM posts)",
+    # NULLs that a partial index lacks.
+    "SELECT t.id FROM tasks t LEFT JOIN users u ON u.id = t.owner",
+    "SELECT t.id, u.id FROM tasks t JOIN users u ON u.id = coalesce(t.owner, 1)",
+    "SELECT id FROM users WHERE id NOT IN (SELECT owner FROM tasks)",
+    "SELECT id, id IN (SELECT owner FROM tasks) FROM users",
+    # Parts of an OR, and LATERAL.
+    "SELECT * FROM totals WHERE author = 3 OR n = 2",
+    "SELECT id, place FROM ranked WHERE (author = 3 AND stars = 3) OR (author IS NULL AND place = 2)",
+    "SELECT u.id, k FROM users u LEFT JOIN LATERAL (SELECT coalesce(stars, 0) + u.id AS k FROM posts WHERE id = u.id * 9) p ON true",
+    "SELECT DISTINCT k FROM users u, LATERAL (SELECT stars + u.tenant AS k FROM posts WHERE author = u.id) p ORDER BY k DESC LIMIT 3",
 ]
 
 
@@ -99,9 +208,9 @@ async def outputs(executor, statements):
 
 
 def without(monkeypatch, name):
-    kept = [rule for rule in rules.RULES if rule.__name__ != name]
-    assert len(kept) == len(rules.RULES) - 1
-    monkeypatch.setattr(rules, "RULES", kept)
+    assert name in NAMES
+    for order in LISTS:
+        monkeypatch.setattr(rules, order, [rule for rule in getattr(rules, order) if rule.__name__ != name])
 
 
 @pytest.mark.parametrize(("name", "executor", "query", "part"), EFFECTS, ids=[each[0] for each in EFFECTS])
@@ -114,10 +223,53 @@ def test_a_rule_changes_the_plan(name, executor, query, part, monkeypatch):
     assert part not in plan
 
 
-def test_an_unused_join_is_not_read(monkeypatch):
-    assert "users" not in trio.run(outputs, "rows", ["EXPLAIN SELECT stars FROM signed"])[0]
-    without(monkeypatch, "remove_unused_joins")
-    assert "users" in trio.run(outputs, "rows", ["EXPLAIN SELECT stars FROM signed"])[0]
+@pytest.mark.parametrize(
+    ("name", "query"),
+    [
+        ("remove_unused_joins", "SELECT stars FROM signed"),
+        ("remove_empty_joins", "SELECT name FROM users JOIN (SELECT * FROM totals WHERE author = 1) t ON n = id WHERE author = 2"),
+        ("remove_empty_joins", "SELECT id FROM posts UNION ALL SELECT id FROM users WHERE id < 1 AND id > 1"),
+    ],
+)
+def test_a_table_is_not_read(name, query, monkeypatch):
+    assert "users" not in trio.run(outputs, "engine", [f"EXPLAIN {query}"])[0]
+    without(monkeypatch, name)
+    assert "users" in trio.run(outputs, "engine", [f"EXPLAIN {query}"])[0]
+
+
+def test_a_contradiction_holds_only_for_its_parameters():
+    prepare = "PREPARE counted AS SELECT count(*) FROM posts WHERE stars >= $1 AND stars <= $2 AND (stars = $3 OR id = 7)"
+    runs = [f"EXECUTE counted({values})" for values in ("3, 1, 2", "1, 3, 4", "1, 3, 3", "NULL, 3, 3", "2, 2, 0", "3, 1, 2")]
+    found = trio.run(outputs, "auto", [prepare, *runs])[1:]
+    assert [int(each.splitlines()[-2]) for each in found] == [0, 1, 13, 0, 1, 0]
+
+
+def test_a_bound_of_numbered_rows_may_become_negative_or_null():
+    prepare = "PREPARE counted AS SELECT count(*) FROM (SELECT row_number() OVER (ORDER BY id) AS n FROM posts) s WHERE n <= $1"
+    found = trio.run(outputs, "auto", [prepare, *[f"EXECUTE counted({value})" for value in (2, -1, "NULL", 0, 99)]])[1:]
+    assert [int(each.splitlines()[-2]) for each in found] == [2, 0, 0, 0, 60]
+
+
+@pytest.mark.parametrize("executor", ["rows", "engine"])
+def test_a_row_is_not_compared_with_several(executor):
+    [found] = trio.run(outputs, executor, ["SELECT id FROM posts WHERE (id, stars) = (SELECT id, 99 FROM users)"])
+    assert "21000" in found
+
+
+def test_a_chain_of_copied_queries_stays_small():
+    chain = [f"w{at + 1} AS NOT MATERIALIZED (SELECT a.id FROM w{at} a JOIN w{at} b USING (id))" for at in range(20)]
+    [plan] = trio.run(outputs, "rows", [f"EXPLAIN WITH w0 AS (SELECT id FROM users), {', '.join(chain)} SELECT * FROM w20"])
+    assert plan.startswith("QUERY PLAN")
+    assert len(plan.splitlines()) < 1_000
+
+
+def test_writes_with_contradictions_change_nothing():
+    writes = [
+        "UPDATE posts SET stars = 9 WHERE id = 1 AND id = 2 RETURNING id",
+        "DELETE FROM posts USING users WHERE users.id = author AND name = 'u1' AND name = 'u2'",
+        "INSERT INTO tasks SELECT id + 99, 1, 1 FROM posts WHERE id < 0 AND id > 0",
+    ]
+    assert [each.splitlines()[-1] for each in trio.run(outputs, "auto", writes)] == ["UPDATE 0", "DELETE 0", "INSERT 0 0"]
 
 
 def answers(executor):
@@ -129,7 +281,8 @@ def answers(executor):
 @pytest.fixture(scope="module")
 def expected():
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(rules, "RULES", ())
+        for order in LISTS:
+            patch.setattr(rules, order, ())
         return answers("rows")
 
 
@@ -139,7 +292,7 @@ def test_the_rules_change_no_answer(executor, expected):
 
 
 @pytest.mark.parametrize("executor", ["rows", pytest.param("engine", marks=pytest.mark.long)])
-@pytest.mark.parametrize("name", [rule.__name__ for rule in rules.RULES])
+@pytest.mark.parametrize("name", NAMES)
 def test_any_rule_may_be_left_out(name, executor, expected, monkeypatch):
     without(monkeypatch, name)
     assert answers(executor) == expected

@@ -59,7 +59,7 @@ class ExplainPlan:
                 seconds = await analysis.run(execution)
             else:
                 await analysis.plan_stages(execution)
-            facts = Facts(inner.query.names, analysis.stages, analysis.counts, execution.services.runner.node_id)
+            facts = Facts(tree.names, analysis.stages, analysis.counts, execution.services.runner.node_id)
             describer = Describer(facts, has_costs=options.has_costs)
             node = describer.node(tree.root, execution.parameters[: -len(STATEMENT_VALUES)])
             stages = list(node.stages) or await self._row_stages(tree.root, node, describer, execution)

@@ -61,7 +61,7 @@ class CompiledTree:
     """The operators of a query, ready to run.  Its root is the engine's, or the row executor's, or tries the one before the other."""
 
     def __init__(self, query: WholeQuery, options: Options) -> None:
-        self.root, self.statistics, self.assumptions = plan_tree(query, options)
+        self.root, self.statistics, self.assumptions, self.names = plan_tree(query, options)
         root = without_numbers(self.root)
         self.adds_numbers = root is not self.root
         self.trials = Trials(root, compile_operator) if isinstance(root, Adaptive) else None

@@ -102,6 +102,9 @@ class Selectivity:
         """Return the share of the rows that pass all of some conditions.  of_spans: a pattern counts only by its beginning."""
         tests = list(map(self._tested, conditions))
         tests = [each._replace(passing=None) if of_spans and each.is_pattern else each for each in tests]
+        # The share of a join's equality already leaves out the NULLs.
+        not_null = [Constraint(each.constraint.position) for each in tests if each.constraint and each.is_joining]
+        tests = [each for each in tests if each.constraint not in not_null]
         sampled, unsampled, joining = 1.0, 1.0, [1.0]
         for group in _by_interval(tests):
             if all(each.passing is not None for each in group):

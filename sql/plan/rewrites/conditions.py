@@ -1,6 +1,6 @@
 """The rules that simplify conditions where they stand."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 from sqlglot import exp
@@ -23,8 +23,8 @@ from dsdb.sql.bind.bound import (
     type_of,
 )
 from dsdb.sql.bind.queries.group_by import is_same
-from dsdb.sql.bind.relational import Relational, Select, SubQuery, TableInput, own_nodes
-from dsdb.sql.bind.rewriting import column_names, has_query, has_volatile, reads_session, rewritten
+from dsdb.sql.bind.relational import Relational, Select, SubQuery, TableInput
+from dsdb.sql.bind.rewriting import column_names, has_query, has_volatile, rewritten
 from dsdb.sql.bind.scalars.conditions import negated
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.parse.trees import copy_of
@@ -70,18 +70,11 @@ def _decided(operands: Sequence[exp.Expr], context: Context, *, decisive: bool) 
     return kept
 
 
-def _is_known(node: exp.Expr, context: Context) -> bool:
-    nodes = own_nodes(node)
-    if exp.Column in map(type, nodes) or (context.has_effects and any(map(reads_session, nodes))):
-        return False
-    return context.assumptions.knows(node)
-
-
 def _folded(condition: exp.Expr, context: Context) -> exp.Expr:
     def fold(node: exp.Expr) -> exp.Expr | None:
         if has_value(node) or isinstance(node, SubQuery | exp.Column):
             return node
-        if is_typed(node) and type_of(node) == BOOL and _is_known(node, context):
+        if is_typed(node) and type_of(node) == BOOL and context.knows(node):
             value = compile_scalar(node, {})
             # The tuple tells NULL from a failure.
             found = context.assumptions.observe(lambda parameters: (value((), parameters),))
@@ -108,7 +101,7 @@ def _folded(condition: exp.Expr, context: Context) -> exp.Expr:
 def _of_case(node: exp.Expr, context: Context) -> exp.Expr | None:
     """Return what is left of a CASE whose first condition is known; None for another."""
     (when, value), *others = branches_of(node)
-    if not (has_value(when) or _is_known(when, context)) or not has_value(when := _folded(when, context)):
+    if not (has_value(when) or context.knows(when)) or not has_value(when := _folded(when, context)):
         return None
     if constant_of(when):
         return value
@@ -119,7 +112,7 @@ def _of_case(node: exp.Expr, context: Context) -> exp.Expr | None:
 def _of_coalesce(node: exp.Expr, context: Context) -> exp.Expr | None:
     """Return the operand that a COALESCE of a known value and a column gives; None for another."""
     first, *others = arguments_of(node)
-    if len(others) != 1 or not _is_known(first, context) or _is_known(node, context):
+    if len(others) != 1 or not context.knows(first) or context.knows(node):
         return None
     value = compile_scalar(first, {})
     is_null = context.assumptions.observe(lambda parameters: value((), parameters) is None)
@@ -183,6 +176,19 @@ def _derived(condition: exp.Expr, items: Sequence[frozenset[str]]) -> Iterator[e
         # An OR of one item alone would only be repeated.
         if sum(map(len, own)) < count and all(own) and not all(any(part is known for known in common) for part in own[0]):
             yield balanced(exp.Or, [side for branch in own if (side := conjunction(list(map(copy_of, branch)))) is not None])
+
+
+def weakened(condition: exp.Expr, is_usable: Callable[[exp.Expr], bool]) -> exp.Expr | None:
+    """Return the OR of the usable conjuncts of each branch of an OR, which follows from it; None if a branch has none."""
+    if not 2 <= len(branches := disjuncts_of(condition)) <= BRANCHES_MAX:
+        return None
+    kept = []
+    for branch in branches:
+        parts = [part if _is_plain(part) and is_usable(part) else weakened(part, is_usable) for part in conjuncts_of(branch)]
+        if (side := conjunction([copy_of(part) for part in parts if part is not None])) is None:
+            return None
+        kept.append(side)
+    return balanced(exp.Or, kept)
 
 
 def _is_plain(part: exp.Expr) -> bool:

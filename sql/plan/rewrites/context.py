@@ -1,7 +1,8 @@
 """What the rules know about their statement, and the ways in which they replace the conditions of a node."""
 
+import itertools
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import cached_property
 from typing import TypeAlias
@@ -11,8 +12,8 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import conjunction, conjuncts_of, constant, type_of
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.relational import Block, Item, Relational, Select, TableInput
-from dsdb.sql.bind.rewriting import columns_in, find_relations
+from dsdb.sql.bind.relational import Block, CommonTable, Item, JoinSide, Relational, Select, TableInput, own_nodes
+from dsdb.sql.bind.rewriting import columns_in, find_relations, reads_session
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.types.sql_type import BOOL, SqlType
 
@@ -33,6 +34,9 @@ class Context:
         """Whether it may change the session while it runs."""
         self.materialised: set[str] = set()
         """The queries of WITH that have effects or volatile calls, also through others."""
+        self.names = query.names
+        """What the statement calls its columns and its queries of WITH, for EXPLAIN."""
+        self._numbers = itertools.count(1)
 
     @cached_property
     def types(self) -> dict[str, SqlType]:
@@ -43,6 +47,31 @@ class Context:
     @cached_property
     def _uses(self) -> Counter[str]:
         return Counter(each.name for each in find_relations(self._tree, TableInput))
+
+    @cached_property
+    def recursions(self) -> set[str]:
+        """The names of the recursive queries of WITH."""
+        return {cte.name for cte in find_relations(self._tree, CommonTable) if cte.recursion}
+
+    def new_name(self, word: str) -> str:
+        """Return an engine name for something that a rule adds."""
+        return f"{word}{next(self._numbers)}"
+
+    def renamed(self, old: Iterable[str]) -> dict[str, str]:
+        """Return a new engine name for each of some.  All that is known about the old name holds for the new one."""
+        suffix = self.new_name("copy")
+        names = {name: name + suffix for name in old}
+        self.types.update({new: self.types[name] for name, new in names.items() if name in self.types})
+        self._uses.update({new: self._uses[name] for name, new in names.items()})
+        self.names = {**self.names, **{new: self.names[name] for name, new in names.items() if name in self.names}}
+        return names
+
+    def knows(self, node: exp.Expr) -> bool:
+        """Tell whether a scalar has one value in the whole run, which a rule may compute."""
+        nodes = own_nodes(node)
+        if exp.Column in map(type, nodes) or (self.has_effects and any(map(reads_session, nodes))):
+            return False
+        return self.assumptions.knows(node)
 
     def filterable(self, item: Item) -> BaseSource | None:
         """Return the table of an item if it may take further filters: it is stored, and the tree has no second copy of the item."""
@@ -62,6 +91,19 @@ class Context:
         # HAVING also makes a query grouped.
         where, having = changed(node.where, change), node.having and (changed(node.having, change) or constant(True, BOOL))
         return node if where is node.where and having is node.having else replace(node, where=where, having=having)
+
+
+def preserved_items(select: Select) -> list[Item]:
+    """Return the items that no outer join extends by NULLs."""
+    sides = [JoinSide.INNER, *[join.side for join in select.joins]]
+    last = max([at for at, side in enumerate(sides) if side.extends_left], default=0)
+    return [item for item, side in zip(select.items[last:], sides[last:]) if not side.extends_right]
+
+
+def group_columns(select: Select) -> set[str]:
+    """Return the keys of a GROUP BY without grouping sets."""
+    keys = [key.name for key in select.group if isinstance(key, exp.Column)]
+    return set(keys) if len(keys) == len(select.group) else set()
 
 
 def changed(condition: exp.Expr | None, change: Change) -> exp.Expr | None:

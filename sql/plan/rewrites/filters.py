@@ -6,7 +6,7 @@ from functools import partial
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column_for, column_of, conjunction, conjuncts_of, has_value, mark, type_of
+from dsdb.sql.bind.bound import column, column_for, column_of, conjunction, conjuncts_of, has_value, mark, null_test, type_of
 from dsdb.sql.bind.call_clauses import partition_of
 from dsdb.sql.bind.implication import rejects_null
 from dsdb.sql.bind.queries.barriers import is_barrier
@@ -14,7 +14,7 @@ from dsdb.sql.bind.queries.from_clause import push_down
 from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.queries.outer_aggregates import is_grouped
 from dsdb.sql.bind.queries.row_security import is_harmless
-from dsdb.sql.bind.relational import Compound, Derived, Item, Join, JoinSide, Query, Relational, Select, TableInput, own_nodes
+from dsdb.sql.bind.relational import Compound, Derived, Item, Join, JoinSide, Quantified, Query, Relational, Select, TableInput, own_nodes
 from dsdb.sql.bind.rewriting import (
     column_names,
     columns_in,
@@ -26,8 +26,12 @@ from dsdb.sql.bind.rewriting import (
     with_columns,
 )
 from dsdb.sql.bind.scalars.calls import contains_aggregate
-from dsdb.sql.parse.trees import copy_of
-from dsdb.sql.plan.rewrites.context import Context, changed
+from dsdb.sql.bind.scalars.conditions import negated
+from dsdb.sql.bind.stored.reading import stored_tree
+from dsdb.sql.catalog.stored.texts import Use
+from dsdb.sql.parse.trees import copy_of, find_all
+from dsdb.sql.plan.rewrites.conditions import weakened
+from dsdb.sql.plan.rewrites.context import Context, changed, group_columns, preserved_items
 from dsdb.sql.types.sql_type import BOOL, SqlType
 
 _SIDES = {(side.extends_left, side.extends_right): side for side in JoinSide}
@@ -55,12 +59,6 @@ def rejects_nulls(condition: exp.Expr, names: Set[str]) -> bool:
     return rejects_null(condition, lambda node: column_of(node) in names)
 
 
-def _preserved(select: Select) -> list[bool]:
-    """Tell for each item whether no outer join extends it by NULLs."""
-    sides = [JoinSide.INNER, *[join.side for join in select.joins]]
-    return [not side.extends_right and not any(each.extends_left for each in sides[at + 1 :]) for at, side in enumerate(sides)]
-
-
 def imply_equalities(node: Relational, context: Context) -> Relational:
     """Give a column's value to the columns that a join makes equal to it.  Each table then has its own spans.
 
@@ -68,7 +66,7 @@ def imply_equalities(node: Relational, context: Context) -> Relational:
     """
     if not isinstance(node, Select) or not node.joins or any(join.side.extends_left for join in node.joins):
         return node
-    tables = [item for item, is_preserved in zip(node.items, _preserved(node)) if is_preserved and isinstance(item, TableInput)]
+    tables = [item for item in preserved_items(node) if isinstance(item, TableInput)]
     certain = [*conjuncts_of(node.where), *[each for join in node.joins if join.side is JoinSide.INNER for each in conjuncts_of(join.on)]]
     certain += [each for table in tables for each in context.sources[table.name].filters]
     own, select = set(node.item_columns), node
@@ -112,19 +110,24 @@ def push_filters(node: Relational, context: Context) -> Relational:
     """Move each condition on one item into it: to a table, or through views, unions, groups and windows.  It can narrow spans there.
 
     FROM (SELECT a, count(*) FROM t GROUP BY a) v WHERE v.a = 1     ─▶   FROM (SELECT a, count(*) FROM t WHERE a = 1 GROUP BY a) v
+
+    An OR that must stay above the groups or windows sends down what its branches say about their keys.
     """
     if not isinstance(node, Select) or node.first is None or not (node.where or node.having or node.joins):
         return node
     select, items = _with_having_pushed(node), node.items
-    preserved = [at for at, is_preserved in enumerate(_preserved(node)) if is_preserved]
+    preserved = list(map(items.index, preserved_items(node)))
 
     def kept(conditions: list[exp.Expr], places: Sequence[int]) -> list[exp.Expr]:
         left = []
         for condition in conditions:
             names = column_names([condition])
             at = next((at for at in places if names and names.issubset(items[at].columns)), None)
-            if at is None or (item := _filtered(items[at], condition, context)) is None:
+            if at is None:
                 left.append(condition)
+            elif (item := _filtered(items[at], condition, context)) is None:
+                left.append(condition)
+                items[at] = _partly_filtered(items[at], condition)
             else:
                 items[at] = item
         return left
@@ -134,26 +137,24 @@ def push_filters(node: Relational, context: Context) -> Relational:
         places = [at] if join.side is JoinSide.LEFT else [each for each in preserved if each <= at] if join.side is JoinSide.INNER else []
         joins.append(join._replace(on=changed(join.on, partial(kept, places=places))))
     where = changed(select.where, partial(kept, places=preserved))
-    if where is select.where and all(new.on is old.on for new, old in zip(joins, select.joins)):
+    if where is select.where and items == select.items and all(new.on is old.on for new, old in zip(joins, select.joins)):
         return select
     return replace(select, joins=tuple(joins), where=where).with_items(items)
 
 
 def _with_having_pushed(select: Select) -> Select:
-    if select.having is None or not (keys := _group_keys(select)):
+    if select.having is None or not (keys := group_columns(select)):
         return select
+
+    def is_early(condition: exp.Expr) -> bool:
+        return _may_move(condition) and not contains_aggregate(condition) and column_names([condition]) <= keys
+
     parts = conjuncts_of(select.having)
-    are_early = [_may_move(each) and not contains_aggregate(each) and column_names([each]) <= keys for each in parts]
-    if not any(are_early):
+    early = list(filter(None, [each if is_early(each) else weakened(each, is_early) for each in parts]))
+    if not early:
         return select
-    where = conjunction([*conjuncts_of(select.where), *[each for each, is_early in zip(parts, are_early) if is_early]])
-    return replace(select, where=where, having=conjunction([each for each, is_early in zip(parts, are_early) if not is_early]))
-
-
-def _group_keys(select: Select) -> set[str]:
-    """Return the keys of a GROUP BY without grouping sets."""
-    keys = [key.name for key in select.group if isinstance(key, exp.Column)]
-    return set(keys) if len(keys) == len(select.group) else set()
+    late = [each for each in parts if not is_early(each)]
+    return replace(select, where=conjunction([*conjuncts_of(select.where), *early]), having=conjunction(late))
 
 
 def _may_move(node: exp.Expr) -> bool:
@@ -168,6 +169,15 @@ def _filtered(item: Item, condition: exp.Expr, context: Context) -> Item | None:
         return None if push_down([condition], [source]) else item
     query = _with_condition(item.query, condition) if isinstance(item, Derived) else None
     return None if query is None or not isinstance(item, Derived) else replace(item, query=query)
+
+
+def _partly_filtered(item: Item, condition: exp.Expr) -> Item:
+    """Return an item without some of the rows that fail an OR."""
+    if not isinstance(item, Derived):
+        return item
+    part = weakened(condition, lambda each: _may_move(each) and _with_condition(item.query, each) is not None)
+    query = None if part is None else _with_condition(item.query, part)
+    return item if query is None else replace(item, query=query)
 
 
 def _with_condition(query: Query, condition: exp.Expr) -> Query | None:
@@ -190,7 +200,7 @@ def condition_below(select: Select, condition: exp.Expr) -> exp.Expr | None:
     if any(contains_aggregate(value) or has_query(value) or has_window([value]) for value in values):
         return None
     below = with_columns(condition, outputs)
-    if (select.limit and not (is_barrier(select.limit) and is_harmless(below))) or (is_grouped(select) and not _group_keys(select)):
+    if (select.limit and not (is_barrier(select.limit) and is_harmless(below))) or (is_grouped(select) and not group_columns(select)):
         return None
     # The condition must keep or drop whole partitions, and all rows that DISTINCT ON takes for the same.
     partitions = [partition_of(node) for node in own_nodes(*select.results) if isinstance(node, exp.Window)]
@@ -203,3 +213,37 @@ def condition_below(select: Select, condition: exp.Expr) -> exp.Expr | None:
 
 def _is_key(value: exp.Expr, key: exp.Expr) -> bool:
     return value.name == column_of(key) if isinstance(value, exp.Column) else is_same(value, key, may_miss=True)
+
+
+def imply_not_null(node: Relational, context: Context) -> Relational:
+    """Tell a table that a join or IN has no use for the NULLs of a column, if a partial index names that column.
+
+    FROM a JOIN b ON b.a_id = a.id     ─▶   … AND b.a_id IS NOT NULL         for an index of b WHERE a_id IS NOT NULL
+    """
+    if not isinstance(node, Select):
+        return node
+    certain = [*conjuncts_of(node.where), *[each for _, side, on in node.joins if side is JoinSide.INNER for each in conjuncts_of(on)]]
+    for item in preserved_items(node) if certain else ():
+        _reject_nulls(item, certain, context)
+    for item, side, on in node.joins:
+        _reject_nulls(item, conjuncts_of(on) if side is JoinSide.LEFT else [], context)
+    for query in [each.rows.query for each in certain if isinstance(each, Quantified) and each.is_in]:
+        if isinstance(query, Select) and query.is_plain and not query.is_star and isinstance(value := query.values[0], exp.Column):
+            for item in preserved_items(query):
+                _reject_nulls(item, [negated(null_test(copy_of(value)))], context)
+    return node
+
+
+def _reject_nulls(item: Item, conditions: Sequence[exp.Expr], context: Context) -> None:
+    """Filter out the NULLs of a table that some conditions reject, in the columns that its partial indexes name."""
+    source = context.filterable(item) if conditions and context.uses_indexes else None
+    if source is None or not (predicates := [index.predicate for index in source.table.indexes if index.predicate is not None]):
+        return
+    for name in sorted(column_names(conditions).intersection(source.positions)):
+        own = source.table.columns[source.positions[name]]
+        if not own.nullable or own.type.is_row or any(rejects_nulls(each, {name}) for each in source.filters):
+            continue
+        trees = (stored_tree(text, Use.INDEX_PREDICATE, source.table, source.names) for text in predicates)
+        is_named = any(each.name == own.name for tree in trees for each in find_all(tree, exp.Column))
+        if is_named and any(rejects_nulls(each, {name}) for each in conditions):
+            source.add_filter(negated(null_test(column(name, own.type, nullable=True))))

@@ -1,43 +1,106 @@
 """The rules that take a query out of WITH or FROM, and into the block that uses it."""
 
 from collections import Counter
+from collections.abc import Iterable, Set
 from dataclasses import replace
 
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import column, column_of, conjunction, conjuncts_of
 from dsdb.sql.bind.queries.outer_aggregates import is_grouped
-from dsdb.sql.bind.relational import CommonTable, CteReference, Derived, Join, JoinSide, Output, Query, Relational, Select, filler
-from dsdb.sql.bind.rewriting import column_names, find_relations, has_effects, has_volatile, has_window, transformed, with_scalars_rewritten
+from dsdb.sql.bind.relational import (
+    CteReference,
+    Derived,
+    Join,
+    JoinSide,
+    Output,
+    Query,
+    Relational,
+    Select,
+    SubQuery,
+    SubQueryKind,
+    filler,
+)
+from dsdb.sql.bind.rewriting import (
+    column_names,
+    find_relations,
+    has_effects,
+    has_query,
+    has_volatile,
+    has_window,
+    relations_in,
+    transformed,
+    with_scalars_rewritten,
+)
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.plan.rewrites.context import Context
+from dsdb.sql.plan.rewrites.copies import copied, may_copy
+from dsdb.sql.types.sql_type import BOOL
+
+COPIED_NODES_MAX = 500
+"""Relational nodes in all copies of one query of WITH.  A chain of queries that each use the last twice would grow exponentially."""
 
 
 def inline_common_tables(node: Relational, context: Context) -> Relational:
-    """Put a query of WITH that is used once in the place of its use, so that conditions and orders reach its tables.
+    """Put a query of WITH in the place of its only use, or of each use if it is NOT MATERIALIZED.  Conditions then reach its tables.
 
     WITH w AS (SELECT * FROM t) SELECT * FROM w WHERE id = 1     ─▶   SELECT * FROM (SELECT * FROM t) w WHERE id = 1
     """
     if not isinstance(node, Query) or not node.ctes:
         return node
-    uses = Counter(each.target for each in find_relations(node, CteReference))
-    inlined: dict[str, CommonTable] = {}
+    references = find_relations(node, CteReference)
+    inlined: dict[str, Query] = {}
+    uses = Counter(each.target for each in references)
 
     def expanded(each: Relational) -> Relational:
         if not isinstance(each, CteReference) or each.target not in inlined:
             return each
-        query = transformed(inlined[each.target].query, expanded)
+        query = inlined[each.target] if uses[each.target] == 1 else copied(inlined[each.target], context)
         outputs = [Output(name, column(own, context.types[own], nullable=True)) for name, own in zip(each.columns, query.columns)]
-        return Derived(Select(tuple(outputs) or filler(f"in_{each.name}"), Derived(query, each.target)), each.name)
+        rows = Derived(query, each.target if uses[each.target] == 1 else f"of_{each.name}")
+        return Derived(Select(tuple(outputs) or filler(f"in_{each.name}"), rows), each.name)
 
     for cte in node.ctes:
         reads_materialised = any(each.target in context.materialised for each in find_relations(cte, CteReference))
         if reads_materialised or has_effects(cte) or has_volatile(cte):
             context.materialised.add(cte.name)
-        elif uses[cte.name] == 1 and not (cte.recursion or cte.is_materialized) and context.types.keys() >= set(cte.query.columns):
-            inlined[cte.name] = cte
+        elif not (cte.recursion or cte.is_materialized) and context.types.keys() >= set(cte.query.columns):
+            # The binder repeats some scalars with their sub-queries.  Such a use stands in several places under one name.
+            are_apart = len({each.name for each in references if each.target == cte.name}) == uses[cte.name]
+            if uses[cte.name] == 1:
+                inlined[cte.name] = transformed(cte.query, expanded)
+            elif cte.is_materialized is False and are_apart and may_copy(query := transformed(cte.query, expanded), context):
+                inlined |= {cte.name: query} if uses[cte.name] * len(relations_in(query)) <= COPIED_NODES_MAX else {}
     kept = tuple([cte for cte in node.ctes if cte.name not in inlined])
     return transformed(replace(node, ctes=kept), expanded) if inlined else node
+
+
+def join_compared_rows(node: Relational, context: Context) -> Relational:
+    """Join the query with whose only row a row is compared.  Its values may then narrow a key.
+
+    WHERE (a, b) > (SELECT x, y FROM …)     ─▶   FROM …, (SELECT x, y FROM …) WHERE (SELECT true FROM …) AND (a, b) > (x, y)
+
+    The remaining sub-query raises the error if there are several rows.  The binder has made the comparison the output of a sub-query.
+    """
+    if not isinstance(node, Select) or not node.sub_queries or node.is_star or node.locks:
+        return node
+    own, joins, where = set(node.item_columns), list(node.joins), list[exp.Expr]()
+    for condition in conjuncts_of(node.where):
+        query = condition.query if isinstance(condition, SubQuery) and condition.kind is SubQueryKind.VALUE else None
+        if isinstance(query, Select) and isinstance(rows := query.first, Derived) and _compares_only(query, own, context):
+            check = Select(filler(context.new_name("one")), Derived(copied(rows.query, context), context.new_name("rows")))
+            where += [SubQuery.of(SubQueryKind.VALUE, check, BOOL), *conjuncts_of(copy_of(query.values[0]))]
+            joins.append(Join(rows))
+        else:
+            where.append(condition)
+    return node if len(joins) == len(node.joins) else replace(node, joins=tuple(joins), where=conjunction(where))
+
+
+def _compares_only(query: Select, outer: Set[str], context: Context) -> bool:
+    """Tell whether a sub-query only evaluates a scalar for the rows of an item, and only that scalar names some outer columns."""
+    if not query.is_plain or query.is_star or query.joins or query.where or is_grouped(query) or has_window(query.values):
+        return False
+    return outer.isdisjoint(column_names(query.items)) and not outer.isdisjoint(column_names(query.values)) and may_copy(query, context)
 
 
 def merge_sub_queries(node: Relational, context: Context) -> Relational:
@@ -45,9 +108,10 @@ def merge_sub_queries(node: Relational, context: Context) -> Relational:
 
     FROM a, LATERAL (SELECT b.x FROM b WHERE b.id = a.b_id) s WHERE s.x = 1     ─▶   FROM a JOIN b ON b.id = a.b_id WHERE b.x = 1
     """
-    if not isinstance(node, Select) or node.is_star or any(join.side.extends_left for join in node.joins):
+    if not isinstance(node, Select) or node.is_star:
         return node
-    select, at = node, 0
+    # The items before a right or full join may be extended by NULLs.
+    select, at = node, max([at for at, join in enumerate(node.joins, 1) if join.side.extends_left], default=0)
     while at < len(select.items):
         merged = _merged(select, at)
         select, at = (select, at + 1) if merged is None else (merged, at)
@@ -67,7 +131,8 @@ def _merged(select: Select, at: int) -> Select | None:
     renamed = {name: value for name, value in inner.outputs if name in used}
     # Keys of GROUP BY must stay different columns of the block.
     names = [*map(column_of, renamed.values()), *(inner.item_columns if inner.is_star else ())]
-    if len(set(names)) < len(names) or not set(inner.item_columns).issuperset(names):
+    are_columns = len(set(names)) == len(names) and set(inner.item_columns).issuperset(names)
+    if not are_columns and not _may_substitute(select, inner, renamed.values()):
         return None
     own, where = [Join(inner.first), *inner.joins], select.where
     if at:
@@ -80,3 +145,12 @@ def _merged(select: Select, at: int) -> Select | None:
         return copy_of(renamed[part.name]) if isinstance(part, exp.Column) and part.name in renamed else None
 
     return with_scalars_rewritten(replace(select, first=first.item, joins=tuple(later), where=where), rename)
+
+
+def _may_substitute(select: Select, inner: Select, values: Iterable[exp.Expr]) -> bool:
+    """Tell whether a SELECT should compute the outputs of an item itself.  Only a LATERAL one gains by that, for it cannot begin a join."""
+    if select.group or select.locks or set(select.item_columns).isdisjoint(column_names([inner]).difference(inner.columns)):
+        return False
+    # In a sub-query, an aggregate belongs to the query whose columns it names.  The engine takes no constant as a sort key.
+    is_nested = not set(inner.columns).isdisjoint(column_names(select.sub_queries))
+    return not is_nested and all(not has_query(value) and not set(inner.item_columns).isdisjoint(column_names([value])) for value in values)

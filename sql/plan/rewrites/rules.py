@@ -1,6 +1,6 @@
 """The ordered list of rewrites.  All rules run on a node, in their order, and then on the nodes below it.
 
-So a condition that a rule has pushed into a view meets all rules there.
+So a condition that a rule has pushed into a view meets all rules there.  `RULES_AFTERWARDS` run on a node when those below it are done.
 
 Invariants:
 - Any rule may be left out: the answer is the same.
@@ -20,9 +20,11 @@ from dsdb.sql.bind.rewriting import with_children
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.rewrites.conditions import derive_from_disjunctions, fold_known_values, normalise_conditions
 from dsdb.sql.plan.rewrites.context import Context
-from dsdb.sql.plan.rewrites.filters import imply_equalities, make_joins_inner, push_filters
-from dsdb.sql.plan.rewrites.nesting import inline_common_tables, merge_sub_queries
-from dsdb.sql.plan.rewrites.unused import remove_unused_columns, remove_unused_joins
+from dsdb.sql.plan.rewrites.contradictions import remove_empty_joins, rule_out_contradictions
+from dsdb.sql.plan.rewrites.filters import imply_equalities, imply_not_null, make_joins_inner, push_filters
+from dsdb.sql.plan.rewrites.nesting import inline_common_tables, join_compared_rows, merge_sub_queries
+from dsdb.sql.plan.rewrites.numbering import limit_numbered_rows
+from dsdb.sql.plan.rewrites.unused import remove_unused_clauses, remove_unused_columns, remove_unused_joins
 
 Rule: TypeAlias = Callable[[Relational, Context], Relational]
 """Returns a node that gives the same rows; the node itself if it has nothing to change."""
@@ -30,19 +32,30 @@ Rule: TypeAlias = Callable[[Relational, Context], Relational]
 RULES: Sequence[Rule] = (
     # First, so that the other rules see all tables and conditions of a block together.
     inline_common_tables,
+    join_compared_rows,
     merge_sub_queries,
     # Before the normal form, which the remaining branch of a CASE then gets too.
     fold_known_values,
     # The later rules, and the constraints of spans, know only this form.
     normalise_conditions,
-    derive_from_disjunctions,
+    # A branch that remains of an OR may be all that the next rules need.
+    rule_out_contradictions,
     # Conditions reach only the tables that no outer join extends.
     make_joins_inner,
+    derive_from_disjunctions,
     imply_equalities,
     push_filters,
+    remove_unused_clauses,
+    # They use the conditions that had to stay.
+    limit_numbered_rows,
+    imply_not_null,
     # Last, because a pushed condition no longer uses the columns of its item.
     remove_unused_joins,
     remove_unused_columns,
+)
+RULES_AFTERWARDS: Sequence[Rule] = (
+    # Conditions from several places meet at a table, and may contradict each other only there.
+    remove_empty_joins,
 )
 
 
@@ -53,12 +66,18 @@ def rewrite(query: WholeQuery, assumptions: Assumptions, *, uses_indexes: bool) 
 
     def visit(node: Relational) -> Relational:
         if node not in done:
-            changed = node
-            for rule in RULES:
-                changed = rule(changed, context)
-            done[node] = with_children(changed, visit)
+            done[node] = _applied(RULES_AFTERWARDS, with_children(_applied(RULES, node, context), visit), context)
         return done[node]
 
     tree = visit(query.tree)
     assert isinstance(tree, Query), tree
-    return msgspec.structs.replace(query, tree=tree, sources=tuple(context.sources.values()))
+    return msgspec.structs.replace(query, tree=tree, sources=tuple(context.sources.values()), names=context.names)
+
+
+def _applied(rules: Sequence[Rule], node: Relational, context: Context) -> Relational:
+    for rule in rules:
+        node, before = rule(node, context), node
+        if rule is make_joins_inner and node is not before:
+            # The sub-query of a join that has become inner can now be merged.
+            return _applied(rules, node, context)
+    return node

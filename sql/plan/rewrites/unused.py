@@ -1,11 +1,13 @@
-"""The rules that remove what a query does not need: a join, or a column."""
+"""The rules that remove what a query does not need: a clause, a join, or a column."""
 
 from collections.abc import Mapping, Set
 from dataclasses import replace
+from typing import Any
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column_for, column_of, conjuncts_of, type_of
+from dsdb.sql.bind.bound import column_for, column_of, conjuncts_of, has_value, type_of
+from dsdb.sql.bind.queries.barriers import is_barrier
 from dsdb.sql.bind.queries.outer_aggregates import is_grouped
 from dsdb.sql.bind.relational import (
     Compound,
@@ -18,13 +20,54 @@ from dsdb.sql.bind.relational import (
     Relational,
     Select,
     SetOperator,
+    SubQuery,
+    SubQueryKind,
     TableInput,
     filler,
 )
-from dsdb.sql.bind.rewriting import column_names, columns_in, has_volatile
+from dsdb.sql.bind.rewriting import column_names, columns_in, has_effects, has_volatile, rewritten, with_own_scalars
+from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.catalog.descriptors import IndexState
-from dsdb.sql.plan.rewrites.context import Context
+from dsdb.sql.plan.rewrites.context import Context, group_columns
 from dsdb.sql.types.key_forms import compare_alike, keeps_order
+
+
+def remove_unused_clauses(node: Relational, context: Context) -> Relational:
+    """Remove the clauses of a sub-query that cannot change the result of EXISTS, IN, ANY or ALL.  It may then become a join.
+
+    EXISTS (SELECT DISTINCT x FROM t WHERE … ORDER BY x LIMIT 5)     ─▶   EXISTS (SELECT FROM t WHERE …)
+    a IN (SELECT x FROM t ORDER BY y)                                ─▶   a IN (SELECT x FROM t)
+    """
+
+    def simplified(part: exp.Expr) -> exp.Expr | None:
+        if not isinstance(part, SubQuery):
+            return None
+        query = part.query
+        if not isinstance(query, Select) or has_volatile(query) or has_effects(query):
+            return part
+        if part.kind is SubQueryKind.EXISTS:
+            return part.with_query(_only_existence(query, context))
+        is_unordered = part.kind in (SubQueryKind.ANY, SubQueryKind.ALL) and not (query.counts or query.distinct_on)
+        return part.with_query(replace(query, order=())) if query.order and is_unordered and not is_grouped(query) else part
+
+    return with_own_scalars(node, lambda scalar: rewritten(scalar, simplified)) if node.sub_queries else node
+
+
+def _only_existence(select: Select, context: Context) -> Select:
+    """Return a SELECT that has a row exactly if another has one."""
+    if select.offset or (select.is_plain and all(map(has_value, select.values))):
+        return select
+    # Without keys, or with grouping sets, even no rows make a group.
+    if is_grouped(select) and not (group_columns(select) or select.having):
+        return select
+    if select.limit is not None:
+        if is_barrier(select.limit) or not context.knows(select.limit):
+            return select
+        limit: Any = compile_scalar(select.limit, {})
+        if not context.assumptions.observe(lambda parameters: (count := limit((), parameters)) is None or count > 0):
+            return select
+    rows = replace(select.only_rows(filler(context.new_name("exists"))), ctes=select.ctes)
+    return replace(rows, group=select.group, having=select.having) if select.having else rows
 
 
 def remove_unused_joins(node: Relational, context: Context) -> Relational:

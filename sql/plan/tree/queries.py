@@ -4,7 +4,7 @@ The engine gets the largest parts of a statement that have no effects and need n
 it.  If the row executor can run such a part too, both plans stand below an `Adaptive`.  The row executor runs whatever is above.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import NamedTuple, assert_never
 
@@ -12,6 +12,7 @@ import msgspec
 
 from dsdb.sql.bind.bound import CellValue, column_for, column_of
 from dsdb.sql.bind.guards import has_guarded_query
+from dsdb.sql.bind.queries.state import UserName
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.relational import (
     Compound,
@@ -61,11 +62,12 @@ RECURSION_STEPS = 10
 
 
 class Tree(NamedTuple):
-    """The plan of a query.  statistics: those that it rests on, each with its table."""
+    """The plan of a query.  statistics: those that it rests on, each with its table.  names: for EXPLAIN."""
 
     root: Operator
     statistics: tuple[tuple[TableDescriptor, TableStatistics | None], ...]
     assumptions: Assumptions
+    names: Mapping[str, UserName]
 
 
 def plan_tree(query: WholeQuery, options: Options) -> Tree:
@@ -77,7 +79,7 @@ def plan_tree(query: WholeQuery, options: Options) -> Tree:
     root = plan_query(query.tree, planning.scope(), Request(), query.columns)
     root = with_snapshot(root, query) if planning.write_count or query.effects.routines else root
     planning.finish()
-    return Tree(root, tuple(planning.statistics.values()), assumptions)
+    return Tree(root, tuple(planning.statistics.values()), assumptions, query.names)
 
 
 def plan_query(node: Query | Item, scope: Scope, request: Request, columns: tuple[ResultColumn, ...] | None = None) -> Operator:

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import arguments_of, call_of, conjunction, conjuncts_of, constant_of, disjuncts_of, has_value, mark, type_of
+from dsdb.sql.bind.bound import arguments_of, call_of, conjunction, conjuncts_of, disjuncts_of, mark, type_of
 from dsdb.sql.bind.implication import MIRRORED
 from dsdb.sql.bind.queries.outer_aggregates import is_grouped
 from dsdb.sql.bind.relational import Derived, Item, Output, Quantified, Select, SubQuery, SubQueryKind, own_nodes
@@ -51,8 +51,7 @@ def _of_exists(exists: SubQuery, names: Set[str], scope: Scope) -> JoinedQuery |
     query = exists.query
     if not isinstance(query, Select) or query.first is None or is_grouped(query) or has_volatile(query) or scope.has_effects(query):
         return None
-    # ORMs write LIMIT 1 here.
-    if query.ctes or query.offset or not (query.limit is None or (has_value(query.limit) and constant_of(query.limit) != 0)):
+    if query.ctes or query.counts:
         return None
     own, pairs, local = set(query.item_columns), [], []
     for condition in conjuncts_of(query.where):

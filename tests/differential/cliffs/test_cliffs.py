@@ -11,7 +11,6 @@ from tests.differential.postgres import NoPostgresError, find_programs
 ROWS = 8_100
 """The statistics then sample every row, so plans do not depend on chance."""
 KNOWN = {
-    69: "a twentieth of the table matches, for which the engine is quicker",
     100: "the first groups have more rows than the engine costs",
     104: "so have the outer rows of a LATERAL",
     127: "a join brings the value of the largest tenant, which the planner cannot see",

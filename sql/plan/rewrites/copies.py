@@ -1,0 +1,73 @@
+"""Copies a query under new engine names, so that a rule can use it a second time, with other conditions."""
+
+from dataclasses import replace
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.queries.scope import BaseSource
+from dsdb.sql.bind.relational import (
+    Block,
+    CommonTable,
+    CteReference,
+    Derived,
+    Expansion,
+    Output,
+    Query,
+    Relational,
+    SubQuery,
+    TableInput,
+    ValuesList,
+)
+from dsdb.sql.bind.rewriting import find_relations, has_effects, has_volatile, relations_in, rewritten, transformed, with_own_scalars
+from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.plan.rewrites.context import Context
+
+_NAMED = (TableInput, CteReference, CommonTable, Derived, Expansion, ValuesList)
+
+
+def may_copy(query: Query, context: Context) -> bool:
+    """Tell whether a query has no effects and no volatile calls, also in the filters of its tables, and reads only stored tables."""
+    sources = [context.sources[table.name] for table in find_relations(query, TableInput)]
+    if not all(type(source) is BaseSource and source.is_stored for source in sources):
+        return False
+    # The step of a recursive query may name that query only once.
+    if any(each.target in context.recursions for each in find_relations(query, CteReference)):
+        return False
+    trees: list[Query | exp.Expr] = [query, *[condition for source in sources for condition in source.conditions()]]
+    return not any(has_volatile(tree) or has_effects(tree) for tree in trees)
+
+
+def copied(query: Query, context: Context) -> Query:
+    """Return a query that `may_copy`, with new names for all that it defines.  It still refers to the same outer queries."""
+    nodes = relations_in(query)
+    defined = [name for node in nodes for name in (*node.columns, *([node.name] if isinstance(node, _NAMED) else ()))]
+    names = context.renamed(dict.fromkeys(defined))
+
+    def column(part: exp.Expr) -> exp.Expr | None:
+        if not isinstance(part, exp.Column) or part.name not in names:
+            return part if isinstance(part, SubQuery) else None
+        new = copy_of(part)
+        new.this.set("this", names[part.name])
+        return new
+
+    def scalar(value: exp.Expr) -> exp.Expr:
+        return rewritten(value, column)
+
+    def relation(node: Relational) -> Relational:
+        node = with_own_scalars(node, scalar)
+        if isinstance(node, Block):
+            node = replace(node, outputs=tuple([Output(names[name], value) for name, value in node.outputs]))
+        if isinstance(node, CteReference):
+            node = replace(node, target=names.get(node.target, node.target))
+        if isinstance(node, TableInput | CteReference | CommonTable | ValuesList):
+            return replace(node, name=names[node.name], columns=tuple([names[name] for name in node.columns]))
+        return replace(node, name=names[node.name]) if isinstance(node, Derived | Expansion) else node
+
+    for table in dict.fromkeys(node.name for node in nodes if isinstance(node, TableInput)):
+        source = context.sources[table].copy()
+        source.input_name, source.positions = names[table], {names[name]: at for name, at in source.positions.items()}
+        source.columns = tuple([msgspec.structs.replace(each, engine_name=names[each.engine_name]) for each in source.columns])
+        source.filters, source.policy = list(map(scalar, source.filters)), source.policy and scalar(source.policy)
+        context.sources[source.input_name] = source
+    return transformed(query, relation)
