@@ -182,6 +182,8 @@ TRAPS = [
     "FROM i a, generate_series(1, a.id) g, (VALUES (1), (2)) v (x)) SELECT * FROM w a JOIN w b ON b.id = a.id + 1 WHERE a.id = 1",
     "SELECT id, (WITH w AS NOT MATERIALIZED (SELECT id FROM posts WHERE author = u.id) SELECT count(*) FROM w a, w b) FROM users u",
     "WITH w AS NOT MATERIALIZED (SELECT id, random() AS r FROM users) SELECT count(*) FROM w a JOIN w b USING (id, r)",
+    "WITH w AS (SELECT id FROM posts WHERE random() * 60 < id) "
+    "SELECT count(DISTINCT (SELECT sum(w.id) FROM w WHERE w.id + u.id > 0)) FROM users u",
     "SELECT id FROM posts WHERE (author, id) > (SELECT author, id FROM posts WHERE id = 23)",
     "SELECT id FROM posts WHERE (author, id) <> (SELECT author, id FROM posts WHERE id = 0)",
     "SELECT u.id FROM users u LEFT JOIN posts p ON p.id = u.id WHERE (p.stars, u.tenant) = (SELECT max(stars), min(tenant) FROM posts)",
@@ -254,6 +256,13 @@ def test_a_bound_of_numbered_rows_may_become_negative_or_null():
 def test_a_row_is_not_compared_with_several(executor):
     [found] = trio.run(outputs, executor, ["SELECT id FROM posts WHERE (id, stars) = (SELECT id, 99 FROM users)"])
     assert "21000" in found
+
+
+def test_the_left_side_of_in_is_evaluated_once_for_a_row():
+    [found] = trio.run(
+        outputs, "rows", ["SELECT count(DISTINCT id) FROM posts WHERE (stars + floor(random() * 9))::int + 1 IN (SELECT id FROM users)"]
+    )
+    assert found.splitlines()[-2] == "60"
 
 
 def test_a_chain_of_copied_queries_stays_small():

@@ -19,7 +19,7 @@ from dsdb.sql.bind.relational import (
     TableInput,
     ValuesList,
 )
-from dsdb.sql.bind.rewriting import find_relations, has_effects, has_volatile, relations_in, rewritten, transformed, with_own_scalars
+from dsdb.sql.bind.rewriting import find_relations, relations_in, rewritten, transformed, with_own_scalars
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.plan.rewrites.context import Context
 
@@ -27,15 +27,13 @@ _NAMED = (TableInput, CteReference, CommonTable, Derived, Expansion, ValuesList)
 
 
 def may_copy(query: Query, context: Context) -> bool:
-    """Tell whether a query has no effects and no volatile calls, also in the filters of its tables, and reads only stored tables."""
+    """Tell whether a query may run twice, and reads only stored tables."""
     sources = [context.sources[table.name] for table in find_relations(query, TableInput)]
     if not all(type(source) is BaseSource and source.is_stored for source in sources):
         return False
     # The step of a recursive query may name that query only once.
-    if any(each.target in context.recursions for each in find_relations(query, CteReference)):
-        return False
-    trees: list[Query | exp.Expr] = [query, *[condition for source in sources for condition in source.conditions()]]
-    return not any(has_volatile(tree) or has_effects(tree) for tree in trees)
+    is_recursive = any(each.target in context.recursions for each in find_relations(query, CteReference))
+    return not is_recursive and not context.must_run_once(query)
 
 
 def copied(query: Query, context: Context) -> Query:

@@ -62,7 +62,7 @@ def inline_common_tables(node: Relational, context: Context) -> Relational:
 
     for cte in node.ctes:
         reads_materialised = any(each.target in context.materialised for each in find_relations(cte, CteReference))
-        if reads_materialised or has_effects(cte) or has_volatile(cte):
+        if reads_materialised or context.must_run_once(cte):
             context.materialised.add(cte.name)
         elif not (cte.recursion or cte.is_materialized) and context.types.keys() >= set(cte.query.columns):
             # The binder repeats some scalars with their sub-queries.  Such a use stands in several places under one name.

@@ -41,6 +41,9 @@ def as_join(condition: exp.Expr, names: Set[str], scope: Scope) -> JoinedQuery |
         query = condition.rows.query
         if not condition.is_in or not names.isdisjoint(column_names([query])) or names.isdisjoint(column_names([condition.this])):
             return None
+        # A join would evaluate the left side for each pair of rows.
+        if has_volatile(condition.this):
+            return None
         found = scope.planning.column(query.columns[0])
         scope.planning.used.add(found.name)
         return _distinct(Select(first=Derived(query, f"in_{found.name}")), [(condition.this, found)], scope)
