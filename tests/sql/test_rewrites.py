@@ -265,6 +265,17 @@ def test_the_left_side_of_in_is_evaluated_once_for_a_row():
     assert found.splitlines()[-2] == "60"
 
 
+@pytest.mark.parametrize(
+    "query",
+    [
+        "WITH w AS (SELECT id, random() AS r FROM posts) SELECT count(DISTINCT (SELECT sum(r) FROM w WHERE w.id + u.id > 0)) FROM users u",
+        "SELECT count(DISTINCT (SELECT (SELECT sum(random()) FROM posts) FROM tasks WHERE id = u.id)) FROM users u",
+    ],
+)
+def test_the_runs_of_a_correlated_query_share_what_is_not_correlated(query):
+    assert trio.run(outputs, "rows", [query])[0].splitlines()[-2] == "1"
+
+
 def test_a_chain_of_copied_queries_stays_small():
     chain = [f"w{at + 1} AS NOT MATERIALIZED (SELECT a.id FROM w{at} a JOIN w{at} b USING (id))" for at in range(20)]
     [plan] = trio.run(outputs, "rows", [f"EXPLAIN WITH w0 AS (SELECT id FROM users), {', '.join(chain)} SELECT * FROM w20"])

@@ -67,6 +67,19 @@ def call_in_step(function: VectorFunction, run: Run, rows: Sequence[Row]) -> Awa
     return call_for_rows(run.execution.services.engine.python, function, rows)
 
 
+async def fill_once(cache: dict[object, Any], key: object, run: Run, compute: Callable[[], Awaitable[Any]]) -> None:
+    """Put a missing value into a cache.  Of several runs in step the first computes it, and the others let their turns pass."""
+    pending = (fill_once, key)
+    while pending in cache and run.reader is BATCHED:
+        await BATCHED.get(())
+    if key not in cache:
+        cache[pending] = True
+        try:
+            cache.setdefault(key, await compute())
+        finally:
+            cache.pop(pending, None)
+
+
 async def for_each(rows: Sequence[Row], run: Run, work: Callable[[Row, Run], Coroutine[Any, Any, T]]) -> list[T]:
     """Do some work without effects for each of a few rows, and return the results in their order."""
     if len(rows) == 1:

@@ -31,7 +31,7 @@ from dsdb.sql.bind.rewriting import is_effect, nodes_in, rewritten
 from dsdb.sql.bind.scalars.evaluate import compile_branch_number, compile_scalar, is_evaluable, pair_key
 from dsdb.sql.bind.volatile_values import with_draws_as_columns
 from dsdb.sql.errors import CardinalityViolationError
-from dsdb.sql.execute.operators.batching import call_in_step
+from dsdb.sql.execute.operators.batching import call_in_step, fill_once
 from dsdb.sql.execute.operators.effects import effect_of
 from dsdb.sql.execute.operators.long_values import evaluate_long, long_values_test, note_long_values
 from dsdb.sql.execute.operators.run import ALL, Producer, Run, collect
@@ -212,6 +212,9 @@ def _subplan(subplan: Subplan, operands: Sequence[Awaited], positions: Mapping[s
     names, after = subplan.arguments
     arguments, result_of = picker([positions[name] for name in names]), _result_of(subplan)
 
+    async def computed(run: Run) -> Any:
+        return result_of(await collect(produce, run, wanted))
+
     async def result(row: Row, run: Run) -> Any:
         if names:
             if run.meter.spend(int(RUN_COST)):
@@ -219,7 +222,7 @@ def _subplan(subplan: Subplan, operands: Sequence[Awaited], positions: Mapping[s
             return result_of(await collect(produce, run.with_arguments(arguments(row), after), wanted))
         cache = run.shared if subplan.is_constant else run.local
         if result not in cache:
-            cache[result] = result_of(await collect(produce, run, wanted))
+            await fill_once(cache, result, run, lambda: computed(run))
         return cache[result]
 
     async def shared_by_copies(row: Row, run: Run) -> Any:

@@ -6,6 +6,7 @@ from contextlib import AsyncExitStack
 from itertools import accumulate
 
 from dsdb.sql.bind.call_clauses import sort_keys
+from dsdb.sql.execute.operators.batching import fill_once
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.groups import sorter
 from dsdb.sql.execute.operators.pulling import PulledRows
@@ -113,7 +114,7 @@ def _once(query: Producer, defining: Run) -> RowsFrom:
 
     async def rows(reading: Run, had: int, wanted: int) -> Sequence[Row]:
         if rows not in reading.shared:
-            reading.shared[rows] = await collect(query, _as_defined(reading, defining))
+            await fill_once(reading.shared, rows, reading, lambda: collect(query, _as_defined(reading, defining)))
         return () if had else reading.shared[rows]
 
     return rows
