@@ -15,8 +15,8 @@ from typing import TypeAlias
 import msgspec
 
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.relational import Query, Relational
-from dsdb.sql.bind.rewriting import with_children
+from dsdb.sql.bind.relational import Query, Relational, TableInput
+from dsdb.sql.bind.rewriting import find_relations, with_children
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.rewrites.conditions import derive_from_disjunctions, fold_known_values, normalise_conditions
 from dsdb.sql.plan.rewrites.context import Context
@@ -60,7 +60,7 @@ RULES_AFTERWARDS: Sequence[Rule] = (
 
 
 def rewrite(query: WholeQuery, assumptions: Assumptions, *, uses_indexes: bool) -> WholeQuery:
-    """Return a statement's query in its normal form.  It has copies of the tables, with their new filters."""
+    """Return a statement's query in its normal form.  It has copies of the tables that it still reads, with their new filters."""
     context = Context(query, assumptions, uses_indexes=uses_indexes)
     done: dict[Relational, Relational] = {}
 
@@ -71,7 +71,9 @@ def rewrite(query: WholeQuery, assumptions: Assumptions, *, uses_indexes: bool) 
 
     tree = visit(query.tree)
     assert isinstance(tree, Query), tree
-    return msgspec.structs.replace(query, tree=tree, sources=tuple(context.sources.values()), names=context.names)
+    read = {table.name for table in find_relations(tree, TableInput)}
+    sources = tuple([source for name, source in context.sources.items() if name in read])
+    return msgspec.structs.replace(query, tree=tree, sources=sources, names=context.names)
 
 
 def _applied(rules: Sequence[Rule], node: Relational, context: Context) -> Relational:
