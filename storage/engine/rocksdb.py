@@ -12,11 +12,8 @@ Invariants:
 - No write waits.  Where RocksDB would stall, `write` raises `WriteStallError`.
 - No iterator is open after `close`.
 - `ReadOptions.set_iterate_lower_bound` is never used: in rocksdict it sets the *upper* bound.
-- `rocksdict.Snapshot` is never used: its iterators read the live state.  But an iterator keeps the state in which it was created.  So an
-  engine snapshot is a `_State`, and the next write first creates iterators for it if the snapshot is still open.
 
-Not here: reads by iterators (`rocksdb_reads`); versions of keys (`dsdb.storage.mvcc`); identity and format of a store directory
-(`dsdb.store`).
+Not here: reads and snapshots (`rocksdb_state`); versions of keys (`dsdb.storage.mvcc`); identity and format of a store (`dsdb.store`).
 """
 
 import contextlib
@@ -24,11 +21,12 @@ import sys
 import threading
 import weakref
 from collections.abc import Iterator, Sequence
+from operator import itemgetter
 from pathlib import Path
-from typing import Final, Literal, cast
+from typing import Final, cast
 
 import rocksdict
-from rocksdict import Rdict, ReadOptions
+from rocksdict import Rdict
 
 if sys.platform != "win32":
     import fcntl
@@ -39,19 +37,8 @@ from dsdb.storage.engine.log_repair import NOTE_NAME, SyncNote, repair_log
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, DiskSpace, Family, KeysAndValues, TableFile, WriteBatch, WriteObserver
 from dsdb.storage.engine.rocksdb_errors import classify
 from dsdb.storage.engine.rocksdb_files import STATISTICS, check_manifest, directory_bytes, remove_saved_options, table_files
-from dsdb.storage.engine.rocksdb_options import DELTA_PREFIX_BYTES, FULL_COMPACTION, OPEN_FILES_MAX, database_options, family_options
-from dsdb.storage.engine.rocksdb_reads import (
-    SAME_PREFIX,
-    SKIPPING_FEW,
-    TOTAL_ORDER,
-    LiveScan,
-    bounded_by,
-    has_skipped_too_many,
-    read_singly,
-    seek,
-    seek_back,
-    values_at,
-)
+from dsdb.storage.engine.rocksdb_options import FULL_COMPACTION, OPEN_FILES_MAX, database_options, family_options
+from dsdb.storage.engine.rocksdb_state import State
 from dsdb.storage.errors import (
     DamagedFileError,
     DiskError,
@@ -65,9 +52,9 @@ from dsdb.storage.errors import (
 CACHE_BYTES_DEFAULT = 64 << 20
 WRITE_BUFFER_BYTES_DEFAULT = 32 << 20
 
-_DELTA, _INDEX = Family.DELTA, Family.INDEX
 _PUT, _DELETE = Change.PUT, Change.DELETE
 _FAMILIES: Final = tuple(Family)
+_family_of = itemgetter(1)
 
 
 _open_engines: "weakref.WeakValueDictionary[tuple[int, int], RocksEngine]" = weakref.WeakValueDictionary()
@@ -100,156 +87,6 @@ def lock_directory(directory: Path) -> Iterator[None]:
         yield
 
 
-class _State:
-    """The content of the database between two writes.  After the next write it can be read only by iterators created before.
-
-    write n ──▶ _State: live, with pooled iterators ──▶ write n + 1: frozen if snapshots use it, otherwise dropped
-    """
-
-    def __init__(self, families: dict[Family, Rdict], write_lock: threading.Lock) -> None:
-        self._families = families
-        self._write_lock = write_lock
-        """Held between the check that a state is live and the creation of its iterator, so that no write comes in between."""
-        self.open_snapshots = 0
-        """Number of open snapshots of this state."""
-        self._frozen: dict[Family, rocksdict.RdictIter] | None = None
-        """One iterator for each family, created before the write that ended this state; None while the state is live."""
-        self.is_used = False
-        """Whether it has had an iterator, a scan or a snapshot.  If not, it may stand for the state after the next write, too."""
-        self._frozen_lock = threading.Lock()
-        """Held while a frozen iterator is used, because all readers share it."""
-        self._idle: list[rocksdict.RdictIter] = []
-        """Pool of unused iterators for point reads in DELTA.  Creating an iterator costs more than a seek."""
-        self._idle_index: list[rocksdict.RdictIter] = []
-        """The same for INDEX, where every read of a row in a block begins."""
-        self._idle_probes: list[rocksdict.RdictIter] = []
-        """The same for `empty_until` in DELTA."""
-
-    def freeze(self) -> None:
-        """Create the iterators that will read this state after the next write.  The caller holds the write lock."""
-        if self._frozen is None:
-            self._frozen = {family: source.iter(TOTAL_ORDER) for family, source in self._families.items()}
-
-    def drop_idle(self) -> None:
-        """Close the pooled iterators, which keep old files on disk and the database open."""
-        self._idle.clear()
-        self._idle_index.clear()
-        self._idle_probes.clear()
-
-    def first(self, family: Family, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
-        """Read the first row of [start, end)."""
-        is_point = family is _DELTA and len(start) >= DELTA_PREFIX_BYTES and start[:DELTA_PREFIX_BYTES] == end[:DELTA_PREFIX_BYTES]
-        idle = self._idle if is_point else self._idle_index if family is _INDEX else None
-        found = False if idle is None else self._pooled_seek(idle, SAME_PREFIX if is_point else TOTAL_ORDER, family, start, end)
-        return self._first_below(family, start, end) if found is False else found
-
-    def empty_until(self, family: Family, start: bytes, end: bytes) -> bytes:
-        """Return the first key of [start, end), or `end`; `start` if many deleted entries follow it."""
-        found = self._pooled_seek(self._idle_probes if family is _DELTA else [], SKIPPING_FEW, family, start, end)
-        return start if found is False else end if found is None else found[0]
-
-    def _pooled_seek(
-        self, idle: list[rocksdict.RdictIter], options: ReadOptions, family: Family, start: bytes, end: bytes
-    ) -> tuple[bytes, bytes] | Literal[False] | None:
-        """Read the first row with an iterator of a pool.  Return False if it has given up among deleted entries."""
-        iterator = None
-        if idle:
-            try:
-                # A pop is atomic under the GIL, so no other thread uses this iterator meanwhile.
-                iterator = idle.pop()
-            except IndexError:
-                pass
-        try:
-            if iterator is None:
-                iterator = self._live_iterator(family, options)
-            if iterator is None:
-                if options is SKIPPING_FEW:
-                    return False  # a frozen iterator has no such limit
-                with self._frozen_lock:
-                    return seek(self._frozen_iterator(family), start, end)
-            found = seek(iterator, start, end)
-        except Exception as error:  # rocksdict raises bare Exception
-            if has_skipped_too_many(error):
-                return False
-            raise classify(error) from None
-        idle.append(iterator)
-        return found
-
-    def _first_below(self, family: Family, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
-        """Read the first row with an iterator that stops at `end`, because many deleted entries may follow it."""
-        try:
-            iterator = self._live_iterator(family, bounded_by(end))
-            if iterator is not None:
-                return seek(iterator, start, end)
-            with self._frozen_lock:
-                return seek(self._frozen_iterator(family), start, end)
-        except Exception as error:  # rocksdict raises bare Exception
-            raise classify(error) from None
-
-    def last(self, family: Family, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
-        """Read the last row of [start, end)."""
-        try:
-            iterator = self._live_iterator(family, TOTAL_ORDER)
-            if iterator is not None:
-                return seek_back(iterator, start, end)
-            with self._frozen_lock:
-                return seek_back(self._frozen_iterator(family), start, end)
-        except Exception as error:  # rocksdict raises bare Exception
-            raise classify(error) from None
-
-    def scan(self, family: Family, start: bytes, end: bytes, reverse: bool, chunk_rows: int) -> Iterator[KeysAndValues]:
-        """Read a span in chunks."""
-        try:
-            with self._write_lock:
-                live = None if self._frozen is not None else LiveScan(self._families[family], start, end, reverse, chunk_rows)
-            if live is not None:
-                yield from live.chunks()
-            else:
-                yield from self._scan_frozen(family, start, end, reverse, chunk_rows)
-        except StorageError:
-            raise
-        except Exception as error:  # rocksdict raises bare Exception
-            raise classify(error) from None
-
-    def multi_get(self, family: Family, keys: Sequence[bytes]) -> list[bytes | None]:
-        """Read the values of keys with one iterator."""
-        end = max(keys, default=b"") + b"\x00"
-        try:
-            if (iterator := self._live_iterator(family, bounded_by(end))) is not None:
-                return values_at(iterator, keys)
-            with self._frozen_lock:
-                return values_at(self._frozen_iterator(family), keys)
-        except Exception as error:  # rocksdict raises bare Exception
-            raise classify(error) from None
-
-    def _scan_frozen(self, family: Family, start: bytes, end: bytes, reverse: bool, chunk_rows: int) -> Iterator[KeysAndValues]:
-        """Read a span row by row.  Each chunk begins with a seek, because other readers may have moved the shared iterator."""
-        iterator = self._frozen_iterator(family)
-        is_over = False
-        while not is_over:
-            with self._frozen_lock:
-                if reverse:
-                    iterator.seek_for_prev(end)
-                    if iterator.valid() and iterator.key() == end:
-                        iterator.prev()
-                else:
-                    iterator.seek(start)
-                keys, values, is_over = read_singly(iterator, start, end, reverse, chunk_rows)
-            if keys:
-                start, end = (start, keys[-1]) if reverse else (keys[-1] + b"\x00", end)
-                yield keys, values
-
-    def _live_iterator(self, family: Family, options: ReadOptions) -> rocksdict.RdictIter | None:
-        """Return a new iterator of this state, or None if it is frozen."""
-        with self._write_lock:
-            self.is_used = True
-            return self._families[family].iter(options) if self._frozen is None else None
-
-    def _frozen_iterator(self, family: Family) -> rocksdict.RdictIter:
-        assert self._frozen is not None, "not frozen"
-        return self._frozen[family]
-
-
 class _OpenScans:
     """The unfinished scans, which must be closed before the database because they hold iterators."""
 
@@ -268,13 +105,13 @@ class _OpenScans:
 class RocksSnapshot:
     """A snapshot of a `RocksEngine`.  Implements `port.EngineSnapshot`."""
 
-    def __init__(self, state: _State, write_lock: threading.Lock) -> None:
-        self._snapshot_state: _State | None = state
+    def __init__(self, state: State, write_lock: threading.Lock) -> None:
+        self._snapshot_state: State | None = state
         """None once released."""
         self._write_lock = write_lock
         self._scans = _OpenScans()
 
-    def _state(self) -> _State:
+    def _state(self) -> State:
         if self._snapshot_state is None:
             raise StorageError("this engine snapshot was released")
         return self._snapshot_state
@@ -333,7 +170,7 @@ class RocksEngine:
         self._write_options.no_slowdown = True
         self._write_lock = threading.Lock()
         """Held by writes, and by code that must not run during one."""
-        self._current = _State(self._families, self._write_lock)
+        self._current = State(self._families, self._write_lock)
         """The state since the last write."""
         self._snapshots: weakref.WeakSet[RocksSnapshot] = weakref.WeakSet()
         self._scans = _OpenScans()
@@ -432,7 +269,6 @@ class RocksEngine:
     ) -> Iterator[KeysAndValues]:
         """Read a span in chunks, in its current state."""
         self._open_database()
-        self._current.is_used = True
         return self._scans.add(self._current.scan(family, start, end, reverse, chunk_rows)) if start < end else iter(())
 
     def first(self, family: Family, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
@@ -469,7 +305,7 @@ class RocksEngine:
             except DiskFullError as error:
                 self._note_full(error)
                 raise
-        handles = self._handles
+        handles, families = self._handles, set(map(_family_of, batch.changes))
         rocks_batch = rocksdict.WriteBatch(raw_mode=True)
         put = rocks_batch.put
         for change, family, key, value in batch.changes:
@@ -483,13 +319,11 @@ class RocksEngine:
             with self._write_lock, self._write_observer(batch):
                 state = self._current
                 try:
-                    if state.open_snapshots:
-                        state.freeze()
+                    state.end(families)
                     database.write(rocks_batch, self._write_options)
                 finally:
                     # Also after a failed write: the old state may be frozen, and pooled iterators are cheap to replace.
-                    if state.is_used:
-                        self._current = _State(self._families, self._write_lock)
+                    self._current = state.following(families)
         except Exception as error:  # rocksdict raises bare Exception
             failure = classify(error)
             if isinstance(failure, WriteStallError):
@@ -557,7 +391,6 @@ class RocksEngine:
         self._open_database()
         with self._write_lock:
             self._current.open_snapshots += 1
-            self._current.is_used = True
             snapshot = RocksSnapshot(self._current, self._write_lock)
         self._snapshots.add(snapshot)
         return snapshot
@@ -569,7 +402,7 @@ class RocksEngine:
             name: float(sum(source.property_int_value(rocks_name) or 0 for source in self._families.values()))
             for name, rocks_name in STATISTICS.items()
         }
-        figures["cache_bytes"] = float(self._families[_DELTA].property_int_value("rocksdb.block-cache-usage") or 0)
+        figures["cache_bytes"] = float(self._families[Family.DELTA].property_int_value("rocksdb.block-cache-usage") or 0)
         figures["disk_bytes"] = float(self.disk_bytes())
         figures["write_stalls"] = float(self._stalls)
         return figures
@@ -590,7 +423,7 @@ class RocksEngine:
         # Clear the dict in place, because states share it: a scan that starts now must not find a family.
         self._families.clear()
         self._handles.clear()
-        self._current = _State(self._families, self._write_lock)
+        self._current = State(self._families, self._write_lock)
         database, self._database = self._database, None
         self._synced.close()
         try:

@@ -88,6 +88,15 @@ def seek(iterator: rocksdict.RdictIter, start: bytes, end: bytes) -> tuple[bytes
     return (key, iterator.value()) if key < end else None
 
 
+def seek_onwards(iterator: rocksdict.RdictIter, start: bytes, with_value: bool) -> tuple[bytes, bytes] | None:
+    """Return the first key from `start` on, with its value or an empty one."""
+    iterator.seek(start)
+    if not iterator.valid():
+        iterator.status()
+        return None
+    return iterator.key(), iterator.value() if with_value else b""
+
+
 def seek_back(iterator: rocksdict.RdictIter, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
     """Return the last row of [start, end)."""
     iterator.seek_for_prev(end)

@@ -20,7 +20,7 @@ KEYS = st.one_of(
     st.lists(st.sampled_from([0, 1, 0x7F, 0xFF]), max_size=3).map(bytes),
     st.lists(st.sampled_from([0, 1, 0xFF]), max_size=3).map(lambda tail: b"\x10sixteen bytes: " + bytes(tail)),
 )
-FAMILIES = st.sampled_from([Family.DELTA, Family.META, Family.BLOCK])
+FAMILIES = st.sampled_from([Family.DELTA, Family.INDEX, Family.BLOCK])
 CHANGES = st.lists(
     st.one_of(
         st.tuples(st.just("put"), FAMILIES, KEYS, st.binary(max_size=4)),
@@ -108,9 +108,14 @@ class EngineMachine(RuleBasedStateMachine):
     def whole_content(self) -> None:
         readers: list[tuple[Reader, Model]] = [(self.engine, self.model), *self.snapshots]
         for reader, model in readers:
-            for family in (Family.DELTA, Family.META, Family.BLOCK):
+            for family in (Family.DELTA, Family.INDEX, Family.BLOCK):
                 rows = [row for keys, values in reader.scan(family, b"", b"\xff" * 32) for row in zip(keys, values)]
                 assert rows == span_of(model, family, b"", b"\xff" * 32)
+                # The same seeks after each step meet whatever the engine has kept of earlier ones.
+                for start in (b"\x7f", b"\x01", b""):
+                    first = next((row for row in rows if row[0] >= start), None)
+                    assert reader.first(family, start, b"\xff" * 32) == first
+                    assert reader.empty_until(family, start, b"\xff" * 32) in (start, first[0] if first else b"\xff" * 32)
 
 
 class RocksMachine(EngineMachine):

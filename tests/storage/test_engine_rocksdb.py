@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 import rocksdict
 
-from dsdb.storage.engine import log_repair, rocksdb, rocksdb_reads
+from dsdb.storage.engine import log_repair, rocksdb_reads, rocksdb_state
 from dsdb.storage.engine.log_repair import NOTE_NAME
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import SCAN_CHUNK_BYTES, Family
@@ -520,7 +520,7 @@ def test_a_read_does_not_scan_deleted_keys_after_its_own(directory: Path, monkey
     engine.write(batch)
     options = rocksdb_reads.same_prefix()
     options.set_max_skippable_internal_keys(100)
-    monkeypatch.setattr(rocksdb, "SAME_PREFIX", options)
+    monkeypatch.setattr(rocksdb_state, "SAME_PREFIX", options)
     for flushed in (False, True):
         if flushed:
             engine.flush()
@@ -551,7 +551,7 @@ def test_a_read_stops_at_its_key_despite_many_deletions_behind_it(directory: Pat
         options.set_max_skippable_internal_keys(10)
         return options
 
-    monkeypatch.setattr(rocksdb, "bounded_by", strictly_bounded_by)
+    monkeypatch.setattr(rocksdb_state, "bounded_by", strictly_bounded_by)
     for flushed in (False, True):
         if flushed:
             engine.flush()

@@ -1,0 +1,211 @@
+"""Reads of RocksDB between two writes, for the engine and for its snapshots.
+
+Invariants:
+- `rocksdict.Snapshot` is never used: its iterators read the live state.  But an iterator keeps the state in which it was created.  So an
+  engine snapshot is a `State`, and the next write first creates iterators for it if the snapshot is still open.
+
+Not here: the steps of an iterator (`rocksdb_reads`).
+"""
+
+import threading
+from collections.abc import Callable, Collection, Iterator, Sequence
+from typing import Literal, TypeAlias, TypeVar
+
+import rocksdict
+from rocksdict import Rdict, ReadOptions
+
+from dsdb.storage.engine.known_gaps import Found, KnownGaps
+from dsdb.storage.engine.port import Family, KeysAndValues
+from dsdb.storage.engine.rocksdb_errors import classify
+from dsdb.storage.engine.rocksdb_options import DELTA_PREFIX_BYTES
+from dsdb.storage.engine.rocksdb_reads import (
+    SAME_PREFIX,
+    SKIPPING_FEW,
+    TOTAL_ORDER,
+    LiveScan,
+    bounded_by,
+    has_skipped_too_many,
+    read_singly,
+    seek,
+    seek_back,
+    seek_onwards,
+    values_at,
+)
+from dsdb.storage.errors import StorageError
+
+_DELTA, _INDEX = Family.DELTA, Family.INDEX
+
+T = TypeVar("T")
+_Seek: TypeAlias = Callable[[rocksdict.RdictIter, bytes, T], Found]
+
+
+class State:
+    """The content of the database between two writes.  After the next write it can be read only by iterators created before.
+
+    write n ──▶ State: live, with pooled iterators ──▶ write n + 1: frozen if snapshots use it, otherwise dropped
+    """
+
+    def __init__(self, families: dict[Family, Rdict], write_lock: threading.Lock, gaps: dict[Family, KnownGaps] | None = None) -> None:
+        self._families = families
+        self._write_lock = write_lock
+        """Held between the check that a state is live and the creation of its iterator, so that no write comes in between."""
+        self.open_snapshots = 0
+        """Number of open snapshots of this state."""
+        self._frozen: dict[Family, rocksdict.RdictIter] | None = None
+        """One iterator for each family, created before the write that ended this state; None while the state is live."""
+        self._gaps = gaps or {_DELTA: KnownGaps(), _INDEX: KnownGaps()}
+        """For `empty_until` in DELTA and `first` in INDEX.  States share those of a family until a write changes it."""
+        self._frozen_lock = threading.Lock()
+        """Held while a frozen iterator is used, because all readers share it."""
+        self._idle: list[rocksdict.RdictIter] = []
+        """Pool of unused iterators for point reads in DELTA.  Creating an iterator costs more than a seek."""
+        self._idle_index: list[rocksdict.RdictIter] = []
+        """The same for INDEX, where every read of a row in a block begins."""
+        self._idle_probes: list[rocksdict.RdictIter] = []
+        """The same for `empty_until` in DELTA."""
+
+    def end(self, written: Collection[Family]) -> None:
+        """Prepare for a write to some families: create the iterators of open snapshots.  The caller holds the write lock."""
+        for family, gaps in self._gaps.items():
+            if family in written:
+                gaps.close()
+        if self.open_snapshots:
+            self._frozen = {family: source.iter(TOTAL_ORDER) for family, source in self._families.items()}
+
+    def following(self, written: Collection[Family]) -> "State":
+        """Return the state after that write."""
+        gaps = {family: KnownGaps() if family in written else gaps for family, gaps in self._gaps.items()}
+        return State(self._families, self._write_lock, gaps)
+
+    def drop_idle(self) -> None:
+        """Close the pooled iterators, which keep old files on disk and the database open."""
+        self._idle.clear()
+        self._idle_index.clear()
+        self._idle_probes.clear()
+
+    def first(self, family: Family, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
+        """Read the first row of [start, end)."""
+        found: Found | Literal[False] = False
+        if family is _INDEX:
+            found = self._seek_onwards(self._idle_index, TOTAL_ORDER, family, start)
+            found = None if found and found[0] >= end else found
+        elif family is _DELTA and len(start) >= DELTA_PREFIX_BYTES and start[:DELTA_PREFIX_BYTES] == end[:DELTA_PREFIX_BYTES]:
+            found = self._pooled_seek(self._idle, SAME_PREFIX, family, seek, start, end)
+        return self._first_below(family, start, end) if found is False else found
+
+    def empty_until(self, family: Family, start: bytes, end: bytes) -> bytes:
+        """Return the first key of [start, end), or `end`; `start` if many deleted entries follow it."""
+        if family is _DELTA:
+            found = self._seek_onwards(self._idle_probes, SKIPPING_FEW, family, start)
+        else:
+            found = self._pooled_seek([], SKIPPING_FEW, family, seek, start, end)
+        return start if found is False else end if found is None else min(found[0], end)
+
+    def _seek_onwards(self, idle: list[rocksdict.RdictIter], options: ReadOptions, family: Family, start: bytes) -> Found | Literal[False]:
+        """Find the first key from `start` on, in the known gaps or by `_pooled_seek`.  Only INDEX gives values, as rows may be large."""
+        gaps = self._gaps[family]
+        if (found := gaps.get(start)) is False:
+            found = self._pooled_seek(idle, options, family, seek_onwards, start, family is _INDEX)
+            if found is not False:
+                gaps.add(start, found)
+        return found
+
+    def _pooled_seek(
+        self, idle: list[rocksdict.RdictIter], options: ReadOptions, family: Family, read: _Seek[T], start: bytes, argument: T
+    ) -> Found | Literal[False]:
+        """Read the first row with an iterator of a pool.  Return False if it has given up among deleted entries."""
+        iterator = None
+        if idle:
+            try:
+                # A pop is atomic under the GIL, so no other thread uses this iterator meanwhile.
+                iterator = idle.pop()
+            except IndexError:
+                pass
+        try:
+            if iterator is None:
+                iterator = self._live_iterator(family, options)
+            if iterator is None:
+                if options is SKIPPING_FEW:
+                    return False  # a frozen iterator has no such limit
+                with self._frozen_lock:
+                    return read(self._frozen_iterator(family), start, argument)
+            found = read(iterator, start, argument)
+        except Exception as error:  # rocksdict raises bare Exception
+            if has_skipped_too_many(error):
+                return False
+            raise classify(error) from None
+        idle.append(iterator)
+        return found
+
+    def _first_below(self, family: Family, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
+        """Read the first row with an iterator that stops at `end`, because many deleted entries may follow it."""
+        try:
+            iterator = self._live_iterator(family, bounded_by(end))
+            if iterator is not None:
+                return seek(iterator, start, end)
+            with self._frozen_lock:
+                return seek(self._frozen_iterator(family), start, end)
+        except Exception as error:  # rocksdict raises bare Exception
+            raise classify(error) from None
+
+    def last(self, family: Family, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
+        """Read the last row of [start, end)."""
+        try:
+            iterator = self._live_iterator(family, TOTAL_ORDER)
+            if iterator is not None:
+                return seek_back(iterator, start, end)
+            with self._frozen_lock:
+                return seek_back(self._frozen_iterator(family), start, end)
+        except Exception as error:  # rocksdict raises bare Exception
+            raise classify(error) from None
+
+    def scan(self, family: Family, start: bytes, end: bytes, reverse: bool, chunk_rows: int) -> Iterator[KeysAndValues]:
+        """Read a span in chunks."""
+        try:
+            with self._write_lock:
+                live = None if self._frozen is not None else LiveScan(self._families[family], start, end, reverse, chunk_rows)
+            if live is not None:
+                yield from live.chunks()
+            else:
+                yield from self._scan_frozen(family, start, end, reverse, chunk_rows)
+        except StorageError:
+            raise
+        except Exception as error:  # rocksdict raises bare Exception
+            raise classify(error) from None
+
+    def multi_get(self, family: Family, keys: Sequence[bytes]) -> list[bytes | None]:
+        """Read the values of keys with one iterator."""
+        end = max(keys, default=b"") + b"\x00"
+        try:
+            if (iterator := self._live_iterator(family, bounded_by(end))) is not None:
+                return values_at(iterator, keys)
+            with self._frozen_lock:
+                return values_at(self._frozen_iterator(family), keys)
+        except Exception as error:  # rocksdict raises bare Exception
+            raise classify(error) from None
+
+    def _scan_frozen(self, family: Family, start: bytes, end: bytes, reverse: bool, chunk_rows: int) -> Iterator[KeysAndValues]:
+        """Read a span row by row.  Each chunk begins with a seek, because other readers may have moved the shared iterator."""
+        iterator = self._frozen_iterator(family)
+        is_over = False
+        while not is_over:
+            with self._frozen_lock:
+                if reverse:
+                    iterator.seek_for_prev(end)
+                    if iterator.valid() and iterator.key() == end:
+                        iterator.prev()
+                else:
+                    iterator.seek(start)
+                keys, values, is_over = read_singly(iterator, start, end, reverse, chunk_rows)
+            if keys:
+                start, end = (start, keys[-1]) if reverse else (keys[-1] + b"\x00", end)
+                yield keys, values
+
+    def _live_iterator(self, family: Family, options: ReadOptions) -> rocksdict.RdictIter | None:
+        """Return a new iterator of this state, or None if it is frozen."""
+        with self._write_lock:
+            return self._families[family].iter(options) if self._frozen is None else None
+
+    def _frozen_iterator(self, family: Family) -> rocksdict.RdictIter:
+        assert self._frozen is not None, "not frozen"
+        return self._frozen[family]
