@@ -188,7 +188,8 @@ def key_states(reader: Reader, keys: Sequence[bytes]) -> list[KeyState]:
     entries: dict[bytes, tuple[bytes, bytes]] = {}
     found: dict[bytes, bytes] = {}
     rows = taken = 0
-    for engine_keys, stored in reader.scan(DELTA, keys[0] + INTENT_SUFFIX, keys[-1] + SUFFIXES_END, chunk_rows=_STANDING_CHUNK_ROWS):
+    chunk_rows = min(2 * len(keys) + 1, _STANDING_CHUNK_ROWS)
+    for engine_keys, stored in reader.scan(DELTA, keys[0] + INTENT_SUFFIX, keys[-1] + SUFFIXES_END, chunk_rows=chunk_rows):
         rows += len(engine_keys)
         taken += sum(map(len, stored))
         if rows > 2 * len(keys) or taken > _STANDING_BYTES_MAX:

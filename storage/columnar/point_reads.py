@@ -13,7 +13,7 @@ import numpy as np
 import numpy.typing as npt
 
 from dsdb.storage import mvcc
-from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.blocks.block import FEW_ROWS, Blocks
 from dsdb.storage.columnar.blocks.directory_entry import BlockEntry
 from dsdb.storage.columnar.blocks.key_run import WantedKeys
 from dsdb.storage.keys import Span
@@ -93,31 +93,46 @@ def get_many(blocks: Blocks, keys: Sequence[bytes], view: View) -> list[bytes | 
             values[place] = version.value
     if conflicting:
         raise IntentsFoundError(conflicting)
-    missing.sort(key=keys.__getitem__)
-    while missing:
-        entry = blocks.entry_at(keys[missing[0]])
-        if entry is None:
-            break
-        end = bisect_right(missing, entry.last_key, key=keys.__getitem__)
-        for place, value in zip(missing[:end], _values(blocks, entry, [keys[place] for place in missing[:end]], view.ts)):
-            values[place] = value
-        missing = missing[end:]
+    if missing:
+        found_in_blocks = _block_values(blocks, sorted({keys[place] for place in missing}), view.ts)
+        for place in missing:
+            values[place] = found_in_blocks.get(keys[place])
     return values
 
 
-def _values(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes], ts: Timestamp) -> list[bytes | None]:
-    """Return the values of ascending keys at `ts` in the only block that can have them."""
-    values: list[bytes | None] = [None] * len(keys)
+def _block_values(blocks: Blocks, keys: Sequence[bytes], ts: Timestamp) -> dict[bytes, bytes]:
+    """Return the values that ascending keys have in blocks at `ts`.  A read of the present first looks among the cached rows."""
+    found: dict[bytes, bytes] = {}
+    at, cache = 0, blocks.cache
+    while at < len(keys) and (entry := blocks.entry_at(keys[at])) is not None:
+        begin, at = at, bisect_right(keys, entry.last_key, at)
+        if cache is None or ts < entry.max_ts or at - begin > FEW_ROWS:
+            found |= _values(blocks, entry, keys[begin:at], ts)
+            continue
+        known, others = cache.rows(entry), []
+        for key in keys[begin:at]:
+            if (value := known.get(key)) is None:
+                others.append(key)
+            else:
+                found[key] = value
+        if others and (built := _values(blocks, entry, others, ts)):
+            cache.keep_rows(entry, built)
+            found |= built
+    return found
+
+
+def _values(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes], ts: Timestamp) -> dict[bytes, bytes]:
+    """Return the values that ascending keys have at `ts` in the only block that can have them."""
+    values: dict[bytes, bytes] = {}
     for run, places, rows in matches(blocks, entry, keys):
         if ts < run.max_ts:
             is_seen = [version <= ts for version in _versions(blocks, run, rows)]
             places, rows = list(compress(places, is_seen)), list(compress(rows, is_seen))
-        for place, value in zip(places, blocks.row_values(run, rows)):
-            values[place] = value
+        values.update(zip(map(keys.__getitem__, places), blocks.row_values(run, rows)))
     # At or above the newest version of a block, its history has only tombstones for keys without a row.
-    for place, key in enumerate(keys) if ts < entry.max_ts else ():
-        if values[place] is None and (older := _older(blocks, entry, key, ts)) is not None:
-            values[place] = decode_version(*older).value
+    for key in keys if ts < entry.max_ts else ():
+        if key not in values and (older := _older(blocks, entry, key, ts)) and (value := decode_version(*older).value) is not None:
+            values[key] = value
     return values
 
 

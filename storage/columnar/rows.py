@@ -135,11 +135,14 @@ class FoldedRows:
     ) -> Iterator[RowChunk]:
         """Read the rows of a span."""
         known, blocks = self._dead.known(), self._blocks
-        for part in known.remaining(span, view.ts, reverse=reverse):
-            # Most spans of blocks have no newer rows.  An empty gap between two dead spans is still scanned, which joins them.
-            is_folded = part == span and mvcc.is_surely_empty(blocks.reader, span)
-            source = None if is_folded else Skipping(known, blocks, view.ts).entries
-            yield from row_scan.scan_rows(blocks, part, view, reverse=reverse, chunk_rows=chunk_rows, source=source, only_keys=only_keys)
+        # Most spans of blocks have no newer rows.  An empty gap between two dead spans is still scanned, which joins them.
+        if not (known.spans and any(known.within(span, view.ts))) and mvcc.is_surely_empty(blocks.reader, span):
+            return row_scan.scan_folded(blocks, span, view, reverse, chunk_rows, only_keys)
+        source = Skipping(known, blocks, view.ts).entries
+        return chain.from_iterable(
+            row_scan.scan_rows(blocks, part, view, reverse=reverse, chunk_rows=chunk_rows, source=source, only_keys=only_keys)
+            for part in known.remaining(span, view.ts, reverse=reverse)
+        )
 
 
 def _up_to_change(searches: Iterator[Iterator[Change | None]]) -> Iterator[Change | None]:

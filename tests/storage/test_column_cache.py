@@ -6,8 +6,10 @@ import pyarrow as pa
 import pytest
 
 from dsdb.storage import mvcc
+from dsdb.storage.columnar import point_reads
 from dsdb.storage.columnar.blocks.block import BLOCK, INDEX, Blocks
 from dsdb.storage.columnar.blocks.directory_entry import Bounds
+from dsdb.storage.columnar.blocks.row_builder import RowBuilder
 from dsdb.storage.columnar.caches import write_tracker
 from dsdb.storage.columnar.caches.column_cache import CachedBatch, ColumnCache, MergedDelta
 from dsdb.storage.columnar.folding.fold import fold
@@ -64,6 +66,34 @@ class World:
 @pytest.fixture
 def world() -> World:
     return World()
+
+
+def test_rows_read_by_key_are_built_once_and_follow_their_block(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    def read(ts: int) -> list[int | None]:
+        values = point_reads.get_many(Blocks(world.engine, world.cache), [*KEYS[:3], b"k005"], View(Timestamp(ts)))
+        return [value and codec_for(LAYOUT).decode(value)[0] for value in values]
+
+    assert read(11) == [0, 0, 0, None]
+    with monkeypatch.context() as patch:
+        patch.delattr(RowBuilder, "values")
+        assert read(11) == [0, 0, 0, None]
+    assert read(10) == [None] * 4
+    world.put({KEYS[0]: 1, KEYS[1]: None})
+    assert read(12) == [1, None, 0, None]
+    batch = world.engine.new_batch()
+    fold(Blocks(world.engine), batch, SPAN, Timestamp(12), Timestamp(1), {1: LAYOUT}, blocks_max=10, rows_max=5, versions_max=100)
+    world.engine.write(batch)
+    assert mvcc.is_surely_empty(world.engine, SPAN)
+    assert [read(12), read(11), read(12)] == [[1, None, 0, None], [0, 0, 0, None], [1, None, 0, None]]
+
+
+def test_rows_read_by_key_stay_within_their_part_of_the_cache() -> None:
+    keys = [b"k%04d" % number for number in range(2_000)]
+    world, cache = World(keys, rows_max=200), ColumnCache(1 << 20)
+    blocks = Blocks(world.engine, cache)
+    for at in range(0, len(keys), 50):
+        assert None not in point_reads.get_many(blocks, keys[at : at + 50], View(Timestamp(11)))
+    assert 0 < sum(len(cache.rows(entry)) for entry in blocks.entries(SPAN)) < 500
 
 
 def merge_counts(world: World, monkeypatch: pytest.MonkeyPatch) -> Iterator[int]:

@@ -305,6 +305,9 @@ def ask(history: History, question: Question) -> None:
         chunks = row_scan.scan_rows(world.blocks(), question.span, view, reverse=question.reverse, chunk_rows=chunk_rows)
         rows = [row for chunk in chunks for row in zip(*chunk)]
         assert rows == (list(plain.items())[::-1] if question.reverse else list(plain.items()))
+        if mvcc.is_surely_empty(world.blocks().reader, question.span):
+            chunks = row_scan.scan_folded(world.blocks(), question.span, view, question.reverse, chunk_rows, only_keys=False)
+            assert [row for chunk in chunks for row in zip(*chunk)] == rows
     whole = merge_layers((list(plain), list(plain.values())), cut_layer(layer, *question.span))
     expected = [(key, value) for key, value in zip(*whole) if value is not None]
     _ask_arrow(world, question, request, expected)

@@ -37,27 +37,43 @@ def scan_rows(
     *,
     reverse: bool = False,
     chunk_rows: int = SCAN_CHUNK_ROWS,
-    source: mvcc.EntrySource | None = mvcc.entries,
+    source: mvcc.EntrySource = mvcc.entries,
     only_keys: bool = False,
 ) -> Iterator[_Chunk]:
     """Return the visible rows of a span, as `mvcc.scan` does, in chunks of about `chunk_rows`.  only_keys: values may be empty.
 
-    source: None if the delta has nothing in the span.  Raises IntentsFoundError and CorruptionError.
+    Raises IntentsFoundError and CorruptionError.
     """
     if span.is_empty:
         return
-    pieces: Iterable[_Piece] = [(span, ([], []))]
-    if source is not None:
-        pieces = (_pieces_backwards if reverse else _pieces)(blocks.reader, span, view, chunk_rows, source)
-    merged = _merged_backwards if reverse else _merged
-    for part, over in pieces:
-        for keys, values in merged(blocks, part, over, view, min(max(chunk_rows, len(over[0])), ROWS_AT_ONCE), only_keys):
-            if None in values:
-                # Leave out deleted rows.
-                keys = [key for key, value in zip(keys, values) if value is not None]
-                values = [value for value in values if value is not None]
-            if keys:
-                yield cast("_Chunk", (keys[::-1], values[::-1]) if reverse else (keys, values))
+    for part, over in (_pieces_backwards if reverse else _pieces)(blocks.reader, span, view, chunk_rows, source):
+        yield from _visible(blocks, part, over, view, reverse, min(max(chunk_rows, len(over[0])), ROWS_AT_ONCE), only_keys)
+
+
+def scan_folded(blocks: Blocks, span: Span, view: View, reverse: bool, chunk_rows: int, only_keys: bool) -> Iterator[_Chunk]:
+    """Do the same for a span in which the delta has nothing.  Most blocks have one run that the view sees whole, and need no merge."""
+    rows_max = min(chunk_rows, ROWS_AT_ONCE)
+    for entry in blocks.entries(span, reverse=reverse):
+        if entry.runs or view.ts < entry.max_ts:
+            part = span.clipped(Span(entry.first_key, key_after(entry.last_key)))
+            yield from _visible(blocks, part, ([], []), view, reverse, rows_max, only_keys)
+            continue
+        low, high = blocks.lower(entry, span.start), blocks.lower(entry, span.end)
+        for done in range(0, high - low, rows_max):
+            begin, end = (max(high - done - rows_max, low), high - done) if reverse else (low + done, min(low + done + rows_max, high))
+            keys = blocks.keys_between(entry, begin, end)
+            values = [b""] * len(keys) if only_keys else blocks.row_values(entry, range(begin, end))
+            yield (keys[::-1], values[::-1]) if reverse else (keys, values)
+
+
+def _visible(blocks: Blocks, part: Span, over: Layer, view: View, reverse: bool, rows_max: int, only_keys: bool) -> Iterator[_Chunk]:
+    """Yield the rows of a part of the span, merged with those of the delta, and without the deleted ones."""
+    for keys, values in (_merged_backwards if reverse else _merged)(blocks, part, over, view, rows_max, only_keys):
+        if None in values:
+            keys = [key for key, value in zip(keys, values) if value is not None]
+            values = [value for value in values if value is not None]
+        if keys:
+            yield cast("_Chunk", (keys[::-1], values[::-1]) if reverse else (keys, values))
 
 
 # ---- The delta ----
