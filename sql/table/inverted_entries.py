@@ -53,10 +53,6 @@ class InvertedEntries(IndexEntries):
         self.inputs = self._read.union(self._key_positions)
         self.positions = tuple(sorted(self.inputs))
 
-    def reads(self, positions: Collection[int]) -> bool:
-        """See `IndexEntries`."""
-        return not self.inputs.isdisjoint(positions)
-
     @property
     def plain_positions(self) -> None:
         """See `IndexEntries`."""

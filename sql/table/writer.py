@@ -114,12 +114,8 @@ class IndexEntries:
         self._table_rows = rows_of(table)
         within = {column.column_id: position for position, column in enumerate(self.rows.table.columns)}
         self._row_key_positions = tuple([within[part.column_id] for part in table.primary.columns])
-        self._is_plain = len(self.positions) == len(self._sources)
-        self._picked = picker(self.positions) if self._is_plain and predicate is None and not self.is_primary else None
-
-    def reads(self, positions: Collection[int]) -> bool:
-        """Tell whether a change of the table's columns at some positions can change entries."""
-        return not self._is_plain or self._predicate is not None or any(position in positions for position in self.positions)
+        self._is_plain = len(self.positions) == len(self._sources) and predicate is None
+        self._picked = picker(self.positions) if self._is_plain and not self.is_primary else None
 
     def moved_by(self, positions: Collection[int]) -> list[int]:
         """Return those of some positions whose columns decide an entry."""
@@ -165,7 +161,7 @@ class IndexEntries:
     @property
     def plain_positions(self) -> tuple[int, ...] | None:
         """Positions of the entries' columns in the table's rows; None if entries must be computed row by row."""
-        return self.positions if self._is_plain and self._predicate is None else None
+        return self.positions if self._is_plain else None
 
     async def batches(self, rows: pa.RecordBatch) -> AsyncGenerator[pa.RecordBatch, None]:
         """Yield the entries of many rows.  Pause if they must be computed."""
@@ -215,12 +211,10 @@ class TableWriter:
         self._width = len(table.columns) * (1 + len(self.secondary)) + sum(index.extra_width for index in self.secondary)
         self._slice_rows = slice_rows(self._width)
         unique = [index for index in self.secondary if index.index.unique]
-        self._moves_always = any(index.reads(()) for index in unique)
-        """Whether any change of a row may change a unique key."""
-        self._unique_positions = frozenset(self.rows.key_positions).union(*[index.positions for index in unique])
-        """Positions of the columns of unique keys."""
-        self._indexed_positions = self._unique_positions.union(*[index.positions for index in self.secondary])
-        """Positions of the columns whose values any index stores."""
+        self._unique_positions = frozenset(self.rows.key_positions).union(*[index.inputs for index in unique])
+        """Positions of the columns that decide unique keys."""
+        self._indexed_positions = self._unique_positions.union(*[index.inputs for index in self.secondary])
+        """Positions of the columns that decide the entries of any index."""
         self._is_public = all(index.index.state is IndexState.PUBLIC for index in self.secondary)
         """Whether all rows have their entries."""
         self._hides_values = any(index.rows.hides_values for index in self._unique)
@@ -300,7 +294,7 @@ class TableWriter:
 
     def moves_keys(self, positions: Collection[int]) -> bool:
         """Tell whether a change of the columns at some positions can change unique keys, so that all rows must be updated in one call."""
-        return self._moves_always or not self._unique_positions.isdisjoint(positions)
+        return not self._unique_positions.isdisjoint(positions)
 
     async def update(self, changes: Sequence[tuple[Row, Row]], positions: Collection[int], statement: WritingStatement) -> None:
         """Replace rows, each given as (old, new).  positions: of the columns that may differ.  Raises UniqueViolationError."""
@@ -326,7 +320,7 @@ class TableWriter:
 
     def _indexes_of(self, positions: Collection[int]) -> list[IndexEntries]:
         """Return the secondary indexes whose entries can change with the columns at some positions."""
-        return [index for index in self.secondary if index.reads(positions)]
+        return [index for index in self.secondary if not index.inputs.isdisjoint(positions)]
 
     async def _update_keys(self, changes: Sequence[tuple[Row, Row]], indexes: Sequence[IndexEntries], statement: WritingStatement) -> None:
         """Update rows whose unique keys may change: check all new keys against the rows that remain, remove old keys, then add new ones."""

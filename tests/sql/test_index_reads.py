@@ -69,3 +69,29 @@ def test_an_update_writes_only_the_indexes_whose_values_change(assigned: str, wr
         database.close()
 
     trio.run(main)
+
+
+@pytest.mark.parametrize(
+    ("assigned", "writes", "found"),
+    [
+        ("note = 'y'", 1, [1, 1]),
+        ("email = 'A', is_open = true, due = 5, note = 'y'", 1, [1, 1]),
+        ("email = 'B'", 3, [0, 1]),
+        ("is_open = false", 2, [1, 0]),
+        ("due = 6", 3, [1, 0]),
+    ],
+)
+def test_an_update_writes_computed_entries_only_if_their_operands_change(assigned: str, writes: int, found: list[int]) -> None:
+    async def main() -> None:
+        database, session = LocalDatabase(), SessionState()
+        await database.found()
+        await database.run(session, "CREATE TABLE t (id INT PRIMARY KEY, email TEXT, is_open BOOL, due INT, note TEXT)")
+        await database.run(session, "CREATE UNIQUE INDEX ON t (lower(email)); CREATE INDEX ON t (due) WHERE is_open")
+        await database.run(session, "INSERT INTO t VALUES (1, 'A', true, 5, 'x')")
+        await database.run(session, f"BEGIN; UPDATE t SET {assigned} WHERE id = 1")
+        assert len(session.transaction.txn.writes) == writes
+        for condition, count in zip(("lower(email) = 'a'", "is_open AND due = 5"), found):
+            assert (await database.run(session, f"SELECT count(id) FROM t WHERE {condition}"))[0][1] == [(count,)]
+        database.close()
+
+    trio.run(main)
