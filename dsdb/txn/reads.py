@@ -316,6 +316,10 @@ class TxnReads(TxnWrites, eq=False):
         """Lock keys (ascending), and read them in a snapshot; without one, as existence checks.  Raises KvError."""
         moves, weak = 0, self._weak
         found = self._locked_before(rest, ask.strength, snapshot, weak) if weak is not None and weak.held else {}
+        if weak is None and self._flushed is None and self._locks is not None and (granted := self._locks.granted):
+            # The transaction has the lock and the value already.  If it has lost the lock, the refresh at its commit still finds a change.
+            cached = self._snapshot.values
+            found = {key: (True, cached[key]) for key in rest if key in granted and granted[key] >= ask.strength and key in cached}
         rest = [key for key in rest if key not in found] if found else rest
         if self._sample is not None:
             self._sample.note_read(rest)
@@ -355,6 +359,8 @@ class TxnReads(TxnWrites, eq=False):
                 weak.note_locked(locked, values, reply.ts, snapshot)
                 if weak.may_borrow:
                     weak.note_held(locked, values, ask.strength)
+            elif len(granted := self._own_locks().granted) + len(locked) <= CACHED_KEYS_MAX:
+                granted |= dict.fromkeys(locked, ask.strength)
         return found
 
     def _locked_before(self, keys: list[bytes], strength: LockStrength, snapshot: ReadSnapshot | None, weak: WeakLevel) -> _Locked:

@@ -5,8 +5,9 @@ import contextlib
 import pytest
 import trio
 
+from bench.scale_out.counts import REQUESTS, kinds_of
 from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
-from dsdb.sql.ports.transactions import CommitDisturbedError, Isolation, RowLockedError, RowWait
+from dsdb.sql.ports.transactions import CommitDisturbedError, Isolation, LockStrength, RowLockedError, RowWait
 from tests.txn.test_isolation_levels import change
 from tests.txn.test_large_transactions import ROWS, engine_in_the_loop  # noqa: F401 (a fixture)
 from tests.txn.test_node_commits import GATEWAY, ORACLE, placed
@@ -50,6 +51,27 @@ def test_locks_last_until_their_transaction_ends(changes, end, held_s):
         assert await count_locked(cluster) == len(KEYS)
         await getattr(txn, end)()
         assert await count_locked(cluster) == 0
+
+    placed(body)
+
+
+def test_a_lock_is_asked_for_again_only_if_it_is_stronger_or_was_released():
+    async def body(cluster, counts):
+        async def requests(strength):
+            before = counts()
+            assert await txn.get_locked(KEYS, strength=strength) == [(True, b"old")] * len(KEYS)
+            return kinds_of(counts() - before, REQUESTS)["LockedRead"]
+
+        await change(cluster, KEYS, b"old")
+        txn = cluster.begin(GATEWAY)
+        savepoint = txn.savepoint()
+        strengths = LockStrength.SHARE, LockStrength.SHARE, LockStrength.UPDATE, LockStrength.NO_KEY_UPDATE
+        assert [await requests(strength) for strength in strengths] == [1, 0, 1, 0]
+        txn.rollback_to(savepoint)
+        txn.unlock_after(savepoint)
+        assert await requests(LockStrength.UPDATE) == 1
+        assert await count_locked(cluster) == len(KEYS)
+        await txn.rollback()
 
     placed(body)
 

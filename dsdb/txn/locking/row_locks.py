@@ -227,6 +227,8 @@ class TxnLocks:
         """Bounds of the ranges in which it may have a lock above KEY SHARE."""
         self.has_laid = False
         """The attempt has laid intents, for which others may wait as for locks (rule 30)."""
+        self.granted: dict[bytes, int] = {}
+        """The strengths of some keys that it has locked, and not released since."""
         self._is_contended = False
         """A round over several ranges has failed, so the attempt asks one range at a time from now on."""
 
@@ -431,11 +433,13 @@ class TxnLocks:
     def unlock_after(self, savepoint: int) -> None:
         """Release the locks that were taken after a savepoint, in the background."""
         if self.keys and self.savepoint >= savepoint:
+            self.granted.clear()
             self.savepoint = savepoint - 1
             self._unlocking.append(self._heartbeats.unlock_after(self.attempt, self.noted_keys(), savepoint))
 
     async def unlock_keys(self, keys: Sequence[bytes], savepoint: int) -> None:
         """Release the locks that were taken on some keys (ascending) after a savepoint."""
+        self.granted.clear()
         await self._heartbeats.unlock_keys(self.attempt, keys, savepoint)
 
     async def wait_released(self) -> None:
@@ -461,7 +465,7 @@ class TxnLocks:
         lookup = self._sender.router.cache.lookup
         ended = {id(entry) for key in written if (entry := lookup(key)) is not None}
         kept = [key for key in self.noted_keys() if id(lookup(key)) not in ended]
-        self.keys, self._noted = [], []
+        self.keys, self._noted, self.granted = [], [], {}
         for key, released in self._heartbeats.end(self, kept).items():
             # A write shall not take longer because its foreign keys have locked parents.
             if released not in self._unlocking and (not written or any(start <= key < end for start, end in self._strong)):
