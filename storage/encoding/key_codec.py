@@ -79,6 +79,8 @@ class KeyCodec:
 
         Raises ValueRangeError if a value has the wrong kind or is out of range, and if the number of values is wrong.
         """
+        self._prefix_encoders = {len(self.columns): self.encode}
+        """By the number of columns; each is compiled at its first use."""
 
     def _encode_all(self, values: Sequence[Datum], prefix: bytes) -> bytes:
         if len(values) != len(self.columns):
@@ -87,11 +89,11 @@ class KeyCodec:
 
     def encode_prefix(self, values: Sequence[Datum], prefix: bytes = b"") -> bytes:
         """Encode values for the first columns.  Raises ValueRangeError as `encode` does."""
-        if len(values) == len(self.columns):
-            return self.encode(values, prefix)
-        if len(values) > len(self.columns):
-            raise ValueRangeError(f"{len(values)} values for a key of {len(self.columns)} columns")
-        return self._encode_parts(values, prefix)
+        if (encode := self._prefix_encoders.get(len(values))) is None:
+            if len(values) > len(self.columns):
+                raise ValueRangeError(f"{len(values)} values for a key of {len(self.columns)} columns")
+            encode = self._prefix_encoders[len(values)] = _compile_encoder(self.columns[: len(values)], self._encode_parts)
+        return encode(values, prefix)
 
     def _encode_parts(self, values: Sequence[Datum], prefix: bytes) -> bytes:
         parts = [prefix]

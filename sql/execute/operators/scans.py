@@ -10,9 +10,10 @@ Invariants:
 - An ordered scan gives its rows in key order, also if they lie in several spans or buckets.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
-from typing import Any
+from operator import itemgetter
+from typing import Any, TypeAlias
 
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.execute.operators.batching import BATCHED
@@ -34,12 +35,19 @@ from dsdb.storage.datum import Datum
 from dsdb.storage.keys import Span, key_after
 
 FILTERED_ROWS_MIN = 32
-"""A scan with conditions reads at least so many rows at first, and a run among others (`batching`) at most twice as many."""
+"""A scan whose conditions keep few rows reads at least so many at first."""
+MARGIN_ROWS_MAX = 32
+"""Rows that the first request reads beyond an estimate."""
+BATCHED_ROWS_MAX = 64
+"""Rows that a run among others (`batching`) reads at first."""
 SPAN_ROWS_MIN = 16
 """Least share of a batch for each of several spans."""
 SPANS_AT_ONCE = 64
 BYTES_OF_ROW = 256
 """So many bytes of values cost as much as a row."""
+
+_ReadNext: TypeAlias = Callable[[list[Any], int, Run], Awaitable[tuple[list[bytes], list[Any]]]]
+_value_of = itemgetter(1)
 
 
 def compile_scan(scan: Scan, compile_: Compile, count_read: Callable[[int], None] | None = None) -> Producer:
@@ -71,7 +79,10 @@ class _CompiledScan:
         self._rows = rows_of(scan.table)
         self._decode = (self._entries if scan.is_covering else self._rows).decoder(scan.wanted)
         self._row_key = None if scan.index is None or scan.is_covering else picker(scan.index.row_key)
-        self._keys = scan.access.key_finder()
+        self._decode_entry = self._entries.decode
+        if scan.index is not None and not scan.entry_conditions:
+            self._decode_entry = self._entries.decoder(scan.index.row_key)
+        self._keys, self._one_span = scan.access.key_finder(), scan.access.span_finder()
         self._has_array = scan.access.has_array
         self._passing = filtering(scan.conditions, scan.columns, compile_) if scan.conditions else None
         self._entry_tests = [compile_scalar(each, scan.index.columns) for each in scan.entry_conditions] if scan.index else []
@@ -130,20 +141,12 @@ class _CompiledScan:
 
     async def by_spans(self, run: Run, consume: Consumer, wanted: int) -> int:
         """Give the rows of spans."""
-        scan = self._scan
-        if self._has_array:
-            self._spend_on_list(run)
-        access = scan.access if scan.access.skipped is None else scan.access.with_skipped(await self._skipped_values(run))
-        find = partial(access.sorted_spans, merged=scan.merged) if scan.is_ordered else access.spans
-        spans: list[Any] = list(await run_in_thread(find, run.values) if run.meter.is_heavy else find(run.values))
-        read = self._next
-        if scan.is_ordered and (scan.merged or self._entries.buckets) and len(spans) > 1:
-            read = self._merged
-        elif scan.is_ordered:
-            spans = [span for _, span in (reversed(spans) if scan.is_backwards else spans)]
-        count = max(wanted, scan.first_rows, FILTERED_ROWS_MIN if self._passing else 0)
-        count = min(count, 2 * FILTERED_ROWS_MIN if run.reader is BATCHED else 4 * BATCH_ROWS_MAX if wanted < ALL // 2 else BATCH_ROWS_MAX)
-        first_wanted, total = wanted, 0
+        read: _ReadNext
+        if self._one_span is not None and not run.meter.is_heavy:
+            spans, read = list(self._one_span(run.values)), self._next
+        else:
+            spans, read = await self._all_spans(run)
+        count, first_wanted, total = self._first_count(wanted, run), wanted, 0
         while spans and wanted > 0:
             stored, spans = await read(spans, count, run)
             rows = self._decoded(stored if self._row_key is None else await self._looked_up(stored, run), run)
@@ -156,6 +159,30 @@ class _CompiledScan:
             needed = wanted * total // (first_wanted - wanted) if wanted < first_wanted else ALL
             count = min(max(needed + needed // 4, total // 2, SPAN_ROWS_MIN // 2), 4 * count, 4 * BATCH_ROWS_MAX)
         return wanted
+
+    async def _all_spans(self, run: Run) -> tuple[list[Any], _ReadNext]:
+        """Return the spans, and the function that reads them."""
+        scan = self._scan
+        if self._has_array:
+            self._spend_on_list(run)
+        access = scan.access if scan.access.skipped is None else scan.access.with_skipped(await self._skipped_values(run))
+        find = partial(access.sorted_spans, merged=scan.merged) if scan.is_ordered else access.spans
+        spans: list[Any] = list(await run_in_thread(find, run.values) if run.meter.is_heavy else find(run.values))
+        if not scan.is_ordered:
+            return spans, self._next
+        if (scan.merged or self._entries.buckets) and len(spans) > 1:
+            return spans, self._merged
+        return [span for _, span in (reversed(spans) if scan.is_backwards else spans)], self._next
+
+    def _first_count(self, wanted: int, run: Run) -> int:
+        """Return how many rows to read first.  An estimate gets a margin, because a second request costs as much as some dozen rows."""
+        if wanted >= ALL // 2:
+            return BATCHED_ROWS_MAX if run.reader is BATCHED else BATCH_ROWS_MAX
+        count = max(wanted, self._scan.first_rows)
+        if self._passing is not None:
+            count = max(count, min(int(wanted / max(self._scan.share, 1 / FILTERED_ROWS_MIN) ** 2) + 2, FILTERED_ROWS_MIN))
+        count += min((count - wanted) // 4, MARGIN_ROWS_MAX)
+        return min(count, BATCHED_ROWS_MAX if run.reader is BATCHED else 4 * BATCH_ROWS_MAX)
 
     async def by_search(self, run: Run, consume: Consumer, wanted: int) -> int:
         """Give the rows that inverted indexes find."""
@@ -206,8 +233,12 @@ class _CompiledScan:
 
     async def _next(self, spans: list[Any], count: int, run: Run) -> tuple[list[bytes], list[Any]]:
         """Read about `count` values from the first spans.  Return them, and the spans that are left."""
+        if len(spans) == 1:
+            (pairs,) = await self._read(spans, count, run)
+            return list(map(_value_of, pairs)), [self._after(spans[0], pairs[-1][0])] if len(pairs) == count else []
         first = spans[: min(SPANS_AT_ONCE, count) if self._scan.is_ordered else SPANS_AT_ONCE]
-        limit = max(count // len(first), min(count, SPAN_ROWS_MIN))
+        # Of two ordered spans, as those of `(a, b) > (1, 2)`, one mostly has all rows.
+        limit = count if self._scan.is_ordered and len(first) == 2 else max(count // len(first), min(count, SPAN_ROWS_MIN))
         found = await self._read(first, limit, run)
         if self._scan.is_ordered:
             # The rows after a span that has more would come too early.
@@ -229,7 +260,7 @@ class _CompiledScan:
 
     async def _looked_up(self, entries: Sequence[bytes | None], run: Run) -> list[bytes | None]:
         """Return the stored rows for entries of an index."""
-        key_of, row_key, decode = self._rows.key_of, self._row_key, self._entries.decode
+        key_of, row_key, decode = self._rows.key_of, self._row_key, self._decode_entry
         assert row_key is not None, "of an index that lacks columns"
         decoded = [decode(entry) for entry in entries if entry is not None]
         for holds in self._entry_tests:

@@ -194,6 +194,26 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
             span = span.clipped(other)
         return span
 
+    def span_finder(self) -> Callable[[Sequence[Datum]], Sequence[Span]] | None:
+        """Return a function that is quicker than `spans`, if there is one span at most."""
+        rows, is_plain = rows_of(self.table), all(is_one_value(values) and NULL_VALUE not in values for values in self.equal)
+        if not is_plain or self.is_point or self.branches or rows.buckets is not None or len(self.lower) > 1 or len(self.upper) > 1:
+            return None
+        codec, start, values_of = rows.key_codec, rows.prefix, row_maker([value for (value,) in self.equal])
+        (lower,), (upper,) = self.lower or (None,), self.upper or (None,)
+
+        def of_one_span(parameters: Sequence[Datum]) -> Sequence[Span]:
+            try:
+                low, high, prefix = lower and lower(parameters), upper and upper(parameters), values_of((), parameters)
+                if None in prefix:
+                    return ()
+                span = codec.span_between(prefix, low, high, start) if self.is_bounded else codec.span_of_prefix(prefix, start)
+            except ValueRangeError:
+                return self.spans(parameters)
+            return (span,) if span.start < span.end else ()
+
+        return of_one_span
+
     def key_finder(self) -> Callable[[Sequence[Datum]], list[bytes]]:
         """Return a function from parameters to the ascending keys of a point access.  It raises as `spans` does."""
         rows = rows_of(self.table)
