@@ -9,7 +9,7 @@ Invariants:
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from itertools import groupby, pairwise
+from itertools import groupby
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -66,7 +66,7 @@ def find_encodable(plan: SelectPlan, scanned: Mapping[str, pa.Table]) -> list[En
 
 
 def encode_texts(chosen: Sequence[EncodableColumn], scanned: Mapping[str, pa.Table]) -> EncodedScans:
-    """Encode columns, except those with too many texts.  Takes about 15 microseconds a block."""
+    """Encode columns, except those with too many texts."""
     tables, texts = dict(scanned), dict[int, pa.Array]()
     for name, scan, places in chosen:
         table = tables[scan]
@@ -111,8 +111,8 @@ def _numbers(column: pa.ChunkedArray) -> tuple[pa.ChunkedArray, pa.Array] | None
     if any(len(each) > TEXTS_MAX for each in dictionaries):
         return None
     known: list[tuple[str, ...]] = []
-    for before, own in pairwise([None, *dictionaries]):
-        known.append(known[-1] if before is not None and own.equals(before) else tuple(own.to_pylist()))
+    for at, dictionary in enumerate(dictionaries):
+        known.append(known[-1] if at and dictionary.equals(dictionaries[at - 1]) else tuple(dictionary.to_pylist()))
     distinct = dict.fromkeys(known)
     texts = {text for each in distinct for text in each}
     if None in texts or len(texts) > TEXTS_MAX:
