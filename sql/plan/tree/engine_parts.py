@@ -52,10 +52,12 @@ from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import BOOL
 
 ENGINE_COST = 1_000
-"""The least cost of a query in the engine, and that of each table in it: about 3 ms."""
+"""The least cost of a query in the engine, and that of each table in it.  A row in the row executor takes about 3 µs;
+queries of one, two and four small tables take 4.5, 8 and 16 ms."""
 ENGINE_CELLS = 600
 ENGINE_PAIRS = 100
-"""The engine reads so many values, or compares so many pairs of rows, at the cost of one row in the row executor."""
+"""The engine reads so many values, or compares so many pairs of rows, at the cost of one row in the row executor.
+A number takes 3 to 6 ns, a long text 17 ns, and a pair 16 to 24 ns."""
 ENGINE_ROW_COST = 1.0
 """Cost of taking a row from the engine."""
 ENGINE_KEY_COST = 30.0
