@@ -198,7 +198,7 @@ def _take(is_taken: Callable[[exp.Expr, bool], bool], select: Select, scope: Sco
 
 def _first_rows(select: Select, aggregates: Sequence[exp.Expr], conditions: tuple[exp.Expr, ...], scope: Scope) -> Operator:
     """Plan the few rows among which all minimums and maximums are.  Raises NoOrderError."""
-    if not aggregates or has_volatile(select):
+    if not aggregates or scope.has_volatile(select):
         raise NoOrderError
     if not all(call.name in ("min", "max") and column_of(call.expressions[0]) in select.item_columns for call in aggregates):
         raise NoOrderError

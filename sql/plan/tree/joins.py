@@ -148,7 +148,7 @@ class _JoinSearch:
         # The ON of an inner join is among the conditions, and does not constrain the order.
         on = () if kind is JoinKind.INNER else on
         needs = (self._names - names) & column_names([node])
-        may_repeat = kind is not JoinKind.FULL and not has_volatile(node)
+        may_repeat = kind is not JoinKind.FULL and not self._scope.has_volatile(node)
         return _Item(node, names, needs, kind, tuple(map(self._condition, on)), may_repeat)
 
     def best(self, request: Request) -> Operator:

@@ -19,7 +19,17 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import call_of, column, column_of, parameter_of, type_of
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.relational import Block, CommonTable, CteReference, Item, Modify, Query, Relational, TableInput, ValuesList
-from dsdb.sql.bind.rewriting import Tree, column_names, find_relations, has_effects, is_effect, nodes_in, reads_session, relations_in
+from dsdb.sql.bind.rewriting import (
+    Tree,
+    column_names,
+    find_relations,
+    has_effects,
+    has_volatile,
+    is_effect,
+    nodes_in,
+    reads_session,
+    relations_in,
+)
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.sessions.effects import NEXT_VALUE
@@ -299,6 +309,11 @@ class Scope(msgspec.Struct, frozen=True, kw_only=True):
     def has_effects(self, node: Tree) -> bool:
         """Tell whether a tree locks rows or makes calls with effects, also through queries of WITH."""
         return has_effects(node) or any(cte.has_effects for cte in self.ctes_in(node))
+
+    def has_volatile(self, node: Tree) -> bool:
+        """Tell whether a tree may give other rows each time, also by the filters of its tables, such as TABLESAMPLE."""
+        sources = [self.planning.sources[table.name] for table in find_relations(node, TableInput)]
+        return has_volatile(node) or any(has_volatile(each) for source in sources for each in source.filters)
 
     def suits_engine(self, node: Tree) -> bool:
         """Tell whether the engine can run a query on its own."""

@@ -52,7 +52,7 @@ def as_join(condition: exp.Expr, names: Set[str], scope: Scope) -> JoinedQuery |
 
 def _of_exists(exists: SubQuery, names: Set[str], scope: Scope) -> JoinedQuery | None:
     query = exists.query
-    if not isinstance(query, Select) or query.first is None or is_grouped(query) or has_volatile(query) or scope.has_effects(query):
+    if not isinstance(query, Select) or query.first is None or is_grouped(query) or scope.has_volatile(query) or scope.has_effects(query):
         return None
     if query.ctes or query.counts:
         return None
