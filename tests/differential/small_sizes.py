@@ -109,6 +109,7 @@ def small_sizes() -> Iterator[None]:
             (scanning, "LISTED_ROWS", 2),
             (scans, "BATCH_ROWS_MAX", 2),
             (scans, "FILTERED_ROWS_MIN", 1),
+            (scans, "BATCHED_ROWS_MAX", 2),
             (late_materialisation, "ROWS_MIN", 1),
             (late_materialisation, "LOOKUP_ROWS", 1),
             (late_materialisation, "SPARED_COLUMNS_MIN", 0),
