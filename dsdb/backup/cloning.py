@@ -182,7 +182,7 @@ class _ClonePlacing(Placing):
 
     def _database(self, database: DatabaseDescriptor) -> DatabaseDescriptor:
         """Return the new database with the template's fields about its contents."""
-        own = ("name", "owner_id", "grants", "settings", "comment", "is_template", "allows_connections")
+        own = ("name", "owner_id", "grants", "settings", "comment", "is_template", "allows_connections", "connections_max")
         return _replace(database, **{field: getattr(self._target, field) for field in own})
 
 

@@ -277,7 +277,8 @@ class Placing:
         return _replace(part, ttl=_replace(part.ttl, is_paused=True))
 
     def _database(self, database: DatabaseDescriptor) -> DatabaseDescriptor:
-        database, role = _replace(database, name=self._target.name, is_template=False, allows_connections=True), self._access.role
+        database = _replace(database, name=self._target.name, is_template=False, allows_connections=True, connections_max=-1)
+        role = self._access.role
         if role.is_superuser:
             return database
         own = tuple([each for each in database.default_grants if self._access.owns(each.creator_id)])

@@ -65,6 +65,10 @@ class NodeRoles:
         """Count the sessions of a user at all nodes that answer within a second."""
         return await self._activity().count_sessions(user)
 
+    async def count_sessions_in(self, database: str) -> int:
+        """Do the same for a database."""
+        return sum(info.database == database for info in (await self._activity().sessions())[0])
+
     def now_us(self) -> int:
         """Return the wall clock in microseconds."""
         return self._clock.wall_ms() * 1000

@@ -5,7 +5,7 @@
 
 Invariants:
 - A user who does not exist, has no password, or gives a wrong one gets the same answer, after the same work.
-- A role never has more sessions in the cluster than its limit, as far as nodes answer.  Of two that open at once, both may be refused.
+- No role or database exceeds its limit of sessions in the cluster, as far as nodes answer.  Of two that open at once, both may be refused.
 
 Not here: the messages of a log-in (`native`, `postgres`, `passwords.scram`), delays after failures (`failed_log_ins`), rights on objects.
 """
@@ -19,7 +19,7 @@ from typing import Protocol
 import msgspec
 
 from dsdb.session.failed_log_ins import FailedLogIns
-from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE
+from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE, DatabaseDescriptor
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.rights import Access, acting_role
 from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
@@ -84,6 +84,9 @@ class RoleSource(Protocol):
     async def count_sessions(self, user: str) -> int:
         """Count the sessions of a user at all nodes that answer within a second."""
 
+    async def count_sessions_in(self, database: str) -> int:
+        """Do the same for a database."""
+
     def now_us(self) -> int:
         """Return the wall clock in microseconds."""
 
@@ -140,12 +143,14 @@ class LogIns:
         Access(catalog, role.name, role).check_database(database)
         return catalog
 
-    async def check_limit(self, role: RoleDescriptor) -> None:
-        """Refuse a session that is open already, if its role has too many.  Raises TooManyConnectionsError."""
-        if role.connections_max < 0 or role.is_superuser or self.source is None:
+    async def check_limit(self, role: RoleDescriptor, database: DatabaseDescriptor | None) -> None:
+        """Refuse a session that is open already, if its role or its database has too many.  Raises TooManyConnectionsError."""
+        if role.is_superuser or self.source is None:
             return
-        if await self.source.count_sessions(role.name) > role.connections_max:
+        if 0 <= role.connections_max < await self.source.count_sessions(role.name):
             raise TooManyConnectionsError(f'too many connections for role "{role.name}"')
+        if database is not None and 0 <= database.connections_max < await self.source.count_sessions_in(database.name):
+            raise TooManyConnectionsError(f'too many connections for database "{database.name}"')
 
     async def _catalog(self) -> CatalogSnapshot | None:
         """Return the present catalogue, an old one in an outage, or None if the node has never read it."""

@@ -287,7 +287,7 @@ class SessionServer:
             if not has_defaults:
                 session.executor = EarlySessionPort(self.slots, partial(self._finish_log_in, session.state, role, client, settings))
             try:
-                await self.log_ins.check_limit(role)
+                await self.log_ins.check_limit(role, catalog and catalog.database(database))
             except BaseException:
                 self.remove(session)
                 raise

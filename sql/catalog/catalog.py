@@ -26,6 +26,7 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
+from dsdb.sql.catalog.predefined_roles import PREDEFINED_BY_ID, PREDEFINED_BY_NAME
 from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.catalog.stored_kinds import MEMBER_KINDS
@@ -138,16 +139,16 @@ class Catalog:
                 _add_mentions(self._mentioned, _mentions(descriptor), number)
 
     def role(self, name: str) -> RoleDescriptor | None:
-        """Find a role by name."""
-        return self._by_name["role", _NO_PARENT].get(name)
+        """Find a role by name, also a predefined one."""
+        return self._by_name["role", _NO_PARENT].get(name) or PREDEFINED_BY_NAME.get(name)
 
     def roles(self) -> Sequence[RoleDescriptor]:
-        """List all roles, ordered by name."""
+        """List the stored roles, ordered by name."""
         return self._listed("role", _NO_PARENT)
 
     def role_by_id(self, role_id: int) -> RoleDescriptor | None:
-        """Find a role by id."""
-        return self._by_id["role"].get(role_id)
+        """Find a role by id, also a predefined one."""
+        return self._by_id["role"].get(role_id) or PREDEFINED_BY_ID.get(role_id)
 
     def database(self, name: str) -> DatabaseDescriptor | None:
         """Find a database by name, also the implicit one."""

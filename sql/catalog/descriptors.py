@@ -476,6 +476,8 @@ class DatabaseDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     is_template: bool = False
     """Whether every role with CREATEDB may copy it.  It cannot be dropped then."""
     allows_connections: bool = True
+    connections_max: int = -1
+    """Sessions that it may have in the cluster before it refuses all but superusers; -1: no limit."""
 
     def grants_of_type(self, type_id: int) -> tuple[Grant, ...]:
         """Return the grants on an enum type."""

@@ -6,6 +6,7 @@ Invariants:
 - While `root` is the only role, every user acts as `root`: in clusters without roles, all users may do everything, as in earlier versions.
 - A role has its own rights, those of its groups (unless it has NOINHERIT), and those of PUBLIC.  A superuser has all.
 - The owner of an object has all rights on it.
+- Within a database, its owner also has the rights of pg_database_owner.
 """
 
 from collections.abc import Collection, Iterable
@@ -15,7 +16,9 @@ from typing import TypeAlias
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.routines import UNTRUSTED_LANGUAGES
 from dsdb.sql.catalog.descriptors import IMPLICIT_DATABASE, DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.object_ids import DATABASE_OWNER
 from dsdb.sql.catalog.port import CatalogSnapshot
+from dsdb.sql.catalog.predefined_roles import PREDEFINED_ROLES, READ_ALL_DATA, WRITE_ALL_DATA
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT, Grant, Right, RoleDescriptor
 from dsdb.sql.errors import InsufficientPrivilegeError, InvalidAuthorizationError
 
@@ -23,6 +26,13 @@ InSchema: TypeAlias = TableDescriptor | SequenceDescriptor | Member
 Owned: TypeAlias = InSchema | SchemaDescriptor | DatabaseDescriptor
 
 EVERY_RIGHT = ~Right(0)
+_ON_ALL_RELATIONS = {READ_ALL_DATA.role_id: Right.SELECT, WRITE_ALL_DATA.role_id: Right.INSERT | Right.UPDATE | Right.DELETE}
+"""The rights of predefined roles on all tables, views and sequences.  These roles also have USAGE on all schemas."""
+
+
+def all_roles(catalog: CatalogSnapshot) -> tuple[RoleDescriptor, ...]:
+    """List the predefined roles, and then the stored ones."""
+    return (*PREDEFINED_ROLES, *catalog.roles())
 
 
 def acting_role(catalog: CatalogSnapshot, user: str) -> RoleDescriptor:
@@ -78,6 +88,15 @@ class Access:
         """The roles whose rights the user has."""
         return role_ids(self._catalog, self.role)
 
+    def ids_in(self, database_id: int) -> frozenset[int]:
+        """Return the roles whose rights the user has within a database."""
+        database = self._catalog.database_by_id(database_id)
+        return self.ids | {DATABASE_OWNER.role_id} if database is not None and database.owner_id in self.ids else self.ids
+
+    def has_role(self, role: RoleDescriptor) -> bool:
+        """Tell whether the user has the rights of a role."""
+        return self.owns(role.role_id)
+
     def of_role(self, role_id: int) -> "Access":
         """Return what another role may do; a role that was dropped may do nothing."""
         role = self._catalog.role_by_id(role_id)
@@ -87,17 +106,22 @@ class Access:
         """Tell whether the user may do what only the owner of an object may."""
         return self.role.is_superuser or owner_id in self.ids
 
-    def rights(self, held: Owned, column_id: int = 0) -> Right:
-        """Return the rights on an object; with `column_id`, those on this column of a table."""
-        return self.granted(held.owner_id, held.grants, column_id)
+    def rights(self, held: Owned, column_id: int = 0, *, to_grant: bool = False) -> Right:
+        """Return the rights on an object; with `column_id`, those on this column of a table.  to_grant: as for `granted`."""
+        found = self.granted(held.owner_id, held.grants, column_id, to_grant=to_grant, database_id=held.database_id)
+        for role_id, rights in () if to_grant or found == EVERY_RIGHT else _ON_ALL_RELATIONS.items():
+            if role_id in self.ids and not isinstance(held, DatabaseDescriptor | Member):
+                found |= Right.USAGE if isinstance(held, SchemaDescriptor) else rights
+        return found
 
-    def granted(self, owner_id: int, grants: Iterable[Grant], column_id: int = 0, *, to_grant: bool = False) -> Right:
-        """Return the rights that an owner and grants give.  to_grant: only those that the user may grant to others."""
+    def granted(self, owner_id: int, grants: Iterable[Grant], column_id: int = 0, *, to_grant: bool = False, database_id: int = 0) -> Right:
+        """Return the rights that an owner and grants give in a database.  to_grant: only those that the user may grant to others."""
         if self.owns(owner_id):
             return EVERY_RIGHT
         found = Right(0)
         for grant in grants:
-            if (grant.role_id == PUBLIC_ID or grant.role_id in self.ids) and grant.column_id in (0, column_id):
+            ids = self.ids_in(database_id) if grant.role_id == DATABASE_OWNER.role_id else self.ids
+            if (grant.role_id == PUBLIC_ID or grant.role_id in ids) and grant.column_id in (0, column_id):
                 found |= Right(grant.grantable if to_grant else grant.rights)
         return found
 
@@ -108,11 +132,14 @@ class Access:
             return EVERY_RIGHT if schema.is_temporary else self.rights(schema)
         return self.public_rights(held.database_id)
 
-    def public_rights(self, database_id: int) -> Right:
+    def public_rights(self, database_id: int, *, to_grant: bool = False) -> Right:
         """Return the rights on schema `public` of a database."""
         implicit = IMPLICIT_DATABASE if database_id == IMPLICIT_DATABASE.database_id else None
         database = self._catalog.database_by_id(database_id) or implicit
-        return EVERY_RIGHT if database is None else self.granted(database.owner_id, database.public_grants)
+        if database is None:
+            return EVERY_RIGHT
+        found = self.granted(database.owner_id, database.public_grants, to_grant=to_grant)
+        return found if to_grant or found == EVERY_RIGHT or self.ids.isdisjoint(_ON_ALL_RELATIONS) else found | Right.USAGE
 
     def may(self, held: InSchema, right: Right) -> bool:
         """Tell whether the user has a right on a whole table or sequence, and may use its schema."""
@@ -196,4 +223,4 @@ def kind_of_owned(held: Owned) -> str:
             return "table" if held.query is None else "materialized view" if held.is_materialized else "view"
 
 
-__all__ = ["EVERY_RIGHT", "Access", "InSchema", "Owned", "acting_role", "denied", "has_only_root", "kind_of_owned", "role_ids"]
+__all__ = ["EVERY_RIGHT", "Access", "InSchema", "Owned", "acting_role", "all_roles", "denied", "has_only_root", "kind_of_owned", "role_ids"]

@@ -12,7 +12,7 @@ from functools import partial
 from typing import TypeAlias
 
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.parse.admin import analyze, cluster, ranges, show
+from dsdb.sql.parse.admin import analyze, checkpoint, cluster, ranges, show
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import CONFIGURATION, NAMINGS, ObjectName
 from dsdb.sql.parse.rights import grants, policies, roles
@@ -57,6 +57,7 @@ Command: TypeAlias = (
     | ObjectStatement
     | alter_table.AlterStatement
     | analyze.AnalyzeStatement
+    | checkpoint.CheckpointStatement
     | backups.BackupCommand
     | backups.ScheduleStatement
     | calls.DoStatement
@@ -122,6 +123,7 @@ _SINGLE_HEADS: dict[str, _Production] = {
     "CALL": calls.parse_call,
     "CANCEL": cluster.parse_cancel,
     "CHECK BACKUP": partial(backups.parse_inspect_backup, verb="CHECK"),
+    "CHECKPOINT": lambda _: checkpoint.CheckpointStatement(),
     "CLOSE": cursors.parse_close,
     "COMMENT ON CONSTRAINT": domains.parse_constraint_comment,
     "COPY": loads.parse_copy,
@@ -174,7 +176,7 @@ _SINGLE_HEADS: dict[str, _Production] = {
 }
 
 _MISSING_STATEMENTS = (
-    "ALTER SYSTEM, ATTACH, CHECKPOINT, CLUSTER, COMMIT PREPARED, CREATE DEFAULT CONVERSION, CREATE TRUSTED, DETACH, IMPORT FOREIGN SCHEMA, "
+    "ALTER SYSTEM, ATTACH, CLUSTER, COMMIT PREPARED, CREATE DEFAULT CONVERSION, CREATE TRUSTED, DETACH, IMPORT FOREIGN SCHEMA, "
     "LOAD, PRAGMA, ROLLBACK PREPARED, SECURITY LABEL, USE"
 )
 _MISSING_KINDS = (

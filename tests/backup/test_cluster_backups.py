@@ -21,7 +21,7 @@ from dsdb.sql.errors import InvalidParameterError
 
 LONG_NAME = "a" * 63
 SETUP = """
-    CREATE ROLE staff; CREATE ROLE ann LOGIN PASSWORD 'correct horse' CONNECTION LIMIT 7 VALID UNTIL '2099-01-01';
+    CREATE ROLE staff IN ROLE pg_monitor; CREATE ROLE ann LOGIN PASSWORD 'correct horse' CONNECTION LIMIT 7 VALID UNTIL '2099-01-01';
     GRANT staff TO ann WITH ADMIN OPTION; COMMENT ON ROLE ann IS 'the owner'; ALTER ROLE ann SET lock_timeout = '3s';
     CREATE DATABASE shop OWNER ann; ALTER ROLE ann IN DATABASE shop SET search_path = 'public, x';
     REVOKE CONNECT ON DATABASE shop FROM PUBLIC; ALTER DATABASE shop SET timezone = 'Asia/Tokyo';

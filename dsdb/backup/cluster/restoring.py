@@ -25,12 +25,14 @@ from dsdb.backup.threads import in_thread
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.cluster_settings import SETTINGS_KEY
+from dsdb.sql.catalog.predefined_roles import PREDEFINED_BY_ID
 from dsdb.sql.catalog.rights import Access, has_only_root
 from dsdb.sql.catalog.roles import ROOT_ID, RoleDescriptor
 from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError, SerializationError
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.context.administration import check_superuser
 from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.parse.schema.databases import DatabaseFlags
 from dsdb.sql.parse.transfer.backups import RestoreStatement
 from dsdb.storage.timestamp import Timestamp
 
@@ -108,9 +110,7 @@ class ClusterRestore:
         database_ids: dict[int, int] = {}
         for restore, contents in self._databases:
             saved, database = contents.definitions.database, await restore.publish(editor)
-            editor.replace_database(
-                database, _replace(database, is_template=saved.is_template, allows_connections=saved.allows_connections)
-            )
+            editor.replace_database(database, _replace(database, **{name: getattr(saved, name) for name in DatabaseFlags._fields}))
             database_ids[saved.database_id] = database.database_id
         replaced = [role.name for role in self._roles.values() if role.role_id != ROOT_ID and role.role_id not in self._new_role_ids]
         for role in self._roles.values():
@@ -130,6 +130,7 @@ class ClusterRestore:
             message = f'could not serialize access: role "{role.name}" was created, renamed or dropped during the restore'
             raise SerializationError(message)
         groups = [_replace(each, role_id=self._roles[each.role_id].role_id) for each in role.member_of if each.role_id in self._roles]
+        groups += [each for each in role.member_of if each.role_id in PREDEFINED_BY_ID]
         settings = [(database_ids[place], name, value) for place, name, value in role.database_settings if place in database_ids]
         role = _replace(role, member_of=tuple(groups), database_settings=tuple(settings))
         if existing is not None and role.role_id == ROOT_ID:

@@ -35,6 +35,7 @@ from dsdb.sql.bind.stored.references import reference_of
 from dsdb.sql.catalog.dependencies import whole_database
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import SELECT
+from dsdb.sql.catalog.predefined_roles import READ_ALL_DATA
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names, schema_name
@@ -301,13 +302,13 @@ def _named_relation(
 
 
 _OF_SUPERUSERS = {"pg_authid": "table", "pg_shadow": "view"}
-"""Relations of pg_catalog that PostgreSQL shows to superusers only."""
+"""Relations of pg_catalog that PostgreSQL shows only to superusers and pg_read_all_data."""
 
 
 def _check_catalog_table(table: TableDescriptor, access: Access | None) -> None:
     """Check that a reader may name a table, if it is one of pg_catalog.  Raises InsufficientPrivilegeError."""
     is_closed = table.name in _OF_SUPERUSERS and is_virtual(table) and virtual_schema(table) == "pg_catalog"
-    if is_closed and access is not None and not access.role.is_superuser:
+    if is_closed and access is not None and not access.has_role(READ_ALL_DATA):
         raise InsufficientPrivilegeError(f"permission denied for {_OF_SUPERUSERS[table.name]} {table.name}")
 
 

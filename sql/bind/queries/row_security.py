@@ -44,7 +44,7 @@ def policy_of(
         return None
     if is_off:
         raise InsufficientPrivilegeError(f'query would be affected by row-level security policy for table "{table.name}"')
-    permissive, restrictive = conditions_for(table.policies, command, access.ids, of_new_rows=of_new_rows)
+    permissive, restrictive = conditions_for(table.policies, command, access.ids_in(table.database_id), of_new_rows=of_new_rows)
 
     def parsed(policy: PolicyDescriptor) -> exp.Expr:
         return exp.paren(policy_condition(table, policy, names, of_new_rows=of_new_rows), copy=False)

@@ -22,6 +22,7 @@ import msgspec
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.key_types import has_byte_keys
+from dsdb.sql.catalog.predefined_roles import PREDEFINED_BY_ID
 from dsdb.sql.catalog.stored.texts import texts_of, type_ids_in
 from dsdb.sql.catalog.transition import decode_target
 from dsdb.sql.errors import FeatureNotSupportedError
@@ -97,11 +98,17 @@ def _fits(value: object, format: int) -> bool:
         return all(_fits(part, format) for part in value)
     if not isinstance(value, msgspec.Struct):
         return True
-    if isinstance(value, SqlType) and value.name.since > format:
+    if (isinstance(value, SqlType) and value.name.since > format) or _names_predefined_role(value):
         return False
     parts = msgspec.structs.astuple(value)
     known = RELEASED_FIELDS[format].get(type(value).__name__, len(parts))
     return parts[known:] == _defaults(type(value))[known:] and _fits(parts[:known], format)
+
+
+def _names_predefined_role(value: msgspec.Struct) -> bool:
+    """Tell whether a struct names a role that released versions lack."""
+    named = [getattr(value, field, None) for field in ("role_id", "owner_id", "creator_id")]
+    return not PREDEFINED_BY_ID.keys().isdisjoint([*named, *getattr(value, "role_ids", ())])
 
 
 @functools.cache

@@ -7,6 +7,7 @@ from functools import cached_property
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.predefined_roles import READ_ALL_STATS
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.ports.cluster import JobInfo
@@ -17,7 +18,7 @@ HIDDEN = "<insufficient privilege>"
 def may_watch(user: str, catalog: Catalog, access: Access) -> bool:
     """Tell whether somebody may see the statements of a user."""
     role = catalog.role(user)
-    return access.role.is_superuser or (role is not None and access.owns(role.role_id))
+    return access.has_role(READ_ALL_STATS) or (role is not None and access.owns(role.role_id))
 
 
 class Viewer:

@@ -1,5 +1,6 @@
 """Checks for statements that concern the cluster, or other sessions."""
 
+from dsdb.sql.catalog.predefined_roles import SIGNAL_BACKEND
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import InsufficientPrivilegeError
 from dsdb.sql.execute.connection.result import Notice
@@ -42,7 +43,8 @@ async def end_sessions_of(execution: Execution, database: str) -> None:
 
 
 def _check_are_own(execution: Execution, users: set[str]) -> None:
-    """Check that the current role, which is no superuser, has the rights of the users of some sessions, and that none is a superuser."""
+    """Check that the current role, which is no superuser, may end the sessions of some users, and that none of them is a superuser."""
     access = Access(execution.catalog, execution.session.current_user)
-    if any(role is None or role.is_superuser or not access.owns(role.role_id) for role in map(execution.catalog.role, users)):
-        raise InsufficientPrivilegeError("must be a member of the role whose session is to be ended, or a superuser")
+    for role in map(execution.catalog.role, sorted(users)):
+        if role is None or role.is_superuser or not (access.has_role(role) or access.has_role(SIGNAL_BACKEND)):
+            raise InsufficientPrivilegeError("must be a member of the role whose session is to be ended, or a superuser")

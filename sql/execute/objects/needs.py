@@ -44,7 +44,8 @@ def _check_usage(old: object, new: TableDescriptor | Member, catalog: Catalog, a
         if member is not None:
             rights = access.rights(member)
         else:
-            rights = access.granted(database.owner_id if owner_id is None else owner_id, database.grants_of_type(number))
+            owner_id = database.owner_id if owner_id is None else owner_id
+            rights = access.granted(owner_id, database.grants_of_type(number), database_id=database.database_id)
         if not rights & Right.USAGE:
             raise InsufficientPrivilegeError(f"permission denied for type {str(type_).removesuffix('[]')}")
 

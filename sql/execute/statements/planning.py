@@ -38,6 +38,7 @@ from dsdb.sql.errors import (
     UndefinedParameterError,
 )
 from dsdb.sql.execute.admin.analyze import AnalyzePlan
+from dsdb.sql.execute.admin.checkpoint import CheckpointPlan
 from dsdb.sql.execute.admin.cluster_commands import ClusterCommandPlan, ConfigurePlan
 from dsdb.sql.execute.admin.feed_commands import FeedPlan
 from dsdb.sql.execute.admin.range_bounds import SplitPlan
@@ -75,6 +76,7 @@ from dsdb.sql.execute.statements.prepare import DeallocatePlan, PreparePlan
 from dsdb.sql.execute.statements.scripts import parse_script
 from dsdb.sql.execute.writes.statement_end import SetConstraintsPlan
 from dsdb.sql.parse.admin.analyze import AnalyzeStatement
+from dsdb.sql.parse.admin.checkpoint import CheckpointStatement
 from dsdb.sql.parse.admin.cluster import ClusterStatement
 from dsdb.sql.parse.admin.ranges import ConfigureStatement, SplitAtStatement
 from dsdb.sql.parse.admin.show import ShowStatement
@@ -345,6 +347,8 @@ def _plan_command(command: Command, binder: StatementBinder, session: SessionSta
             return plan_comment(command, binder)
         case AnalyzeStatement():
             return AnalyzePlan(command, binder)
+        case CheckpointStatement():
+            return CheckpointPlan()
         case ImportStatement():
             return ImportPlan(command, binder)
         case SplitAtStatement():

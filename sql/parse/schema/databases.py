@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError
 from dsdb.sql.parse.dialect.cursor import NO_NAME
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import ObjectName
@@ -22,7 +22,7 @@ _BY_CODE_POINT = r"c|posix|c\.utf-?8"
 _SUPPORTED = {
     "allow_connections": ".*",
     "builtin_locale": _BY_CODE_POINT,
-    "connection limit": "-1",
+    "connection limit": ".*",
     "encoding": "utf-?8|unicode|6",
     "is_template": ".*",
     "lc_collate": _BY_CODE_POINT,
@@ -39,14 +39,15 @@ _SUPPORTED = {
 _ALTERABLE = ("allow_connections", "connection limit", "is_template")
 _EMPTY_TEMPLATES = ("template0", "template1")
 _AS_OF = "as of"
-_HINT = "Every database has the encoding UTF8, orders text by code point, and has no limit of connections. Leave out this option."
+_HINT = "Every database has the encoding UTF8, and orders text by code point. Leave out this option."
 
 
 class DatabaseFlags(NamedTuple):
-    """IS_TEMPLATE and ALLOW_CONNECTIONS, named like the descriptor's fields; None if not given."""
+    """IS_TEMPLATE, ALLOW_CONNECTIONS and CONNECTION LIMIT, named like the descriptor's fields; None if not given."""
 
     is_template: bool | None = None
     allows_connections: bool | None = None
+    connections_max: int | None = None
 
 
 class CreateDatabaseStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -150,7 +151,10 @@ def _flags(given: Mapping[str, str | None]) -> DatabaseFlags:
             return default if name in given else None
         return switch_of(name, value)
 
-    return DatabaseFlags(flag("is_template", False), flag("allow_connections", True))
+    limit = given.get("connection limit") or "-1"
+    if not re.fullmatch(r"-1|[0-9]{1,9}", limit):
+        raise InvalidParameterError(f"invalid connection limit: {limit}")
+    return DatabaseFlags(flag("is_template", False), flag("allow_connections", True), int(limit) if "connection limit" in given else None)
 
 
 def parse_drop_database(parser: Parser) -> DropDatabaseStatement:

@@ -94,12 +94,11 @@ SELECT 1
 CREATE DATABASE other LOCALE 'en_US.UTF-8';
 ---
 0A000 CREATE DATABASE with LOCALE 'en_US.UTF-8' is not supported
-hint: Every database has the encoding UTF8, orders text by code point, and has no limit of connections. Leave out this option.
+hint: Every database has the encoding UTF8, and orders text by code point. Leave out this option.
 
-CREATE DATABASE other TEMPLATE shop CONNECTION LIMIT 5;
+CREATE DATABASE other TEMPLATE shop CONNECTION LIMIT -5;
 ---
-0A000 CREATE DATABASE with CONNECTION LIMIT '5' is not supported
-hint: Every database has the encoding UTF8, orders text by code point, and has no limit of connections. Leave out this option.
+22023 invalid connection limit: -5
 
 CREATE DATABASE other COLOUR red;
 ---

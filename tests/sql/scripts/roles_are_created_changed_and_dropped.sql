@@ -1,11 +1,10 @@
 # Roles are users and groups.  Until somebody creates one, every user acts as root.
 
-SELECT rolname, rolsuper, rolcanlogin FROM pg_roles;
+SELECT rolname, rolsuper, rolcanlogin FROM pg_roles WHERE rolname !~ '^pg_';
 ---
 rolname | rolsuper | rolcanlogin
-pg_database_owner | f | f
 root | t | t
-SELECT 2
+SELECT 1
 
 CREATE ROLE readers;
 ---
@@ -45,14 +44,13 @@ CREATE ROLE sender REPLICATION;
 ---
 0A000 there are no replication connections
 
-SELECT rolname, rolsuper, rolcanlogin, rolconnlimit, rolpassword, rolvaliduntil FROM pg_roles ORDER BY rolname;
+SELECT rolname, rolsuper, rolcanlogin, rolconnlimit, rolpassword, rolvaliduntil FROM pg_roles WHERE rolname !~ '^pg_' ORDER BY rolname;
 ---
 rolname | rolsuper | rolcanlogin | rolconnlimit | rolpassword | rolvaliduntil
 ann | f | t | 3 | ******** | 2030-01-01 00:00:00+00
-pg_database_owner | f | f | -1 | ******** | NULL
 readers | f | f | -1 | ******** | NULL
 root | t | t | -1 | ******** | NULL
-SELECT 4
+SELECT 3
 
 SELECT usename, usesuper, passwd FROM pg_user ORDER BY 1;
 ---
@@ -61,7 +59,7 @@ ann | f | ********
 root | t | ********
 SELECT 2
 
-SELECT g.rolname, m.rolname, a.admin_option FROM pg_auth_members a JOIN pg_roles g ON g.oid = a.roleid JOIN pg_roles m ON m.oid = a.member;
+SELECT g.rolname, m.rolname, a.admin_option FROM pg_auth_members a JOIN pg_roles g ON g.oid = a.roleid JOIN pg_roles m ON m.oid = a.member AND m.rolname !~ '^pg_';
 ---
 rolname | rolname | admin_option
 readers | ann | f
@@ -93,7 +91,7 @@ REVOKE team FROM readers;
 warning: 00000 role "readers" is not a member of role "team"
 REVOKE ROLE
 
-SELECT g.rolname, m.rolname, a.admin_option FROM pg_auth_members a JOIN pg_roles g ON g.oid = a.roleid JOIN pg_roles m ON m.oid = a.member ORDER BY 1, 2;
+SELECT g.rolname, m.rolname, a.admin_option FROM pg_auth_members a JOIN pg_roles g ON g.oid = a.roleid JOIN pg_roles m ON m.oid = a.member AND m.rolname !~ '^pg_' ORDER BY 1, 2;
 ---
 rolname | rolname | admin_option
 readers | ann | f
@@ -121,15 +119,14 @@ ALTER USER nobody PASSWORD 'long enough';
 ---
 42704 role "nobody" does not exist
 
-SELECT rolname, rolcanlogin, rolcreatedb, rolconnlimit, rolvaliduntil, rolconfig FROM pg_roles ORDER BY 1;
+SELECT rolname, rolcanlogin, rolcreatedb, rolconnlimit, rolvaliduntil, rolconfig FROM pg_roles WHERE rolname !~ '^pg_' ORDER BY 1;
 ---
 rolname | rolcanlogin | rolcreatedb | rolconnlimit | rolvaliduntil | rolconfig
 analysts | f | f | -1 | NULL | NULL
 ann | f | t | -1 | NULL | {statement_timeout=5s}
-pg_database_owner | f | f | -1 | NULL | NULL
 root | t | t | -1 | NULL | NULL
 team | f | f | -1 | NULL | NULL
-SELECT 5
+SELECT 4
 
 ALTER ROLE ann RESET ALL;
 ---
@@ -152,12 +149,11 @@ DROP USER analysts, ann;
 ---
 DROP ROLE
 
-SELECT rolname FROM pg_roles;
+SELECT rolname FROM pg_roles WHERE rolname !~ '^pg_';
 ---
 rolname
-pg_database_owner
 root
-SELECT 2
+SELECT 1
 
 BEGIN;
 CREATE ROLE soon;

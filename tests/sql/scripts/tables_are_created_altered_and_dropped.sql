@@ -204,10 +204,9 @@ ALTER DATABASE defaultdb RENAME TO f;
 ---
 55006 cannot rename "defaultdb": it is the session's database
 
-ALTER DATABASE d CONNECTION LIMIT 1;
+ALTER DATABASE d CONNECTION LIMIT -2;
 ---
-0A000 ALTER DATABASE with CONNECTION LIMIT '1' is not supported
-hint: Every database has the encoding UTF8, orders text by code point, and has no limit of connections. Leave out this option.
+22023 invalid connection limit: -2
 
 DROP DATABASE d;
 ---

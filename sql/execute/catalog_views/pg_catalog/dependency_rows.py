@@ -16,7 +16,7 @@ from dsdb.sql.bind.definitions.conflict_targets import conflict_targets
 from dsdb.sql.bind.definitions.needed_keys import tables_of_needed_keys
 from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS
 from dsdb.sql.catalog.object_ids import index_oid, object_oid, role_oid, rule_oid, type_oid
-from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID
+from dsdb.sql.catalog.roles import ROOT_ID
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.execute.catalog_views.pg_catalog.extension_rows import members_of
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows, parent_index
@@ -113,7 +113,7 @@ def role_dependency_rows(shown: Shown, _: Wanted) -> Rows:
         assert own is not None, each.name
         database = 0 if isinstance(each, Database) else object_oid(shown.database.database_id)
         for dependent, role_id, kind in dict.fromkeys(_roles_of(each, own)):
-            if role_id not in (ROOT_ID, PUBLIC_ID):
+            if role_id > ROOT_ID:  # the others cannot be dropped
                 yield _fields(dependent) | _fields(Address("pg_authid", role_oid(role_id)), "ref") | {"dbid": database, "deptype": kind}
 
 

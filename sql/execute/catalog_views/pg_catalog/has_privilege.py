@@ -7,14 +7,14 @@ Invariants:
 - All users may use all languages, and all built-in functions and types.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import TypeAlias
 
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import DATABASE_OWNER, FIRST_OID, PUBLIC_OID, descriptor_id, type_id_of
-from dsdb.sql.catalog.rights import EVERY_RIGHT, Access, role_ids
-from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right, RoleDescriptor
+from dsdb.sql.catalog.rights import EVERY_RIGHT, Access, Owned, role_ids
+from dsdb.sql.catalog.roles import PUBLIC_ID, Right, RoleDescriptor
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.errors import InvalidCatalogNameError, InvalidParameterError, UndefinedColumnError, UndefinedObjectError
 from dsdb.sql.execute.catalog_views.pg_catalog.names import read_object
@@ -37,11 +37,6 @@ _PLACES = {"schema": "regnamespace", "type": "regtype", "function": "regprocedur
 """The type that reads the name of each kind of object, if not regclass."""
 _Wanted: TypeAlias = list[tuple[Right, bool]]
 """Rights, each with whether it must be grantable."""
-_PREDEFINED_ROLES = (
-    *("pg_checkpoint", "pg_execute_server_program", "pg_monitor", "pg_read_all_data", "pg_read_all_settings", "pg_read_all_stats"),
-    *("pg_read_server_files", "pg_signal_backend", "pg_stat_scan_tables", "pg_write_all_data", "pg_write_server_files"),
-)
-"""Roles of PostgreSQL that clients ask about.  dsdb cannot grant them, so only superusers have their rights."""
 _OPTION = " WITH GRANT OPTION"
 
 
@@ -58,7 +53,7 @@ def has_privilege(kind: str) -> Callable[..., bool | None]:
             return None if relation is None else _may_use(relation, kind, column, wanted, access)
         if kind == "database":
             database = _database(shown, found)
-            return None if database is None else _has(access, wanted, database.owner_id, database.grants)
+            return None if database is None else _has(access, wanted, database)
         if kind == "function" and isinstance(found, str) and not shown.names.routines(name_parts(found.partition("(")[0])):
             # The argument types of built-in functions differ from PostgreSQL's, and do not matter here.
             found = read_object(shown, "regproc", found.partition("(")[0])
@@ -85,8 +80,6 @@ def has_role(shown: Shown, *arguments: int | str) -> bool:
     """Answer pg_has_role(): MEMBER also counts rights that need SET ROLE, USAGE only those that the user has at once."""
     *users, found, wanted = arguments
     user = _role(shown, users[0]) if users else shown.access.role
-    if found in _PREDEFINED_ROLES:
-        return user.is_superuser
     role = _role(shown, found)
     role_id = shown.database.owner_id if role is DATABASE_OWNER else role.role_id
     is_inherited = str(wanted).upper().startswith("USAGE")
@@ -121,8 +114,8 @@ def _wanted(kind: str, text: str) -> _Wanted:
     return found
 
 
-def _has(access: Access, wanted: _Wanted, owner_id: int, grants: Sequence[Grant], column_id: int = 0) -> bool:
-    return any(access.granted(owner_id, grants, column_id, to_grant=to_grant) & right for right, to_grant in wanted)
+def _has(access: Access, wanted: _Wanted, held: Owned, column_id: int = 0) -> bool:
+    return any(access.rights(held, column_id, to_grant=to_grant) & right for right, to_grant in wanted)
 
 
 def _may_use(relation: Relation, kind: str, column: int | str | None, wanted: _Wanted, access: Access) -> bool | None:
@@ -140,7 +133,7 @@ def _may_use(relation: Relation, kind: str, column: int | str | None, wanted: _W
             if not visible:
                 raise UndefinedColumnError(f'column "{column}" of relation "{relation.name}" does not exist')
         columns += [each.column_id for each in visible]
-    return any(_has(access, wanted, relation.owner_id, relation.grants, column_id) for column_id in columns)
+    return any(_has(access, wanted, relation, column_id) for column_id in columns)
 
 
 def _may_use_object(shown: Shown, kind: str, oid: int, wanted: _Wanted, access: Access) -> bool | None:
@@ -148,18 +141,19 @@ def _may_use_object(shown: Shown, kind: str, oid: int, wanted: _Wanted, access: 
         return access.role.is_superuser or any(not to_grant for _, to_grant in wanted)
     number = descriptor_id(oid) if kind == "function" else type_id_of(oid)
     if (member := shown.catalog.member(number)) is not None and isinstance(member, RoutineDescriptor) == (kind == "function"):
-        return _has(access, wanted, member.owner_id, member.grants)
+        return _has(access, wanted, member)
     if kind == "function" or shown.user_type(oid) is None:
         return None
     table, owner_id = shown.catalog.table_by_id(number), shown.database.owner_of_type(number)
     owner_id = table.owner_id if table is not None else shown.database.owner_id if owner_id is None else owner_id
-    return _has(access, wanted, owner_id, shown.database.grants_of_type(number))
+    grants, database_id = shown.database.grants_of_type(number), shown.database.database_id
+    return any(access.granted(owner_id, grants, to_grant=to_grant, database_id=database_id) & right for right, to_grant in wanted)
 
 
 def _may_use_schema(shown: Shown, oid: int, wanted: _Wanted, access: Access) -> bool | None:
     if oid in SCHEMA_OIDS.values():
         return access.role.is_superuser or any(right == Right.USAGE and not to_grant for right, to_grant in wanted)
     if oid == PUBLIC_OID:
-        return _has(access, wanted, shown.database.owner_id, shown.database.public_grants)
+        return any(access.public_rights(shown.database.database_id, to_grant=to_grant) & right for right, to_grant in wanted)
     schema = shown.catalog.schema_by_id(descriptor_id(oid))
-    return None if schema is None else _has(access, wanted, schema.owner_id, schema.grants)
+    return None if schema is None else _has(access, wanted, schema)

@@ -4,7 +4,8 @@ from collections.abc import Iterator
 
 import msgspec
 
-from dsdb.sql.catalog.object_ids import DATABASE_OWNER, role_oid
+from dsdb.sql.catalog.object_ids import role_oid
+from dsdb.sql.catalog.rights import all_roles
 from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.setting_rows import setting_texts
@@ -15,7 +16,7 @@ _HIDDEN_PASSWORD = "********"
 
 def _roles(shown: Shown) -> Iterator[tuple[int, RoleDescriptor]]:
     """Yield all roles with their oids, and the session's user, who acts as `root` if it is the only role."""
-    for role in (DATABASE_OWNER, *shown.catalog.roles()):
+    for role in all_roles(shown.catalog):
         yield role_oid(role.role_id), role
     if shown.catalog.role(shown.user) is None:
         yield USER_OID, msgspec.structs.replace(ROOT, name=shown.user)
@@ -72,7 +73,7 @@ def user_rows(shown: Shown, wanted: Wanted) -> Rows:
 
 def group_rows(shown: Shown, _: Wanted) -> Rows:
     """Yield pg_auth_members."""
-    for role in shown.catalog.roles():
+    for role in all_roles(shown.catalog):
         for membership in role.member_of:
             yield {
                 "roleid": role_oid(membership.role_id),
@@ -84,7 +85,7 @@ def group_rows(shown: Shown, _: Wanted) -> Rows:
 
 def group_list_rows(shown: Shown, _: Wanted) -> Rows:
     """Yield pg_group: the roles that cannot log in, with their members."""
-    roles = shown.catalog.roles()
+    roles = all_roles(shown.catalog)
     for group in roles:
         if not group.can_login:
             members = [role_oid(role.role_id) for role in roles if any(each.role_id == group.role_id for each in role.member_of)]

@@ -74,7 +74,7 @@ def database_rows(shown: Shown, _: Wanted) -> Rows:
             "datlocprovider": "c",
             "datistemplate": database.is_template,
             "datallowconn": database.allows_connections,
-            "datconnlimit": -1,
+            "datconnlimit": database.connections_max,
             "dattablespace": _TABLESPACE_ID,
             "datcollate": "C",
             "datctype": "C.UTF-8",

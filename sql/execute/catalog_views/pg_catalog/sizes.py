@@ -12,6 +12,7 @@ from typing import Any
 
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import descriptor_id
+from dsdb.sql.catalog.predefined_roles import READ_ALL_STATS
 from dsdb.sql.errors import InsufficientPrivilegeError, InvalidCatalogNameError
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
 from dsdb.sql.execute.context.services import Execution
@@ -75,13 +76,14 @@ def _database_size(shown: Shown, found: int | str) -> int:
     database = shown.catalog.database(found) if isinstance(found, str) else shown.catalog.descriptor("database", descriptor_id(found))
     if not isinstance(database, DatabaseDescriptor):
         raise InvalidCatalogNameError(f'database "{found}" does not exist')
-    shown.access.check_database(database)
+    if not shown.access.has_role(READ_ALL_STATS):
+        shown.access.check_database(database)
     tables = shown.catalog.tables(database.database_id)
     return sum(_within(shown, prefix_span(table_prefix(table.database_id, table.table_id))) or _estimate(shown, table) for table in tables)
 
 
 def _tablespace_size(shown: Shown, oid: int) -> int:
-    if oid != _DEFAULT_TABLESPACE and not shown.access.role.is_superuser:
+    if oid != _DEFAULT_TABLESPACE and not shown.access.has_role(READ_ALL_STATS):
         raise InsufficientPrivilegeError(f"permission denied for tablespace with OID {oid}")
     return sum(size for _, size in shown.range_sizes)
 

@@ -10,6 +10,7 @@ import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.predefined_roles import check_not_predefined
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA
@@ -136,4 +137,5 @@ def _comment_on_role(statement: CommentOnObject, editor: CatalogEditor, access: 
         raise UndefinedObjectError(f'role "{statement.name}" does not exist')
     if not access.role.is_superuser and (role.is_superuser or not access.role.creates_roles):
         raise InsufficientPrivilegeError(f"must {'be superuser' if role.is_superuser else 'have CREATEROLE privilege'} to comment on it")
+    check_not_predefined(role)
     editor.put(msgspec.structs.replace(role, comment=statement.text))

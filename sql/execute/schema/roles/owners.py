@@ -8,9 +8,10 @@ from dsdb.sql.bind.context.session import Session
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.grants.chains import supported
+from dsdb.sql.catalog.object_ids import DATABASE_OWNER
 from dsdb.sql.catalog.rights import Access, has_only_root, role_ids
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
-from dsdb.sql.errors import InsufficientPrivilegeError, ObjectInUseError, UndefinedObjectError
+from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError, ObjectInUseError, UndefinedObjectError
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.objects.catalog_object import CatalogObject, Place
@@ -34,6 +35,8 @@ def new_owner_id(name: str | None, editor: CatalogEditor, session: Session) -> i
         hint = "There are no roles yet. CREATE ROLE makes one; for dumps of PostgreSQL, there is pg_dump --no-owner --no-privileges."
         raise UndefinedObjectError(f'role "{name}" does not exist', hint=hint)
     role_id = role_id_of(name, editor, session)
+    if role_id == DATABASE_OWNER.role_id:
+        raise FeatureNotSupportedError(f'role "{name}" can own only schema public', hint="Name the owner of the database.")
     if not access.role.is_superuser and role_id not in role_ids(editor.catalog, access.role, is_inherited=False):
         raise InsufficientPrivilegeError(f'must be member of role "{name}"')
     return role_id

@@ -3,7 +3,7 @@
 Invariants:
 - A role never becomes a member of itself, also not through others.
 - A role that owns something, or has rights on something, cannot be dropped.
-- Only superusers make, change or grant superusers.
+- Only superusers make, change or grant superusers.  CREATEROLE does not suffice to grant a predefined role either.
 
 Not here: who may log in (`dsdb.session`), and rights on objects.
 """
@@ -16,6 +16,8 @@ import msgspec
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule, backup_schedules
+from dsdb.sql.catalog.object_ids import DATABASE_OWNER
+from dsdb.sql.catalog.predefined_roles import PREDEFINED_BY_ID, check_not_predefined
 from dsdb.sql.catalog.rights import Access, acting_role, has_only_root, role_ids
 from dsdb.sql.catalog.roles import ROOT_ID, Membership, RoleDescriptor
 from dsdb.sql.errors import (
@@ -139,6 +141,7 @@ class _RoleChange:
             self._editor.replace_database(database, msgspec.structs.replace(database, settings=settings))
             return ()
         role = self._role(statement.name)
+        check_not_predefined(role)
         options, setting = statement.options, statement.setting
         only_password = options is not None and options == RoleOptions(password=options.password)
         if role != self._present or not (only_password or setting is not None):
@@ -210,6 +213,8 @@ class _RoleChange:
                 notices.append(Notice(f'role "{name}" does not exist, skipping'))
                 continue
             role = self._role(name)
+            if role.role_id in PREDEFINED_BY_ID:
+                raise DependentObjectsError(f"cannot drop role {role.name} because it is required by the database system")
             if role == self._present or role.role_id == ROOT_ID:
                 raise ObjectInUseError("current user cannot be dropped" if role.role_id else 'role "root" cannot be dropped')
             self._check_may_change(role)
@@ -250,7 +255,7 @@ class _RoleChange:
         return notices
 
     def _may_grant(self, group: RoleDescriptor) -> bool:
-        if self._present.is_superuser or (self._present.creates_roles and not group.is_superuser):
+        if self._present.is_superuser or (self._present.creates_roles and not group.is_superuser and group.role_id not in PREDEFINED_BY_ID):
             return True
         return any(each.is_admin and each.role_id == group.role_id for each in self._latest(self._present).member_of)
 
@@ -261,6 +266,9 @@ class _RoleChange:
     def _joined(self, member: RoleDescriptor, group: RoleDescriptor, *, is_admin: bool) -> RoleDescriptor:
         if not self._may_grant(group):
             raise InsufficientPrivilegeError(f'must have admin option on role "{group.name}"')
+        if group is DATABASE_OWNER:
+            raise FeatureNotSupportedError(f'role "{group.name}" cannot have explicit members')
+        check_not_predefined(member)
         drafted = self._editor.catalog.changed(self._editor.changes)
         if member.role_id in role_ids(drafted, self._latest(group), is_inherited=False):
             raise InvalidGrantError(f'role "{group.name}" is a member of role "{member.name}"')
@@ -269,6 +277,7 @@ class _RoleChange:
         return msgspec.structs.replace(member, member_of=(*others, Membership(group.role_id, is_admin)))
 
     def _leave(self, member: RoleDescriptor, group: RoleDescriptor, *, only_admin: bool) -> bool:
+        check_not_predefined(member)
         member = self._latest(member)
         others = tuple([each for each in member.member_of if each.role_id != group.role_id])
         if others == member.member_of:
