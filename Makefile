@@ -7,7 +7,7 @@ STAMP := $(VENV)/.installed
 # If set, every node process would compile all of dsdb at its start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo docs test test-long lint platforms oldest model sim sim-many mutants differential scripts lives concurrent-lives cliffs regress isolation applications bench everyday crash damage chaos failover ranges nodes limits ingest upgrade bench-tpch grammar fuzz fuzz-wire lag sqlalchemy-suite clean
+.PHONY: setup demo docs test test-long lint platforms oldest model sim sim-many mutants differential scripts lives concurrent-lives cliffs regress isolation applications bench everyday migrations crash damage chaos failover ranges nodes limits ingest upgrade bench-tpch grammar fuzz fuzz-wire lag sqlalchemy-suite clean
 
 setup: $(STAMP)
 
@@ -79,6 +79,10 @@ bench: $(VENV)/.installed-bench
 everyday: $(STAMP)
 	$(BIN)/python -m bench.everyday $(if $(AGAINST),--against $(AGAINST)) $(if $(ONLY),--only '$(ONLY)') $(if $(NO_TOOLS),--no-tools) \
 		$(if $(SCALE),--scale $(SCALE)) $(if $(ROWS),--rows $(ROWS)) $(if $(RUNS),--runs $(RUNS))
+
+# make migrations [TABLES="100 1000"] [ONLY="migrate dump"] [AGAINST=commit]: creating, migrating, reflecting, dumping and dropping tables, beside PostgreSQL
+migrations: $(STAMP)
+	$(BIN)/python -m bench.migrations $(addprefix --tables ,$(TABLES)) $(addprefix --only ,$(ONLY)) $(if $(AGAINST),--against $(AGAINST))
 
 # make lag [SECONDS=60] [SCALE=1]: event-loop lag under full load
 lag: $(STAMP)
