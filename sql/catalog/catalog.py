@@ -290,6 +290,10 @@ class Catalog:
                     return table, index
         return None
 
+    def tables_with_index(self, schema_id: int, name: str) -> Sequence[int]:
+        """Return the ids of the tables that have an index of a name.  schema_id: as of `table`."""
+        return self._mentioned.get(("index", schema_id, name), ())
+
     def tables_with_constraint(self, schema_id: int, name: str) -> Sequence[int]:
         """Return the ids of the tables that have a CHECK or a foreign key of a name.  schema_id: as of `table`."""
         return self._mentioned.get(("constraint", schema_id, name), ())

@@ -167,6 +167,13 @@ def table_ids_of_part(oid: int) -> Sequence[int]:
     return range((oid - _PARTS_FROM) // _PARTS_OF_TABLE, _ROUNDS * _TABLES, _TABLES) if oid >= _PARTS_FROM else ()
 
 
+def relation_ids_of(oid: int) -> Sequence[int] | None:
+    """Return the ids of the relations that an object with an oid may be or belong to; None if its kind does not tell."""
+    if oid >= _PARTS_FROM:
+        return table_ids_of_part(oid)
+    return (type_id_of(oid),) if oid < _KIND_OIDS or oid >= _ROW_TYPES_FROM or _ENUM_ARRAYS_FROM <= oid < _LABELS_FROM else None
+
+
 def _oids(table_id: int, numbers: Iterable[int]) -> list[int]:
     """Return an oid for each number.  Of two that would get the same, the later one gets the next free one."""
     begin, taken = _PARTS_FROM + table_id % _TABLES * _PARTS_OF_TABLE, dict[int, None]()

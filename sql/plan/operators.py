@@ -31,6 +31,7 @@ from dsdb.sql.plan.access.index_paths import IndexPath
 from dsdb.sql.plan.access.inverted_paths import InvertedPath
 from dsdb.sql.plan.access.nearest_paths import NearestOrder
 from dsdb.sql.plan.access.spans import KeyAccess
+from dsdb.sql.plan.access.virtual_keys import Lookup
 from dsdb.sql.plan.engine.select import SelectPlan
 from dsdb.sql.ports.transactions import LockStrength, RowWait
 from dsdb.sql.rows.result_columns import ResultColumn
@@ -138,6 +139,19 @@ class Scan(Operator, frozen=True, kw_only=True, eq=False):
     nearest: NearestOrder | None = None
     """The rows come by a vector index, roughly in this order."""
     search: InvertedPath | None = None
+
+
+class VirtualScan(Operator, frozen=True, kw_only=True, eq=False):
+    """Reads the rows of a virtual table: all, or those that have the keys of a lookup.
+
+    is_correlated: the keys come from outer rows.  wanted: positions of the columns that the statement uses.
+    """
+
+    input_name: str
+    table: TableDescriptor
+    lookup: Lookup | None
+    is_correlated: bool
+    wanted: frozenset[int]
 
 
 class KeySearch(NamedTuple):

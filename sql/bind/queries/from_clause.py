@@ -421,21 +421,17 @@ def _filterable(side: str, left: FromItem, right: FromItem) -> tuple[tuple[tuple
 def push_down(conditions: Sequence[exp.Expr], sources: Sequence[BaseSource]) -> list[exp.Expr]:
     """Add each condition on the columns of a single source to that source's filters.  Return the other conditions.
 
-    Conditions on virtual tables are among both: they only spare the making of rows.
+    Virtual tables take none, because the engine gets all their rows.
     """
     kept = []
     for condition in conditions:
         names = column_names([condition])
         holder = next((source for source in sources if names and names <= source.positions.keys()), None)
         needs_gateway = any(isinstance(node, SubQuery) or is_effect(node) for node in own_nodes(condition))
-        if holder is not None and not is_virtual(holder.table):
-            needs_gateway |= bool(catalog_calls(condition))
-        if holder is None or needs_gateway or not holder.takes(condition):
+        if holder is None or needs_gateway or is_virtual(holder.table) or catalog_calls(condition) or not holder.takes(condition):
             kept.append(condition)
         else:
             holder.add_filter(condition)
-            if is_virtual(holder.table):
-                kept.append(condition)
     return kept
 
 

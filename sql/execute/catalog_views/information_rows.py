@@ -6,15 +6,12 @@ Invariants:
 """
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
 
-from dsdb.sql.bind.context.session import current_database, names_of
 from dsdb.sql.bind.definitions.domains import check_text
-from dsdb.sql.bind.definitions.showing.display import Display
 from dsdb.sql.bind.definitions.showing.trigger_text import action_text
 from dsdb.sql.bind.definitions.used_columns import columns_in
-from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.bind.writes.simple_views import writable_columns
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.collations import CollationDescriptor
@@ -43,37 +40,36 @@ from dsdb.sql.catalog.stored.domain_defaults import domains_of
 from dsdb.sql.catalog.stored.texts import ids_in
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
-from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA
+from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, is_virtual
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
 from dsdb.sql.execute.catalog_views.show_sequences import owner_of, type_of_sequence
-from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.collation import DEFAULT_NAME, built_in_collations
 from dsdb.sql.types.sql_type import TEXT, SqlType
 from dsdb.sql.types.type_ids import short_name
-from dsdb.storage.datum import Datum
 
 
 class ShownDatabase:
     """The database that the tables show."""
 
-    def __init__(self, execution: Execution, names: Collection[Datum] | None = None) -> None:
-        """names: the only tables that a query asks for; None for all."""
-        self.catalog: Catalog = execution.catalog
-        database = current_database(execution.catalog, execution.session)
-        self.database_id = database.database_id
-        self.name = database.name
-        self.schemas = {found.name: found.owner_id for found in self.catalog.schemas(database.database_id)}
-        self.schemas[PUBLIC_SCHEMA] = database.owner_id
-        relations: Sequence[TableDescriptor | SequenceDescriptor | None]
-        if names is None:
-            relations = self.catalog.relations(database.database_id)
-        else:
-            schemas = [database.database_id, *(schema.schema_id for schema in self.catalog.schemas(database.database_id))]
-            relations = [self.catalog.table(schema_id, str(name)) for schema_id in schemas for name in names]
-        self.access = execution.access
-        session = execution.session
-        self.display = Display(names_of(self.catalog, session), Style.POSTGRES, session.settings["timezone"], session)
-        self.tables = [found for found in relations if isinstance(found, TableDescriptor) and self._may_see(found)]
+    def __init__(self, shown: Shown) -> None:
+        self.shown = shown
+        self.catalog: Catalog = shown.catalog
+        self.database_id = shown.database_id
+        self.name = shown.database.name
+        self.access = shown.access
+        self.display = shown.display()
+
+    @cached_property
+    def schemas(self) -> dict[str, int]:
+        """The id of each schema's owner, by name."""
+        owners = {found.name: found.owner_id for found in self.catalog.schemas(self.database_id)}
+        return owners | {PUBLIC_SCHEMA: self.shown.database.owner_id}
+
+    @cached_property
+    def tables(self) -> list[TableDescriptor]:
+        """The listed tables and views that the user may see."""
+        return [found for found in self.shown.tables({}) if not is_virtual(found) and self._may_see(found)]
 
     @cached_property
     def sequences(self) -> list[SequenceDescriptor]:
@@ -100,16 +96,10 @@ class ShownDatabase:
         return self.name, schema_name(self.catalog, table), name
 
 
-_BY_TABLE = frozenset(
-    {"column_privileges", "columns", "key_column_usage", "role_table_grants", "table_constraints", "table_privileges", "tables", "views"}
-)
-"""The tables whose rows belong to the table that they name."""
-
-
-def information_rows(execution: Execution, name: str, wanted: Mapping[str, Collection[Datum]]) -> list[Row]:
-    """Return the rows of one of these tables.  wanted: the only values of some columns that a query asks for."""
+def information_rows(shown: Shown, name: str) -> list[Row]:
+    """Return the rows of one of these tables, for the objects that are shown."""
     width = len(INFORMATION_TABLES[name].columns)
-    rows = list(_TABLES.get(name, _no_rows)(ShownDatabase(execution, wanted.get("table_name") if name in _BY_TABLE else None)))
+    rows = list(_TABLES.get(name, _no_rows)(ShownDatabase(shown)))
     assert all(len(row) == width for row in rows), name
     return rows
 
@@ -211,7 +201,8 @@ def _domain_place(shown: ShownDatabase, domain: DomainDescriptor, name: str | No
 
 
 def _listed_domains(shown: ShownDatabase) -> list[DomainDescriptor]:
-    return [each for each in shown.catalog.members(shown.database_id) if isinstance(each, DomainDescriptor)]
+    members = shown.catalog.members(shown.database_id) if shown.shown.has_others else ()
+    return [each for each in members if isinstance(each, DomainDescriptor)]
 
 
 def _domains(shown: ShownDatabase) -> Iterator[Row]:

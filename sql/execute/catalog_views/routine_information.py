@@ -15,7 +15,7 @@ from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.needed_ids import needed_ids
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_TABLES
 from dsdb.sql.execute.catalog_views.information_rows import ShownDatabase, granted_rights, specific_name, type_names
-from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
 
@@ -24,9 +24,9 @@ _MODES = {ArgumentMode.VARIADIC: "IN", ArgumentMode.TABLE: "OUT"}
 _YES = {True: "YES", False: "NO"}
 
 
-def routine_rows(execution: Execution, name: str) -> list[Row]:
+def routine_rows(listed: Shown, name: str) -> list[Row]:
     """Return the rows of one of the ROUTINE_TABLES."""
-    shown, columns = ShownDatabase(execution, ()), [column.name for column in INFORMATION_TABLES[name].columns]
+    shown, columns = ShownDatabase(listed), [column.name for column in INFORMATION_TABLES[name].columns]
     routines = [each for each in shown.catalog.members(shown.database_id) if isinstance(each, RoutineDescriptor)]
     visible = [each for each in routines if shown.access.rights(each) & Right.EXECUTE]
     rows = [_names(shown, each) | fields for each in visible for fields in ROUTINE_TABLES[name](shown, each)]

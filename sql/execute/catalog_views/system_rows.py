@@ -15,16 +15,10 @@ import trio
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.search_path import schema_name
-from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA
-from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, virtual_schema
 from dsdb.sql.execute.catalog_views.cluster_rows import cluster_setting_rows, job_rows, store_rows
 from dsdb.sql.execute.catalog_views.hidden_values import HIDDEN, Viewer
-from dsdb.sql.execute.catalog_views.information_rows import information_rows
 from dsdb.sql.execute.catalog_views.key_text import TableNames, bound_text
-from dsdb.sql.execute.catalog_views.pg_catalog.shown import Wanted
-from dsdb.sql.execute.catalog_views.pg_catalog.tables import catalog_rows
-from dsdb.sql.execute.catalog_views.routine_information import ROUTINE_TABLES, routine_rows
 from dsdb.sql.execute.catalog_views.statistics_rows import statistics_rows
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.connection.setting_kinds import SETTINGS
@@ -41,30 +35,8 @@ PAUSE_ROWS = 200
 """Ranges after which other tasks may run, some milliseconds."""
 
 
-class VirtualTables:
-    """The virtual tables as one statement sees them."""
-
-    def __init__(self, execution: Execution) -> None:
-        self._execution = execution
-        self._known: dict[int, Sequence[Row]] = {}
-        """Complete rows by table id: a query that uses a table twice sees the same rows."""
-
-    async def rows(self, table: TableDescriptor, positions: Sequence[int], wanted: Wanted) -> Sequence[Row]:
-        """Return rows as `VirtualRows` describes.  Raises PortError."""
-        schema = virtual_schema(table)
-        if schema == PG_CATALOG:
-            return await catalog_rows(self._execution, table, positions, wanted)
-        if schema == INFORMATION_SCHEMA:
-            execution, name = self._execution, table.name
-            rows: Sequence[Row] = routine_rows(execution, name) if name in ROUTINE_TABLES else information_rows(execution, name, wanted)
-        else:
-            if table.table_id not in self._known:
-                self._known[table.table_id] = await _all_rows(self._execution, table)
-            rows = self._known[table.table_id]
-        return [tuple([row[position] for position in positions]) for row in rows]
-
-
-async def _all_rows(execution: Execution, table: TableDescriptor) -> Sequence[Row]:
+async def system_rows(execution: Execution, table: TableDescriptor) -> Sequence[Row]:
+    """Return the rows of one of these tables, or the row of a sequence that is read as a table.  Raises PortError."""
     if virtual_schema(table) == SYSTEM_SCHEMA:
         return await _TABLES[table.name](execution)
     sequence = execution.catalog.sequence_by_id(-table.table_id)

@@ -65,6 +65,9 @@ LOCKED_ROWS_MAX = 100_000
 """Rows that one statement may lock one by one: with KEY SHARE or SKIP LOCKED, or for its constraints."""
 BODIES_MAX = 1_024
 BODIES_BYTES_MAX = 64 << 20
+CATALOG_PARTS_MAX = 500_000
+CATALOG_BYTES_MAX = 256 << 20
+"""Limits for the kept rows of pg_catalog and information_schema.  A dump of 1,000 tables takes a tenth."""
 REPLAY_WAIT_S = 5.0
 """Longest wait of a replay for a lock.  The client has not asked for it, and may itself be what the holder waits for."""
 
@@ -182,6 +185,9 @@ class Services:
         """`routines.invoke.call_routine`, for the operators, which its languages import.  The executor sets it."""
         self.bodies = SizedCache[Any](bytes_max=BODIES_BYTES_MAX, entries_max=BODIES_MAX)
         """Compiled routines (`routines.invoke`)."""
+        self.catalog_rows = SizedCache[Any](bytes_max=CATALOG_BYTES_MAX, entries_max=CATALOG_PARTS_MAX)
+        self.catalog_rows_made = 0
+        """The kept rows of pg_catalog and information_schema (`catalog_views.kept_rows`), and how many have been made."""
         self.temporary_schemas = LiveSchemas()
 
     @cached_property

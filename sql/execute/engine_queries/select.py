@@ -13,7 +13,7 @@ Invariants:
 """
 
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Protocol, TypeAlias
 
@@ -30,7 +30,6 @@ from dsdb.sql.execute.engine_queries.leaves import gather
 from dsdb.sql.execute.engine_queries.local_semi_joins import reduce_scans
 from dsdb.sql.execute.engine_queries.stream import as_result, stream_leaf
 from dsdb.sql.plan.engine.select import ChangesInput, GivenInput, SelectPlan, streamed_changes
-from dsdb.sql.plan.engine.virtual_inputs import KEYS_MAX, add_joined_values, filtered_values
 from dsdb.sql.plan.estimates.estimate import StatisticsOf, nothing_known
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.runs.stages import gateway_sql, local_sql, scan_name
@@ -48,8 +47,8 @@ from dsdb.storage.datum import Datum
 STREAMED_BATCH_ROWS = 16_384
 """Rows of a batch of a result that the gateway computed."""
 
-VirtualRows: TypeAlias = Callable[[TableDescriptor, Sequence[int], Mapping[str, Collection[Datum]]], Awaitable[Sequence[Row]]]
-"""Gives rows of a virtual table: the columns at some positions, and at least the rows with the wanted values, by column name."""
+VirtualRows: TypeAlias = Callable[[TableDescriptor, Sequence[int]], Awaitable[Sequence[Row]]]
+"""Gives the rows of a virtual table, with the columns at some positions."""
 
 
 class ChangesReader(Protocol):
@@ -164,18 +163,12 @@ class QueryRun:
         return await fallback(failed, error, plan, self._parameters, self._runner, self._statistics_of)
 
     async def _virtual_inputs(self, plan: SelectPlan) -> dict[str, pa.Table]:
-        """Gather the virtual tables, those with the fewest wanted values first, because their rows restrict the others."""
         inputs: dict[str, pa.Table] = {}
-        left = [(virtual, filtered_values(virtual, self._parameters)) for virtual in plan.virtual]
-        while left:
+        for virtual in plan.virtual:
             assert self._virtual_rows is not None, "the caller of a query over virtual tables gives their rows"
-            at = min(range(len(left)), key=lambda place: min(map(len, left[place][1].values()), default=KEYS_MAX))
-            virtual, wanted = left.pop(at)
             columns = [ResultColumn(engine_name, virtual.table.columns[position].type) for engine_name, position in virtual.columns]
-            rows = await self._virtual_rows(virtual.table, [position for _, position in virtual.columns], wanted)
-            table = inputs[virtual.input_name] = pa.Table.from_batches([batch_of_rows(rows, columns)])
-            for other, theirs in left:
-                add_joined_values(theirs, other, plan.virtual_edges, virtual.input_name, table)
+            rows = await self._virtual_rows(virtual.table, [position for _, position in virtual.columns])
+            inputs[virtual.input_name] = pa.Table.from_batches([batch_of_rows(rows, columns)])
         return inputs
 
 

@@ -8,7 +8,7 @@ import msgspec
 import pyarrow as pa
 import trio
 
-from dsdb.sql.execute.catalog_views.system_rows import VirtualTables
+from dsdb.sql.execute.catalog_views.virtual_tables import VirtualTables
 from dsdb.sql.execute.connection.result import Result, as_batches
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.engine.spool import SpoolPart

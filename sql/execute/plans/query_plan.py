@@ -37,7 +37,7 @@ from dsdb.sql.plan.tree.queries import plan_tree
 from dsdb.sql.plan.tree.scope import Executor, Options
 from dsdb.sql.ports.transactions import RowWait
 from dsdb.sql.resources.memory_budget import FREE_BYTES, HeldRows
-from dsdb.sql.resources.worker_thread import is_statement_heavy, mark_if_long, run_in_thread_if_heavy
+from dsdb.sql.resources.worker_thread import is_statement_heavy, mark_if_long, mark_statement, run_in_thread_if_heavy
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import arrow_schema
 from dsdb.sql.table.table_rows import Row
@@ -111,8 +111,11 @@ class QueryPlan:
         tree = self._known_tree(execution)
         if tree is None:
             key, options = _tree_key(execution), self._options(execution)
+            was_heavy = is_statement_heavy()
             mark_if_long(execution.text)
             tree = await run_in_thread_if_heavy(CompiledTree, self.query, options)
+            # A long text makes planning slow, but not the work for a row.
+            mark_statement(was_heavy)
             self._trees[key] = [tree, *self._trees.get(key, ())][:TREES_MAX]
         return tree
 

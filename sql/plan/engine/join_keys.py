@@ -19,8 +19,8 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import conjuncts_of, type_of
 from dsdb.sql.bind.queries.scope import BaseSource
-from dsdb.sql.bind.relational import Block, Compound, Derived, Expansion, JoinSide, Quantified, Query, Select, TableInput
-from dsdb.sql.bind.rewriting import find_relations, relations_in
+from dsdb.sql.bind.relational import Block, Derived, Expansion, JoinSide, Quantified, Query, Select, TableInput
+from dsdb.sql.bind.rewriting import relations_in
 from dsdb.sql.types.sql_type import SqlType, TypeName
 
 _KEY_TYPES = (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT, TypeName.OID, TypeName.TEXT, TypeName.NAME, TypeName.DATE)
@@ -39,14 +39,9 @@ class KeyEdge(msgspec.Struct, frozen=True, kw_only=True):
     is_outer: bool = False
 
 
-def key_edges(tree: Query, sources: Sequence[BaseSource], *, through_queries: bool = False) -> tuple[KeyEdge, ...]:
-    """Find the equalities of a bound query, in each direction in which they restrict a table.
-
-    through_queries: a column of a source can restrict a table also as the output of a sub-query.
-    """
-    owners = {name: (source.input_name, name) for source in sources for name in source.positions}
-    if through_queries and owners:
-        owners |= _outputs(tree, owners)
+def key_edges(tree: Query, sources: Sequence[BaseSource]) -> tuple[KeyEdge, ...]:
+    """Find the equalities of a bound query, in each direction in which they restrict a table."""
+    owners = {name: source.input_name for source in sources for name in source.positions}
     edges: list[KeyEdge] = []
     for block in [node for node in relations_in(tree) if owners and isinstance(node, Block)]:
         direct = set(_tables(block))
@@ -55,22 +50,6 @@ def key_edges(tree: Query, sources: Sequence[BaseSource], *, through_queries: bo
         for extended, conjunct in _outer_conditions(block):
             edges += [msgspec.structs.replace(edge, is_outer=True) for edge in _edges(conjunct, owners, {extended})]
     return tuple(dict.fromkeys(edges))
-
-
-def _outputs(tree: Query, owners: Mapping[str, tuple[str, str]]) -> dict[str, tuple[str, str]]:
-    """Return the outputs of sub-queries that are columns, with the source and name of the column."""
-    # The outputs of a set operation have the names of its first query, but also values of the others.
-    sides = {side for compound in find_relations(tree, Compound) for side in (compound.left, compound.right)}
-    outputs = [output for block in find_relations(tree, Select) if block not in sides for output in block.outputs]
-    passed = {name: value.name for name, value in outputs if isinstance(value, exp.Column)}
-    found = {}
-    for name, inner in passed.items():
-        # An output may have the name of the column that it is.
-        while inner not in owners and passed.get(inner, inner) != inner:
-            inner = passed[inner]
-        if inner in owners:
-            found[name] = owners[inner]
-    return found
 
 
 def edges_to(driver: str, tree: Query, sources: Sequence[BaseSource]) -> tuple[KeyEdge, ...]:
@@ -108,7 +87,7 @@ def _outer_conditions(block: Block) -> Iterator[tuple[str, exp.Expr]]:
             yield from ((item.name, conjunct) for conjunct in conjuncts_of(on))
 
 
-def _edges(conjunct: exp.Expr, owners: Mapping[str, tuple[str, str]], direct: set[str]) -> Iterator[KeyEdge]:
+def _edges(conjunct: exp.Expr, owners: Mapping[str, str], direct: set[str]) -> Iterator[KeyEdge]:
     left, right, is_among = conjunct.this, conjunct.expression, False
     if isinstance(conjunct, Quantified) and conjunct.is_in:
         right, is_among = _only_column(conjunct.rows.query), True
@@ -119,8 +98,8 @@ def _edges(conjunct: exp.Expr, owners: Mapping[str, tuple[str, str]], direct: se
         return
     for source, target in ((right, left),) if is_among else ((left, right), (right, left)):
         from_, to = owners.get(source.name), owners.get(target.name)
-        if from_ is not None and to is not None and from_[0] != to[0] and to[0] in direct and to[1] == target.name:
-            yield KeyEdge(source=from_[0], source_column=from_[1], target=to[0], target_column=target.name)
+        if from_ is not None and to is not None and from_ != to and to in direct:
+            yield KeyEdge(source=from_, source_column=source.name, target=to, target_column=target.name)
 
 
 def _only_column(query: Query) -> exp.Expr | None:

@@ -41,7 +41,6 @@ from dsdb.sql.plan.access.spans import KeyAccess, key_access
 from dsdb.sql.plan.engine.join_keys import KeyEdge, edges_to, key_edges
 from dsdb.sql.plan.engine.partial import LeafTail, PartialQuery, SplitQuery, split
 from dsdb.sql.plan.engine.repartition import repartition_blocks
-from dsdb.sql.plan.engine.virtual_inputs import VirtualInput, virtual_input
 from dsdb.sql.plan.engine_rewrites.passes import rewrite_for_engine
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import ResultColumn
@@ -95,6 +94,14 @@ class LeafPlan(msgspec.Struct, frozen=True, kw_only=True):
         return self.table.columns[position].type.evaluated == NUMERIC
 
 
+class VirtualInput(msgspec.Struct, frozen=True, kw_only=True):
+    """One use of a virtual table.  columns: engine name and table position of each column that the gateway's query uses."""
+
+    input_name: str
+    table: TableDescriptor
+    columns: tuple[tuple[str, int], ...]
+
+
 class GivenInput(msgspec.Struct, frozen=True, kw_only=True):
     """One use of a table that the client sent.  place: among the statement's; name: for EXPLAIN; columns: as of `VirtualInput`."""
 
@@ -130,8 +137,6 @@ class SelectPlan(msgspec.Struct, frozen=True, kw_only=True):
     leaves: tuple[LeafPlan, ...]
     gateway: Query | None
     virtual: tuple[VirtualInput, ...] = ()
-    virtual_edges: tuple[KeyEdge, ...] = ()
-    """Join keys between virtual tables."""
     given: tuple[GivenInput, ...] = ()
     changes: tuple[ChangesInput, ...] = ()
     edges: tuple[KeyEdge, ...] = ()
@@ -237,13 +242,11 @@ def _gathering(
     tree = parts.gateway
     used = column_names([tree, *(found.query for found in parts.partials.values())])
     virtual = [source for source in sources if is_virtual(source.table)]
-    virtual_edges = key_edges(tree, virtual, through_queries=True)
     return SelectPlan(
         columns=columns,
         leaves=tuple(_gathered_leaf(source, used, parts) for source in at_leaves),
         gateway=tree,
-        virtual=tuple(virtual_input(source, _used_columns(source, used)) for source in virtual),
-        virtual_edges=virtual_edges,
+        virtual=tuple(VirtualInput(input_name=each.input_name, table=each.table, columns=_used_columns(each, used)) for each in virtual),
         given=tuple(_given_input(source, used) for source in sources if is_given(source.table)),
         changes=tuple(_changes_input(source, used) for source in sources if isinstance(source, ChangesSource)),
         edges=key_edges(tree, at_leaves),

@@ -163,6 +163,14 @@ class Describer:
         node.facts |= {"Node Type": kind, "Scan Direction": "Backward" if scan.is_backwards else "Forward", "Index Name": indexes[0].name}
         return node
 
+    def _virtual_scan(self, scan: ops.VirtualScan, parameters: Parameters) -> Node:
+        node = self._on("Seq Scan" if scan.lookup is None else "Index Scan", scan.table.name, scan.columns)
+        own = {key: quoted_name(column.name) for key, column in zip(scan.columns, scan.table.columns)}
+        self._columns |= {key: text for key, text in own.items() if key not in self._columns}
+        if scan.lookup is not None:
+            node.details["Index Cond"] = self._printer(node, parameters, own).text(scan.lookup.condition)
+        return node
+
     def _engine_query(self, query: ops.EngineQuery, parameters: Parameters) -> Node:
         node = Node(title="Custom Scan (Engine)", facts={"Node Type": "Custom Scan", "Custom Plan Provider": "Engine"})
         node.stages = self._facts.stages.get(query, ())
@@ -361,6 +369,7 @@ def _locking(node: Node, wait: RowWait) -> Node:
 _DESCRIPTIONS: dict[type[ops.Operator], Callable[[Describer, Any, Parameters], Node]] = {
     ops.Values: Describer._values,
     ops.Scan: Describer._scan,
+    ops.VirtualScan: Describer._virtual_scan,
     ops.EngineQuery: Describer._engine_query,
     ops.Adaptive: Describer._adaptive,
     ops.CteScan: Describer._cte_scan,

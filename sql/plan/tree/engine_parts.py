@@ -25,6 +25,7 @@ from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.relational import GroupElement, Item, Output, Query, Select, TableInput, filler, outputs_of
 from dsdb.sql.bind.rewriting import column_names, find_relations, rewritten, with_scalars_rewritten
+from dsdb.sql.catalog.virtual.indexes import layout_of
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.plan.engine.select import SelectPlan, plan_select
 from dsdb.sql.plan.operators import (
@@ -40,6 +41,7 @@ from dsdb.sql.plan.operators import (
     Scan,
     Subplan,
     Unary,
+    VirtualScan,
     Window,
     parts_of,
     walk_plan,
@@ -62,6 +64,8 @@ ENGINE_ROW_COST = 1.0
 """Cost of taking a row from the engine."""
 ENGINE_KEY_COST = 30.0
 """Cost of a row that the engine reads by its key."""
+ENGINE_VIRTUAL_ROW_COST = 30
+"""Cost of a row of a virtual table.  The engine needs all rows, converted to Arrow, and calls Python for functions of the catalogue."""
 SEARCHED_ROWS = 50
 """The engine looks into the texts or arrays of so many rows at the cost of one.  If it calls Python for that, each row costs one."""
 UNCOUNTED_ROWS = 100_000
@@ -178,7 +182,8 @@ def adaptive(by_rows: Operator, in_engine: EngineQuery, scope: Scope) -> Operato
         return by_rows
     are_listed = all(scan.access.is_point and not scan.access.has_array for scan in scans)
     is_cheap = by_rows.estimate.cost <= ENGINE_COST or len(scans) == 1
-    if are_listed and is_cheap and not any(isinstance(each, RecursiveUnion | ProjectSet | Window | EngineQuery) for each in operators):
+    is_bounded = not any(isinstance(each, RecursiveUnion | ProjectSet | Window | EngineQuery | VirtualScan) for each in operators)
+    if are_listed and is_cheap and is_bounded:
         return by_rows
     budget = int(round(_engine_cost(by_rows, scope), -2))
     excess = by_rows.estimate.cost / budget / (JOIN_ERROR if any(scan.in_engine.pairs for scan in scans) else 1)
@@ -205,6 +210,8 @@ def _engine_cost(plan: Operator, scope: Scope) -> float:
     cells, cost = dict[str, float](), ENGINE_COST + _pairs(plan, 1.0) / ENGINE_PAIRS
     for each in walk_plan(plan):
         cost += each.own_cost if isinstance(each, EngineQuery) else ENGINE_COST if isinstance(each, EngineStep) else 0.0
+        if isinstance(each, VirtualScan):
+            cells[each.input_name] = layout_of(each.table).rows * ENGINE_CELLS
         if not isinstance(each, Scan):
             continue
         cells[each.input_name] = max(cells.get(each.input_name, 0.0), each.in_engine.cells)

@@ -34,6 +34,7 @@ from dsdb.sql.bind.queries.row_security import is_harmless
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.rewriting import column_names, has_query, has_volatile, is_effect, nodes_in
 from dsdb.sql.bind.scalars.conditions import negated
+from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.parse.trees import copy_of, walk
 from dsdb.sql.plan.access.constraints import Items
 from dsdb.sql.plan.access.index_paths import IndexPath, index_paths
@@ -45,6 +46,7 @@ from dsdb.sql.plan.estimates.selectivity import ROWS_DEFAULT, Selectivity
 from dsdb.sql.plan.operators import EngineWork, Estimate, Operator, Scan, Values
 from dsdb.sql.plan.tree.scalars import appended, filtered, is_immediate, plan_scalar, projected
 from dsdb.sql.plan.tree.scope import WHOLE, EngineOnlyError, NoOrderError, OwnRead, Request, Scope
+from dsdb.sql.plan.tree.virtual_scans import plan_virtual_scan
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import BOOL
 
@@ -71,11 +73,13 @@ UNION_COST_MIN = 100.0
 
 def plan_scan(source: BaseSource, scope: Scope, request: Request) -> Operator:
     """Plan the rows of a table that satisfy its filters and a request.  Raises EngineOnlyError, NoOrderError."""
-    if not source.is_stored:
+    if not source.is_stored and not is_virtual(source.table):
         raise EngineOnlyError(f'reading "{source.table.name}"')
     conditions = source.conditions(request.conditions)
     if any(has_value(each) and constant_of(each) is not True for each in conditions):
         return Values(columns=tuple(source.positions), estimate=Estimate(0.0, 0.0, is_single=True), rows=())
+    if not source.is_stored:
+        return plan_virtual_scan(source, scope, request)
     awaited = [each for each in conditions if not is_immediate(each)]
     immediate = [plan_scalar(each, source.positions, scope) for each in conditions if is_immediate(each)]
     reads = _TableReads(source, scope, request, awaited)

@@ -133,25 +133,20 @@ SELECT 1
 EXPLAIN SELECT address FROM system.nodes WHERE is_live;
 ---
 QUERY PLAN
-Custom Scan (Engine)  (cost=5000.00..5000.00 rows=1000)
-  gateway
-    SELECT CAST(c2 AS VARCHAR) AS c10 FROM t1 WHERE c3
-  t1: Virtual table system.nodes
-    columns: c2 = address, c3 = is_live
+Seq Scan on nodes  (cost=0.00..40.00 rows=50)
+  Filter: is_live
+Executor: rows on the gateway, or the engine beyond a cost of 2100
 EXPLAIN
 
 EXPLAIN SELECT count(*) FROM system.nodes JOIN t ON t.id = node_id;
 ---
 QUERY PLAN
-Custom Scan (Engine)  (cost=5000.00..5000.00 rows=1000)
-  gateway
-    SELECT CAST(count(*) AS BIGINT) AS c12 FROM t1 JOIN t2 ON (c10 = c1)
-  t2: leaf over t on node 1 (1 range)
-    keys: all
-    SELECT c10 FROM input
-    columns: c10 = id
-  t1: Virtual table system.nodes
-    columns: c1 = node_id
+Aggregate  (cost=640.00..640.00 rows=1)
+  ->  Nested Loop  (cost=3.00..620.00 rows=100)
+        ->  Seq Scan on nodes  (cost=0.00..20.00 rows=100)
+        ->  Index Scan using t_pkey on t  (cost=3.00..3.00 rows=1)
+              Index Cond: (id = nodes.node_id)
+Executor: rows on the gateway, or the engine beyond a cost of 3100
 EXPLAIN
 
 # They cannot be written, and nothing can be created in their schema.

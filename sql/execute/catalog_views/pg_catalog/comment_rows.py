@@ -36,7 +36,7 @@ def description_rows(shown: Shown, wanted: Wanted) -> Rows:
         if text is not None:
             yield {"objoid": oid, "classoid": catalog_id, "objsubid": part, "description": text}
 
-    for catalog, comments in (*_built_in(shown).items(), *shown.comments.items()):
+    for catalog, comments in (*(_built_in(shown).items() if shown.has_others else ()), *shown.comments.items()):
         for oid, text in comments.items():
             yield from row(oid, CATALOG_TABLES[catalog].table_id, 0, text)
     for table in shown.relations(wanted, "objoid", ""):

@@ -10,7 +10,9 @@ from dsdb.storage.datum import Datum
 
 def composites(shown: Shown, wanted: Wanted, ids: str) -> Iterator[CompositeDescriptor]:
     """Yield composite types.  ids: the column of `wanted` that restricts their oids in pg_class."""
-    database_id = shown.database.database_id
+    database_id = shown.database_id
+    if not shown.has_others:
+        return
     if ids in wanted:
         found = [shown.catalog.member(descriptor_id(oid)) for oid in wanted[ids] if isinstance(oid, int)]
     else:

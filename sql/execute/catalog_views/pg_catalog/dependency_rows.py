@@ -24,7 +24,7 @@ from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, Wanted, relat
 from dsdb.sql.execute.objects.catalog_object import AUTOMATIC, INTERNAL, NORMAL, Address, CatalogObject
 from dsdb.sql.execute.objects.containers import Database, PublicSchema
 from dsdb.sql.execute.objects.members import Routine
-from dsdb.sql.execute.objects.relations import Sequence, Table
+from dsdb.sql.execute.objects.relations import Table
 from dsdb.sql.execute.objects.table_parts import ForeignKey, Index, ViewQuery, column_address
 from dsdb.sql.types.sql_type import array_of
 
@@ -39,14 +39,15 @@ def _fields(address: Address, prefix: str = "") -> Fields:
 
 
 def _shown_objects(shown: Shown) -> Iterator[tuple[CatalogObject, Address]]:
-    for each in shown.graph.objects:
-        if (address := each.address) is not None and not (isinstance(each, Sequence) and shown.is_hidden(each.held)):
+    for each in shown.objects():
+        if (address := each.address) is not None:
             yield each, address
 
 
 def dependency_rows(shown: Shown, _: Wanted) -> Rows:
     """Yield pg_depend."""
-    found = [(Address(*member), each.address, "e") for each in shown.extensions for member in members_of(each.extension)]
+    extensions = shown.extensions if shown.has_others else []
+    found = [(Address(*member), each.address, "e") for each in extensions for member in members_of(each.extension)]
     for each, own in _shown_objects(shown):
         found += [(own, needed, strength) for needed, strength in _needs(shown, each)]
         found += _of_postgres(shown, each, own)
@@ -63,7 +64,7 @@ def _needs(shown: Shown, each: CatalogObject) -> Iterator[tuple[Address, str]]:
             covered.add((need.object_id, need.strength == NORMAL))
             yield column, need.strength
     for need in each.needs():
-        needed = shown.graph.by_id.get(need.object_id)
+        needed = shown.object(need.object_id)
         if need.type is not None:
             yield Address("pg_type", type_oid(need.type)), need.strength
         elif need.strength != INTERNAL and (need.object_id, need.strength == NORMAL) not in covered and needed and needed.address:
@@ -108,10 +109,10 @@ def rule_rows(shown: Shown, wanted: Wanted) -> Rows:
 
 def role_dependency_rows(shown: Shown, _: Wanted) -> Rows:
     """Yield pg_shdepend for this database: the objects that a role owns (o), has rights on (a), or has policies for (r)."""
-    databases = [(each, each.address) for each in Database.every(shown.place)]
+    databases = [(each, each.address) for each in Database.every(shown.place)] if shown.has_others else []
     for each, own in (*databases, *_shown_objects(shown)):
         assert own is not None, each.name
-        database = 0 if isinstance(each, Database) else object_oid(shown.database.database_id)
+        database = 0 if isinstance(each, Database) else object_oid(shown.database_id)
         for dependent, role_id, kind in dict.fromkeys(_roles_of(each, own)):
             if role_id > ROOT_ID:  # the others cannot be dropped
                 yield _fields(dependent) | _fields(Address("pg_authid", role_oid(role_id)), "ref") | {"dbid": database, "deptype": kind}

@@ -92,7 +92,7 @@ def class_rows(shown: Shown, wanted: Wanted) -> Rows:
             "relpersistence": persistence(shown, found.table),
             "relkind": "i",
             "relnatts": len(found.index.columns) + len(found.index.stored),
-            "reltuples": _row_count(shown, found.table),
+            "reltuples": -1.0,
             "relispopulated": True,
             "relreplident": "n",
             "relfilenode": found.oid,
@@ -121,7 +121,7 @@ def _table_class(shown: Shown, table: TableDescriptor) -> Fields:
         "relhasrules": is_view or table.is_materialized,
         "relreplident": "n" if is_view else table.replica_identity,
         "relhastriggers": table.has_triggers,
-        "reltuples": -1.0 if is_view else _row_count(shown, table),
+        "reltuples": -1.0,
         "relispopulated": table.is_populated,
         "relrowsecurity": table.has_row_security,
         "relforcerowsecurity": table.forces_row_security,
@@ -139,9 +139,12 @@ def persistence(shown: Shown, relation: TableDescriptor | SequenceDescriptor) ->
     return "t" if schema is not None and schema.is_temporary else "u" if is_unlogged else "p"
 
 
-def _row_count(shown: Shown, table: TableDescriptor) -> float:
-    statistics = shown.execution.services.statistics.of(table)
-    return -1.0 if statistics is None else float(statistics.rows)
+def estimated_rows(shown: Shown, oid: int) -> float | None:
+    """Return pg_class.reltuples of a table or an index; None if there are no statistics."""
+    table = shown.relation(oid) if (index := shown.index(oid)) is None else index.table
+    is_stored = isinstance(table, TableDescriptor) and not table.is_view and not is_virtual(table)
+    statistics = shown.execution.services.statistics.of(table) if is_stored and isinstance(table, TableDescriptor) else None
+    return None if statistics is None else float(statistics.rows)
 
 
 def attribute_rows(shown: Shown, wanted: Wanted) -> Rows:
@@ -250,7 +253,7 @@ def _index(found: Index, display: Display) -> Fields:
 def constraint_rows(shown: Shown, wanted: Wanted) -> Rows:
     """Yield pg_constraint."""
     kinds = wanted.get("contype", _CONSTRAINT_KINDS)
-    if "c" in kinds and 0 in wanted.get("conrelid", (0,)):
+    if shown.has_others:
         yield from domain_constraint_rows(shown)
     for table in _constrained(shown, wanted):
         common: Fields = {

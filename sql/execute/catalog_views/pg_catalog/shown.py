@@ -2,6 +2,7 @@
 
 Invariants:
 - Looking for some oids or names takes time for these, not for all tables.
+- It notes whether the session or the moment was used, so that rows can be kept (`kept_rows`).
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -10,12 +11,13 @@ from typing import TypeAlias
 
 import msgspec
 
-from dsdb.sql.bind.context.session import current_database, names_of
+from dsdb.sql.bind.context.session import Session, current_database, names_of
 from dsdb.sql.bind.definitions.showing.display import Display
 from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
+    DatabaseDescriptor,
     ForeignKeyDescriptor,
     IndexDescriptor,
     IndexState,
@@ -30,6 +32,7 @@ from dsdb.sql.catalog.object_ids import (
     descriptor_id,
     index_oids,
     object_oid,
+    relation_ids_of,
     role_oid,
     row_constraint_oids,
     schema_oid,
@@ -39,15 +42,22 @@ from dsdb.sql.catalog.object_ids import (
 )
 from dsdb.sql.catalog.rights import Access, Owned
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT, ROOT_ID, RoleDescriptor
-from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
+from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, schema_name
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, FUNCTION_TABLES, PG_CATALOG
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES, is_virtual, virtual_schema
 from dsdb.sql.execute.context.services import Execution
-from dsdb.sql.execute.objects.catalog_object import Place
+from dsdb.sql.execute.objects.catalog_object import CatalogObject, Place
+from dsdb.sql.execute.objects.containers import PublicSchema, Schema
 from dsdb.sql.execute.objects.domains import DomainConstraint
-from dsdb.sql.execute.objects.extensions import InstalledExtension
-from dsdb.sql.execute.objects.graph import KINDS, ObjectGraph
+from dsdb.sql.execute.objects.extensions import InstalledExtension, extensions_used_by
+from dsdb.sql.execute.objects.graph import KINDS
+from dsdb.sql.execute.objects.members import MemberObject
+from dsdb.sql.execute.objects.relations import Relation as RelationObject
+from dsdb.sql.execute.objects.relations import relation_object, tables_of
+from dsdb.sql.execute.objects.table_parts import TablePart
+from dsdb.sql.execute.objects.user_types import Enum
+from dsdb.sql.resources.sized_cache import SizedCache
 from dsdb.sql.text.names import name_parts, quoted_name
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.sql_type import SqlType, array_of
@@ -58,12 +68,15 @@ from dsdb.storage.keys import Span
 SCHEMA_OIDS = {PG_CATALOG: 11, SYSTEM_SCHEMA: 12, INFORMATION_SCHEMA: 13_000}
 USER_OID = 9
 """Oid of the session's user, if it has no role."""
-_VIRTUAL = {
-    table.table_id: table
-    for tables in (SYSTEM_TABLES, INFORMATION_TABLES, CATALOG_TABLES)
-    for table in tables.values()
-    if table.name not in FUNCTION_TABLES
-}
+_SCHEMAS = (SYSTEM_TABLES, INFORMATION_TABLES, CATALOG_TABLES)
+_VIRTUAL = {table.table_id: table for tables in _SCHEMAS for table in tables.values() if table.name not in FUNCTION_TABLES}
+_PART_KINDS = tuple([kind for kind in KINDS if issubclass(kind, TablePart)])
+_OTHER_KINDS = tuple([kind for kind in KINDS if not issubclass(kind, TablePart | RelationObject)])
+_MEMBER_KINDS = {kind.DESCRIPTOR: kind for kind in KINDS if issubclass(kind, MemberObject)}
+_COMMENTED_KINDS = frozenset([*[kind for kind in KINDS if kind.DUMPED_AS not in ("", "sequence")], DomainConstraint])
+_COLUMN_BYTES = 500
+_extension_users = SizedCache[tuple[TableDescriptor, bool]](bytes_max=64 << 20, entries_max=20_000)
+"""By table id: a version of the table, and whether it uses an extension."""
 
 Relation: TypeAlias = TableDescriptor | SequenceDescriptor
 Wanted: TypeAlias = Mapping[str, Collection[Datum]]
@@ -91,41 +104,92 @@ class Index:
 
 
 class Shown:
-    """The objects that a statement sees."""
+    """The objects that a statement sees.
 
-    def __init__(self, execution: Execution) -> None:
-        self.execution = execution
-        self.catalog: Catalog = execution.catalog
-        self.database = current_database(execution.catalog, execution.session)
-        self.user = execution.session.user
+    catalog: stands for the statement's.  only: the relations that it lists; None for all.  Others are still found by oid or name.
+    """
+
+    def __init__(self, execution: Execution, catalog: Catalog | None = None, only: Sequence[Relation] | None = None) -> None:
+        self._execution, self._only = execution, only
+        self.catalog = execution.catalog if catalog is None else catalog
+        self.database_id = current_database(execution.catalog, execution.session).database_id
+        self.has_others = not only
+        """Whether it lists the objects that belong to no relation."""
+        self.is_personal = False
+        self.is_momentary = False
+        """Whether its user has asked for the session's user or names, and whether for the execution, which has everything else."""
         self.range_sizes: Sequence[tuple[Span, int]] = ()
         """Size of each range in bytes, if the statement needs them."""
         self.blockers: Mapping[int, tuple[int, ...]] = {}
         """The processes that each waiting one waits for, if the statement needs them."""
-        self.names = names_of(self.catalog, execution.session)
+
+    @property
+    def execution(self) -> Execution:
+        """The statement.  Rows that are made with it are not kept."""
+        self.is_momentary = True
+        return self._execution
+
+    @property
+    def _session(self) -> Session:
+        self.is_personal = True
+        return self._execution.session
+
+    @property
+    def user(self) -> str:
+        """The name of the session's user."""
+        return self._session.user
+
+    @cached_property
+    def database(self) -> DatabaseDescriptor:
+        """The session's database."""
+        return current_database(self.catalog, self._execution.session)
+
+    @cached_property
+    def names(self) -> Names:
+        """The names that the session can use."""
+        return names_of(self.catalog, self._session)
 
     @cached_property
     def access(self) -> Access:
         """What the user may do."""
-        return self.execution.access
+        return Access(self.catalog, self._session.current_user)
 
     @cached_property
     def place(self) -> Place:
         """The database, for the kinds of objects."""
-        return Place(self.catalog, self.database, self.names, self.execution.session)
+        return Place(self.catalog, self.database, self.names, self._session)
 
-    @cached_property
-    def graph(self) -> ObjectGraph:
-        """All objects of the database."""
-        return ObjectGraph(self.place)
+    def objects(self, kinds: Collection[type[CatalogObject]] = KINDS) -> Iterator[CatalogObject]:
+        """Yield the listed objects of some kinds."""
+        for kind in _OTHER_KINDS if self.has_others else ():
+            yield from kind.every(self.place) if kind in kinds else ()
+        for relation in self.relations({}):
+            if isinstance(relation, SequenceDescriptor) or not is_virtual(relation):
+                yield from [each for each in (relation_object(self.place, relation), *self._parts(relation, kinds)) if type(each) in kinds]
+
+    def _parts(self, table: Relation, kinds: Collection[type[CatalogObject]] = KINDS) -> list[CatalogObject]:
+        if not isinstance(table, TableDescriptor):
+            return []
+        return [kind(self.place, table, held) for kind in _PART_KINDS if kind in kinds for held in kind.parts_of(table)]
+
+    def object(self, object_id: int) -> CatalogObject | None:
+        """Find an object by the id that others need it by."""
+        catalog, place = self.catalog, self.place
+        if object_id == self.database_id:
+            return PublicSchema(place)
+        if (relation := catalog.table_by_id(object_id) or catalog.sequence_by_id(object_id)) is not None:
+            return relation_object(place, relation)
+        if (schema := catalog.schema_by_id(object_id)) is not None:
+            return Schema(place, schema)
+        if (member := catalog.member(object_id)) is not None:
+            return _MEMBER_KINDS[type(member)](place, member)
+        return next((each for each in Enum.every(place) if each.object_id == object_id), None)
 
     @cached_property
     def comments(self) -> dict[str, dict[int, str]]:
-        """The comments on other objects than relations and their parts, by the table that lists them and by oid."""
+        """The comments on other objects than relations, columns, indexes and constraints, by the table that lists them and by oid."""
         found: dict[str, dict[int, str]] = {}
-        kinds = [kind for kind in KINDS if kind.DUMPED_AS not in ("", "sequence")]
-        kinds.append(DomainConstraint)
-        for each in [each for kind in kinds for each in kind.every(self.place)]:
+        for each in self.objects(_COMMENTED_KINDS):
             if each.comment and (address := each.address) is not None:
                 found.setdefault(address.table, {})[address.oid] = each.comment
         return found
@@ -133,7 +197,16 @@ class Shown:
     @cached_property
     def extensions(self) -> list[InstalledExtension]:
         """The extensions of the database."""
-        return InstalledExtension.installed(self.place, self.graph.objects)
+        others = [each for kind in _OTHER_KINDS for each in kind.every(self.place)]
+        parts = [part for table in tables_of(self.place) if self._uses_extension(table) for part in self._parts(table)]
+        return InstalledExtension.installed(self.place, [*others, *parts])
+
+    def _uses_extension(self, table: TableDescriptor) -> bool:
+        known = _extension_users.get(table.table_id)
+        if known is None or known[0] is not table:
+            known = (table, any(map(extensions_used_by, self._parts(table))))
+            _extension_users.keep(table.table_id, known, _COLUMN_BYTES * len(table.columns))
+        return known[1]
 
     def extension_schema_oid(self, name: str | None) -> int:
         """Return the oid of the schema that has the members of an extension, or with None those of no extension."""
@@ -148,7 +221,7 @@ class Shown:
 
     def display(self, *, is_pretty: bool = False) -> Display:
         """Return how the session is shown stored expressions and queries."""
-        session = self.execution.session
+        session = self._session
         return Display(self.names, Style.PRETTY if is_pretty else Style.POSTGRES, session.settings["timezone"], session)
 
     def role(self, oid: int) -> RoleDescriptor | None:
@@ -184,7 +257,7 @@ class Shown:
         """Yield oid and name of each schema."""
         yield from ((oid, name) for name, oid in SCHEMA_OIDS.items())
         yield PUBLIC_OID, PUBLIC_SCHEMA
-        for schema in self.catalog.schemas(self.database.database_id):
+        for schema in self.catalog.schemas(self.database_id):
             yield object_oid(schema.schema_id), schema.name
 
     def schema_oid(self, relation: Relation) -> int:
@@ -197,7 +270,7 @@ class Shown:
         """Return the name of the schema that a relation is in."""
         if isinstance(relation, TableDescriptor) and is_virtual(relation):
             return virtual_schema(relation)
-        return self.names.schema_of(relation)
+        return schema_name(self.catalog, relation)
 
     def enum(self, oid: int) -> EnumLabels | None:
         """Return the enum type with an oid."""
@@ -219,15 +292,35 @@ class Shown:
 
     def relations(self, wanted: Wanted, ids: str = "oid", names: str = "relname") -> Iterator[Relation]:
         """Yield tables, views and sequences.  ids, names: the columns of `wanted` that restrict them."""
-        if ids in wanted:
+        if self._only is not None:
+            yield from (each for each in self._only if not isinstance(each, SequenceDescriptor) or not self.is_hidden(each))
+        elif ids in wanted:
             found = (self.relation(oid) for oid in wanted[ids] if isinstance(oid, int))
             yield from (relation for relation in found if relation is not None)
         elif names in wanted:
             yield from self._named(sorted({str(name) for name in wanted[names]}))
         else:
-            every = self.catalog.relations(self.database.database_id)
+            every = self.catalog.relations(self.database_id)
             yield from (each for each in every if not isinstance(each, SequenceDescriptor) or not self.is_hidden(each))
             yield from _VIRTUAL.values()
+
+    def holders(self, value: Datum) -> list[Relation] | None:
+        """Return the relations that an object with an oid or a name may be or belong to; None if it may be any."""
+        if isinstance(value, int):
+            ids = relation_ids_of(value)
+            found = None if ids is None else [self.catalog.table_by_id(each) or self.catalog.sequence_by_id(each) for each in ids]
+            own = None if found is None else [each for each in found if each is not None and each.database_id == self.database_id]
+            return [_VIRTUAL[value]] if value in _VIRTUAL else own
+        if not isinstance(value, str) or value.startswith("pg_toast"):
+            return None
+        indexed = [self.catalog.table_by_id(each) for schema in self._schema_ids for each in self.catalog.tables_with_index(schema, value)]
+        # The name of an array type begins with an underscore.
+        named = [*self._named((value, value.removeprefix("_"))), *filter(None, indexed)]
+        return list({relation_oid(each): each for each in named}.values())
+
+    @cached_property
+    def _schema_ids(self) -> list[int]:
+        return [self.database_id, *(schema.schema_id for schema in self.catalog.schemas(self.database_id))]
 
     def is_hidden(self, sequence: SequenceDescriptor) -> bool:
         """Tell whether a sequence numbers the rows of a table without a primary key."""
@@ -240,14 +333,12 @@ class Shown:
         yield from (found for found in self.relations(wanted, ids, names) if isinstance(found, TableDescriptor))
 
     def _named(self, names: Collection[str]) -> Iterator[Relation]:
-        database_id = self.database.database_id
-        schemas = [database_id, *(schema.schema_id for schema in self.catalog.schemas(database_id))]
         for name in names:
-            for schema_id in schemas:
+            for schema_id in self._schema_ids:
                 found = self.catalog.table(schema_id, name) or self.catalog.sequence(schema_id, name)
                 if found is not None:
                     yield found
-            yield from (tables[name] for tables in (SYSTEM_TABLES, INFORMATION_TABLES, CATALOG_TABLES) if name in tables)
+            yield from (tables[name] for tables in _SCHEMAS if name in tables and name not in FUNCTION_TABLES)
 
     def relation(self, oid: int) -> Relation | None:
         """Find a table, view or sequence of this database by oid."""
@@ -255,7 +346,7 @@ class Shown:
             return _VIRTUAL[oid]
         number = descriptor_id(oid)
         found = self.catalog.table_by_id(number) or self.catalog.sequence_by_id(number)
-        return found if found is not None and found.database_id == self.database.database_id else None
+        return found if found is not None and found.database_id == self.database_id else None
 
     def is_visible(self, relation: Relation) -> bool:
         """Tell whether the relation's name finds it without a schema."""
@@ -279,16 +370,8 @@ class Shown:
         return [Index(oids[index.index_id], table, index) for index in found]
 
     def indexes(self, wanted: Wanted, ids: str = "oid", names: str = "relname") -> Iterator[Index]:
-        """Yield indexes, restricted as `relations` are."""
-        if ids in wanted:
-            yield from (found for oid in wanted[ids] if isinstance(oid, int) and (found := self.index(oid)) is not None)
-            return
-        named = wanted.get(names)
-        for table in self.catalog.relations(self.database.database_id):
-            if isinstance(table, TableDescriptor) and (
-                named is None or any(each.name in named for each in (table.primary, *table.indexes))
-            ):
-                yield from (found for found in self.indexes_of(table) if named is None or found.index.name in named)
+        """Yield the indexes of the listed tables."""
+        yield from (found for table in self.tables({}) for found in self.indexes_of(table))
 
     def index(self, oid: int) -> Index | None:
         """Find an index by oid."""
@@ -302,7 +385,7 @@ class Shown:
     def _tables_of_part(self, oid: int) -> Iterator[TableDescriptor]:
         for table_id in table_ids_of_part(oid):
             found = self.catalog.table_by_id(table_id)
-            if found is not None and found.database_id == self.database.database_id:
+            if found is not None and found.database_id == self.database_id:
                 yield found
 
 

@@ -1,19 +1,17 @@
-"""Fills the tables of schema `pg_catalog`, as far as a query asks.
+"""Lists the producers of the rows of schema `pg_catalog`.
 
-    WHERE c.relname = 't'   ─▶  wanted {"relname": {"t"}}  ─▶  rows of relations with this name  ─▶  the columns that the query uses
+A producer of `_TABLES` yields the rows of the objects that a `Shown` lists, and these rows are kept (`kept_rows`).  If its table is kept by
+relation (`dsdb.sql.catalog.virtual.indexes`), it yields rows that belong to no relation only if `Shown.has_others`.
 
 Invariants:
-- A table may give more rows than wanted, never fewer: the query still checks its conditions.
+- A producer may give more rows than are wanted, never fewer.
 """
 
-from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
-from itertools import islice
-from typing import TypeVar
-from weakref import WeakKeyDictionary
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from functools import cache, partial
 
-from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.virtual.pg_catalog import TABLE_OID
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, TABLE_OID
 from dsdb.sql.execute.catalog_views.pg_catalog import (
     activity_rows,
     comment_rows,
@@ -33,13 +31,9 @@ from dsdb.sql.execute.catalog_views.pg_catalog import (
 )
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, Wanted
-from dsdb.sql.execute.context.services import Execution
-from dsdb.sql.resources.slices import SLICE_ROWS_MAX, pause
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BOOL, SqlType
 from dsdb.storage.datum import Datum
-
-T = TypeVar("T")
 
 _TABLES: Mapping[str, Callable[[Shown, Wanted], Rows]] = {
     "pg_aggregate": server_rows.aggregate_rows,
@@ -58,6 +52,7 @@ _TABLES: Mapping[str, Callable[[Shown, Wanted], Rows]] = {
     "pg_cursors": session_rows.cursor_rows,
     "pg_database": server_rows.database_rows,
     "pg_default_acl": server_rows.default_acl_rows,
+    "pg_depend": dependency_rows.dependency_rows,
     "pg_description": comment_rows.description_rows,
     "pg_enum": type_rows.enum_rows,
     "pg_extension": extension_rows.extension_rows,
@@ -112,59 +107,56 @@ _FETCHED_TABLES: Mapping[str, Callable[[Shown, Wanted], Awaitable[list[Fields]]]
     "pg_stat_statements": activity_rows.statement_rows,
 }
 """The tables whose rows need other nodes.  Tables in neither list are empty."""
-_DEPENDENCIES = WeakKeyDictionary[Catalog, dict[int, list[Fields]]]()
-"""The rows of pg_depend by database id, for as long as their version of the catalogue is in use."""
+_LIVE_COLUMNS: Mapping[str, Mapping[str, Callable[[Shown, int], Datum]]] = {"pg_class": {"reltuples": relation_rows.estimated_rows}}
+"""The columns of kept rows that show the moment.  Each function gets the oid of a row, and returns None to leave the kept value."""
 _VIEWS_FROM = 12_000
 """The least oid of a view.  Columns of views can be NULL, and most columns of tables cannot."""
 
 
-async def catalog_rows(execution: Execution, table: TableDescriptor, positions: Sequence[int], wanted: Wanted) -> Sequence[Row]:
-    """Return rows of a table with the columns at some positions.  Raises PortError."""
-    shown = Shown(execution)
-    if table.name in _FETCHED_TABLES:
-        rows = iter(await _FETCHED_TABLES[table.name](shown, wanted))
-    elif table.name == "pg_depend":
-        rows = iter(await _dependencies(shown))
-    else:
-        rows = _TABLES.get(table.name, server_rows.no_rows)(shown, wanted)
-    used = [table.columns[position] for position in positions]
-    columns = [(column.name, table.table_id if column.name == TABLE_OID else _missing(table, column.type)) for column in used]
-    # Each row costs more from here on, so rows that the query would drop are dropped now.
-    for column in table.columns:
-        if column.name in wanted and (column.type.is_integer or column.type.is_text):
-            rows = _with_values(rows, column.name, wanted[column.name])
-    return await _listed(_chosen(rows, columns))
+def is_fetched(table: TableDescriptor) -> bool:
+    """Tell whether the rows of a table need other nodes."""
+    return table.name in _FETCHED_TABLES
 
 
-async def _dependencies(shown: Shown) -> list[Fields]:
-    """Return pg_depend, which has no cheap parts, and which pg_dump reads ten times."""
-    known = _DEPENDENCIES.setdefault(shown.catalog, {})
-    if shown.database.database_id not in known:
-        known[shown.database.database_id] = await _listed(dependency_rows.dependency_rows(shown, {}))
-    return known[shown.database.database_id]
+async def fetched_rows(shown: Shown, table: TableDescriptor, wanted: Wanted) -> list[Row]:
+    """Return the rows of such a table.  Raises PortError."""
+    return list(_as_rows(table.name, await _FETCHED_TABLES[table.name](shown, wanted)))
 
 
-async def _listed(rows: Iterator[T]) -> list[T]:
-    """Make rows, and let other tasks run meanwhile."""
-    found: list[T] = []
-    while part := list(islice(rows, SLICE_ROWS_MAX)):
-        found += part
-        if len(part) == SLICE_ROWS_MAX:
-            await pause(part)
-    return found
+def catalog_rows(table: TableDescriptor) -> Callable[[Shown], Iterator[Row]]:
+    """Return the function that makes the rows of any other table."""
+    return partial(_produced, table.name)
 
 
-def _with_values(rows: Rows, name: str, values: Collection[Datum]) -> Rows:
-    return (row for row in rows if name not in row or row[name] in values)
+def with_live_columns(shown: Shown, table: TableDescriptor, rows: Sequence[Row], wanted: Collection[int]) -> Sequence[Row]:
+    """Return kept rows with the present values in the columns at some positions."""
+    for name, value_of in _LIVE_COLUMNS[table.name].items() if table.name in _LIVE_COLUMNS else ():
+        names: Sequence[str] = _columns(table.name)[0]
+        if (at := names.index(name)) in wanted:
+            values = [value_of(shown, oid) if isinstance(oid := row[names.index("oid")], int) else None for row in rows]
+            rows = [row if value is None else (*row[:at], value, *row[at + 1 :]) for row, value in zip(rows, values)]
+    return rows
 
 
-def _chosen(rows: Rows, columns: Sequence[tuple[str, Datum]]) -> Iterator[Row]:
-    for row in rows:
-        yield tuple([row.get(name, missing) for name, missing in columns])
+def _produced(name: str, shown: Shown) -> Iterator[Row]:
+    return _as_rows(name, _TABLES.get(name, server_rows.no_rows)(shown, {}))
+
+
+def _as_rows(name: str, rows: Iterable[Fields]) -> Iterator[Row]:
+    names, missing = _columns(name)
+    return (tuple(map(row.get, names, missing)) for row in rows)
+
+
+@cache
+def _columns(name: str) -> tuple[tuple[str, ...], Row]:
+    """Return the names of a table's columns, and their values in a row that does not name them."""
+    table = CATALOG_TABLES[name]
+    missing = [table.table_id if column.name == TABLE_OID else _missing(table, column.type) for column in table.columns]
+    return tuple([column.name for column in table.columns]), tuple(missing)
 
 
 def _missing(table: TableDescriptor, type_: SqlType) -> Datum:
     """Return the value of a column that a row does not name.  In a view it is NULL, because 0 would claim a count that nobody keeps."""
     if table.table_id >= _VIEWS_FROM:
         return None
-    return False if type_ == BOOL else 0 if type_.is_numeric else None
+    return False if type_ == BOOL else 0.0 if type_.is_float else 0 if type_.is_numeric else None

@@ -33,6 +33,9 @@ _CONTEXTS = {CastContext.IMPLICIT: "i", CastContext.ASSIGNMENT: "a", CastContext
 
 def type_rows(shown: Shown, wanted: Wanted) -> Rows:
     """Yield pg_type."""
+    yield from _row_types(shown, wanted)
+    if not shown.has_others:
+        return
     for labels in shown.database.types:
         type_ = SqlType(TypeName.ENUM, labels=labels)
         oid, array = type_oid(type_), type_oid(array_of(type_))
@@ -43,7 +46,6 @@ def type_rows(shown: Shown, wanted: Wanted) -> Rows:
         yield _type(ENTRIES[TypeName.ENUM]) | _ENUM | place | rights | {"oid": oid, "typname": labels.name}
         own: Fields = {"oid": array, "typname": f"_{labels.name}", "typelem": oid}
         yield _type(array_entry(ENTRIES[TypeName.ENUM])) | place | own
-    yield from _row_types(shown, wanted)
     yield from _domain_types(shown)
     yield from _range_types(shown)
     for entry in TYPE_ENTRIES:

@@ -1,0 +1,25 @@
+"""Reads the rows of a virtual table: all, or those with some keys."""
+
+from dsdb.sql.execute.catalog_views.virtual_tables import VirtualTables
+from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.run import Consumer, Producer, Run, give
+from dsdb.sql.plan.operators import VirtualScan
+from dsdb.sql.plan.tree.engine_parts import ENGINE_VIRTUAL_ROW_COST
+
+
+def compile_virtual_scan(scan: VirtualScan, compile_: Compile) -> Producer:
+    """Compile a scan of a virtual table."""
+    pairs_of = None if scan.lookup is None else scan.lookup.compiled()
+
+    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        tables: VirtualTables = run.shared.get(VirtualTables) or run.shared.setdefault(VirtualTables, VirtualTables(run.execution))
+        table, pairs = tables.of(scan.table), None if pairs_of is None else pairs_of(run.values)
+        seen = table.rows_seen
+        rows = await (table.all(scan.wanted) if pairs is None else table.find(pairs, scan.wanted, is_repeated=scan.is_correlated))
+        # The budget rests on assumed sizes, so it grows with the real ones.  Only a plan that reads rows again and again uses it up.
+        run.meter.left += (table.rows_seen - seen) * ENGINE_VIRTUAL_ROW_COST
+        if run.meter.spend(len(rows) // 4):
+            await run.pause()
+        return await give(rows, run, consume, wanted)
+
+    return produce

@@ -1,0 +1,82 @@
+"""Chooses how the row executor reads a virtual table: all its rows, or those with the keys of one condition."""
+
+import math
+from collections.abc import Sequence
+from functools import partial
+
+from sqlglot import exp
+
+from dsdb.sql.bind.facts import OUTER_COLUMN
+from dsdb.sql.bind.queries.scope import BaseSource
+from dsdb.sql.bind.rewriting import column_names, nodes_in
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.virtual.indexes import layout_of, rows_of_value
+from dsdb.sql.plan.access.virtual_keys import Form, Lookup, lookup_of
+from dsdb.sql.plan.estimates.selectivity import ARRAY_ITEMS
+from dsdb.sql.plan.operators import Estimate, Filter, Operator, VirtualScan
+from dsdb.sql.plan.tree.scalars import filtered, is_immediate, plan_scalar
+from dsdb.sql.plan.tree.scope import NoOrderError, Request, Scope
+
+ROW_COST = 0.2
+"""Cost of a row, which needs no decoding."""
+KEY_COST = 0.5
+LISTED_VALUE_COST = 0.05
+"""Cost of preparing one value of an IN for a filter."""
+WEAK_SHARE = 0.5
+"""Share of the rows that pass a condition which names no object, such as `relkind = 'r'`."""
+PATTERN_VALUES = 10
+"""Names that a pattern is expected to match."""
+WHOLE_TABLE_RANK = 20.0
+"""Counts as so many rows against a lookup that needs the rows of all relations, which must be renewed after each schema change."""
+
+
+def plan_virtual_scan(source: BaseSource, scope: Scope, request: Request) -> Operator:
+    """Plan the rows of a virtual table that satisfy a request.  Raises NoOrderError."""
+    if request.order:
+        raise NoOrderError
+    table, positions, conditions = source.table, source.positions, source.conditions(request.conditions)
+    immediate = [plan_scalar(each, positions, scope) for each in conditions if is_immediate(each)]
+    rank = partial(_rank, table)
+    lookups = [found for each in immediate if (found := lookup_of(each, positions, rank)) is not None]
+    lookup = min(lookups, key=rank, default=None)
+    read = float(layout_of(table).rows) if lookup is None else _rows(table, lookup)
+    startup = 0.0 if lookup is None else len(lookup.keys) * KEY_COST
+    names, used = {position: name for name, position in positions.items()}, scope.planning.used | column_names(immediate)
+    plan: Operator = VirtualScan(
+        columns=tuple([names.get(position, "") for position in range(len(table.columns))]),
+        estimate=Estimate(read, startup + read * ROW_COST, startup),
+        input_name=source.input_name,
+        table=table,
+        lookup=lookup,
+        is_correlated=lookup is not None and any(map(OUTER_COLUMN.is_on, nodes_in(lookup.condition))),
+        wanted=frozenset([position for name, position in positions.items() if name in used]),
+    )
+    if left := [each for each in immediate if lookup is None or not (lookup.is_exact and each is lookup.condition)]:
+        rows = min([read, *[_rows(table, each) for each in lookups]]) * _share(len(immediate) - bool(lookups))
+        lists = sum(len(each.expressions) for each in left if isinstance(each, exp.In)) * LISTED_VALUE_COST
+        estimate = Estimate(max(rows, min(read, 1.0)), plan.estimate.cost + lists + read * ROW_COST, startup + lists)
+        plan = Filter(columns=plan.columns, estimate=estimate, source=plan, conditions=tuple(left))
+    awaited: Sequence[exp.Expr] = [each for each in conditions if not is_immediate(each)]
+    return filtered(plan, awaited, scope)
+
+
+def _share(conditions: int) -> float:
+    """Return the share of the rows that pass so many further conditions.  Only two count, because most of them keep nearly all rows."""
+    return math.pow(WEAK_SHARE, min(conditions, 2))
+
+
+def _rows(table: TableDescriptor, lookup: Lookup) -> float:
+    layout, rows = layout_of(table), 0.0
+    for key in lookup.keys:
+        values = 1 if key.form is Form.VALUE else ARRAY_ITEMS if key.form is Form.ARRAY else PATTERN_VALUES
+        each = rows_of_value(layout, table.columns[key.position])
+        if each is None:
+            return layout.rows * WEAK_SHARE
+        rows += values * each
+    return min(rows, layout.rows)
+
+
+def _rank(table: TableDescriptor, lookup: Lookup) -> float:
+    holders = layout_of(table).holders
+    needs_all = holders is not None and any(table.columns[key.position].name not in holders for key in lookup.keys)
+    return _rows(table, lookup) + needs_all * WHOLE_TABLE_RANK
