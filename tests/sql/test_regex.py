@@ -2,7 +2,8 @@
 
 import pytest
 
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, InvalidRegularExpressionError, SqlError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, InvalidRegularExpressionError, ProgramLimitError, SqlError
+from dsdb.sql.functions.texts.patterns import matchers
 from dsdb.sql.functions.texts.regex import regexp_like, regexp_replace, regexp_substring
 
 
@@ -25,6 +26,16 @@ from dsdb.sql.functions.texts.regex import regexp_like, regexp_replace, regexp_s
         ("abab", "(a)(b)?", r"\2\1\\\x", "g", r"ba\\xba\\x"),
         ("aB", "b", "x", "i", "ax"),
         ("a\tb", r"[\s\d]", "_", "", "a_b"),
+        ("one two é", r"\m\w", r"<\&", "g", "<one <two <é"),
+        ("1234567", r"(?<=\d)(?=(\d{3})+\Z)", ",", "g", "1,234,567"),
+        ("the the cat", r"\y(\w+) \1\y", r"\1", "", "the cat"),
+        ("ab", r"\ya|\yab", "!", "", "!"),
+        ("a,b_c!", "[[:punct:]]", "", "g", "abc"),
+        ("a,b_c", r"[\W_]", "", "g", "abc"),
+        ("abc01234xyz", r"(.*?)(\d+)(.*)", r"[\2]", "", "[0]1234xyz"),
+        ("ab", "(?x) a  # the first\n b", "!", "", "!"),
+        ("aa+", r"\(a\)\1+", "!", "b", "!"),
+        ("A", "(?n)a", "!", "i", "!"),
         ("日本", "", "-", "g", "-日-本-"),
     ],
 )
@@ -49,13 +60,20 @@ def test_matches_agree_with_postgres() -> None:
         ("a{3,1}", "", InvalidRegularExpressionError),
         (r"\q", "", InvalidRegularExpressionError),
         ("a", "y", InvalidParameterError),
-        (r"\mword\M", "", FeatureNotSupportedError),
-        ("a(?=b)", "", FeatureNotSupportedError),
-        (r"(a)\1", "", FeatureNotSupportedError),
-        ("a*?b*", "", FeatureNotSupportedError),
+        (r"\y*", "", InvalidRegularExpressionError),
+        (r"(a)\2", "", InvalidRegularExpressionError),
+        (r"\y((a{255}){255}){255}", "", InvalidRegularExpressionError),
+        (r"\ya*?b*", "", FeatureNotSupportedError),
+        ("(a*?b*)", "", FeatureNotSupportedError),
         ("(ab?)+", "", FeatureNotSupportedError),
     ],
 )
 def test_wrong_patterns_and_options_are_refused(pattern: str, options: str, error: type[SqlError]) -> None:
     with pytest.raises(error):
         regexp_replace("aab", pattern, r"\1", options)
+
+
+def test_backtracking_has_a_time_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(matchers, "WASTED_S_MAX", 0)
+    with pytest.raises(ProgramLimitError, match="too much time"):
+        regexp_like("a" * 80 + "!", r"^(a|aa)+\1$")

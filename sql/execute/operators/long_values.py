@@ -13,6 +13,8 @@ from dsdb.sql.bind.rewriting import nodes_in
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.python_udfs import UDF_CALLS
+from dsdb.sql.functions.texts.patterns.translation import may_backtrack
+from dsdb.sql.functions.texts.regex import takes_pattern
 from dsdb.sql.plan.assumptions import LENGTHENING
 from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.resources.worker_thread import BYTES_MAX, evaluate_in_thread, mark_statement
@@ -37,20 +39,40 @@ def long_values_test(scalars: Sequence[Scalar], positions: Mapping[str, int]) ->
     calls = [(node, OVERLOADS[key]) for scalar in scalars for node in nodes_in(scalar) if (key := call_of(node)) and not has_value(node)]
     # The engine lacks the functions that are written in Python, and calls them too.
     slow = [node for node, overload in calls if overload.name in LENGTHENING or UDF_CALLS.search(str(overload.engine))]
-    if not slow:
+    patterns = [part for node, overload in calls if takes_pattern(overload.name) for part in _pattern_parts(node)]
+    if any(has_value(part) and _backtracks(constant_of(part)) for part in patterns):
+        return lambda rows, values: True
+    pattern_columns, pattern_parameters = _places(patterns, positions)
+    if not (slow or pattern_columns or pattern_parameters):
         return None
     parts = [part for call in slow for part in nodes_in(call)]
     constants = _size([constant_of(part) for part in parts if has_value(part)])
     if constants > BYTES_MAX or may_lengthen(scalars):
         return lambda rows, values: True
-    columns = sorted({positions[name] for part in parts if (name := column_of(part)) is not None and name in positions})
-    parameters = sorted({number - 1 for number in map(parameter_of, parts) if number is not None})
+    columns, parameters = _places(parts, positions)
 
     def is_long(rows: Sequence[Row], values: Sequence[Datum]) -> bool:
+        if any(_backtracks(values[at]) for at in pattern_parameters) or any(_backtracks(row[at]) for at in pattern_columns for row in rows):
+            return True
         fixed = constants + _size([values[at] for at in parameters])
         return len(rows) * fixed + _size([row[at] for row in rows for at in columns]) > BYTES_MAX
 
     return is_long
+
+
+def _places(nodes: Sequence[Scalar], positions: Mapping[str, int]) -> tuple[list[int], list[int]]:
+    """Return the positions of the columns among some nodes, and those of the parameters."""
+    columns = sorted({positions[name] for node in nodes if (name := column_of(node)) is not None and name in positions})
+    return columns, sorted({number - 1 for number in map(parameter_of, nodes) if number is not None})
+
+
+def _pattern_parts(call: Scalar) -> list[Scalar]:
+    return [part for pattern in arguments_of(call)[1:2] for part in nodes_in(pattern)]
+
+
+def _backtracks(value: Any) -> bool:
+    """Tell whether a value may be a regular expression that takes long even for a short text, or an array with one."""
+    return may_backtrack(value) if type(value) is str else type(value) is tuple and any(map(_backtracks, value))
 
 
 def may_lengthen(scalars: Sequence[Scalar]) -> bool:

@@ -1,21 +1,15 @@
 """Functions of regular expressions that begin at a position and choose among the matches: regexp_count, regexp_instr and others."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Any
 
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.result_length import check_length
-from dsdb.sql.functions.texts.regex import (
-    Options,
-    check_groups,
-    compile_pattern,
-    read_options,
-    replacement_of,
-    single_options,
-    template_of,
-)
+from dsdb.sql.functions.texts.patterns.matchers import compile_pattern
+from dsdb.sql.functions.texts.patterns.options import Options, read_options, single_options
+from dsdb.sql.functions.texts.regex import replacement_of, template_of
 
 _NO_MATCH = (-1, -1)
 
@@ -25,13 +19,11 @@ def _check(name: str, value: int, is_valid: bool) -> None:
         raise InvalidParameterError(f'invalid value for parameter "{name}": {value}')
 
 
-def _matches(text: str, pattern: str, start: int, options: Options) -> Iterator[Any]:
-    """Yield the matches that begin at a position, counted from 1, or after it."""
-    compiled, last = compile_pattern(pattern, options, needs_extent=True), _NO_MATCH
-    for match in compiled.finditer(text, start - 1) if start <= len(text) + 1 else ():
-        if match.span() != last:  # RE2 can return an empty match twice
-            last = match.span()
-            yield match
+def _matches(text: str, pattern: str, start: int, options: Options, groups: Iterable[int] = ()) -> Iterator[Any]:
+    """Yield the matches that begin at a position, counted from 1, or after it.  groups: those that the caller uses."""
+    compiled = compile_pattern(pattern, options, needs_extent=True)
+    compiled.check_groups(groups)
+    return compiled.matches(text, start - 1)
 
 
 def _span(function: str, text: str, pattern: str, start: int, number: int, letters: str, group: int) -> tuple[int, int]:
@@ -40,8 +32,7 @@ def _span(function: str, text: str, pattern: str, start: int, number: int, lette
     _check("n", number, number > 0)
     _check("subexpr", group, group >= 0)
     options = single_options(letters, function)
-    check_groups(pattern, options, [group])
-    match = next(islice(_matches(text, pattern, start, options), number - 1, None), None)
+    match = next(islice(_matches(text, pattern, start, options, [group]), number - 1, None), None)
     # A pattern without groups counts as its own first group.
     if match is None or group > max(match.re.groups, 1):
         return _NO_MATCH
@@ -68,9 +59,8 @@ def _replace(text: str, pattern: str, replacement: str, start: int, number: int 
     """Replace one of the matches, or all if its number is 0."""
     _check("start", start, start > 0)
     _check("n", number, number >= 0)
-    options, template = read_options(letters)._replace(is_global=False), template_of(replacement)
-    check_groups(pattern, options, [part for part in template if isinstance(part, int)])
-    found = _matches(text, pattern, start, options)
+    options, template = read_options(letters), template_of(replacement)
+    found = _matches(text, pattern, start, options, [part for part in template if isinstance(part, int)])
     pieces, length, end = [], 0, 0
     for match in islice(found, number - 1, number) if number else found:
         pieces.append(text[end : match.start()] + replacement_of(match, template))

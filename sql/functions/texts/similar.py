@@ -3,14 +3,17 @@
 a%#"b+#"_   with the escape #   ─▶   three parts: a.*  b+  .   of which SUBSTRING returns what the second matches
 """
 
+import re
 from functools import lru_cache
-from typing import Any
 
 from dsdb.sql.errors import InvalidEscapeError, SqlError
 from dsdb.sql.functions.registry import define
-from dsdb.sql.functions.texts.regex import Options, compile_pattern
+from dsdb.sql.functions.texts.patterns.matchers import Matcher, compile_pattern
+from dsdb.sql.functions.texts.patterns.options import Options
 
 _PATTERNS_CACHED_MAX = 256
+_BRACKETS = re.compile(r"\[\^?+(?:\[[:.=][^]]*\]|(?!\[[:.=]).)++", re.DOTALL)
+"""The start of a bracket expression that a `]` would end."""
 _SPECIAL = {"%": ".*", "_": ".", "(": "(?:", ".": "\\.", "^": "\\^", "$": "\\$", "\\": "\\\\"}
 
 
@@ -24,19 +27,21 @@ def _parts(pattern: str, escape: str) -> list[str]:
     """Return the regular expressions of a pattern's parts."""
     if len(escape) > 1:
         raise InvalidEscapeError("invalid escape string", hint="Escape string must be empty or one character.")
-    parts, in_set, characters = [""], False, iter(pattern)
+    parts, characters = [""], iter(pattern)
+    brackets = ""  # the part of a bracket expression so far
     for character in characters:
         if character == escape:
             escaped = next(characters, "")
-            if escaped == '"' and not in_set:
+            if escaped == '"' and not brackets:
                 parts.append("")
             elif escaped:
                 parts[-1] += f"\\{escaped}"
-        elif in_set:
-            in_set = character != "]"
+                brackets += "x" if brackets else ""
+        elif brackets:
+            brackets = "" if character == "]" and _BRACKETS.fullmatch(brackets) else brackets + character
             parts[-1] += character * (1 + (character == "\\"))
         else:
-            in_set = character == "["
+            brackets = character if character == "[" else ""
             parts[-1] += _SPECIAL.get(character, character)
     if len(parts) > 3:
         raise EscapeUseError("SQL regular expression may not contain more than two escape-double-quote separators")
@@ -49,7 +54,7 @@ def similar_pattern(pattern: str, escape: str = "\\") -> str:
 
 
 @lru_cache(_PATTERNS_CACHED_MAX)
-def _matchers(pattern: str, escape: str) -> list[Any]:
+def _matchers(pattern: str, escape: str) -> list[Matcher]:
     """Return the compiled expressions of the whole pattern, its first part, the rest after that, its second part and its third."""
     parts = _parts(pattern, escape)
     first, second, third = ["", *parts, ""] if len(parts) == 1 else [*parts, ""][:3]

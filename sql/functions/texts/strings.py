@@ -22,7 +22,9 @@ from dsdb.sql.errors import (
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.result_length import RESULT_CHARS_MAX, check_length
-from dsdb.sql.functions.texts.regex import Options, matches, read_options, regexp_like, regexp_replace, regexp_substring, translate
+from dsdb.sql.functions.texts.patterns.options import Options, read_options
+from dsdb.sql.functions.texts.patterns.translation import translate
+from dsdb.sql.functions.texts.regex import matches, regexp_like, regexp_replace, regexp_substring
 from dsdb.sql.types.builtin.bytea import escaped
 from dsdb.sql.types.builtin.strings import lower as lower
 from dsdb.sql.types.sql_type import BOOL, BYTEA, TEXT, SqlType
@@ -326,12 +328,14 @@ def _define_patterns() -> None:
 
 
 def _engine_pattern(udf: str, options: Options) -> Callable[[Sequence[str], Sequence[SqlType], SqlType], str]:
-    """Print a match.  A constant pattern is translated now and matched by the engine's RE2; others use the Python UDF `udf`."""
+    """Print a match.  A constant pattern for RE2 is translated now and matched by the engine; others use the Python UDF `udf`."""
 
     def printed(arguments: Sequence[str], _: Sequence[SqlType], __: SqlType) -> str:
         text, pattern = arguments
         known = _literal(pattern)
-        return f"{udf}({text}, {pattern})" if known is None else f"regexp_matches({text}, {_quoted(translate(known, options).text)})"
+        if known is None or (translated := translate(known, options)).backtracks:
+            return f"{udf}({text}, {pattern})"
+        return f"regexp_matches({text}, {_quoted(translated.text)})"
 
     return printed
 
@@ -349,7 +353,7 @@ def _engine_replace(arguments: Sequence[str], _: Sequence[SqlType], __: SqlType)
     pattern, replacement, letters = (_literal(argument) for argument in (*arguments, "''")[1:4])
     if pattern is not None and replacement is not None and letters is not None and "\\" not in replacement:
         options = read_options(letters)
-        translated = translate(pattern, options._replace(is_global=False))
+        translated = translate(pattern, options)
         if translated.is_plain:
             return f"regexp_replace({arguments[0]}, {_quoted(translated.text)}, {arguments[2]}, '{'g' * options.is_global}')"
     return f"{_REPLACE_UDFS[len(arguments) - 3]}({', '.join(arguments)})"

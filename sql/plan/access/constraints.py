@@ -202,7 +202,7 @@ _ANCHORED = re.compile(r"\^((?:[\w @:/,=-](?![*?{]))*)")
 
 
 def _regex_prefix(pattern: str) -> str:
-    found = None if "|" in pattern else _ANCHORED.match(pattern)
+    found = None if "|" in pattern or "(?#" in pattern else _ANCHORED.match(pattern)
     return "" if found is None else found[1]
 
 
