@@ -54,6 +54,7 @@ nav:
       - Range types: ranges.md
       - Extensions: extensions.md
       - System tables: system-tables.md
+      - Absent from dsdb: absent.md
       - Benchmarks: benchmarks.md
       - Limits: limits.md
   - Internals:

@@ -7,6 +7,7 @@ from sqlglot.dialects.postgres import Postgres
 
 from dsdb.sql.bind.facts import KNOWN_TYPE
 from dsdb.sql.catalog.code.named_types import named_type
+from dsdb.sql.catalog.virtual.information_schema import INFORMATION_DOMAINS, INFORMATION_SCHEMA, InformationDomain
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlError, SqlSyntaxError, UndefinedObjectError
 from dsdb.sql.parse.dialect.nodes import name_parts_of
 from dsdb.sql.parse.parser import parse_type, position_of
@@ -68,6 +69,11 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
     if isinstance(qualified, exp.Dot) and qualified.this.name == "pg_catalog":
         modifiers = [copy_of(argument) for argument in node.expressions]
         return type_from(exp.DataType(this=kind, kind=copy_of(qualified.expression), expressions=modifiers))
+    if (domain := information_domain(node)) is not None:
+        if domain.constraint:
+            message = f"the type {_shown(node)} is supported only in a cast of a single value"
+            raise FeatureNotSupportedError(message, hint=f"Use {domain.base} with a CHECK constraint.", position=position)
+        return domain.base
     if kind in (exp.DType.FLOAT, exp.DType.DOUBLE) and len(arguments) == 1:
         if not 1 <= arguments[0] <= 53:
             raise InvalidParameterError("precision for type float must be between 1 and 53", position=position)
@@ -98,6 +104,13 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
         shown = ".".join(part.name for part in name_parts_of(qualified)) if '"' in name and qualified else name
         raise UndefinedObjectError(f'type "{shown}" does not exist', position=position)
     raise FeatureNotSupportedError(f"the type {name} is not supported", position=position)
+
+
+def information_domain(node: exp.Expr) -> InformationDomain | None:
+    """Return the domain of `information_schema` that a parsed type names; None for any other type."""
+    name = node.args.get("kind")
+    is_there = isinstance(name, exp.Dot) and name.this.name == INFORMATION_SCHEMA and not node.expressions
+    return INFORMATION_DOMAINS.get(name.expression.name) if name is not None and is_there else None
 
 
 def _quoted(name: str) -> exp.DataType:

@@ -5,7 +5,6 @@ Start with `registry`, which defines what an overload is.  Importing this packag
 
 from importlib import import_module
 
-from dsdb.sql.functions.postgres_only import POSTGRES_FUNCTIONS
 from dsdb.sql.functions.registry import BY_NAME, NOT_CONSTANT, OVERLOADS, TYPE_CODES, FunctionKind, Overload, Volatility, choose
 
 _MODULES = """
@@ -15,6 +14,7 @@ _MODULES = """
     arrays.search arrays.texts times.timetz domains extensions.accents extensions.citext extensions.digests extensions.hstore
     extensions.ltree extensions.uuids network.inet network.macaddr ranges.operations sessions.catalog_functions sessions.effects
     sessions.routines
+    numbers.degrees sessions.object_functions
 """
 """The modules that define overloads.  Add a new one at the end, because the first of two equally good overloads wins."""
 for _module in _MODULES.split():
@@ -35,7 +35,6 @@ __all__ = [
     "BY_NAME",
     "NOT_CONSTANT",
     "OVERLOADS",
-    "POSTGRES_FUNCTIONS",
     "TYPE_CODES",
     "FunctionKind",
     "Overload",

@@ -14,7 +14,8 @@ from dsdb.sql.functions.registry import TYPE_CODES, type_of_code
 _INTRODUCTION = """\
 # Functions and operators
 
-These functions and operators give PostgreSQL's results. `T` in a call stands for one type throughout; the last column lists the types that
+These functions and operators give PostgreSQL's results; others are [absent](absent.md).
+`T` in a call stands for one type throughout; the last column lists the types that
 it may be, and is empty for all types. Numbers are `smallint`, `integer`, `bigint`, `numeric`, `real` and `double` (`double precision`).
 `timestamptz` is `timestamp with time zone`. `subtype` is the type of a range's bounds. Arguments in brackets are optional.
 
@@ -43,11 +44,12 @@ Some have their own syntax:
 | sizes | `pg_column_size`: as in PostgreSQL without compression; `numeric`, `jsonb`, bits and arrays count as their text |
 | session | `CURRENT_USER`, `current_database()`, `version()`, `pg_backend_pid()`, `current_setting`, `system_timestamp()` |
 | | `current_query()`: the text that the client has sent, also within a routine or trigger |
-| sequences | `nextval`, `setval`, `currval`, `lastval` |
+| sequences | `nextval`, `setval`, `currval`, `lastval`, `pg_sequence_last_value` |
 | [advisory locks](sql.md#advisory-locks) | `pg_advisory_[xact_]lock`, `pg_try_advisory_[xact_]lock`, `pg_advisory_unlock`; `…_shared` |
 | [notifications](sql.md#notifications) | `pg_notify`, `pg_listening_channels`, `pg_notification_queue_usage` |
-| other effects | `set_config`, `pg_sleep`, `pg_cancel_backend`, `pg_terminate_backend`, `setseed` (which no `DEFAULT` follows) |
+| other effects | `set_config`, `pg_sleep[_for]`, `pg_cancel_backend`, `pg_terminate_backend`, `setseed` (which no `DEFAULT` follows) |
 | catalogue | PostgreSQL's functions for clients: `format_type`, `pg_get_…def`, `obj_description`, `to_regclass`, `has_…_privilege`, … |
+| | `pg_describe_object`, `pg_identify_object`, `pg_index_has_property`, `information_schema._pg_…`, `pg_get_keywords`, … |
 
 Without a [collation](collations.md), text is ordered by code points, and `upper`, `lower`, `initcap` and `ILIKE` change letters
 of every script one by one, as PostgreSQL does in a database with a UTF-8 locale:

@@ -5,11 +5,12 @@
     read all tables ─▶ run catalogue_schema.sql ─▶ read them again ─▶ oids become names ─▶ rows are paired by their keys
 
 Rows that the schema adds must exist on both sides.  Rows that were there before, such as built-in types, are compared if both have them.
-`catalogue_differences` lists what may differ, with reasons.
+`catalogue_differences` lists what may differ, with reasons.  Then catalogue_functions.sql compares the functions that describe objects.
 """
 
 import re
 import sys
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -25,6 +26,7 @@ from tests.differential.postgres import run_postgres
 
 Row = dict[str, str | None]
 SCHEMA = Path(__file__).with_name("catalogue_schema.sql")
+FUNCTIONS = SCHEMA.with_name("catalogue_functions.sql")
 DATABASE = "described"
 OF_EXTENSIONS = {"pg_stat_statements"}
 """PostgreSQL has these tables only with an extension."""
@@ -47,10 +49,12 @@ VIEW_OIDS = {"relid": "pg_class", "indexrelid": "pg_class", "datid": "pg_databas
 """The tables that columns of views refer to.  PostgreSQL itself lists those of tables."""
 CLASSES = {"objid": "classid", "refobjid": "refclassid", "objoid": "classoid"}
 """Columns of oids, and the columns that name their tables."""
-VIEW_KEY = re.compile(r".*(name|schema)$|word$|grantee$|privilege_type$|(column_name|collection_type_identifier)$")
+VIEW_KEY = re.compile(r".*(name|schema)$|word$|grantee$|privilege_type$|(collection_type_identifier|dependent_column|abbrev)$")
 TREES = {"adbin": "adrelid", "conbin": "conrelid", "indexprs": "indrelid", "indpred": "indrelid", "polqual": "polrelid",
          "polwithcheck": "polrelid"}  # fmt: skip
 """Columns of expressions, which clients read through pg_get_expr(), and the columns of their tables."""
+_OF_USERS = " WHERE table_schema NOT IN ('pg_catalog', 'information_schema')"
+"""`completeness` compares the columns of the catalogue itself."""
 
 
 class Difference(NamedTuple):
@@ -91,6 +95,8 @@ class Side:
         value = row[column]
         if value is not None and (column == "specific_name" or (table, column) == ("routine_routine_usage", "routine_name")):
             return value.rpartition("_")[0]  # it ends with the oid
+        if value is not None and column == "object_name" and row["object_type"] == "ROUTINE":
+            return value.rpartition("_")[0]
         if column in CLASSES and CLASSES[column] in row:
             target = self._objects["pg_class"].get(row[CLASSES[column]], {}).get("relname")
         elif column == "oid":
@@ -109,7 +115,7 @@ class Side:
 def _query(table: str) -> str:
     columns = [column.name for column in (CATALOG_TABLES.get(table) or INFORMATION_TABLES[table]).columns if not column.hidden]
     items = [f"pg_get_expr({name}, {TREES[name]}) AS {name}" if name in TREES else f'"{name}"' for name in columns]
-    return f"SELECT {', '.join(items)} FROM {SOURCES[table]}"
+    return f"SELECT {', '.join(items)} FROM {SOURCES[table]}" + (_OF_USERS if table in ("columns", "tables", "views") else "")
 
 
 def _references(postgres: psycopg.Connection[Any]) -> dict[tuple[str, str], str]:
@@ -129,7 +135,8 @@ def _keys(postgres: psycopg.Connection[Any]) -> dict[str, list[str]]:
     for name, table in (CATALOG_TABLES | INFORMATION_TABLES).items():
         columns = [column.name for column in table.columns if not column.hidden]
         keys.setdefault(name, [column for column in columns if VIEW_KEY.match(column) and "udt" not in column] or columns)
-    return keys
+    keys |= dict.fromkeys(("udt_privileges", "role_udt_grants"), ("udt_schema", "udt_name", "grantee"))
+    return keys | {"data_type_privileges": ["object_schema", "object_name", "object_type", "dtd_identifier"]}
 
 
 def _column_differences(ours: psycopg.Connection[Any], postgres: psycopg.Connection[Any]) -> Iterator[Difference]:
@@ -137,6 +144,24 @@ def _column_differences(ours: psycopg.Connection[Any], postgres: psycopg.Connect
         names = [[column.name for column in side.execute(f"SELECT * FROM {source} LIMIT 0").description] for side in (ours, postgres)]
         if names[0] != names[1]:
             yield Difference(table, "*", "names of columns", *names)
+
+
+def _statements(script: Path) -> list[str]:
+    return script.read_text().partition("\n")[2].split(";\n")[:-1]
+
+
+def _outcome(connection: psycopg.Connection[Any], statement: str) -> Counter[str]:
+    try:
+        return Counter(map(str, text_rows(connection, statement)))
+    except psycopg.Error as error:
+        return Counter([str(error.sqlstate)])
+
+
+def _function_differences(ours: psycopg.Connection[Any], postgres: psycopg.Connection[Any]) -> Iterator[Difference]:
+    for statement in _statements(FUNCTIONS):
+        own, theirs = _outcome(ours, statement), _outcome(postgres, statement)
+        if own != theirs:
+            yield Difference("functions", "", statement[:100], sorted(own - theirs), sorted(theirs - own))
 
 
 def _row_differences(table: str, before: Sequence[Mapping[str, Row]], after: Sequence[Mapping[str, Row]]) -> Iterator[Difference]:
@@ -170,11 +195,11 @@ def differences(our_target: str, postgres_target: str) -> list[Difference]:
     with psycopg.connect(targets[0], **options) as ours, psycopg.connect(targets[1], **options) as postgres:
         references, keys = _references(postgres), _keys(postgres)
         before = [Side(connection, references) for connection in (ours, postgres)]
-        for statement in re.split(r";\n", SCHEMA.read_text().partition("\n")[2])[:-1]:
+        for statement in _statements(SCHEMA):
             ours.execute(statement)
             postgres.execute(statement)
         after = [Side(connection, references) for connection in (ours, postgres)]
-        found = list(_column_differences(ours, postgres))
+        found = [*_column_differences(ours, postgres), *_function_differences(ours, postgres)]
     for table in SOURCES:
         if table not in TABLES:
             found += _row_differences(table, *([side.rows(table, keys[table]) for side in sides] for sides in (before, after)))

@@ -9,7 +9,9 @@ _ROW_TYPES = r"\w+\._?(every_type|customers|orders|notes|owed|large|counted)\b"
 TABLES = {
     "pg_locks": "PostgreSQL also locks tables and transaction ids; tests/cluster compares row locks",
     "pg_trigger": "PostgreSQL checks foreign keys by internal triggers",
-    "pg_get_keywords": "dsdb lists the words that it quotes, all as reserved",
+    "pg_backend_memory_contexts": "empty: they are structures of PostgreSQL's server",
+    "pg_config": "describes the build",
+    "pg_statistic": "dsdb collects statistics at other moments",
     "pg_stat_ssl": "empty: dsdb does not list the encryption of connections",
     "pg_available_extension_versions": "lists dsdb's extensions",
     "pg_stat_gssapi": "empty: dsdb has no GSSAPI",
@@ -51,14 +53,26 @@ ROWS = {
     ("pg_attribute", r"^(pg_catalog|information_schema)\."): "columns of the catalogue have the nearest type that dsdb has",
     ("pg_class", r"^(pg_catalog|information_schema)\."): "the catalogue's tables are views",
     ("pg_collation", r"^(C\.utf8|ucs_basic)$"): "they order as C does, and dsdb has only one encoding",
+    ("pg_proc", r"^pg_current_logfile"): "everybody may call it: it shows no file",
     ("pg_type", r"\.macaddr8$"): "typbyval says how PostgreSQL's server passes a value",
     ("pg_depend", r"^pg_catalog\.pg_trigger"): "PostgreSQL checks foreign keys by internal triggers",
     ("pg_depend", rf"^pg_catalog\.pg_type {_ROW_TYPES}"): "the row type of a table is a part of it",
     ("*", r"pg_catalog\.pg_default_acl \w"): "default privileges are a part of their database",
     ("*", r"owed (2$|total)"): "a sum of NUMERIC(p, s) has the type NUMERIC(38, s)",
     ("pg_depend", r"pg_attrdef .* public\.mood "): "a default does not name the type of a label",
-    ("element_types", r" of_mood_\d+ "): "only the arrays of columns are listed",
+    ("element_types", r" of_mood "): "only the arrays of columns are listed",
     ("check_constraints", r"_not_null"): "NOT NULL is a property of columns",
     ("table_constraints", r"_not_null"): "NOT NULL is a property of columns",
 }
 """Tables, and patterns of the keys of their rows."""
+
+COLUMN_TYPES = {
+    **dict.fromkeys(("anyarray", "pg_dependencies", "pg_lsn", "pg_mcv_list", "pg_ndistinct", "pg_node_tree"), "text"),
+    **dict.fromkeys(("_aclitem", "_pg_statistic"), "_text"),
+    "xid": "int8",
+    # Released versions have these types in the catalogue, and the types of results do not change.
+    **dict.fromkeys(("character_data", "inet", "sql_identifier", "time_stamp", "yes_or_no"), "text"),
+    **dict.fromkeys(("_char", "_name"), "_text"),
+    "cardinal_number": "int4",
+}
+"""The type that a column has in dsdb, by its type in PostgreSQL."""

@@ -3,7 +3,7 @@ from pathlib import Path
 import pytest
 
 from dsdb.sql.execute.operators.effects import EFFECTS
-from dsdb.sql.functions import BY_NAME, OVERLOADS, POSTGRES_FUNCTIONS, FunctionKind, choose
+from dsdb.sql.functions import OVERLOADS, FunctionKind, choose
 from dsdb.sql.functions.casts import cast_context, cast_function
 from dsdb.sql.functions.describe import page
 from dsdb.sql.functions.sessions.routines import VECTOR_KEY
@@ -31,10 +31,6 @@ PAGE = Path(__file__).parents[2] / "docs" / "sql-functions.md"
 
 def test_the_manual_lists_the_functions_of_the_registry() -> None:
     assert PAGE.read_text().strip() == page(), "run python -m dsdb.sql.functions.describe > docs/sql-functions.md"
-
-
-def test_no_function_is_listed_as_present_and_missing() -> None:
-    assert not POSTGRES_FUNCTIONS & set(BY_NAME)
 
 
 def test_every_overload_has_an_implementation() -> None:

@@ -15,7 +15,8 @@ if TYPE_CHECKING:
 DEPTHS = ("catalogs", "db_schemas", "tables")
 _TABLES = """
 SELECT table_schema, table_name, table_type FROM information_schema.tables
-WHERE table_schema LIKE coalesce($1, '%') AND table_name LIKE coalesce($2, '%') ORDER BY 1, 2"""
+WHERE table_schema NOT IN ('information_schema', 'pg_catalog')
+AND table_schema LIKE coalesce($1, '%') AND table_name LIKE coalesce($2, '%') ORDER BY 1, 2"""
 
 
 class PlainConnection(Protocol):

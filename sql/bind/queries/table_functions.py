@@ -48,7 +48,8 @@ def named_table(node: exp.Expr) -> exp.Table | None:
     call = node.this
     if not isinstance(call, exp.Anonymous) or call.name not in CALLABLE_TABLES or call.expressions:
         return None
-    return exp.Table(this=exp.to_identifier(call.name), db=exp.to_identifier(PG_CATALOG), alias=node.args.get("alias"))
+    alias = node.args.get("alias") or exp.TableAlias(this=exp.to_identifier(call.name))
+    return exp.Table(this=exp.to_identifier(CALLABLE_TABLES[call.name]), db=exp.to_identifier(PG_CATALOG), alias=alias)
 
 
 class _Function(NamedTuple):

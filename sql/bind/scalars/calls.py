@@ -27,6 +27,7 @@ from dsdb.sql.bind.scalars.coerce import (
 )
 from dsdb.sql.bind.scalars.conditions import negated, row_of
 from dsdb.sql.bind.scalars.derived_calls import DERIVED_CALLS
+from dsdb.sql.bind.scalars.described_objects import OBJECT_CALLS
 from dsdb.sql.bind.scalars.evaluate import is_fixed
 from dsdb.sql.bind.scalars.hstore_calls import constructed_hstore, populated_row
 from dsdb.sql.bind.scalars.hypothetical_rows import as_counts, is_hypothetical
@@ -255,6 +256,7 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
     "hstore": lambda node, arguments, binder: constructed_hstore(list(map(binder.bind, arguments)), position_of(node)),
     "populate_record": lambda node, arguments, binder: populated_row(list(map(binder.bind, arguments)), position_of(node)),
     **DERIVED_CALLS,
+    **OBJECT_CALLS,
     **CONFIGURED_CALLS,
     **JSON_CALLS,
     **dict.fromkeys(

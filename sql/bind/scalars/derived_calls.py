@@ -18,7 +18,7 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, find_all
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.collation import DEFAULT_NAME, INDETERMINATE
-from dsdb.sql.types.sql_type import BOOL, BYTEA, DATE, INT, REAL, TEXT, TIMESTAMP, TIMESTAMPTZ
+from dsdb.sql.types.sql_type import BOOL, BYTEA, DATE, INT, INTERVAL, REAL, TEXT, TIMESTAMP, TIMESTAMPTZ
 from dsdb.sql.types.type_ids import entry_of
 
 _HEADER_BYTES = 4
@@ -99,11 +99,27 @@ def _bind_trigram_limit(node: exp.Expr, arguments: list[exp.Expr], binder: Binde
     return cast(make_call("set_config", [name, value, constant(False, BOOL)], position_of(node)), REAL, explicit=True)
 
 
+def _bind_sleep(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+    """Bind pg_sleep_for() or pg_sleep_until()."""
+    bound, position = [binder.bind(argument) for argument in arguments], position_of(node)
+    if len(bound) != 1:
+        return make_call(node.name, bound, position)
+    if node.name == "pg_sleep_for":
+        return make_call("pg_sleep", [_seconds(coerce(bound[0], INTERVAL))], position)
+    moments = [coerce(bound[0], TIMESTAMPTZ), make_call("clock_timestamp", [], position)]
+    return make_call("pg_sleep", [make_call("-", list(map(_seconds, moments)), position)], position)
+
+
+def _seconds(time: exp.Expr) -> exp.Expr:
+    return make_call("date_part", [constant("epoch", TEXT), time], None)
+
+
 DERIVED_CALLS: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
     "age": _bind_age,
     "timeofday": _bind_time_of_day,
     "random": _bind_random,
     **dict.fromkeys(("show_limit", "set_limit"), _bind_trigram_limit),
+    **dict.fromkeys(("pg_sleep_for", "pg_sleep_until"), _bind_sleep),
     "pg_collation_for": _bind_collation_for,
     "pg_column_size": _bind_column_size,
     **dict.fromkeys(("quote_literal", "quote_nullable"), _bind_quoting),

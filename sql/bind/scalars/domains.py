@@ -80,7 +80,7 @@ def checked(node: exp.Expr, type_: SqlType) -> exp.Expr:
     if test is None:
         return IS_CHECKED.put(mark(node, type_, nullable=nullable_of(node)))
     if not _is_awaited(test):
-        return IS_CHECKED.put(_with_test(TESTED_VALUE, node, test, type_))
+        return IS_CHECKED.put(with_test(TESTED_VALUE, node, test, type_))
     if any(map(is_volatile, walk(node))):
         message = f"a volatile expression cannot be converted to {type_}, whose constraint calls a function of a user"
         raise FeatureNotSupportedError(message, hint="Compute it in a sub-query in FROM, or in a variable.")
@@ -100,7 +100,7 @@ def bind_test(type_: SqlType, binder: DomainBinder, *, is_for_engine: bool = Fal
         if test is not None and is_for_engine and _is_awaited(test):
             message = f"a cast to an array of {type_.element}, whose constraint calls a function of a user, is not supported"
             raise FeatureNotSupportedError(message, hint="Cast to the array of its base type.  Columns check their items.")
-        return None if test is None else _with_test(TESTED_ITEMS, value, binder.computed(test), type_)
+        return None if test is None else with_test(TESTED_ITEMS, value, binder.computed(test), type_)
     fields = () if type_.fields is None else type_.fields.types
     tests = [(at, bind_test(field, binder, is_for_engine=is_for_engine)) for at, field in enumerate(fields) if field.has_domain]
     of_fields = conjunction([with_value(test, field_of(copy_of(value), at)) for at, test in tests if test is not None])
@@ -156,7 +156,7 @@ def _is_awaited(test: exp.Expr) -> bool:
     return any(map(is_effect, walk(test)))
 
 
-def _with_test(key: str, node: exp.Expr, test: exp.Expr, type_: SqlType) -> exp.Expr:
+def with_test(key: str, node: exp.Expr, test: exp.Expr, type_: SqlType) -> exp.Expr:
     """Make a node with a test.  The parameters in the test, such as the time of now(), become arguments, where planners find them."""
     arguments = [node, constant(str(type_), TEXT)]
     for parameter in list(find_all(test, exp.Parameter)):

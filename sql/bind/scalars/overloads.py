@@ -42,9 +42,10 @@ from dsdb.sql.bind.scalars.coerce import (
 from dsdb.sql.bind.scalars.collations import common_collation, has_collation
 from dsdb.sql.bind.scalars.session_formats import call_in_zone, is_formatted, session_zone
 from dsdb.sql.bind.stored.notes import note_since
+from dsdb.sql.catalog.absent import why_absent
 from dsdb.sql.catalog.code.named_types import types_within
 from dsdb.sql.errors import AmbiguousFunctionError, DatatypeMismatchError, FeatureNotSupportedError, SqlError, UndefinedFunctionError
-from dsdb.sql.functions import BY_NAME, NOT_CONSTANT, OVERLOADS, POSTGRES_FUNCTIONS, TYPE_CODES, Overload, Volatility, choose
+from dsdb.sql.functions import BY_NAME, NOT_CONSTANT, OVERLOADS, TYPE_CODES, Overload, Volatility, choose
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.ranges.signatures import RANGE_CODES, family_of_call, type_in_family
 from dsdb.sql.functions.registry import type_of_code
@@ -80,8 +81,8 @@ def choose_overload(name: str, arguments: Sequence[exp.Expr], position: int | No
     if name in BY_NAME:
         takes = ", ".join(f"{name}({', '.join(overload.arguments)})" for overload in BY_NAME[name][:4])
         raise UndefinedFunctionError(f"function {name}({shown}) does not exist", hint=f"there is {takes}", position=position)
-    if name in POSTGRES_FUNCTIONS:
-        raise FeatureNotSupportedError(f"the function {name} is not supported", position=position)
+    if (reason := why_absent(name, "functions", "functions of extensions")) is not None:
+        raise FeatureNotSupportedError(f"the function {name} is not supported", detail=reason, position=position)
     close = difflib.get_close_matches(name, [known for known in BY_NAME if known[0].isalpha()], n=1)
     hint = f'did you mean "{close[0]}"?' if close else None
     raise UndefinedFunctionError(f"function {name}({shown}) does not exist", hint=hint, position=position)

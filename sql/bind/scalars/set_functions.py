@@ -49,6 +49,7 @@ from dsdb.sql.types.sql_type import (
     JSONB,
     NUMERIC,
     OID,
+    REGCLASS,
     SMALLINT,
     TEXT,
     TIMESTAMP,
@@ -177,6 +178,25 @@ def _series_zone(step: exp.Expr, position: int | None, *, is_local: bool) -> Tim
 def _partition_ancestors(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
     """Bind the list of the tables that a partition belongs to.  There are no partitions, so it is empty."""
     return [("", _integers([constant(1, INT), constant(0, INT)], INT))]
+
+
+_WITHOUT_ROWS = {
+    "pg_partition_tree": {"relid": REGCLASS, "parentrelid": REGCLASS, "isleaf": BOOL, "level": INT},
+    "pg_extension_update_paths": dict.fromkeys(("source", "target", "path"), TEXT),
+}
+"""The columns of functions that never return a row: no table has partitions, and each extension has one version."""
+
+
+def _without_rows(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+    if len(arguments) != 1:
+        raise _no_such_function(name, arguments, position)
+    return [(field, _items(constant((), array_of(type_)))) for field, type_ in _WITHOUT_ROWS[name].items()]
+
+
+def _tablespace_databases(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+    if len(arguments) != 1:
+        raise _no_such_function(name, arguments, position)
+    return [("", _items(make_call("TABLESPACE_DATABASES", [coerce(arguments[0], OID)], position)))]
 
 
 def _listening_channels(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
@@ -329,6 +349,8 @@ def _of_search(name: str, arguments: list[exp.Expr], position: int | None) -> Co
 SET_FUNCTIONS: dict[str, Callable[[str, list[exp.Expr], int | None], Columns]] = {
     "generate_series": _series,
     "pg_partition_ancestors": _partition_ancestors,
+    **dict.fromkeys(_WITHOUT_ROWS, _without_rows),
+    "pg_tablespace_databases": _tablespace_databases,
     "pg_listening_channels": _listening_channels,
     **dict.fromkeys(_SEARCH_PARTS, _of_search),
     **dict.fromkeys(_HSTORE_PARTS, _of_hstore),

@@ -8,10 +8,11 @@ from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, to_domain, unify
 from dsdb.sql.bind.scalars.conditions import compare
+from dsdb.sql.bind.scalars.described_objects import with_information_check
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.routines.configured_calls import refuse_own_configuration
 from dsdb.sql.bind.scalars.session_formats import zone_field
-from dsdb.sql.bind.type_names import type_from
+from dsdb.sql.bind.type_names import information_domain, type_from
 from dsdb.sql.catalog.search_path import find_collation
 from dsdb.sql.errors import (
     DatatypeMismatchError,
@@ -63,6 +64,8 @@ def _bind_case(node: exp.Expr, binder: Binder) -> exp.Expr:
 
 @rule(exp.Cast)
 def _bind_cast(node: exp.Expr, binder: Binder) -> exp.Expr:
+    if (domain := information_domain(node.args["to"])) is not None and domain.constraint:
+        return with_information_check(cast_to(binder.bind(node.this), domain.base), domain)
     target = type_from(node.args["to"], binder.context.find_type)
     if target.element is not None and _is_written_out(node.this):
         return cast_to(_array_as(node.this, target.element.base, binder), target)

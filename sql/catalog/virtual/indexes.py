@@ -48,6 +48,7 @@ _LAYOUTS = {
     "pg_rewrite": Layout(100, {"ev_class": 1}),
     "pg_sequence": Layout(300, {"seqrelid": 1}),
     "pg_shdepend": Layout(600, {"objid": 1}),
+    "pg_statistic": Layout(2_400, {"starelid": 8}),
     "pg_stats": Layout(2_400, {"tablename": 8}),
     "pg_tables": Layout(300, {"tablename": 1}),
     "pg_trigger": Layout(100, {"tgrelid": 1}),

@@ -7,9 +7,10 @@ Not here: their rows (`execute.catalog_views.information_rows`).
 """
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
-from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, TEXT
+from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, NAME, TEXT, TIMESTAMPTZ, SqlType, TypeName
 
 INFORMATION_SCHEMA = "information_schema"
 VIRTUAL_DATABASE_ID = 0
@@ -75,13 +76,13 @@ _COLUMNS: dict[str, str] = {
         constraint_catalog constraint_schema constraint_name unique_constraint_catalog unique_constraint_schema unique_constraint_name
         match_option update_rule delete_rule""",
     "role_column_grants": "grantor grantee table_catalog table_schema table_name column_name privilege_type is_grantable",
+    "role_routine_grants": f"grantor grantee {_ROUTINE} privilege_type is_grantable",
     "role_table_grants": "grantor grantee table_catalog table_schema table_name privilege_type is_grantable with_hierarchy",
     "role_usage_grants": "grantor grantee object_catalog object_schema object_name object_type privilege_type is_grantable",
+    "routine_column_usage": f"{_ROUTINE} table_catalog table_schema table_name column_name",
     "routine_privileges": """
         grantor grantee specific_catalog specific_schema specific_name routine_catalog routine_schema routine_name privilege_type
         is_grantable""",
-    "role_routine_grants": f"grantor grantee {_ROUTINE} privilege_type is_grantable",
-    "routine_column_usage": f"{_ROUTINE} table_catalog table_schema table_name column_name",
     "routine_routine_usage": _ROUTINE,
     "routine_sequence_usage": f"{_ROUTINE} sequence_catalog sequence_schema sequence_name",
     "routine_table_usage": f"{_ROUTINE} table_catalog table_schema table_name",
@@ -132,6 +133,25 @@ _COLUMNS: dict[str, str] = {
     "views": """
         table_catalog table_schema table_name view_definition check_option is_updatable is_insertable_into is_trigger_updatable
         is_trigger_deletable is_trigger_insertable_into""",
+    # The place of a table gives its oid, which users may have stored.  So a new one comes last.
+    "collation_character_set_applicability": """
+        collation_catalog collation_schema collation_name character_set_catalog character_set_schema character_set_name""",
+    "column_column_usage": "table_catalog table_schema table_name column_name dependent_column",
+    "column_options": "table_catalog table_schema table_name column_name option_name option_value",
+    "data_type_privileges": "object_catalog object_schema object_name object_type dtd_identifier",
+    "foreign_data_wrapper_options": "foreign_data_wrapper_catalog foreign_data_wrapper_name option_name option_value",
+    "foreign_data_wrappers": """
+        foreign_data_wrapper_catalog foreign_data_wrapper_name authorization_identifier library_name foreign_data_wrapper_language""",
+    "foreign_server_options": "foreign_server_catalog foreign_server_name option_name option_value",
+    "foreign_servers": """
+        foreign_server_catalog foreign_server_name foreign_data_wrapper_catalog foreign_data_wrapper_name foreign_server_type
+        foreign_server_version authorization_identifier""",
+    "foreign_table_options": "foreign_table_catalog foreign_table_schema foreign_table_name option_name option_value",
+    "role_udt_grants": "grantor grantee udt_catalog udt_schema udt_name privilege_type is_grantable",
+    "transforms": "udt_catalog udt_schema udt_name specific_catalog specific_schema specific_name group_name transform_type",
+    "udt_privileges": "grantor grantee udt_catalog udt_schema udt_name privilege_type is_grantable",
+    "user_mapping_options": "authorization_identifier foreign_server_catalog foreign_server_name option_name option_value",
+    "user_mappings": "authorization_identifier foreign_server_catalog foreign_server_name",
 }
 """Columns by table."""
 _TYPES = {"#": INT, "%": BIGINT, "?": BOOL}
@@ -160,5 +180,27 @@ def virtual_table_of(table_id: int, name: str, columns: Sequence[ColumnDescripto
     )
 
 
-INFORMATION_TABLES = {name: described(number, name, _COLUMNS[name]) for number, name in enumerate(sorted(_COLUMNS), start=_FIRST_ID)}
+INFORMATION_TABLES = {name: described(number, name, _COLUMNS[name]) for number, name in enumerate(_COLUMNS, start=_FIRST_ID)}
 """By name."""
+
+
+class InformationDomain(NamedTuple):
+    """A domain of this schema.  Its values have the type of its base.  constraint: the name of its CHECK, which casts test."""
+
+    name: str
+    oid: int
+    base: SqlType
+    constraint: str = ""
+
+
+INFORMATION_DOMAINS = {
+    each.name: each
+    for each in (
+        InformationDomain("cardinal_number", 13_401, INT, "cardinal_number_domain_check"),
+        InformationDomain("character_data", 13_403, SqlType(TypeName.VARCHAR)),
+        InformationDomain("sql_identifier", 13_405, NAME),
+        InformationDomain("time_stamp", 13_407, TIMESTAMPTZ.definition.with_arguments([2])),
+        InformationDomain("yes_or_no", 13_409, SqlType(TypeName.VARCHAR, length=3), "yes_or_no_check"),
+    )
+}
+"""By name.  The oid before that of each belongs to its arrays."""

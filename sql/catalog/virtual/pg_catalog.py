@@ -2,7 +2,7 @@
 
 Invariants:
 - They show the session's database at the statement's version of the catalogue.
-- A table about something that dsdb lacks, such as pg_trigger, exists and is empty.
+- A table about something that dsdb lacks, such as pg_publication, exists and is empty.
 - A user's table of the same name comes first, unless the schema is named.
 
 Not here: their rows (`execute.pg_catalog`), the oids of what users create (`object_ids`).
@@ -46,6 +46,7 @@ _TYPES = {
     "float4": REAL,
     "float8": DOUBLE,
     "float4[]": array_of(REAL),
+    "float8[]": array_of(DOUBLE),
     "int2": SMALLINT,
     "int2[]": array_of(SMALLINT),
     "int2vector": INT2VECTOR,
@@ -88,6 +89,8 @@ _COLUMNS = {
     "pg_available_extension_versions 12085": """
         name:name version installed:bool superuser:bool trusted:bool relocatable:bool schema:name requires:text[] comment""",
     "pg_available_extensions 12081": "name:name default_version installed_version comment",
+    "pg_backend_memory_contexts 12138": """
+        name ident parent level:int4 total_bytes:int8 total_nblocks:int8 free_bytes:int8 free_chunks:int8 used_bytes:int8""",
     "pg_cast 2605": "oid:oid castsource:oid casttarget:oid castfunc:oid castcontext:char castmethod:char",
     "pg_class 1259": """
         oid:oid relname:name relnamespace:oid reltype:oid reloftype:oid relowner:oid relam:oid relfilenode:oid reltablespace:oid
@@ -98,6 +101,7 @@ _COLUMNS = {
     "pg_collation 3456": """
         oid:oid collname:name collnamespace:oid collowner:oid collprovider:char collisdeterministic:bool collencoding:int4
         collcollate collctype colliculocale collversion""",
+    "pg_config 12130": "name setting",
     "pg_constraint 2606": """
         oid:oid conname:name connamespace:oid contype:char condeferrable:bool condeferred:bool convalidated:bool conrelid:oid
         contypid:oid conindid:oid conparentid:oid confrelid:oid confupdtype:char confdeltype:char confmatchtype:char
@@ -117,11 +121,14 @@ _COLUMNS = {
     "pg_event_trigger 3466": "oid:oid evtname:name evtevent:name evtowner:oid evtfoid:oid evtenabled:char evttags:text[]",
     "pg_extension 3079": """
         oid:oid extname:name extowner:oid extnamespace:oid extrelocatable:bool extversion extconfig:oid[] extcondition:text[]""",
+    "pg_file_settings 12110": "sourcefile sourceline:int4 seqno:int4 name setting applied:bool error",
     "pg_foreign_data_wrapper 2328": "oid:oid fdwname:name fdwowner:oid fdwhandler:oid fdwvalidator:oid fdwacl:text[] fdwoptions:text[]",
     "pg_foreign_server 1417": "oid:oid srvname:name srvowner:oid srvfdw:oid srvtype srvversion srvacl:text[] srvoptions:text[]",
     "pg_foreign_table 3118": "ftrelid:oid ftserver:oid ftoptions:text[]",
     "pg_group 12010": "groname:name grosysid:oid grolist:oid[]",
     "pg_get_keywords 1686": "word catcode:char barelabel:bool catdesc baredesc",
+    "pg_hba_file_rules 12114": "line_number:int4 type database:text[] user_name:text[] address netmask auth_method options:text[] error",
+    "pg_ident_file_mappings 12118": "line_number:int4 map_name sys_name pg_username error",
     "pg_index 2610": """
         indexrelid:oid indrelid:oid indnatts:int2 indnkeyatts:int2 indisunique:bool indnullsnotdistinct:bool indisprimary:bool
         indisexclusion:bool indimmediate:bool indisclustered:bool indisvalid:bool indcheckxmin:bool indisready:bool indislive:bool
@@ -132,6 +139,7 @@ _COLUMNS = {
     "pg_language 2612": """
         oid:oid lanname:name lanowner:oid lanispl:bool lanpltrusted:bool lanplcallfoid:oid laninline:oid lanvalidator:oid
         lanacl:text[]""",
+    "pg_largeobject 2613": "loid:oid pageno:int4 data:bytea",
     "pg_largeobject_metadata 2995": "oid:oid lomowner:oid lomacl:text[]",
     "pg_locks 12073": """
         locktype database:oid relation:oid page:int4 tuple:int2 virtualxid transactionid:int8 classid:oid objid:oid objsubid:int2
@@ -170,6 +178,8 @@ _COLUMNS = {
     "pg_publication_tables 12068": "pubname:name schemaname:name tablename:name attnames:text[] rowfilter",
     "pg_range 3541": """
         rngtypid:oid rngsubtype:oid rngmultitypid:oid rngcollation:oid rngsubopc:oid rngcanonical:regproc rngsubdiff:regproc""",
+    "pg_replication_origin 6000": "roident:oid roname",
+    "pg_replication_origin_status 12332": "local_id:oid external_id remote_lsn local_lsn",
     "pg_replication_slots 12257": """
         slot_name:name plugin:name slot_type datoid:oid database:name temporary:bool active:bool active_pid:int4 xmin:int8
         catalog_xmin:int8 restart_lsn confirmed_flush_lsn wal_status safe_wal_size:int8 two_phase:bool""",
@@ -193,6 +203,7 @@ _COLUMNS = {
         useconfig:text[]""",
     "pg_shdepend 1214": "dbid:oid classid:oid objid:oid objsubid:int4 refclassid:oid refobjid:oid deptype:char",
     "pg_shdescription 2396": "objoid:oid classoid:oid description",
+    "pg_shmem_allocations 12134": "name off:int8 size:int8 allocated_size:int8",
     "pg_shseclabel 3592": "objoid:oid classoid:oid provider label",
     "pg_stat_activity 12222": """
         datid:oid datname:name pid:int4 leader_pid:int4 usesysid:oid usename:name application_name client_addr client_hostname
@@ -237,20 +248,36 @@ _COLUMNS = {
     "pg_statio_user_tables 12179": """
         relid:oid schemaname:name relname:name heap_blks_read:int8 heap_blks_hit:int8 idx_blks_read:int8 idx_blks_hit:int8
         toast_blks_read:int8 toast_blks_hit:int8 tidx_blks_read:int8 tidx_blks_hit:int8""",
+    "pg_statistic 2619": """
+        starelid:oid staattnum:int2 stainherit:bool stanullfrac:float4 stawidth:int4 stadistinct:float4 stakind1:int2 stakind2:int2
+        stakind3:int2 stakind4:int2 stakind5:int2 staop1:oid staop2:oid staop3:oid staop4:oid staop5:oid stacoll1:oid stacoll2:oid
+        stacoll3:oid stacoll4:oid stacoll5:oid stanumbers1:float4[] stanumbers2:float4[] stanumbers3:float4[] stanumbers4:float4[]
+        stanumbers5:float4[] stavalues1 stavalues2 stavalues3 stavalues4 stavalues5""",
     "pg_statistic_ext 3381": """
         oid:oid stxrelid:oid stxname:name stxnamespace:oid stxowner:oid stxstattarget:int4 stxkeys:int2vector stxkind:text[]
         stxexprs""",
+    "pg_statistic_ext_data 3429": "stxoid:oid stxdinherit:bool stxdndistinct stxddependencies stxdmcv stxdexpr:text[]",
     "pg_stats 12053": """
         schemaname:name tablename:name attname:name inherited:bool null_frac:float4 avg_width:int4 n_distinct:float4
         most_common_vals most_common_freqs:float4[] histogram_bounds correlation:float4 most_common_elems
         most_common_elem_freqs:float4[] elem_count_histogram:float4[]""",
+    "pg_stats_ext 12058": """
+        schemaname:name tablename:name statistics_schemaname:name statistics_name:name statistics_owner:name attnames:text[]
+        exprs:text[] kinds:text[] inherited:bool n_distinct dependencies most_common_vals:text[] most_common_val_nulls:bool[]
+        most_common_freqs:float8[] most_common_base_freqs:float8[]""",
+    "pg_stats_ext_exprs 12063": """
+        schemaname:name tablename:name statistics_schemaname:name statistics_name:name statistics_owner:name expr inherited:bool
+        null_frac:float4 avg_width:int4 n_distinct:float4 most_common_vals most_common_freqs:float4[] histogram_bounds
+        correlation:float4 most_common_elems most_common_elem_freqs:float4[] elem_count_histogram:float4[]""",
     "pg_subscription 6100": """
         oid:oid subdbid:oid subskiplsn:pg_lsn subname:name subowner:oid subenabled:bool subbinary:bool substream:bool
         subtwophasestate:char subdisableonerr:bool subconninfo subslotname:name subsynccommit subpublications:text[]""",
+    "pg_subscription_rel 6102": "srsubid:oid srrelid:oid srsubstate:char srsublsn",
     "pg_tables 12033": """
         schemaname:name tablename:name tableowner:name tablespace:name hasindexes:bool hasrules:bool hastriggers:bool
         rowsecurity:bool""",
     "pg_tablespace 1213": "oid:oid spcname:name spcowner:oid spcacl:text[] spcoptions:text[]",
+    "pg_timezone_abbrevs 12122": "abbrev utc_offset:interval is_dst:bool",
     "pg_timezone_names 12126": "name abbrev utc_offset:interval is_dst:bool",
     "pg_transform 3576": "oid:oid trftype:oid trflang:oid trffromsql:regproc trftosql:regproc",
     "pg_trigger 2620": """
@@ -291,8 +318,20 @@ def _tables() -> Iterator[TableDescriptor]:
 
 FUNCTION_TABLES = frozenset({"pg_get_keywords"})
 """The tables that are written as calls of a function without arguments."""
-CALLABLE_TABLES = FUNCTION_TABLES | {"pg_available_extensions", "pg_timezone_names"}
-"""These, and the tables that can also be written so."""
+CALLABLE_TABLES = {
+    **{name: name for name in sorted(FUNCTION_TABLES)},
+    **{name: name for name in ("pg_available_extension_versions", "pg_available_extensions", "pg_config", "pg_hba_file_rules")},
+    **{name: name for name in ("pg_ident_file_mappings", "pg_timezone_abbrevs", "pg_timezone_names")},
+    "pg_cursor": "pg_cursors",
+    "pg_get_backend_memory_contexts": "pg_backend_memory_contexts",
+    "pg_get_shmem_allocations": "pg_shmem_allocations",
+    "pg_lock_status": "pg_locks",
+    "pg_prepared_statement": "pg_prepared_statements",
+    "pg_show_all_file_settings": "pg_file_settings",
+    "pg_show_all_settings": "pg_settings",
+    "pg_show_replication_origin_status": "pg_replication_origin_status",
+}
+"""These, and the tables that can also be written so, by the name of the function."""
 CATALOG_TABLES = {table.name: table for table in _tables()}
 """By name."""
 

@@ -12,6 +12,7 @@ Not here: the source of the rows (`cluster_ports.ClusterView`).
 
 import difflib
 
+from dsdb.sql.catalog.absent import why_absent
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES, VIRTUAL_DATABASE_ID
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, PG_CATALOG
@@ -241,7 +242,7 @@ def virtual_table(schema: str, name: str, *, position: int | None = None) -> Tab
         return system_table(name, position=position)
     found = _TABLES[schema].get(name)
     if found is None:
-        hint = hint_of_like(name, _TABLES[schema])
+        hint = why_absent(f"{schema}.{name}", "relations") or hint_of_like(name, _TABLES[schema])
         raise UndefinedTableError(f'relation "{schema}.{name}" does not exist', hint=hint, position=position)
     return found
 

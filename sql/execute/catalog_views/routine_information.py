@@ -14,8 +14,9 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.needed_ids import needed_ids
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_TABLES
-from dsdb.sql.execute.catalog_views.information_rows import ShownDatabase, granted_rights, specific_name, type_names
+from dsdb.sql.execute.catalog_views.information_rights import granted_rights
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
+from dsdb.sql.execute.catalog_views.shown_database import ShownDatabase, specific_name, type_names
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
 

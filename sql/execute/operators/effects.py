@@ -8,7 +8,7 @@ from typing import Any
 import trio
 
 from dsdb.sql.errors import NullNotAllowedError
-from dsdb.sql.execute.catalog_views.pg_catalog.sequence_functions import next_value, set_value
+from dsdb.sql.execute.catalog_views.pg_catalog.sequence_functions import next_value, set_value, stored_value
 from dsdb.sql.execute.context.administration import cancel_session, reset_statements
 from dsdb.sql.execute.context.advisory_locks import ADVISORY_FUNCTIONS
 from dsdb.sql.execute.context.exported_snapshots import export_snapshot
@@ -52,6 +52,7 @@ async def _cursor_key(execution: Execution, name: str | None, table_id: int, tab
 EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
     "nextval": next_value,
     "setval": set_value,
+    "pg_sequence_last_value": stored_value,
     "set_config": _set_config,
     "setseed": _set_seed,
     "SEEDED_RANDOM": _seeded_random,
@@ -65,7 +66,7 @@ EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
     **ADVISORY_FUNCTIONS,
 }
 """By name.  Each takes the execution and the values of its arguments."""
-REPEATED = frozenset({"nextval", "setval", "set_config", "pg_notify", "pg_export_snapshot", "CURSOR_KEY"})
+REPEATED = frozenset({"nextval", "setval", "set_config", "pg_notify", "pg_export_snapshot", "pg_sequence_last_value", "CURSOR_KEY"})
 """Functions that run again with their statement, because they record their effects themselves, or have none outside the attempt."""
 
 

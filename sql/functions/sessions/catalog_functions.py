@@ -160,13 +160,12 @@ def _signatures() -> Iterator[str]:
     yield from (f"pg_has_role({user}{role}, text) -> bool" for user in ("", "text, ", "oid, ") for role in ("text", "oid"))
 
 
-def _define_all() -> None:
-    for signature in _signatures():
-        name = signature.partition("(")[0]
-        is_strict = name != "format_type"
-        define(
-            signature, engine="{udf}", evaluate=_function(name), strict=is_strict, volatility=Volatility.STABLE, reads_catalog=True, since=2
-        )
+def define_reading(signature: str) -> None:
+    """Register a function that the session's reader answers."""
+    name = signature.partition("(")[0]
+    is_strict = name != "format_type"
+    define(signature, engine="{udf}", evaluate=_function(name), strict=is_strict, volatility=Volatility.STABLE, reads_catalog=True, since=2)
 
 
-_define_all()
+for _signature in _signatures():
+    define_reading(_signature)

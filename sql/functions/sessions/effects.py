@@ -21,6 +21,7 @@ _SIGNATURES = """
     setval(text, int8, bool) -> int8
     set_config(text, text, bool) -> text since=3
     pg_sleep(float8) -> void
+    pg_sequence_last_value(regclass) -> int8 since=4
     pg_notify(text, text) -> void
     setseed(float8) -> void
     SEEDED_RANDOM() -> float8

@@ -1,17 +1,19 @@
 """Functions that format values as text for people or for SQL: format(), quote_ident(), pg_size_pretty().
 
-parse_ident() takes a quoted name apart.
+parse_ident() takes a quoted name apart, and pg_size_bytes() reads a size.
 """
 
 import re
 from collections.abc import Sequence
+from decimal import ROUND_HALF_UP, Decimal
 
-from dsdb.sql.errors import InvalidParameterError, InvalidTextError, NullNotAllowedError
+from dsdb.sql.errors import InvalidParameterError, InvalidTextError, NullNotAllowedError, NumericOutOfRangeError
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.result_length import check_length
 from dsdb.sql.functions.texts.strings import quote_literal
 from dsdb.sql.text.names import quoted_name
+from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.sql_type import TEXT, SqlType
 
 _SPECIFIER = re.compile(r"(?:(\d+)\$)?(-*)(?:(\d+)|(\*)(?:(\d+)\$)?)?(.?)", re.DOTALL)
@@ -135,6 +137,26 @@ def _pretty_size(size: int) -> str:
     return f"{sign * ((halves + 1) // 2)} {_UNITS[unit]}"
 
 
+def _pretty_decimal_size(size: Decimal) -> str:
+    if not size.is_finite():
+        return f"{size} {_UNITS[-1]}"
+    return f"{size:f} bytes" if size.copy_abs() < 10_240 else _pretty_size(int(size))
+
+
+_SIZE = re.compile(r"\s*([+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]{1,5})?)\s*(.*?)\s*", re.ASCII | re.DOTALL)
+_UNIT_BYTES = {"": 1, "bytes": 1, **{unit.lower(): 1_024**power for power, unit in enumerate(_UNITS, start=1)}}
+
+
+def _size_in_bytes(text: str) -> int:
+    found = _SIZE.fullmatch(text)
+    if found is None or found[2].lower() not in _UNIT_BYTES:
+        raise InvalidParameterError(f'invalid size: "{text}"', hint=f"Write a number, and perhaps a unit: bytes, {', '.join(_UNITS)}.")
+    size = EXACT.multiply(Decimal(found[1]), _UNIT_BYTES[found[2].lower()]).to_integral_value(ROUND_HALF_UP)
+    if not -(1 << 63) <= size < 1 << 63:
+        raise NumericOutOfRangeError("bigint out of range")
+    return int(size)
+
+
 define("format(text) -> text", engine=_engine_format, evaluate=_format, since=2)
 define("format(text, text...) -> text", engine=_engine_format, evaluate=_format, strict=False, since=2)
 define("FORMAT_ITEMS(text, text[]) -> text", engine="{udf}", evaluate=lambda text, items: _format(text, *(items or ())), strict=False)
@@ -150,3 +172,5 @@ define(
     since=2,
 )
 define("pg_size_pretty(int8) -> text", engine="{udf}", evaluate=_pretty_size, since=2)
+define("pg_size_pretty(numeric) -> text", evaluate=_pretty_decimal_size, since=4)
+define("pg_size_bytes(text) -> int8", engine="{udf}", evaluate=_size_in_bytes, since=4)

@@ -40,6 +40,12 @@ _BY_HOURS = {
 }
 FIXED = {name: hours for hours, names in _BY_HOURS.items() for name in names.split()}
 """Hours east of Greenwich, for abbreviations that have always meant the same."""
+_SUMMER_NAMES = (
+    "acdt acsst adt aedt aesst akdt almst awsst azost bdst brst bst cadt cdt cest cetdst chadt clst edt eest eetdst egst fjst fnst idt kdt "
+    "kgst mdt mest mesz metdst msd must ndt nzdt pdt pkst pmdt pyst sadt ulast uyst uzst wadt wdt wetdst wgst yekst"
+)
+OF_SUMMER = frozenset(_SUMMER_NAMES.split())
+"""Those among them that stand for daylight saving time."""
 
 _BY_ZONE = {
     "America/Argentina/Buenos_Aires": "arst art",

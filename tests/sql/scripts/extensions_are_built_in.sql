@@ -23,6 +23,7 @@ SELECT gen_random_bytes(0);
 SELECT crypt('a', 'b');
 ---
 0A000 the function crypt is not supported
+detail: dsdb has only a part of these extensions.
 
 SELECT uuid_nil(), uuid_generate_v3(uuid_ns_dns(), 'a.example'), uuid_generate_v5(uuid_ns_url(), 'ä');
 ---

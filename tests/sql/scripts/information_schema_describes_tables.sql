@@ -16,14 +16,14 @@ CREATE SEQUENCE numbers INCREMENT -1 MINVALUE 5 MAXVALUE 1000 START WITH 15;
 ---
 CREATE SEQUENCE
 
-SELECT table_catalog, table_schema, table_name, table_type FROM information_schema.tables;
+SELECT table_catalog, table_schema, table_name, table_type FROM information_schema.tables WHERE table_schema NOT IN ('pg_catalog', 'information_schema');
 ---
 table_catalog | table_schema | table_name | table_type
 defaultdb | public | customers | BASE TABLE
 defaultdb | shop | orders | BASE TABLE
 SELECT 2
 
-SELECT table_name, column_name, ordinal_position, column_default, is_nullable, data_type, udt_name, is_identity FROM information_schema.columns;
+SELECT table_name, column_name, ordinal_position, column_default, is_nullable, data_type, udt_name, is_identity FROM information_schema.columns WHERE table_schema NOT IN ('pg_catalog', 'information_schema');
 ---
 table_name | column_name | ordinal_position | column_default | is_nullable | data_type | udt_name | is_identity
 customers | id | 1 | NULL | NO | integer | int4 | NO
@@ -34,7 +34,7 @@ orders | price | 3 | NULL | YES | numeric | numeric | NO
 orders | at | 4 | NULL | YES | timestamp with time zone | timestamptz | NO
 SELECT 6
 
-SELECT column_name, character_maximum_length, numeric_precision, numeric_precision_radix, numeric_scale, datetime_precision FROM information_schema.columns;
+SELECT column_name, character_maximum_length, numeric_precision, numeric_precision_radix, numeric_scale, datetime_precision FROM information_schema.columns WHERE table_schema NOT IN ('pg_catalog', 'information_schema');
 ---
 column_name | character_maximum_length | numeric_precision | numeric_precision_radix | numeric_scale | datetime_precision
 id | NULL | 32 | 2 | 0 | NULL
@@ -73,8 +73,8 @@ SELECT table_name, column_name, constraint_name FROM information_schema.constrai
 ---
 table_name | column_name | constraint_name
 customers | id | customers_pkey
-customers | name | customers_name_id_key
 customers | id | customers_name_id_key
+customers | name | customers_name_id_key
 orders | price | orders_price_check
 customers | id | orders_customer_fkey
 SELECT 5

@@ -159,7 +159,7 @@ CREATE TEMP TABLE tt (a INT);
 ---
 CREATE TABLE
 
-SELECT table_name, table_type FROM information_schema.tables ORDER BY 1;
+SELECT table_name, table_type FROM information_schema.tables WHERE table_schema NOT IN ('pg_catalog', 'information_schema') ORDER BY 1;
 ---
 table_name | table_type
 ab | BASE TABLE

@@ -57,7 +57,7 @@ SELECT (SELECT max(passwd) FROM pg_catalog.pg_shadow);
 SELECT count(*) FROM pg_roles JOIN role_names USING (rolname);
 ---
 count
-3
+14
 SELECT 1
 
 RESET ROLE;

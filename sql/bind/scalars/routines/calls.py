@@ -27,6 +27,7 @@ from dsdb.sql.bind.stored.routine_names import dotted_name, routine_id_of
 from dsdb.sql.catalog.code.extensions import CITEXT_FUNCTIONS, EXTENSION_OF_FUNCTION
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.errors import (
     DatatypeMismatchError,
@@ -43,7 +44,7 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import START, at_position, find
 from dsdb.sql.types.sql_type import RECORD, TRIGGER, UNKNOWN, SqlType, array_of
 
-_IN_ANY_SCHEMA = frozenset({*EXTENSION_OF_FUNCTION, "gen_random_uuid", "_pg_expandarray"})
+_IN_ANY_SCHEMA = frozenset({*EXTENSION_OF_FUNCTION, "gen_random_uuid"})
 """Built-in functions that PostgreSQL also has outside pg_catalog."""
 
 
@@ -92,6 +93,7 @@ def resolve_function(node: exp.Expr, binder: Binder, is_built_in: Callable[[str]
     """Resolve the call of a function.  For a built-in one, return its parsed arguments by position.  Raises SqlErrors."""
     routines, parts = routines_for(node, binder.context), dotted_name(node)
     is_plain = len(parts) == 1 or parts[-2] == PG_CATALOG or parts[-1] in _IN_ANY_SCHEMA
+    is_plain |= parts[-2:-1] == (INFORMATION_SCHEMA,) and parts[-1].startswith("_pg_")
     # A user's function of such a name hides the one of the extension.
     is_plain |= parts[-1] in CITEXT_FUNCTIONS and not routines
     has_names = node.name in ARGUMENT_NAMES or any(isinstance(each, exp.Kwarg) for each in node.expressions)

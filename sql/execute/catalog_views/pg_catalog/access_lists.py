@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from dsdb.sql.catalog.grants.chains import in_order_of_granting
 from dsdb.sql.catalog.roles import OWNER_ID, Grant, Right
-from dsdb.sql.errors import InvalidTextError
+from dsdb.sql.errors import InvalidParameterError, InvalidTextError
 from dsdb.sql.execute.catalog_views.pg_catalog.names import read_object, write_object
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
 from dsdb.sql.execute.objects.catalog_object import CatalogObject
@@ -26,6 +26,15 @@ def default_list(shown: Shown, kind: str, owner: int) -> tuple[str, ...]:
     name = write_object(shown, "regrole", owner)
     everybody, own = _DEFAULTS[kind]
     return tuple([f"{grantee}={rights}/{name}" for grantee, rights in (("", everybody), (name, own)) if rights])
+
+
+def list_item(shown: Shown, grantee: int, grantor: int, right: str, is_grantable: bool) -> str:
+    """Answer makeaclitem().  grantee: 0 for PUBLIC.  Raises InvalidParameterError."""
+    letter = next((each for each, name in _RIGHTS.items() if name == {"TEMP": "TEMPORARY"}.get(right.upper(), right.upper())), None)
+    if letter is None:
+        raise InvalidParameterError(f'unrecognized privilege type: "{right}"')
+    to, by = (write_object(shown, "regrole", oid) if oid else "" for oid in (grantee, grantor))
+    return f"{to}={letter}{'*' * is_grantable}/{by or 0}"
 
 
 def listed_rights(shown: Shown, items: Sequence[str | None]) -> tuple[str, ...]:

@@ -27,6 +27,7 @@ _KNOWN = {
     "column": "SELECT INSERT UPDATE REFERENCES",
     "database": "CREATE CONNECT TEMPORARY TEMP",
     "function": "EXECUTE",
+    "parameter": "SET ALTER_SYSTEM",
     "schema": "CREATE USAGE",
     "type": "USAGE",
     "sequence": "USAGE SELECT UPDATE",
@@ -64,6 +65,13 @@ def has_privilege(kind: str) -> Callable[..., bool | None]:
         return _may_use_schema(shown, int(found), wanted, access) if kind == "schema" else True
 
     return evaluate
+
+
+def has_parameter_privilege(shown: Shown, *arguments: int | str) -> bool:
+    """Answer has_parameter_privilege().  Rights on settings cannot be granted, so only superusers have them."""
+    *users, _, rights = arguments
+    _wanted("parameter", str(rights).upper().replace("ALTER SYSTEM", "ALTER_SYSTEM"))
+    return (_access(shown, users[0]) if users else shown.access).role.is_superuser
 
 
 def _database(shown: Shown, found: int | str) -> DatabaseDescriptor | None:

@@ -20,6 +20,7 @@ from dsdb.sql.execute.catalog_views.pg_catalog.composite_rows import composites
 from dsdb.sql.execute.catalog_views.pg_catalog.domain_rows import domain_check_definition
 from dsdb.sql.execute.catalog_views.pg_catalog.has_privilege import has_privilege, has_role
 from dsdb.sql.execute.catalog_views.pg_catalog.names import read_object, relation_id, write_object
+from dsdb.sql.execute.catalog_views.pg_catalog.object_functions import OBJECT_FUNCTIONS
 from dsdb.sql.execute.catalog_views.pg_catalog.routine_rows import ROUTINE_FUNCTIONS
 from dsdb.sql.execute.catalog_views.pg_catalog.search_rows import configuration_is_visible
 from dsdb.sql.execute.catalog_views.pg_catalog.sequence_functions import current_value, last_value
@@ -243,6 +244,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "pg_ts_config_is_visible": configuration_is_visible,
     "pg_table_is_visible": _is_visible,
     "pg_type_is_visible": _type_is_visible,
+    **OBJECT_FUNCTIONS,
     **ROUTINE_FUNCTIONS,
     **SIZE_FUNCTIONS,
 }

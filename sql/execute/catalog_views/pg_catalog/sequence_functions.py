@@ -16,7 +16,7 @@ from dsdb.sql.execute.context.table_locks import take_implicit
 from dsdb.sql.execute.locks.lock_rows import sequence_lock
 
 
-def _sequence(shown: Shown, named: int | str, rights: Right) -> SequenceDescriptor:
+def usable_sequence(shown: Shown, named: int | str, rights: Right) -> SequenceDescriptor:
     """Return a sequence by its oid or name, if the user has one of some rights on it."""
     found = shown.names.sequence(shown.parts_of(named)) if isinstance(named, str) else shown.relation(named)
     if found is None:
@@ -50,7 +50,7 @@ async def next_values(execution: Execution, calls: Sequence[int | str | None], r
     calls: their arguments.
     """
     shown = Shown(execution)
-    sequences = [None if named is None or not rows else _sequence(shown, named, Right.USAGE | Right.UPDATE) for named in calls]
+    sequences = [None if named is None or not rows else usable_sequence(shown, named, Right.USAGE | Right.UPDATE) for named in calls]
     columns: list[Sequence[int | None]] = [[None] * rows] * len(calls)
     for last, sequence in enumerate(sequences):
         # Each sequence is taken at its last call, which lastval must know.
@@ -64,12 +64,12 @@ async def next_values(execution: Execution, calls: Sequence[int | str | None], r
 
 async def next_value(execution: Execution, named: int | str) -> int:
     """Run nextval."""
-    return (await take_values(_sequence(Shown(execution), named, Right.USAGE | Right.UPDATE), 1, execution))[0]
+    return (await take_values(usable_sequence(Shown(execution), named, Right.USAGE | Right.UPDATE), 1, execution))[0]
 
 
 async def set_value(execution: Execution, named: int | str, value: int, is_called: bool = True) -> int:
     """Run setval."""
-    sequence = _sequence(Shown(execution), named, Right.UPDATE)
+    sequence = usable_sequence(Shown(execution), named, Right.UPDATE)
     await _lock(sequence, execution)
     await execution.set_sequence(sequence, value, is_called=is_called)
     if is_called:
@@ -77,9 +77,15 @@ async def set_value(execution: Execution, named: int | str, value: int, is_calle
     return value
 
 
+async def stored_value(execution: Execution, oid: int) -> int | None:
+    """Run pg_sequence_last_value(): the last value that any session has taken; None before the first."""
+    value, is_called = await execution.sequence_position(usable_sequence(Shown(execution), oid, Right.USAGE | Right.SELECT))
+    return value if is_called else None
+
+
 def current_value(shown: Shown, named: int | str) -> int:
     """Run currval."""
-    sequence = _sequence(shown, named, Right.USAGE | Right.SELECT)
+    sequence = usable_sequence(shown, named, Right.USAGE | Right.SELECT)
     value = shown.execution.session.sequence_values.get(sequence.sequence_id)
     if value is None:
         raise ObjectNotInStateError(f'currval of sequence "{sequence.name}" is not yet defined in this session')

@@ -16,7 +16,6 @@ from dsdb.sql.execute.catalog_views.pg_catalog.functions_table import FUNCTION_E
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
 from dsdb.sql.functions import FunctionKind
-from dsdb.sql.text.names import KEYWORDS
 from dsdb.sql.types.collation import (
     DEFAULT_NAME,
     DEFAULT_OID,
@@ -158,12 +157,6 @@ def aggregate_rows(_: Shown, __: Wanted) -> Rows:
     for entry in FUNCTION_ENTRIES:
         if entry.overload.kind is FunctionKind.AGGREGATE:
             yield {"aggfnoid": entry.oid, "aggkind": "n", "aggfinalmodify": "r", "aggmfinalmodify": "r"}
-
-
-def keyword_rows(_: Shown, __: Wanted) -> Rows:
-    """Yield pg_get_keywords(): the words that need quotes as names."""
-    for word in sorted(KEYWORDS):
-        yield {"word": word, "catcode": "R", "barelabel": True, "catdesc": "reserved", "baredesc": "can be bare label"}
 
 
 _COMPARISONS = ("=", "<>", "<", "<=", ">", ">=")

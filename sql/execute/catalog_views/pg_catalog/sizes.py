@@ -13,7 +13,7 @@ from typing import Any
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import descriptor_id
 from dsdb.sql.catalog.predefined_roles import READ_ALL_STATS
-from dsdb.sql.errors import InsufficientPrivilegeError, InvalidCatalogNameError
+from dsdb.sql.errors import InsufficientPrivilegeError, InvalidCatalogNameError, UndefinedObjectError
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
 from dsdb.sql.execute.context.services import Execution
 from dsdb.storage.keys import EVERYTHING, Span, index_prefix, prefix_span, table_prefix
@@ -82,7 +82,10 @@ def _database_size(shown: Shown, found: int | str) -> int:
     return sum(_within(shown, prefix_span(table_prefix(table.database_id, table.table_id))) or _estimate(shown, table) for table in tables)
 
 
-def _tablespace_size(shown: Shown, oid: int) -> int:
+def _tablespace_size(shown: Shown, found: int | str) -> int:
+    if isinstance(found, str) and found != "pg_default":
+        raise UndefinedObjectError(f'tablespace "{found}" does not exist')
+    oid = _DEFAULT_TABLESPACE if isinstance(found, str) else found
     if oid != _DEFAULT_TABLESPACE and not shown.access.has_role(READ_ALL_STATS):
         raise InsufficientPrivilegeError(f"permission denied for tablespace with OID {oid}")
     return sum(size for _, size in shown.range_sizes)

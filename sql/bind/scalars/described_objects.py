@@ -1,0 +1,105 @@
+"""Binds the functions of the catalogue that take or return rows, and the functions and domains of `information_schema`.
+
+pg_identify_object(c, o, 0)          ─▶  ROW(OBJECT_IDENTITY(c, o, 0)[1], …)
+_pg_char_max_length(type, modifier)  ─▶  TYPE_SIZE(type, modifier, 'characters')
+"""
+
+from collections.abc import Callable, Sequence
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import TESTED, call_by_key, case_of, column, constant, mark, type_of
+from dsdb.sql.bind.scalars.binder import Binder
+from dsdb.sql.bind.scalars.coerce import cast, coerce
+from dsdb.sql.bind.scalars.conditions import compare
+from dsdb.sql.bind.scalars.domains import with_test
+from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.scalars.records import place_of_field
+from dsdb.sql.bind.scalars.row_values import field_of, make_row
+from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, InformationDomain
+from dsdb.sql.errors import SqlError, UndefinedFunctionError
+from dsdb.sql.functions.domains import RULE, TESTED_VALUE
+from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, OID, TEXT, SqlType, array_of, row_of
+
+_ROWS: dict[str, tuple[str, dict[str, SqlType]]] = {
+    "pg_identify_object": ("OBJECT_IDENTITY", dict.fromkeys(("type", "schema", "name", "identity"), TEXT)),
+    "pg_identify_object_as_address": ("OBJECT_ADDRESS", {"type": TEXT, "object_names": array_of(TEXT), "object_args": array_of(TEXT)}),
+    "pg_sequence_parameters": (
+        "SEQUENCE_PARAMETERS",
+        dict.fromkeys(("start_value", "minimum_value", "maximum_value", "increment"), BIGINT)
+        | {"cycle_option": BOOL, "cache_size": BIGINT, "data_type": OID},
+    ),
+}
+"""The function that returns the texts of a row's fields, and their types."""
+_RENAMED = {
+    "_pg_char_max_length": ("TYPE_SIZE", "characters"),
+    "_pg_char_octet_length": ("TYPE_SIZE", "octets"),
+    "_pg_datetime_precision": ("TYPE_SIZE", "second_digits"),
+    "_pg_index_position": ("INDEX_POSITION",),
+    "_pg_interval_type": ("INTERVAL_FIELDS",),
+    "_pg_numeric_precision": ("TYPE_SIZE", "precision"),
+    "_pg_numeric_precision_radix": ("TYPE_SIZE", "radix"),
+    "_pg_numeric_scale": ("TYPE_SIZE", "scale"),
+}
+"""The function that computes each, and its further arguments."""
+_TRUE_FIELDS = {"_pg_truetypid": ("atttypid", "typbasetype"), "_pg_truetypmod": ("atttypmod", "typtypmod")}
+"""The column of pg_attribute that each function returns, and the one of pg_type that takes its place for a domain."""
+
+
+def _no_such_function(node: exp.Expr, arguments: Sequence[exp.Expr]) -> SqlError:
+    types = ", ".join([str(type_of(argument)) for argument in arguments])
+    return UndefinedFunctionError(f"function {node.name}({types}) does not exist", position=position_of(node))
+
+
+def _call(node: exp.Expr, arguments: list[exp.Expr], function: str, *more: str) -> exp.Expr:
+    """Make the call that stands for a parsed one.  Errors name that one."""
+    try:
+        return make_call(function, [*arguments, *[constant(text, TEXT) for text in more]], position_of(node))
+    except UndefinedFunctionError:
+        raise _no_such_function(node, arguments) from None
+
+
+def _bind_row(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+    function, fields = _ROWS[node.name]
+    texts = _call(node, list(map(binder.bind, arguments)), function)
+    items = [make_call("SUBSCRIPT", [copy_of(texts), constant(at + 1, INT)], None) for at in range(len(fields))]
+    values = [item if type_ == TEXT else cast(item, type_, explicit=True) for item, type_ in zip(items, fields.values())]
+    return make_row(values, row_of(list(fields), fields.values()))
+
+
+def _bind_renamed(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+    return _call(node, list(map(binder.bind, arguments)), *_RENAMED[node.name])
+
+
+def _bind_true_field(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+    rows, (own, of_domain) = list(map(binder.bind, arguments)), _TRUE_FIELDS[node.name]
+
+    def field(side: int, name: str) -> exp.Expr:
+        if len(rows) != 2 or (place := place_of_field(type_of(rows[side]), name, position_of(node))) is None:
+            raise _no_such_function(node, rows)
+        return field_of(copy_of(rows[side]), place)
+
+    is_domain = compare(exp.EQ, coerce(field(1, "typtype"), TEXT), constant("d", TEXT))
+    return case_of([(is_domain, field(1, of_domain))], field(0, own), type_of(field(0, own)))
+
+
+def with_information_check(value: exp.Expr, domain: InformationDomain) -> exp.Expr:
+    """Make a value of its base pass the constraint of cardinal_number or yes_or_no."""
+    tested = column(TESTED, domain.base, nullable=True)
+    if domain.base.is_integer:
+        holds = compare(exp.GTE, tested, constant(0, INT))
+    else:
+        yes, no = [compare(exp.EQ, copy_of(tested), constant(word, TEXT)) for word in ("YES", "NO")]
+        holds = mark(exp.Or(this=yes, expression=no), BOOL)
+    message = f'value for domain {INFORMATION_SCHEMA}.{domain.name} violates check constraint "{domain.constraint}"'
+    texts = [constant(text, TEXT) for text in (INFORMATION_SCHEMA, domain.name, domain.constraint, message)]
+    return with_test(TESTED_VALUE, value, call_by_key(RULE, [holds, *texts], BOOL, nullable=False), domain.base)
+
+
+OBJECT_CALLS: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
+    **dict.fromkeys(_ROWS, _bind_row),
+    **dict.fromkeys(_RENAMED, _bind_renamed),
+    **dict.fromkeys(_TRUE_FIELDS, _bind_true_field),
+}
