@@ -42,6 +42,7 @@ class TlsStream(NodeStream, trio.abc.HalfCloseableStream):
         self._transport = transport
         self._binding = binding
         self._channel = channel
+        self.describe = channel.describe
         self._identity = channel.identity()
         self._waiting = b""  # encrypted bytes that the kernel has not taken yet
         self._uncounted = 0  # bytes of the caller that are in `_waiting` and not counted as sent

@@ -132,7 +132,7 @@ class Gatherer:
         overlay = txn.overlay(stage.scan.spans)
         send, receive = trio.open_memory_channel[pa.RecordBatch](CHANNEL_BATCHES)
         report = report or StageReport()
-        stage_run = _StageRun(self, stage, ts, txn, overlay, send, report)
+        stage_run, read_before = _StageRun(self, stage, ts, txn, overlay, send, report), report.rows_read
         self._nursery.start_soon(stage_run.run)
         left = stage.scan.limit if stage.sql is None else None
         try:
@@ -147,7 +147,7 @@ class Gatherer:
                 raise stage_run.error
             if not stage_run.is_done:
                 raise RangeUnavailableError("this node is stopping and has ended the query")
-            self._note_rows(stage.scan, sum(counts.rows_read for counts in report.nodes.values()))
+            self._note_rows(stage.scan, report.rows_read - read_before)
         finally:
             stage_run.scope.cancel()
             receive.close()

@@ -37,6 +37,7 @@ from dsdb.kv.requests import ScanReply, ScanRequest
 from dsdb.ranges import Router
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import SqlError
+from dsdb.sql.ports.counters import Counters
 from dsdb.sql.ports.transactions import PortError, Transaction
 from dsdb.sql.statistics.gathering import QUICK, ROUTINE, THOROUGH, Effort, Gathering
 from dsdb.sql.statistics.table import TableStatistics
@@ -109,6 +110,8 @@ class Statistics:
         """Held while stored statistics are read, so that these never replace newer ones in memory."""
         self.on_new: Callable[[int], None] = lambda _: None
         """Is told the id of a table whose new statistics are in memory."""
+        self.counters = Counters(lambda: 0)
+        """The node replaces them with its own."""
         self._without_sample: set[int] = set()
         """Tables that a planner needed, and whose samples must be read again."""
         self._changed: dict[int, int] = {}
@@ -131,6 +134,11 @@ class Statistics:
         if not found.sample and found.rows:
             self._without_sample.add(table.table_id)
         return found
+
+    def peek(self, table: TableDescriptor) -> TableStatistics | None:
+        """Return what `of` returns, perhaps without the sample, and request nothing."""
+        found = self._known.get(table.table_id)
+        return found if found is not None and found.index_id == table.rows_id else None
 
     def known_rows(self, table_id: int, rows_id: int) -> int:
         """Return the rows of a table by its statistics; 0 if it has none."""
@@ -187,6 +195,7 @@ class Statistics:
             return False
         async with self._reading:
             self._cache(made)
+        self.counters.of_table(table.table_id, table.database_id).renewals += effort is not THOROUGH
         if effort is not QUICK or gathering.counted_rows >= made.rows:
             # The new statistics include the earlier changes, so these must not cause another renewal.
             self._changed[table.table_id] = max(self._changed.get(table.table_id, 0) - changed, 0)

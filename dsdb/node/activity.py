@@ -6,7 +6,7 @@
 Invariants:
 - A query takes at most 2 × ANSWER_S, also if nodes are unreachable.  Its rows need no range, timestamp or lease.  Only if nodes do not
   answer, it reads from the system range which of them were decommissioned.
-- A node returns only its own rows, and at most `ROWS_MAX` of each kind.
+- A node returns only its own rows, and at most `ROWS_MAX` of each kind, except for the counts of tables.
 """
 
 import contextlib
@@ -38,6 +38,7 @@ from dsdb.sql.ports.cluster import (
     WriterInfo,
     process_id,
 )
+from dsdb.sql.ports.counters import Counters, CountsRequest, NodeCounts
 from dsdb.sql.ports.transactions import LockStrength, RangeUnavailableError
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.store import Store
@@ -72,6 +73,7 @@ class ActivityRequest(msgspec.Struct, frozen=True, kw_only=True):
     writer_of: tuple[Timestamp, int] | None = None
     resets_statements: bool = False
     history: bool = False
+    counts: CountsRequest | None = None
 
 
 class ActivityReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -91,6 +93,8 @@ class ActivityReply(msgspec.Struct, frozen=True, kw_only=True):
     writer: WriterInfo | None = None
     history: tuple[LoadSample, ...] = ()
     """Empty only if it was not asked for, or from older nodes."""
+    counts: NodeCounts | None = None
+    """Older nodes keep none."""
 
 
 class CancelRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -128,6 +132,9 @@ class Sessions(Protocol):
     def reset_statements(self) -> None:
         """Forget them."""
 
+    def count_times(self) -> None:
+        """Add the times of the open sessions to the node's counters."""
+
     def count_of(self, user: str) -> int:
         """Count the sessions of a user."""
 
@@ -161,6 +168,7 @@ class Activity:
     ) -> None:
         self.commits = RecentCommits()
         """The last commits of this node's sessions."""
+        self.counters = Counters(lambda: clock.wall_ms() * 1000)
         self._writer_searches = trio.CapacityLimiter(WRITER_SEARCHES_MAX)
         self._node_states = node_states
         self._tasks = tasks
@@ -180,6 +188,8 @@ class Activity:
         now_us = self._clock.wall_ms() * 1000
         if request.resets_statements:
             self._sessions().reset_statements()
+        if request.counts is not None:
+            self._sessions().count_times()
         transactions = self._sessions().open_transactions(now_us) if request.transactions else []
         sessions = self._sessions().describe(now_us) if request.sessions else []
         locks = self._locks(now_us) if request.locks else []
@@ -196,6 +206,7 @@ class Activity:
             writer=None if request.writer_of is None else self.commits.writer(*request.writer_of),
             count=0 if request.count_of is None else self._sessions().count_of(request.count_of),
             history=self._history() if request.history else (),
+            counts=None if request.counts is None else self.counters.report(request.counts),
         )
 
     async def serve_cancel(self, request: CancelRequest) -> CancelReply:
@@ -271,6 +282,12 @@ class Activity:
         replies, missing = await self._gather(ActivityRequest(history=True))
         missing += [f"node {node_id} runs an older version, which keeps no history" for node_id in replies if not replies[node_id].history]
         return [row for reply in replies.values() for row in reply.history], missing
+
+    async def counts(self, request: CountsRequest) -> tuple[list[NodeCounts], list[str]]:
+        """Return the counts of all nodes, and a sentence for each gap."""
+        replies, missing = await self._gather(ActivityRequest(counts=request))
+        missing += [f"node {node_id} runs an older version, which keeps no counts" for node_id in replies if not replies[node_id].counts]
+        return [reply.counts for reply in replies.values() if reply.counts is not None], missing
 
     async def reset_statements(self) -> list[str]:
         """Let all nodes forget them.  Return a sentence for each gap."""

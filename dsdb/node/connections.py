@@ -21,7 +21,7 @@ import trio
 from dsdb.env import NodeListener, NodeStream
 from dsdb.env.network import TcpStream
 from dsdb.env.tasks import BackgroundTasks
-from dsdb.env.tls import UntrustedError, accept_tls, linger
+from dsdb.env.tls import TlsStream, UntrustedError, accept_tls, linger
 from dsdb.protocol.frames import SQL_MAGIC_PREFIX
 from dsdb.protocol.postgres.messages import (
     ACCEPTS_TLS,
@@ -39,6 +39,7 @@ from dsdb.session.link import send_last
 from dsdb.session.log_ins import Client
 from dsdb.session.native.answer import final_error
 from dsdb.sql.errors import InvalidAuthorizationError, SqlError
+from dsdb.sql.ports.cluster import Encryption
 from dsdb.tls.credentials import NodeCredentials
 from dsdb.tls.identity import Identity
 from dsdb.tls.openssl_errors import CLOSED
@@ -158,6 +159,7 @@ class ConnectionDispatcher:
                     binding=stream.binding,
                     host=_peer_of(stream).rpartition(":")[0],
                     ends=getattr(stream, "ends", ()),
+                    encryption=Encryption(*stream.describe()) if isinstance(stream, TlsStream) else None,
                 )
                 await self._sessions.serve(stream, data, client=client)
             else:

@@ -460,6 +460,7 @@ class NodeParts:
         )
         self.sessions.log_ins.owner_token = self._config.owner_token
         self.sessions.check_quorum = QuorumCheck(self.cluster_settings, self.leases, self.router.lost_quorum).check
+        self.sessions.counters = self.statistics.source.counters = self.activity.counters
         self.sessions.cancel_elsewhere = self.activity.cancel_by_key
 
     async def start(self, nursery: trio.Nursery, run_store: Work) -> None:

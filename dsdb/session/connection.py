@@ -117,6 +117,7 @@ class ClientConnection(abc.ABC, Generic[Message]):
         finally:
             self._requests.close()
             self._answers.close()
+            self.session.times.is_abandoned = self._is_at_end
             await self.session.end()
         if self._fault is not None:
             self.session.ending = self._fault if isinstance(self._fault, SqlError) else ProtocolViolationError(str(self._fault))

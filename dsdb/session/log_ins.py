@@ -44,6 +44,7 @@ from dsdb.sql.passwords.scram import (
     earlier_spelling,
     read_verifier,
 )
+from dsdb.sql.ports.cluster import Encryption
 from dsdb.sql.resources.worker_thread import run_in_thread
 
 _LOG = logging.getLogger(__name__)
@@ -63,6 +64,7 @@ class Client(msgspec.Struct, frozen=True, kw_only=True):
     host: str = ""
     ends: tuple[tuple[str, int], ...] = ()
     requires_quorum: bool = False
+    encryption: Encryption | None = None
 
 
 ANYBODY = Client()

@@ -43,6 +43,7 @@ from dsdb.sql.execute.context.services import AuditSink
 from dsdb.sql.execute.context.setting_changes import begin_settings
 from dsdb.sql.execute.locks.session_locks import SessionLocks
 from dsdb.sql.ports.cluster import PIDS_OF_NODE, OpenTransactionInfo, SessionInfo, SlowStatementInfo, StatementInfo, process_id
+from dsdb.sql.ports.counters import SESSION_PID, Counters
 from dsdb.sql.resources.memory_budget import ACCOUNT, MemoryBudget
 
 _LOG = logging.getLogger(__name__)
@@ -78,6 +79,8 @@ class SessionServer:
         """Passes a process id and a secret on to the session's node: behind a load balancer, a CancelRequest may reach any."""
         self.check_quorum: Callable[[bool], Awaitable[bool]] | None = None
         """Takes `Client.requires_quorum`, and tells whether the node knows a session's defaults.  Raises CannotConnectNowError."""
+        self.counters = Counters(lambda: 0)
+        """The node replaces them with its own."""
         self.slow_statements = SlowStatements()
         self.statement_statistics = StatementStatistics()
         self.outcomes = StatementOutcomes()
@@ -145,6 +148,18 @@ class SessionServer:
     def reset_statements(self) -> None:
         """Forget them."""
         self.statement_statistics.reset()
+
+    def count_times(self) -> None:
+        """Add the times of the open sessions to the node's counters."""
+        for session in self._sessions:
+            self._count_times(session)
+
+    def _count_times(self, session: Session, *, has_ended: bool = False) -> None:
+        if session.times.database_id is not None:
+            counts = self.counters.of_database(session.times.database_id)
+            session.times.move_to(counts, trio.current_time())
+            if has_ended:
+                session.times.count_end(counts, session.ending)
 
     def cancel(self, session_id: int, *, is_ended: bool, secret: int | None = None) -> bool:
         """Cancel a session's statement, or end the session.  Return whether the session exists.
@@ -261,7 +276,8 @@ class SessionServer:
 
     def remove(self, session: Session) -> None:
         """Forget a session that has ended."""
-        self._sessions.pop(session, None)
+        if self._sessions.pop(session, None) is not None:
+            self._count_times(session, has_ended=True)
         self._by_pid.pop(session.state.pid, None)
         self._running.pop(session, None)
         self._idle.pop(session, None)
@@ -283,11 +299,12 @@ class SessionServer:
             role = await self.log_ins.check(user, client, prove)
             catalog = await self.log_ins.check_database(database, role)
             session = self._admit(user, database, (catalog and catalog.role_by_id(role.role_id)) or role, catalog, settings)
-            session.state.host, session.state.ends = client.host, client.ends
+            session.state.host, session.state.ends, session.encryption = client.host, client.ends, client.encryption
+            found = None if catalog is None else catalog.database(database)
             if not has_defaults:
                 session.executor = EarlySessionPort(self.slots, partial(self._finish_log_in, session.state, role, client, settings))
             try:
-                await self.log_ins.check_limit(role, catalog and catalog.database(database))
+                await self.log_ins.check_limit(role, found)
             except BaseException:
                 self.remove(session)
                 raise
@@ -295,6 +312,9 @@ class SessionServer:
             self._note_log_in(user, database, client, settings.get("application_name", ""), error.sqlstate)
             raise
         self._note_log_in(user, database, client, settings.get("application_name", ""), "ok")
+        if found is not None:
+            session.times.database_id = found.database_id
+            self.counters.of_database(found.database_id).sessions += 1
         return session
 
     async def _finish_log_in(self, state: SessionState, role: RoleDescriptor, client: Client, settings: Mapping[str, str]) -> None:
@@ -333,6 +353,7 @@ class SessionServer:
         state.product = self.server_version
         state.node_id, state.pid = self.node_id, process_id(self.node_id, session.session_id)
         state.locks.pid = state.pid
+        SESSION_PID.set(state.pid)
         begin_settings(state, role, catalog, of_cluster=self.default_settings, of_client=settings)
         self._next_session_id += 1
         self._sessions[session], self._by_pid[state.pid] = 0, session

@@ -24,6 +24,7 @@ from dsdb.protocol.errors import ProtocolError
 from dsdb.session.limits import SessionLimits
 from dsdb.session.log_ins import ANYBODY, Client, LogIns, Prove
 from dsdb.session.port import StatementPort
+from dsdb.session.session_times import SessionTimes
 from dsdb.session.slow_statements import SLOW_S, SlowStatements
 from dsdb.session.statement_outcomes import StatementOutcomes
 from dsdb.session.statement_statistics import StatementStatistics
@@ -42,7 +43,8 @@ from dsdb.sql.execute.connection.client_inputs import NO_INPUTS
 from dsdb.sql.execute.connection.result import Parameter
 from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.passwords.hiding import without_passwords
-from dsdb.sql.ports.cluster import OpenTransactionInfo, SessionInfo
+from dsdb.sql.ports.cluster import Encryption, OpenTransactionInfo, SessionInfo
+from dsdb.sql.ports.counters import Counters
 from dsdb.sql.ports.transaction_status import TransactionStatus
 
 _LOG = logging.getLogger(__name__)
@@ -70,6 +72,7 @@ class RunningStatements(Protocol):
     slow_statements: SlowStatements
     statement_statistics: StatementStatistics
     outcomes: StatementOutcomes
+    counters: Counters
 
     def statement_began(self, session: "Session") -> None:
         """Record the begin of a statement."""
@@ -117,7 +120,7 @@ class Session:
         self.session_id = session_id
         self.executor = executor
         self.state = state
-        self._running_statements = running
+        self._running_statements, self.counters = running, running.counters
         self._limits = limits
         self.running_id = 0
         """The number that the protocol gives to the running statement, 0 if none runs."""
@@ -136,6 +139,8 @@ class Session:
         self._opened = self._now()
         # Start of the wait for the next statement.
         self._idle_since = self._opened
+        self.times = SessionTimes(self._opened)
+        self.encryption: Encryption | None = None
         # Why `scope` was cancelled; None if the client has disconnected.
         self._interruption: SqlError | None = None
         self.cancel_secret: int | None = None
@@ -233,6 +238,8 @@ class Session:
             statement=without_passwords(self._statement),
             host=self.state.host,
             statement_began_us=began_us if self._statement else None,
+            port=self.state.ends[0][1] if self.state.ends else None,
+            encryption=self.encryption,
         )
 
     def describe(self, node_id: int, now_us: int) -> OpenTransactionInfo | None:
@@ -277,6 +284,8 @@ class Session:
         self._text, self._has_failed, self._runs = text, False, 1
         self._statement = text[: self._limits.shown_statement_chars_max]
         self._began = self._now()
+        if state.transaction is not None:
+            self.times.idle_in_transaction_s += self._began - self._idle_since
         self._set_deadline(self._began, timeout_ms)
         self._running_statements.statement_began(self)
 
@@ -297,6 +306,7 @@ class Session:
         state, running = self.state, self._running_statements
         self.running_id, state.statement_txn, state.inputs, state.query_text = 0, None, NO_INPUTS, None
         now = self._idle_since = self._now()
+        self.times.active_s += now - self._began
         if is_recorded:
             user, database, text, seconds = state.login_user, state.database, self._text, now - self._began
             running.statement_statistics.record(

@@ -9,6 +9,8 @@ Invariants:
 """
 
 import ssl
+from collections.abc import Sequence
+from typing import Any
 
 from dsdb.tls.errors import HandshakeError
 from dsdb.tls.identity import Identity, read_identity
@@ -16,6 +18,12 @@ from dsdb.tls.openssl_errors import describe
 
 RECORD_BYTES = 16 * 1024
 """Maximum data in one TLS record, and so in one read."""
+_SHORT_NAMES = {"commonName": "CN", "countryName": "C", "organizationName": "O", "organizationalUnitName": "OU"}
+
+
+def _name(parts: Sequence[Sequence[tuple[str, str]]]) -> str:
+    """Return a distinguished name, as in /O=dsdb/CN=ann."""
+    return "".join([f"/{_SHORT_NAMES.get(kind, kind)}={value}" for part in parts for kind, value in part])
 
 
 class TlsChannel:
@@ -54,6 +62,14 @@ class TlsChannel:
     def identity(self) -> Identity:
         """Return the holder of the peer's certificate."""
         return read_identity(self._tls.getpeercert())
+
+    def describe(self) -> tuple[str, str, int, str | None, str | None, str | None]:
+        """Return the version, the cipher and its bits, and the subject, serial number and issuer of the peer's certificate, or None."""
+        cipher, _, bits = self._tls.cipher() or ("", "", 0)
+        version, peer = self._tls.version() or "", dict[str, Any](self._tls.getpeercert() or {})
+        if not peer:
+            return version, cipher, bits, None, None, None
+        return version, cipher, bits, _name(peer["subject"]), str(int(peer["serialNumber"], 16)), _name(peer["issuer"])
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
         """Encrypt data for `outgoing`.  Raises HandshakeError."""

@@ -14,6 +14,7 @@ from typing import NamedTuple, Protocol
 import msgspec
 import trio
 
+from dsdb.sql.ports.counters import Counters, CountsRequest, NodeCounts
 from dsdb.sql.ports.placement_constraints import Constraints
 from dsdb.sql.ports.transactions import LockStrength, PortError
 from dsdb.storage.keys import Span
@@ -26,6 +27,12 @@ class RefusedError(PortError):
 
 class ClusterView(Protocol):
     """Information about ranges, nodes and sessions, and the commands for ranges and sessions."""
+
+    counters: Counters
+    """Those of this node."""
+
+    async def counts(self, request: CountsRequest) -> tuple[list[NodeCounts], list[str]]:
+        """Return the counts of all nodes, and a sentence for each node whose counts are missing."""
 
     async def split(self, keys: Sequence[bytes]) -> None:
         """Split ranges, so that each key begins one.  Keys that already do are ignored."""
@@ -196,6 +203,18 @@ class WriterInfo(msgspec.Struct, frozen=True, kw_only=True):
     statement: str
 
 
+class Encryption(msgspec.Struct, frozen=True, array_like=True):
+    """The TLS of a connection.  subject, serial, issuer: of the client's certificate, None without one."""
+
+    version: str
+    cipher: str
+    bits: int
+    subject: str | None = None
+    serial: str | None = None
+    """In decimal digits."""
+    issuer: str | None = None
+
+
 class SessionInfo(msgspec.Struct, frozen=True, kw_only=True):
     """A client's session.
 
@@ -216,6 +235,10 @@ class SessionInfo(msgspec.Struct, frozen=True, kw_only=True):
     """The client's address; empty if unknown."""
     statement_began_us: int | None = None
     """Wall clock when the running or last statement began."""
+    port: int | None = None
+    """The client's port; None if unknown."""
+    encryption: Encryption | msgspec.UnsetType | None = msgspec.UNSET
+    """None without TLS.  Older nodes do not say."""
 
     @property
     def pid(self) -> int:

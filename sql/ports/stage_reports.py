@@ -1,4 +1,4 @@
-"""Measurements of the stages of a query, for EXPLAIN ANALYZE."""
+"""Measurements of the stages of a query, for EXPLAIN ANALYZE and the counters of tables."""
 
 from collections.abc import Mapping
 
@@ -34,6 +34,11 @@ class StageReport:
         """Fragments that ran.  They are more than the nodes if some were repeated, or if the stage ran in two steps."""
         self.is_late_materialised = False
         """Whether the stage first found the keys of its rows, and then read the rows."""
+
+    @property
+    def rows_read(self) -> int:
+        """Rows that all finished fragments have read."""
+        return sum([counts.rows_read for counts in self.nodes.values()])
 
     def add(self, node_id: int, counts: FragmentCounts) -> None:
         """Add the counts of a finished fragment."""

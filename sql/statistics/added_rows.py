@@ -1,22 +1,25 @@
-"""Counts the rows that a session adds to tables, until a commit makes them visible to a survey."""
+"""Counts the rows that a session adds to tables and changes in them, until a commit makes them visible to a survey."""
+
+from collections.abc import Iterable
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.statistics.source import GrowthWatch
 
 
 class AddedRows:
-    """One for each session.  Rows that were rolled back count with the next commit, which at worst causes a needless survey."""
+    """One for each session.  Rows that a rollback to a savepoint has undone still count, which makes an estimate a little worse."""
 
     def __init__(self) -> None:
-        self._tables: dict[int, tuple[TableDescriptor, int]] = {}
-        """By table id: its latest descriptor, and its inserted less its deleted rows."""
+        self._tables: dict[int, tuple[TableDescriptor, int, int]] = {}
+        """By table id: its latest descriptor, its changed rows, and its inserted less its deleted rows."""
 
-    def add(self, table: TableDescriptor, rows: int) -> None:
+    def add(self, table: TableDescriptor, changed: int, added: int) -> None:
         """Count rows.  Those from before a TRUNCATE no longer count."""
         before = self._tables.get(table.table_id)
-        self._tables[table.table_id] = table, rows + (before[1] if before is not None and before[0].rows_id == table.rows_id else 0)
+        if before is not None and before[0].rows_id == table.rows_id:
+            changed, added = changed + before[1], added + before[2]
+        self._tables[table.table_id] = table, changed, added
 
-    def report(self, watch: GrowthWatch) -> None:
-        """Hand the counts over after a commit."""
-        while self._tables:
-            watch.note_growth(*self._tables.popitem()[1])
+    def take(self) -> Iterable[tuple[TableDescriptor, int, int]]:
+        """Return the counts, and forget them: after a commit or a rollback."""
+        tables, self._tables = self._tables, {}
+        return tables.values()

@@ -28,6 +28,9 @@ class StatisticsSource(Protocol):
     def of(self, table: TableDescriptor) -> TableStatistics | None:
         """Return a table's statistics from memory; None if there are none, or they are not loaded yet."""
 
+    def peek(self, table: TableDescriptor) -> TableStatistics | None:
+        """Do the same for a caller that is no planner.  It causes neither a survey nor the reading of a sample."""
+
     def note_changes(self, table_id: int, rows: int) -> None:
         """Count changed rows of a table.  After many changes its statistics are collected again."""
 

@@ -3,6 +3,7 @@
 _STORAGE = "describes PostgreSQL's files, pages or transaction ids"
 _C_FUNCTIONS = "names functions or operators inside PostgreSQL's server"
 _NOT_COUNTED = "NULL: dsdb does not keep this count or time"
+_OTHER_WORK = "counts the work of another server, or pages, which dsdb lacks"
 _TEXT = "the same expression, but without PostgreSQL's line breaks, parentheses and casts"
 _ROW_TYPES = r"\w+\._?(every_type|customers|orders|notes|owed|large|counted)\b"
 
@@ -12,9 +13,10 @@ TABLES = {
     "pg_backend_memory_contexts": "empty: they are structures of PostgreSQL's server",
     "pg_config": "describes the build",
     "pg_statistic": "dsdb collects statistics at other moments",
-    "pg_stat_ssl": "empty: dsdb does not list the encryption of connections",
+    "pg_stat_ssl": "of other processes",
     "pg_available_extension_versions": "lists dsdb's extensions",
-    "pg_stat_gssapi": "empty: dsdb has no GSSAPI",
+    "pg_stat_gssapi": "of other processes",
+    "pg_stat_slru": "empty: dsdb has no such caches",
 }
 """Tables that are not compared."""
 
@@ -36,11 +38,12 @@ COLUMNS = {
     r"columns\.(column_default|generation_expression)": _TEXT,
     r"pg_settings\.\w+": "describes dsdb's settings",
     r"pg_rewrite\.ev_(action|qual)": "PostgreSQL's internal form of a query",
-    r"pg_stat(io)?_(all|user)_(tables|indexes)\.(?!.*(name|relid)$)\w+": _NOT_COUNTED,
-    r"pg_stat_database\.(?!dat|numbackends)\w+|pg_cursors\.creation_time": _NOT_COUNTED,
+    r"pg_stat(io|_xact)?_(all|user)_(tables|indexes|sequences)\.(?!.*(name|relid)$)\w+": _OTHER_WORK,
+    r"pg_stat_(database|archiver|bgwriter|wal|recovery_prefetch)\.(?!dat|numbackends)\w+": _OTHER_WORK,
+    r"pg_cursors\.creation_time": _NOT_COUNTED,
     r"pg_prepared_statements\.(prepare_time|from_sql|generic_plans|custom_plans)": _NOT_COUNTED,
-    r"pg_stat_activity\.(client_port|backend_xmin)": _NOT_COUNTED,
-    r"pg_stat_activity\.(pid|\w+_start|state_change)": "of another process and moment",
+    r"pg_stat_activity\.backend_xmin": _NOT_COUNTED,
+    r"pg_stat_activity\.(pid|client_port|\w+_start|state_change)": "of another process and moment",
     r"pg_(cursors|prepared_statements)\.statement": "the query, without DECLARE or PREPARE",
     r"pg_authid\.rolpassword|pg_shadow\.passwd": "each verifier has its own salt",
     r"pg_(mat)?views\.definition|views\.view_definition": _TEXT,

@@ -38,6 +38,8 @@ class LocalStatistics:
         found = self.known.get(table.table_id)
         return found if found is not None and found.index_id == table.rows_id else None
 
+    peek = of
+
     def note_changes(self, table_id: int, rows: int) -> None:
         self.changed[table_id] = self.changed.get(table_id, 0) + rows
 

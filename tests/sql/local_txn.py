@@ -33,6 +33,7 @@ from dsdb.sql.ports.cluster import (
     StatementInfo,
     WaitInfo,
 )
+from dsdb.sql.ports.counters import Counters, CountsRequest, NodeCounts
 from dsdb.sql.ports.notifications import ChannelCommands, ListenChange, Notification
 from dsdb.sql.ports.placement_constraints import Constraints
 from dsdb.sql.ports.transactions import (
@@ -480,6 +481,7 @@ class LocalCluster:
 
     def __init__(self, store: LocalStore) -> None:
         self._store = store
+        self.counters = Counters(lambda: 0)
         self.open_transactions: list[OpenTransactionInfo] = []
         self.held_locks: list[LockInfo] = []
         self.happened: list[EventInfo] = []
@@ -547,6 +549,9 @@ class LocalCluster:
 
     async def history(self) -> tuple[list[LoadSample], list[str]]:
         return [LoadSample(1, 0, 10.0, ((0.5, 1.0, 7),), 1, 2, 0.25, 4096, None, None)], self.missing
+
+    async def counts(self, request: CountsRequest) -> tuple[list[NodeCounts], list[str]]:
+        return [self.counters.report(request)], self.missing
 
     async def reset_statements(self) -> list[str]:
         return []

@@ -79,6 +79,7 @@ class NodeClusterView:
         self.audit = activity.audit
         self.history = activity.history
         self.statements = activity.statements
+        self.counters, self.counts = activity.counters, activity.counts
         self.reset_statements = activity.reset_statements
         self.cancel_session = activity.cancel_session
         self.split = bounds.splits.split

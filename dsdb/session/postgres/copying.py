@@ -18,11 +18,13 @@ from dsdb.protocol.postgres.messages import COPY_DONE, ClientMessage, CopyData, 
 from dsdb.session.limits import SessionLimits
 from dsdb.session.postgres.portals import OpenRows
 from dsdb.session.session import Session
+from dsdb.sql.catalog.object_ids import descriptor_id
 from dsdb.sql.errors import QueryCanceledError, SqlSyntaxError
 from dsdb.sql.execute.connection.client_inputs import inputs_of
 from dsdb.sql.execute.connection.result import Parameter, Result
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.copy_command import CopyCommand, CopyFormat
+from dsdb.sql.ports.counters import Command, Progress
 from dsdb.sql.resources.worker_thread import run_in_thread
 from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.result_columns import ResultColumn
@@ -69,7 +71,11 @@ class CopyServer:
 
     async def run(self, command: CopyCommand, *, is_last: bool) -> str:
         """Run a COPY, and return its tag.  is_last: no other statement of the same transaction follows.  Raises SqlError."""
-        return await (self._copy_from if command.is_from else self._copy_to)(command, is_last)
+        if command.is_from:
+            return await self._copy_from(command, is_last)
+        session = self._connection.session
+        with session.counters.showing(Progress(Command.COPY_TO, session.state.database)) as progress:
+            return await self._copy_to(command, is_last, progress)
 
     async def _copy_from(self, command: CopyCommand, is_last: bool) -> str:
         connection, session = self._connection, self._connection.session
@@ -81,7 +87,7 @@ class CopyServer:
         session.state.inputs = inputs_of((), stream)
         return (await connection.run_statement(statement, (), is_last=is_last)).tag
 
-    async def _copy_to(self, command: CopyCommand, is_last: bool) -> str:
+    async def _copy_to(self, command: CopyCommand, is_last: bool, progress: Progress) -> str:
         connection, session = self._connection, self._connection.session
         found = await session.executor.prepare_in_thread(command.selection)
         if len(found) != 1:
@@ -97,39 +103,43 @@ class CopyServer:
         try:
             if not result.has_rows:
                 raise SqlSyntaxError("COPY ... TO takes a query that gives rows")
+            if not command.query and rows.columns and rows.columns[0].relation:
+                progress.table_id = descriptor_id(rows.columns[0].relation)
             writer = RowWriter(command.format, [column.name for column in rows.columns])
             connection.queue(copy_response(is_from_client=False, columns=len(rows.columns), is_binary=is_binary))
-            encode, count = copy_row if is_binary else partial(_text_row, writer), 0
+            encode = copy_row if is_binary else partial(_text_row, writer)
             if command.format.has_header:
                 connection.queue(copy_data(writer.header()))
             if result.batches is not None and rows.columns and not is_binary and command.format.encoding == "utf-8":
-                return await self._send_batches(result.batches, [column.type for column in rows.columns], writer)
+                return await self._send_batches(result.batches, [column.type for column in rows.columns], writer, progress)
             while part := await rows.next_part(self._limits.output_bytes):
                 lines = [encode(rows.values(row)) for row in part]
-                if is_binary and not count:
+                if is_binary and not progress.rows:
                     # Clients expect the header in one message with the first row.
                     lines[0] = copy_data(HEADER + lines[0][HEAD_BYTES:])
                 connection.queue_rows(b"".join(lines))
-                count += len(part)
+                progress.rows += len(part)
                 await connection.send()
         finally:
             await rows.close()
         if is_binary:
-            connection.queue(copy_data(TRAILER if count else HEADER + TRAILER))
+            connection.queue(copy_data(TRAILER if progress.rows else HEADER + TRAILER))
         connection.queue(COPY_DONE)
-        return f"COPY {count}"
+        return f"COPY {progress.rows}"
 
-    async def _send_batches(self, batches: AsyncIterator[pa.RecordBatch], types: Sequence[SqlType], writer: RowWriter) -> str:
+    async def _send_batches(
+        self, batches: AsyncIterator[pa.RecordBatch], types: Sequence[SqlType], writer: RowWriter, progress: Progress
+    ) -> str:
         """Send the rows of a large result and their end, and return the tag."""
-        connection, count = self._connection, 0
+        connection = self._connection
         async for batch in batches:
             rows = min(PART_ROWS, PART_BYTES * batch.num_rows // (batch.nbytes + 1) + 1)
             for begin in range(0, batch.num_rows, rows):
                 connection.queue_rows(copy_messages(batch.slice(begin, rows), types, connection.session.state.settings.formats, writer))
                 await connection.send()
-            count += batch.num_rows
+            progress.rows += batch.num_rows
         connection.queue(COPY_DONE)
-        return f"COPY {count}"
+        return f"COPY {progress.rows}"
 
 
 def _text_row(writer: RowWriter, values: Sequence[bytes | None]) -> bytes:

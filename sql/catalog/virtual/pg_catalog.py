@@ -12,6 +12,7 @@ from collections.abc import Iterator
 
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.virtual.information_schema import described, virtual_table_of
+from dsdb.sql.catalog.virtual.statistics_views import STATISTICS_VIEWS
 from dsdb.sql.types.sql_type import (
     BIGINT,
     BOOL,
@@ -205,49 +206,7 @@ _COLUMNS = {
     "pg_shdescription 2396": "objoid:oid classoid:oid description",
     "pg_shmem_allocations 12134": "name off:int8 size:int8 allocated_size:int8",
     "pg_shseclabel 3592": "objoid:oid classoid:oid provider label",
-    "pg_stat_activity 12222": """
-        datid:oid datname:name pid:int4 leader_pid:int4 usesysid:oid usename:name application_name client_addr client_hostname
-        client_port:int4 backend_start:timestamptz xact_start:timestamptz query_start:timestamptz state_change:timestamptz
-        wait_event_type wait_event state backend_xid:int8 backend_xmin:int8 query_id:int8 query backend_type""",
-    "pg_stat_all_indexes 12183": """
-        relid:oid indexrelid:oid schemaname:name relname:name indexrelname:name idx_scan:int8 idx_tup_read:int8 idx_tup_fetch:int8""",
-    "pg_stat_all_tables 12142": """
-        relid:oid schemaname:name relname:name seq_scan:int8 seq_tup_read:int8 idx_scan:int8 idx_tup_fetch:int8 n_tup_ins:int8
-        n_tup_upd:int8 n_tup_del:int8 n_tup_hot_upd:int8 n_live_tup:int8 n_dead_tup:int8 n_mod_since_analyze:int8
-        n_ins_since_vacuum:int8 last_vacuum:timestamptz last_autovacuum:timestamptz last_analyze:timestamptz
-        last_autoanalyze:timestamptz vacuum_count:int8 autovacuum_count:int8 analyze_count:int8 autoanalyze_count:int8""",
-    "pg_stat_database 12266": """
-        datid:oid datname:name numbackends:int4 xact_commit:int8 xact_rollback:int8 blks_read:int8 blks_hit:int8 tup_returned:int8
-        tup_fetched:int8 tup_inserted:int8 tup_updated:int8 tup_deleted:int8 conflicts:int8 temp_files:int8 temp_bytes:int8
-        deadlocks:int8 checksum_failures:int8 checksum_last_failure:timestamptz blk_read_time:float8 blk_write_time:float8
-        session_time:float8 active_time:float8 idle_in_transaction_time:float8 sessions:int8 sessions_abandoned:int8
-        sessions_fatal:int8 sessions_killed:int8 stats_reset:timestamptz""",
-    "pg_stat_gssapi 12253": "pid:int4 gss_authenticated:bool principal encrypted:bool",
-    "pg_stat_replication 12227": """
-        pid:int4 usesysid:oid usename:name application_name client_addr client_hostname client_port:int4 backend_start:timestamptz
-        backend_xmin:int8 state sent_lsn write_lsn flush_lsn replay_lsn write_lag:interval flush_lag:interval replay_lag:interval
-        sync_priority:int4 sync_state reply_time:timestamptz""",
-    "pg_stat_ssl 12249": "pid:int4 ssl:bool version cipher bits:int4 client_dn client_serial:numeric issuer_dn",
-    "pg_stat_statements 12900": """
-        userid:oid dbid:oid toplevel:bool queryid:int8 query plans:int8 total_plan_time:float8 min_plan_time:float8 max_plan_time:float8
-        mean_plan_time:float8 stddev_plan_time:float8 calls:int8 total_exec_time:float8 min_exec_time:float8 max_exec_time:float8
-        mean_exec_time:float8 stddev_exec_time:float8 rows:int8 shared_blks_hit:int8 shared_blks_read:int8 shared_blks_dirtied:int8
-        shared_blks_written:int8 local_blks_hit:int8 local_blks_read:int8 local_blks_dirtied:int8 local_blks_written:int8
-        temp_blks_read:int8 temp_blks_written:int8 blk_read_time:float8 blk_write_time:float8 temp_blk_read_time:float8
-        temp_blk_write_time:float8 wal_records:int8 wal_fpi:int8 wal_bytes:numeric""",
-    "pg_stat_user_indexes 12192": """
-        relid:oid indexrelid:oid schemaname:name relname:name indexrelname:name idx_scan:int8 idx_tup_read:int8 idx_tup_fetch:int8""",
-    "pg_stat_user_tables 12161": """
-        relid:oid schemaname:name relname:name seq_scan:int8 seq_tup_read:int8 idx_scan:int8 idx_tup_fetch:int8 n_tup_ins:int8
-        n_tup_upd:int8 n_tup_del:int8 n_tup_hot_upd:int8 n_live_tup:int8 n_dead_tup:int8 n_mod_since_analyze:int8
-        n_ins_since_vacuum:int8 last_vacuum:timestamptz last_autovacuum:timestamptz last_analyze:timestamptz
-        last_autoanalyze:timestamptz vacuum_count:int8 autovacuum_count:int8 analyze_count:int8 autoanalyze_count:int8""",
-    "pg_statio_all_tables 12170": """
-        relid:oid schemaname:name relname:name heap_blks_read:int8 heap_blks_hit:int8 idx_blks_read:int8 idx_blks_hit:int8
-        toast_blks_read:int8 toast_blks_hit:int8 tidx_blks_read:int8 tidx_blks_hit:int8""",
-    "pg_statio_user_tables 12179": """
-        relid:oid schemaname:name relname:name heap_blks_read:int8 heap_blks_hit:int8 idx_blks_read:int8 idx_blks_hit:int8
-        toast_blks_read:int8 toast_blks_hit:int8 tidx_blks_read:int8 tidx_blks_hit:int8""",
+    **STATISTICS_VIEWS,
     "pg_statistic 2619": """
         starelid:oid staattnum:int2 stainherit:bool stanullfrac:float4 stawidth:int4 stadistinct:float4 stakind1:int2 stakind2:int2
         stakind3:int2 stakind4:int2 stakind5:int2 staop1:oid staop2:oid staop3:oid staop4:oid staop5:oid stacoll1:oid stacoll2:oid

@@ -10,6 +10,7 @@ from dsdb.sql.errors import UndefinedColumnError
 from dsdb.sql.execute.connection.result import Notice, Result
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.parse.admin.analyze import AnalyzeStatement
+from dsdb.sql.ports.counters import Command, Progress
 
 _NOTHING_TO_DO = Notice("VACUUM has nothing to do: old versions of rows are removed in the background")
 
@@ -43,9 +44,14 @@ class AnalyzePlan:
             return Result(tag, row_count=None, notices=(*self._skipped, _NOTHING_TO_DO))
         # This may take long, and must not delay schema changes.
         execution.release_catalog()
+        statistics, counters = execution.services.statistics, execution.services.cluster.counters
         for table, counted in self._tables:
             # A temporary table gets none, and a new one gets them in the background once it is committed.
-            await execution.services.statistics.analyze(table, counted)
+            with counters.showing(Progress(Command.ANALYZE, execution.session.database, table.table_id, phase="acquiring sample rows")):
+                await statistics.analyze(table, counted)
+            if (made := statistics.peek(table)) is not None:
+                counts = counters.of_table(table.table_id, table.database_id)
+                counts.analyzes, counts.analyzed_us = counts.analyzes + 1, made.made_us
         return Result(tag, row_count=None, notices=tuple(self._skipped))
 
 

@@ -32,6 +32,7 @@ from dsdb.sql.functions.call_record import CallRecord
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.transactions import Verb
 from dsdb.sql.ports.cluster import ImportEnd, ImportJob
+from dsdb.sql.ports.counters import TableCounts
 from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.ports.transactions import Isolation, Transaction
 from dsdb.storage.timestamp import Timestamp
@@ -117,6 +118,8 @@ class OpenTransaction(msgspec.Struct, eq=False):
     """Whether its COMMIT has checked the deferred constraints."""
     last_notices: tuple[Notice, ...] = ()
     """Those of the triggers that its COMMIT has fired."""
+    counts: dict[int, TableCounts] = {}
+    """Its reads and writes, by table id."""
     constraint_modes: Mapping[str, bool] = {}
     """Whether SET CONSTRAINTS has deferred constraints, by name, and by "" for all others."""
     deferred: DeferredQueue = msgspec.field(default_factory=DeferredQueue)

@@ -59,6 +59,8 @@ class SessionState:
     """Whether the client is the process that embeds the node."""
     portal_rows_max = 0
     """Rows that the client takes first of the running query; 0 for all."""
+    ended_transactions = 0
+    """Transactions that have ended, and statements outside one."""
     product = "dsdb"
     """For `version()`."""
     random_values: Iterator[float] | None = None
@@ -130,7 +132,7 @@ class SessionState:
         self.temporary = NO_OBJECTS
         """Its temporary tables, views and sequences."""
         self.added_rows = AddedRows()
-        """The rows that its next commit adds to tables."""
+        """The rows that its next commit changes."""
         self.has_committed = False
         """Whether the running statement has committed something, so that cancelling it does not undo everything.
 

@@ -1,10 +1,13 @@
 """Checks for statements that concern the cluster, or other sessions."""
 
+from dsdb.sql.bind.context.session import current_database
+from dsdb.sql.catalog.object_ids import descriptor_id, table_ids_of_part
 from dsdb.sql.catalog.predefined_roles import SIGNAL_BACKEND
 from dsdb.sql.catalog.rights import Access
-from dsdb.sql.errors import InsufficientPrivilegeError
+from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.ports.counters import CountsRequest
 
 
 def check_superuser(access: Access, what: str) -> None:
@@ -29,6 +32,17 @@ async def reset_statements(execution: Execution) -> str:
     """Empty the statistics of statements on all nodes.  Raises InsufficientPrivilegeError."""
     check_superuser(execution.access, "reset the statistics of statements")
     execution.notices += [Notice(sentence, "01000", "WARNING") for sentence in await execution.services.cluster.reset_statements()]
+    return ""
+
+
+async def reset_counts(execution: Execution, oid: int | None = None) -> str:
+    """Zero the counts of the session's database on all nodes, or those of one table and its indexes.  Raises SqlErrors."""
+    check_superuser(execution.access, "reset statistics")
+    if oid is not None and table_ids_of_part(oid):
+        raise FeatureNotSupportedError("the counters of an index cannot be reset alone", hint="Reset those of its table.")
+    database_id = current_database(execution.catalog, execution.session).database_id
+    request = CountsRequest(database_id=database_id, resets=True, table_id=None if oid is None else descriptor_id(oid))
+    execution.notices += [Notice(sentence, "01000", "WARNING") for sentence in (await execution.services.cluster.counts(request))[1]]
     return ""
 
 

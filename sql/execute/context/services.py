@@ -476,8 +476,8 @@ class Execution(msgspec.Struct, eq=False):
             outer.written_by_nested |= {table.table_id}
         if not self.is_replay and not table.is_view:
             self.services.statistics.note_changes(table.table_id, rows)
-            if added and table.schema_id != self.catalog.temporary_schema_id:
-                self.session.added_rows.add(table, added)
+            if rows and table.schema_id != self.catalog.temporary_schema_id:
+                self.session.added_rows.add(table, rows, added)
 
     def note_job_rows(self, rows: int) -> None:
         """Count rows that were read, if a job runs the statement."""

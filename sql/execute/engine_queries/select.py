@@ -14,6 +14,7 @@ Invariants:
 
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import aclosing
 from functools import partial
 from typing import Protocol, TypeAlias
 
@@ -29,7 +30,7 @@ from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.execute.engine_queries.leaves import gather
 from dsdb.sql.execute.engine_queries.local_semi_joins import reduce_scans
 from dsdb.sql.execute.engine_queries.stream import as_result, stream_leaf
-from dsdb.sql.plan.engine.select import ChangesInput, GivenInput, SelectPlan, streamed_changes
+from dsdb.sql.plan.engine.select import ChangesInput, GivenInput, LeafPlan, SelectPlan, streamed_changes
 from dsdb.sql.plan.estimates.estimate import StatisticsOf, nothing_known
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.runs.stages import gateway_sql, local_sql, scan_name
@@ -76,11 +77,13 @@ class QueryRun:
         changes: ChangesReader | None = None,
         statistics_of: StatisticsOf = nothing_known,
         report: QueryReport | None = None,
+        count: Callable[[LeafPlan, int], None] = lambda *_: None,
     ) -> None:
         """Take what it needs beside its plan.
 
         parameters: the statement's, then the statement values (`STATEMENT_VALUES`); virtual_rows: needed if the plan reads virtual tables;
-        given: tables that came with the statement; changes: needed if it reads changes of tables; report: is told what was done.
+        given: tables that came with the statement; changes: needed if it reads changes of tables; report: is told what was done;
+        count: is told each leaf that has run, and the rows that it has read.
         """
         self._parameters = parameters
         self._txn = txn
@@ -90,18 +93,30 @@ class QueryRun:
         self._given = given
         self._changes = changes
         self._statistics_of = statistics_of
-        self._report = report
+        self._report, self._is_explained = report or QueryReport(), report is not None
+        self._count = count
 
     async def result(self, plan: SelectPlan, strategy: Strategy | None = None) -> Result:
         """Run a plan; strategy: one that was chosen for it already.  Raises SqlErrors; of a streamed result the batches raise them."""
         strategy = strategy or await choose_strategy(plan, self._parameters, self._runner, self._statistics_of)
         if isinstance(strategy, StreamLeaf):
-            told = None if self._report is None else self._report.stage(plan.leaves[0].input_name)
-            return Result("SELECT", columns=plan.columns, batches=stream_leaf(strategy, self._txn, self._runner, told))
+            return Result("SELECT", columns=plan.columns, batches=self._streamed(strategy))
         if (use := streamed_changes(plan)) is not None and self._changes is not None:
             return Result("SELECT", columns=plan.columns, batches=self._changes.batches(use))
         table = await self._table(plan, strategy)
         return Result("SELECT", columns=plan.columns, batches=batches_of(table), row_count=table.num_rows)
+
+    async def _streamed(self, strategy: StreamLeaf) -> AsyncIterator[pa.RecordBatch]:
+        leaf, given = strategy.plan.leaves[0], 0
+        told = self._report.stage(leaf.input_name)
+        try:
+            async with aclosing(stream_leaf(strategy, self._txn, self._runner, told)) as batches:  # type: ignore[type-var]
+                async for batch in batches:
+                    given += batch.num_rows
+                    yield batch
+        finally:
+            # A fragment that is stopped early reports nothing.
+            self._count(leaf, max(told.rows_read, given))
 
     async def _table(self, plan: SelectPlan, strategy: RunLocally | GatherLeaves) -> pa.Table:
         inputs = await self._virtual_inputs(plan)
@@ -126,9 +141,11 @@ class QueryRun:
             strategy, gathered = await self._gather(strategy, plan)
             inputs |= gathered
             printed = partial(gateway_sql, strategy.plan, self._parameters)
+        for leaf in strategy.plan.leaves:
+            self._count(leaf, self._report.stage(leaf.input_name).rows_read)
         begun = time.perf_counter()
         table = await _run(self._engine, printed, inputs)
-        if self._report is not None:
+        if self._is_explained:
             self._report.is_local = isinstance(strategy, RunLocally)
             self._report.engine_s = time.perf_counter() - begun
             self._report.gathered_rows = {name: rows.num_rows for name, rows in inputs.items()}
@@ -142,7 +159,7 @@ class QueryRun:
     async def _scan(self, strategy: RunLocally) -> dict[str, pa.Table] | None:
         """Scan the tables of a query at this node; None if they are too large, or it has not all of them any more."""
         leaves = strategy.plan.leaves
-        told = None if self._report is None else [self._report.stage(leaf.input_name) for leaf in leaves]
+        told = [self._report.stage(leaf.input_name) for leaf in leaves]
         bytes_max = self._engine.exchange_bytes_max
         tables = await self._runner.read_local(strategy.scans, self._txn, bytes_max=bytes_max, reports=told)
         return None if tables is None else dict(zip(map(scan_name, leaves), tables, strict=True))
@@ -155,8 +172,7 @@ class QueryRun:
         except (BroadcastTooLargeError, ExchangeBrokenError) as error:
             strategy, spool = await self._fallback(strategy, error, plan), self._engine.spool()
             gathered = await gather(strategy, self._parameters, self._txn, self._runner, spool, self._report)
-        if self._report is not None:
-            self._report.bytes_in_files = spool.file_bytes
+        self._report.bytes_in_files = spool.file_bytes
         return strategy, gathered
 
     async def _fallback(self, failed: Strategy, error: Exception | None, plan: SelectPlan) -> GatherLeaves:

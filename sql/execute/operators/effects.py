@@ -9,7 +9,7 @@ import trio
 
 from dsdb.sql.errors import NullNotAllowedError
 from dsdb.sql.execute.catalog_views.pg_catalog.sequence_functions import next_value, set_value, stored_value
-from dsdb.sql.execute.context.administration import cancel_session, reset_statements
+from dsdb.sql.execute.context.administration import cancel_session, reset_counts, reset_statements
 from dsdb.sql.execute.context.advisory_locks import ADVISORY_FUNCTIONS
 from dsdb.sql.execute.context.exported_snapshots import export_snapshot
 from dsdb.sql.execute.context.notifications import notify
@@ -63,6 +63,10 @@ EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
     "pg_cancel_backend": partial(cancel_session, is_ended=False),
     "pg_terminate_backend": partial(cancel_session, is_ended=True),
     "pg_stat_statements_reset": reset_statements,
+    "pg_stat_reset": reset_counts,
+    "pg_stat_reset_single_table_counters": reset_counts,
+    # Each read of a view gets the present counts.
+    **dict.fromkeys(("pg_stat_clear_snapshot", "pg_stat_force_next_flush"), partial(_sleep, seconds=0)),
     **ADVISORY_FUNCTIONS,
 }
 """By name.  Each takes the execution and the values of its arguments."""

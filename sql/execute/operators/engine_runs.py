@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import ExitStack, aclosing
+from functools import partial
 from typing import TypeAlias
 
 import msgspec
@@ -10,6 +11,7 @@ import trio
 
 from dsdb.sql.execute.catalog_views.virtual_tables import VirtualTables
 from dsdb.sql.execute.connection.result import Result, as_batches
+from dsdb.sql.execute.context.counts import ScanCounter
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.engine.spool import SpoolPart
 from dsdb.sql.execute.engine_queries.query_inputs import ChangeInputs
@@ -74,8 +76,15 @@ async def run_strategy(
         changes=ChangeInputs(execution),
         statistics_of=services.statistics.of,
         report=report,
+        count=partial(_count_leaf, execution),
     )
     return await run.result(stages, strategy)
+
+
+def _count_leaf(execution: Execution, leaf: LeafPlan, rows: int) -> None:
+    table = execution.catalog.table_by_id(leaf.table.table_id) or leaf.table
+    is_indexed = leaf.index is not None or leaf.access.is_narrowed or leaf.keys is not None
+    ScanCounter(table, [leaf.table.primary] if is_indexed else (), is_covering=leaf.index is not None).note(execution, 1, rows)
 
 
 async def table_of(result: Result, execution: Execution) -> pa.Table:

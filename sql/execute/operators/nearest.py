@@ -21,6 +21,7 @@ import pyarrow as pa
 
 from dsdb.sql.bind.bound import type_of
 from dsdb.sql.catalog.options.storage_parameters import number_of
+from dsdb.sql.execute.context.counts import ScanCounter
 from dsdb.sql.execute.operators.expressions import Compile, compile_awaited
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
 from dsdb.sql.execute.operators.steps import filtering
@@ -67,7 +68,7 @@ class _NearestScan:
     def __init__(self, scan: Scan, order: NearestOrder, compile_: Compile) -> None:
         self._scan = scan
         self._order = order
-        self._rows = rows_of(scan.table)
+        self._rows, self._counter = rows_of(scan.table), ScanCounter(scan.table, [order.index])
         positions = sorted(scan.wanted | {order.position})
         self._columns = [ResultColumn(f"c{position}", scan.table.columns[position].type) for position in positions]
         self._schema = arrow_schema(self._columns)
@@ -88,6 +89,7 @@ class _NearestScan:
         while True:
             run.meter.expect(nearest.count // 2)
             batches, distances = await self._search(msgspec.structs.replace(self._read, spans=spans, bounds=bounds, nearest=nearest), run)
+            self._counter.note(run.execution, 0 if given else 1, min(len(distances), nearest.count))
             if given:
                 run.meter.spend(min(len(distances), nearest.count))
             best = np.argsort(distances, kind="stable")[: nearest.count]

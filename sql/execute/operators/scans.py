@@ -16,6 +16,7 @@ from operator import itemgetter
 from typing import Any, TypeAlias
 
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
+from dsdb.sql.execute.context.counts import ScanCounter
 from dsdb.sql.execute.operators.batching import BATCHED
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.inverted_search import InvertedSearch
@@ -71,6 +72,14 @@ def compile_read_present(present: ReadPresent, compile_: Compile) -> Producer:
     return produce
 
 
+def _counter_of(scan: Scan) -> ScanCounter:
+    if scan.search is not None:
+        return ScanCounter(scan.table, scan.search.indexes)
+    if scan.index is not None:
+        return ScanCounter(scan.table, [scan.index.index], is_covering=scan.is_covering)
+    return ScanCounter(scan.table, [scan.table.primary] if scan.access.is_narrowed or scan.is_ordered else ())
+
+
 class _CompiledScan:
     def __init__(self, scan: Scan, compile_: Compile, count_read: Callable[[int], None] | None) -> None:
         self._scan, self._count_read = scan, count_read
@@ -83,6 +92,7 @@ class _CompiledScan:
         if scan.index is not None and not scan.entry_conditions:
             self._decode_entry = self._entries.decoder(scan.index.row_key)
         self._keys, self._one_span = scan.access.key_finder(), scan.access.span_finder()
+        self._counter = _counter_of(scan)
         self._has_array = scan.access.has_array
         self._passing = filtering(scan.conditions, scan.columns, compile_) if scan.conditions else None
         self._entry_tests = [compile_scalar(each, scan.index.columns) for each in scan.entry_conditions] if scan.index else []
@@ -103,12 +113,14 @@ class _CompiledScan:
             if execution.is_weak:
                 match = partial(self._matching, run)
                 matching = await lock_matching(execution, keys, match, strength, self._scan.lock, has_conditions=bool(self._passing))
+                self._counter.note(execution, 1, len(matching))
                 return await give(list(matching.values()), run, consume, wanted)
             if self._scan.is_for_write:
                 stored = await execution.get_for_update(keys, deletes=strength is LockStrength.UPDATE)
             else:
                 # SKIP LOCKED gives no value for rows that others have locked.
                 stored = [value for _, value in await execution.lock(keys, self._scan.lock, strength)]
+        self._counter.note(run.execution, 1, len(stored) - stored.count(None))
         at = 0
         while True:
             part = stored[at : at + BATCH_ROWS_MAX]
@@ -149,6 +161,7 @@ class _CompiledScan:
         count, first_wanted, total = self._first_count(wanted, run), wanted, 0
         while spans and wanted > 0:
             stored, spans = await read(spans, count, run)
+            self._counter.note(run.execution, 0 if total else 1, len(stored))
             rows = self._decoded(stored if self._row_key is None else await self._looked_up(stored, run), run)
             if self._passing is not None:
                 rows = await self._passing(rows, run)
@@ -195,6 +208,7 @@ class _CompiledScan:
             return wanted
         search, count = InvertedSearch(need, table.columns_within(Span(spans[0].start, spans[-1].end)), run), max(wanted, SPAN_ROWS_MIN)
         await search.begin()
+        self._counter.note(run.execution, 1, 0)
         while wanted > 0 and not search.is_done:
             found = await search.next_rows(wanted)
             run.meter.expect(int(min(len(found), wanted) * LOOKUP_COST))
@@ -204,6 +218,7 @@ class _CompiledScan:
                 if run.meter.spend(int(len(keys) * LOOKUP_COST)):
                     await run.pause()
                 rows = self._decoded(await run.reader.get(keys), run)
+                self._counter.note(run.execution, 0, len(rows))
                 if self._passing is not None:
                     rows = await self._passing(rows, run)
                 if rows:

@@ -37,6 +37,7 @@ from dsdb.sql.execute.writes.column_casts import BatchConverter
 from dsdb.sql.execute.writes.on_conflict import RepeatedKeyError
 from dsdb.sql.parse.transfer.loads import CopyStatement
 from dsdb.sql.ports.cluster import ImportJob
+from dsdb.sql.ports.counters import Command, Progress
 from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.text.plurals import counted
@@ -76,18 +77,20 @@ class _CopyFrom(ABC):
 
         async def copy() -> Result:
             await execution.check_and_release_catalog()
-            count = await self._write(self._received(stream, job), execution)
+            with execution.services.cluster.counters.showing(Progress(Command.COPY_FROM, self._database, self._table.table_id)) as progress:
+                count = await self._write(self._received(stream, job, progress), execution)
             await job.begin_commit()
             return Result(f"COPY {count}", row_count=count)
 
         return await run_job(execution, job, copy)
 
-    async def _received(self, stream: InputStream, job: ImportJob) -> Batches:
+    async def _received(self, stream: InputStream, job: ImportJob, progress: Progress) -> Batches:
         row = self._statement.after + 1
         async with aclosing(stream.batches()) as batches:  # type: ignore[type-var]
             async for batch in batches:
                 yield await self._converter.convert(batch, row)
                 row += batch.num_rows
+                progress.rows += batch.num_rows
                 job.note(batch.num_rows)
 
 

@@ -18,6 +18,7 @@ from typing import TypeAlias
 import trio
 
 from dsdb.sql.errors import SqlError
+from dsdb.sql.execute.context.counts import count_changes
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.operators.matching_rows import lock_matching
 from dsdb.sql.execute.operators.run import begin_run
@@ -84,7 +85,8 @@ class PointRuns:
             if len(stored) < len(keys):
                 # Later slices may name the same rows.
                 stored.update(zip(changed, await txn.get(changed)))
-        execution.note_changed(self._target.table, count)
+        self._change.counter.note(execution, done, count)
+        count_changes(execution, self._target.table, count, deleted=count if self._change.deletes else 0)
         return done, count
 
     async def _matching(self, runs: Sequence[Run], stored: dict[bytes, bytes]) -> dict[bytes, bytes]:

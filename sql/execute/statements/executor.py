@@ -42,6 +42,7 @@ from dsdb.sql.execute.connection.result import Parameter, Result, as_batches
 from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.context.as_of import past_timestamp
 from dsdb.sql.execute.context.catalog_moves import adopt
+from dsdb.sql.execute.context.counts import count_error, count_transaction, report_committed
 from dsdb.sql.execute.context.port_failures import CATALOG_ERROR_CLASSES, FencedTableError, tables_in, to_sql_error
 from dsdb.sql.execute.context.services import Execution, Plan, Services
 from dsdb.sql.execute.plans.fetched_rows import FetchedRows
@@ -104,33 +105,46 @@ class StatementExecutor:
         self.prepare_in_thread = self._planner.prepare_in_thread
 
     async def run(
-        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], *, begin: Begin = Begin.NO
+        self,
+        session: SessionState,
+        statement: ParsedStatement,
+        parameters: Sequence[Parameter],
+        *,
+        begin: Begin = Begin.NO,
+        is_counted: bool = True,
     ) -> Result:
         """Run one statement in the session's transaction, or in a new one, which it commits.  begin: begin a transaction block first.
 
-        Read the result's batches before the session's next statement.
+        is_counted: it is the client's own statement.  Read the result's batches before the session's next statement.
         Raises SqlErrors.  An open transaction has then failed, or has ended if its COMMIT failed.
         *Cancellation*: before the commit is sent, it only fails an open transaction.  Afterwards it waits for the outcome, which
         `session.has_committed` tells.
         """
+        transaction, result = session.transaction, None
         try:
             is_special = session.transaction or begin or session.next_runs or session.read_only or session.temporary.empties_at_commit
             if is_special or type(statement.tree) not in ROW_STATEMENTS:
-                return await self._run(session, statement, parameters, begin)
-            return await self._attempts(session, statement, parameters)
+                result = await self._run(session, statement, parameters, begin)
+            else:
+                result = await self._attempts(session, statement, parameters)
+            return result
         except _OF_DISKS as error:
             self._name_full_disks(error)
             if isinstance(error, UnknownOutcomeError):
                 session.locks.note_unknown_outcome()
             raise
-        except SerializationError:
-            # The client will repeat the statement, and must not get its session locks twice.
-            session.locks.undo_attempt()
-            raise
         except SqlError as error:
-            error.position = error.position and error.position + statement.offset
+            if is_counted:
+                count_error(session, self._services, error)
+            if isinstance(error, SerializationError):
+                # The client will repeat the statement, and must not get its session locks twice.
+                session.locks.undo_attempt()
+            else:
+                error.position = error.position and error.position + statement.offset
             raise
         finally:
+            if is_counted and (session.transaction is None or (transaction is not None and transaction is not session.transaction)):
+                count_transaction(session, self._services, is_committed=result is not None and result.tag != "ROLLBACK")
             locks = session.locks
             if locks.of_transaction and session.transaction is None:
                 locks.keep_first(0)
@@ -147,7 +161,7 @@ class StatementExecutor:
         call = await resolve_execute(self._services, session, statement, parameters) if isinstance(statement.tree, CALLS) else None
         if call is not None:
             session.next_runs = ()
-            return await check_columns(call, await self.run(session, call.statement, call.parameters, begin=begin))
+            return await check_columns(call, await self.run(session, call.statement, call.parameters, begin=begin, is_counted=False))
         if session.transaction is not None or begin or type(statement.tree) is TransactionStatement:
             result = await self._transactions.run(session, statement, parameters, begin)
             if result is not None:
@@ -189,6 +203,7 @@ class StatementExecutor:
                     return (await run_attempt(self._planner, execution, statement, parameters, services.now(), _commit))[1]
                 except BaseException as error:
                     session.restore_settings(settings)
+                    session.added_rows.take()
                     is_repeated = isinstance(error, TransactionRetryError | DeadlineExceededError)
                     if isinstance(error, PortError | CorruptionError) and not is_repeated:
                         raise to_sql_error(error, catalog, execution.access) from error
@@ -289,6 +304,8 @@ class StatementExecutor:
 
     async def end(self, session: SessionState) -> None:
         """Roll back the open transaction of a closing session, and remove its temporary objects and locks.  Never raises."""
+        if session.transaction is not None:
+            count_transaction(session, self._services, is_committed=False)
         await self._transactions.end(session)
         with trio.CancelScope(shield=True):
             await session.cursors.close_all()
@@ -340,7 +357,7 @@ async def _commit_writes(execution: Execution) -> None:
         await execution.wait_without_catalog(execution.txn.lock_writes(execution.session.lock_timeout_ms / 1000 or None))
     session = execution.session
     execution.services.commits.add((ts, session.login_user, session.pid, dict.fromkeys(execution.written, shortened(execution.text))))
-    session.added_rows.report(execution.services.growth)
+    report_committed(session, execution.services)
     session.note_commit()
 
 

@@ -33,6 +33,7 @@ from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.policies import DELETE
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.execute.connection.trigger_queue import Constraint, StatementQueue
+from dsdb.sql.execute.context.counts import ScanCounter
 from dsdb.sql.execute.context.services import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.execute.locks.lock_rows import table_lock
 from dsdb.sql.execute.operators.locks import in_parts
@@ -377,6 +378,8 @@ async def _search(
         row_keys = await _scan_index(
             reference, reference.child_rows, sorted(set(spans)), execution, rows_max if reference.is_exact else None
         )
+    used = () if reference.child_rows is None else [reference.child_rows.table.primary]
+    ScanCounter(reference.child, used).note(execution, 1, len(row_keys))
     table = rows_of(reference.child)
     found: list[Row] = []
     for begin in range(0, len(row_keys), KEYS_READ_MAX):

@@ -15,6 +15,7 @@ from dsdb.sql.bind.writes.bound_write import Write
 from dsdb.sql.bind.writes.statement import plain_write
 from dsdb.sql.catalog.code.triggers import BEFORE
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
+from dsdb.sql.execute.context.counts import ScanCounter
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.operators.expressions import positions_of
 from dsdb.sql.execute.operators.matching_rows import lock_ahead, lock_matching, present
@@ -59,6 +60,7 @@ class KeyedChange(_KeyedWrite):
         self.filters = [compile_scalar(condition, positions_of(write.names)) for condition in access.residual]
         """The conditions that the keys do not decide."""
         self.deletes = write.deletes
+        self.counter = ScanCounter(write.table, [write.table.primary])
 
     async def run(self, execution: Execution) -> tuple[int, list[Row]]:
         """Change the rows.  Return their number, and the rows of RETURNING."""
@@ -71,6 +73,7 @@ class KeyedChange(_KeyedWrite):
             found = await lock_matching(execution, keys, match, strength, has_conditions=bool(self.filters))
         else:
             found = await self._matching(parameters, present(keys, await execution.get_for_update(keys, deletes=self.deletes)))
+        self.counter.note(execution, 1, len(found))
         olds, writing = list(found.values()), Writing(self.write.writer, self.triggers, begin_run(execution), execution, self.positions)
         rows = await (self.steps.rows if len(olds) == 1 else self.steps.all_rows)(olds, olds, writing)
         await writing.finish()

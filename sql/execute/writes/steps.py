@@ -259,13 +259,10 @@ class _Store(ColumnStep):
 
     def __init__(self, writer: TableWriter, command: str, positions: Collection[int]) -> None:
         self._command = command
-        self._added = 1 if command == INSERT else -1 if command == DELETE else 0
-        """By how much each row changes the number of the table's rows."""
         self.joins_runs = command == DELETE or not writer.moves_keys(positions)
 
     async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
-        writing.count += len(rows)
-        writing.added += self._added * len(rows)
+        self._count(len(rows), writing)
         if self._command == INSERT:
             writing.inserted += rows
         elif self._command == UPDATE:
@@ -276,10 +273,16 @@ class _Store(ColumnStep):
 
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
         assert writing.changes is not None, "within `by_columns`"
-        writing.count += rows.num_rows
-        writing.added += self._added * rows.num_rows
+        self._count(rows.num_rows, writing)
         await writing.changes.write(olds, None if self._command == DELETE else rows)
         return rows
+
+    def _count(self, rows: int, writing: Writing) -> None:
+        writing.count += rows
+        if self._command == INSERT:
+            writing.inserted_count += rows
+        elif self._command == DELETE:
+            writing.deleted_count += rows
 
 
 class _Show(Step):

@@ -19,6 +19,7 @@ import msgspec
 
 from dsdb.sql.errors import SqlError
 from dsdb.sql.errors.routines import TriggeredChangeError
+from dsdb.sql.execute.context.counts import count_changes
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run
@@ -53,8 +54,9 @@ class Writing(msgspec.Struct, eq=False):
     """Number of the source's rows before those that the steps now have."""
     count: int = 0
     """Number of the written rows."""
-    added: int = 0
-    """Number of the inserted ones, less the deleted ones."""
+    inserted_count: int = 0
+    deleted_count: int = 0
+    """Numbers of the inserted and the deleted ones among them."""
     inserted: list[Row] = []
     updated: list[tuple[Row, Row]] = []
     deleted: list[Row] = []
@@ -139,7 +141,7 @@ class Writing(msgspec.Struct, eq=False):
     async def finish(self) -> None:
         """Store the remaining rows, and queue the AFTER triggers for the statement."""
         await self.store()
-        self.run.execution.note_changed(self.writer.table, self.count, self.added)
+        count_changes(self.run.execution, self.writer.table, self.count, self.inserted_count, self.deleted_count)
         if self.triggers is not None and self.triggers.has_after:
             await self.triggers.end(self.run.execution)
 

@@ -30,6 +30,10 @@ _SIGNATURES = """
     pg_advisory_unlock_all() -> void
     pg_export_snapshot() -> text since=3
     pg_stat_statements_reset() -> void
+    pg_stat_reset() -> void since=4
+    pg_stat_reset_single_table_counters(oid) -> void since=4
+    pg_stat_clear_snapshot() -> void since=4
+    pg_stat_force_next_flush() -> void since=4
 """
 _ADVISORY_LOCKS = [
     f"{name}{shared}({keys}) -> {'bool' if 'try' in name or 'unlock' in name else 'void'} since=3"

@@ -1,13 +1,15 @@
-"""Rows of pg_stat_activity, pg_stat_database, pg_stat_statements and pg_locks, for which all nodes are asked.
+"""Rows of pg_stat_activity, pg_stat_ssl, pg_stat_statements and pg_locks, for which all nodes are asked.
 
 Invariants:
 - A notice names each node that does not answer; its rows are missing.
 """
 
 import hashlib
-from collections import Counter
 from collections.abc import Iterable, Iterator
+from decimal import Decimal
 from typing import NamedTuple
+
+import msgspec
 
 from dsdb.sql.catalog.descriptors import IMPLICIT_DATABASE
 from dsdb.sql.catalog.lock_modes import LockMode
@@ -17,8 +19,9 @@ from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import USER_OID, Shown, Wanted
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.locks.lock_rows import OBJECTS, Lock, Target, TargetKind, read_queues
-from dsdb.sql.ports.cluster import SessionInfo, StatementInfo, process_id
+from dsdb.sql.ports.cluster import Encryption, SessionInfo, StatementInfo, process_id
 from dsdb.sql.ports.transactions import LockStrength
+from dsdb.storage.datum import Datum
 from dsdb.storage.keys import SYSTEM_END, decode_index_prefix
 
 TUPLE_MODES = {
@@ -69,7 +72,7 @@ async def open_transactions(shown: Shown) -> Transactions:
     infos, missing = await cluster.locks()
     other_waits, waits_missing = await cluster.waits()
     found, more_missing = await cluster.transactions()
-    _warn(shown, [*missing, *waits_missing, *more_missing])
+    warn(shown, [*missing, *waits_missing, *more_missing])
     by_pid = {process_id(info.node_id, info.session_id): info for info in found}
     pids: dict[bytes | int, int] = {info.attempt: pid for pid, info in by_pid.items() if info.attempt is not None}
     pids |= {party: party for wait in other_waits for party in (wait.waiter, *wait.blockers) if isinstance(party, int)}
@@ -98,21 +101,23 @@ def _row_waits(lock: RowLock) -> Iterator[tuple[int, Wait]]:
             yield pid, Wait("tuple", tuple(dict.fromkeys([other for other in conflicting if other != pid])))
 
 
-def _warn(shown: Shown, sentences: Iterable[str]) -> None:
+def warn(shown: Shown, sentences: Iterable[str]) -> None:
+    """Tell the client once of each node whose rows are missing."""
     for notice in (Notice(sentence, "01000", "WARNING") for sentence in sentences):
         if notice not in shown.execution.notices:
             shown.execution.notices.append(notice)
 
 
-async def _sessions(shown: Shown) -> list[SessionInfo]:
+async def all_sessions(shown: Shown) -> list[SessionInfo]:
+    """Ask all nodes for their sessions."""
     found, missing = await shown.execution.services.cluster.sessions()
-    _warn(shown, missing)
+    warn(shown, missing)
     return found
 
 
 async def activity_rows(shown: Shown, _: Wanted) -> list[Fields]:
     """Return pg_stat_activity."""
-    found, transactions = await _sessions(shown), await open_transactions(shown)
+    found, transactions = await all_sessions(shown), await open_transactions(shown)
     ids = {database.name: object_oid(database.database_id) for database in (IMPLICIT_DATABASE, *shown.catalog.databases())}
     viewer = Viewer(shown.execution)
     return [
@@ -134,6 +139,7 @@ def _activity_of(info: SessionInfo, transactions: Transactions) -> Fields:
     kind, event = ("Lock", wait.event) if wait is not None else (None, None) if info.state == "active" else ("Client", "ClientRead")
     return {
         "client_addr": info.host or None,
+        "client_port": info.port,
         "backend_start": info.opened_us,
         "xact_start": transactions.started_us.get(info.pid),
         "query_start": info.statement_began_us,
@@ -146,19 +152,29 @@ def _activity_of(info: SessionInfo, transactions: Transactions) -> Fields:
     }
 
 
-async def database_rows(shown: Shown, _: Wanted) -> list[Fields]:
-    """Return pg_stat_database: the number of sessions of each database."""
-    sessions = Counter(info.database for info in await _sessions(shown))
-    return [
-        {"datid": object_oid(database.database_id), "datname": database.name, "numbackends": sessions[database.name]}
-        for database in shown.catalog.databases()
-    ]
+async def encryption_rows(shown: Shown, _: Wanted) -> list[Fields]:
+    """Return pg_stat_ssl."""
+    viewer, rows = Viewer(shown.execution), list[Fields]()
+    for info in await all_sessions(shown):
+        row, tls = dict[str, Datum](pid=info.pid), info.encryption
+        if viewer.is_own(info.user) and tls is not msgspec.UNSET:
+            row["ssl"] = tls is not None
+            if isinstance(tls, Encryption):
+                row |= {"version": tls.version, "cipher": tls.cipher, "bits": tls.bits, "client_dn": tls.subject, "issuer_dn": tls.issuer}
+                row["client_serial"] = None if tls.serial is None else Decimal(tls.serial)
+        rows.append(row)
+    return rows
+
+
+async def kerberos_rows(shown: Shown, _: Wanted) -> list[Fields]:
+    """Return pg_stat_gssapi: no session uses it."""
+    return [{"pid": info.pid, "gss_authenticated": False, "encrypted": False} for info in await all_sessions(shown)]
 
 
 async def statement_rows(shown: Shown, _: Wanted) -> list[Fields]:
     """Return pg_stat_statements: the runs of each form of statement, summed over all nodes."""
     infos, missing = await shown.execution.services.cluster.statements()
-    _warn(shown, missing)
+    warn(shown, missing)
     groups: dict[tuple[str, str, str], list[StatementInfo]] = {}
     for info in infos:
         groups.setdefault((info.user, info.database, info.statement), []).append(info)

@@ -1,4 +1,4 @@
-"""Rows of the views that list relations by name: pg_tables, pg_indexes, pg_views, pg_stat_user_tables and the like."""
+"""Rows of the views that list relations by name: pg_tables, pg_indexes, pg_views, pg_stats and the like."""
 
 from collections.abc import Iterator, Sequence
 
@@ -11,7 +11,7 @@ from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.execute.catalog_views.pg_catalog.definitions import index_definition
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
-from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, Wanted, relation_oid
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, Wanted
 from dsdb.sql.execute.catalog_views.show_sequences import type_of_sequence
 from dsdb.sql.statistics.table import ColumnStatistics, TableStatistics, has_histogram
 from dsdb.sql.types.sql_type import TEXT, array_of
@@ -95,20 +95,6 @@ async def sequence_rows(shown: Shown, wanted: Wanted) -> list[Fields]:
     return rows
 
 
-def table_statistics_rows(shown: Shown, wanted: Wanted) -> Rows:
-    """Yield pg_stat_user_tables and pg_stat_all_tables: the estimated number of rows, and when it was estimated."""
-    for table in _own(shown, wanted, "relname"):
-        if not table.is_view:
-            known = shown.execution.services.statistics.of(table)
-            yield {
-                "relid": relation_oid(table),
-                "schemaname": shown.schema_name(table),
-                "relname": table.name,
-                "n_live_tup": 0 if known is None else known.rows,
-                "last_autoanalyze": None if known is None else known.made_us,
-            }
-
-
 def column_statistics_rows(shown: Shown, wanted: Wanted) -> Rows:
     """Yield pg_stats: what this node's planner knows of the columns that the user may read, unless their reads are audited."""
     for table in _own(shown, wanted, "tablename"):
@@ -143,16 +129,3 @@ def _distribution(statistics: TableStatistics, known: ColumnStatistics, column: 
 
 def _real(value: float) -> float:
     return float(np.float32(value))
-
-
-def index_statistics_rows(shown: Shown, wanted: Wanted) -> Rows:
-    """Yield pg_stat_user_indexes, without counts."""
-    for table in _own(shown, wanted, "relname"):
-        for found in shown.indexes_of(table):
-            yield {
-                "relid": relation_oid(table),
-                "indexrelid": found.oid,
-                "schemaname": shown.schema_name(table),
-                "relname": table.name,
-                "indexrelname": found.index.name,
-            }

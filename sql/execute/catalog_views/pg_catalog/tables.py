@@ -16,6 +16,7 @@ from dsdb.sql.execute.catalog_views.pg_catalog import (
     activity_rows,
     built_in_rows,
     comment_rows,
+    counter_rows,
     dependency_rows,
     extension_rows,
     listed_rows,
@@ -81,12 +82,6 @@ _TABLES: Mapping[str, Callable[[Shown, Wanted], Rows]] = {
     "pg_shadow": role_rows.shadow_rows,
     "pg_shdepend": dependency_rows.role_dependency_rows,
     "pg_shdescription": comment_rows.shared_description_rows,
-    "pg_stat_all_indexes": listed_rows.index_statistics_rows,
-    "pg_stat_all_tables": listed_rows.table_statistics_rows,
-    "pg_stat_user_indexes": listed_rows.index_statistics_rows,
-    "pg_stat_user_tables": listed_rows.table_statistics_rows,
-    "pg_statio_all_tables": listed_rows.table_statistics_rows,
-    "pg_statio_user_tables": listed_rows.table_statistics_rows,
     "pg_statistic": statistic_rows.statistic_rows,
     "pg_stats": listed_rows.column_statistics_rows,
     "pg_tables": listed_rows.table_rows,
@@ -108,8 +103,10 @@ _FETCHED_TABLES: Mapping[str, Callable[[Shown, Wanted], Awaitable[list[Fields]]]
     "pg_locks": activity_rows.lock_rows,
     "pg_sequences": listed_rows.sequence_rows,
     "pg_stat_activity": activity_rows.activity_rows,
-    "pg_stat_database": activity_rows.database_rows,
+    "pg_stat_gssapi": activity_rows.kerberos_rows,
+    "pg_stat_ssl": activity_rows.encryption_rows,
     "pg_stat_statements": activity_rows.statement_rows,
+    **counter_rows.COUNTER_VIEWS,
 }
 """The tables whose rows need other nodes.  Tables in neither list are empty."""
 _LIVE_COLUMNS: Mapping[str, Mapping[str, Callable[[Shown, int], Datum]]] = {"pg_class": {"reltuples": relation_rows.estimated_rows}}

@@ -24,6 +24,7 @@ from dsdb.sql.execute.context.services import Services
 from dsdb.sql.execute.schema.table_changes.column_fill import ColumnFill
 from dsdb.sql.execute.schema.table_changes.index_correction import correct_index
 from dsdb.sql.execute.schema.table_changes.index_fill import load_index
+from dsdb.sql.execute.schema.table_changes.index_progress import index_progress
 from dsdb.sql.execute.schema.table_changes.rewrite import error_of_old_row
 from dsdb.sql.execute.schema.table_changes.stored_rows import positions_in, ranges_of, read_rows, read_span, sliced_rows
 from dsdb.sql.execute.schema.table_changes.work_parts import WorkParts
@@ -47,6 +48,10 @@ class TableWork:
 
     async def do(self, work: Work) -> None:
         """Do one piece of work.  Raises SqlErrors about the first row that is wrong, PortError."""
+        with index_progress(work, self._binder.database.name, self._table.table_id, self._parts, self._services.cluster.counters):
+            await self._do(work)
+
+    async def _do(self, work: Work) -> None:
         target, parts = self._target, self._parts
         match work.kind:
             case WorkKind.LOAD_INDEX:

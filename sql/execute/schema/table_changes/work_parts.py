@@ -42,6 +42,8 @@ class WorkParts(Protocol):
     """Whether all parts belong to the open transaction."""
     values: Sequence[Datum]
     """Values of now() and its relatives (`bind.scalars.binder.STATEMENT_VALUES`)."""
+    note: Callable[[int], None]
+    """Counts rows that were read, for SHOW JOBS."""
 
     async def run(self, part: Callable[[Transaction], Awaitable[T]]) -> T:
         """Call a function with a transaction that commits after it.  It may be called several times.  Raises what it raises, PortError."""
@@ -51,9 +53,6 @@ class WorkParts(Protocol):
 
     async def next_values(self, sequence: SequenceDescriptor, count: int) -> list[int]:
         """Take the next values of a sequence."""
-
-    def note(self, rows: int) -> None:
-        """Count rows that were read, for SHOW JOBS."""
 
 
 class BlockParts:
@@ -65,7 +64,7 @@ class BlockParts:
         self._execution = execution
         self.values = execution.parameters
         self.next_values = execution.next_values
-        self.note = execution.note_job_rows
+        self.note: Callable[[int], None] = execution.note_job_rows
 
     def reader(self) -> Transaction:
         """Return the transaction."""

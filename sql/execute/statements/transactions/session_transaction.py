@@ -43,6 +43,7 @@ from dsdb.sql.execute.connection.open_transaction import OpenTransaction, Transa
 from dsdb.sql.execute.connection.result import Notice, Parameter, Result
 from dsdb.sql.execute.connection.session_state import SessionState, is_plain_setting
 from dsdb.sql.execute.context.as_of import past_timestamp
+from dsdb.sql.execute.context.counts import report_committed
 from dsdb.sql.execute.context.exported_snapshots import import_snapshot
 from dsdb.sql.execute.context.port_failures import (
     RETRY_HINT,
@@ -191,6 +192,7 @@ class SessionTransactions:
         transaction, session.transaction = session.transaction, None
         if transaction is not None:
             transaction.end_imports(ImportEnd.FAILED, "rolled back")
+            session.added_rows.take()
             session.restore_settings(transaction.settings)
             with trio.CancelScope(shield=True):
                 await session.cursors.end_transaction(is_committed=False)
@@ -450,7 +452,7 @@ class SessionTransactions:
         self._services.commits.add((ts, session.login_user, session.pid, transaction.writers))
         own.finish()
         transaction.end_imports(ImportEnd.SUCCEEDED)
-        session.added_rows.report(self._services.growth)
+        report_committed(session, self._services)
         session.note_commit()
         return True
 
@@ -464,6 +466,7 @@ class SessionTransactions:
                 session.transaction = None
                 is_unknown = isinstance(error, UnknownOutcomeError | AmbiguousCommitError)
                 transaction.end_imports(ImportEnd.UNKNOWN if is_unknown else ImportEnd.FAILED, str(error))
+                session.added_rows.take()
                 session.restore_settings(transaction.settings)
                 # The error may have come before the commit began.  Then the locks and flushed writes are still held.
                 await transaction.txn.rollback()
@@ -518,7 +521,7 @@ class SessionTransactions:
             session.transaction = None
             temporary.finish()
             transaction.end_imports(ImportEnd.SUCCEEDED)
-            session.added_rows.report(services.growth)
+            report_committed(session, services)
             session.note_commit()
 
         # Wait for row locks now: behind a fence their holders could not commit.  Weaker levels have locked their rows already.
