@@ -50,10 +50,10 @@ n_live_tup | n_mod_since_analyze | analyze_count | last_analyze | last_autoanaly
 SELECT 1
 
 # A reset keeps the estimate of the rows.
-SELECT pg_stat_reset(); SELECT * FROM changes WHERE relname = 't';
+SELECT pg_stat_reset(), 1 AS one; SELECT * FROM changes WHERE relname = 't';
 ---
-pg_stat_reset
-
+pg_stat_reset | one
+ | 1
 SELECT 1
 relname | n_tup_ins | n_tup_upd | n_tup_del | n_live_tup | n_mod_since_analyze
 t | 0 | 0 | 0 | 2989 | 1
@@ -104,10 +104,10 @@ t_pkey | 3
 unused | 0
 SELECT 4
 
-SELECT pg_stat_reset(); BEGIN; SELECT 1; SELECT 2; COMMIT; BEGIN; ROLLBACK; PREPARE one AS SELECT 1; EXECUTE one;
+SELECT pg_stat_reset(), 1 AS one; BEGIN; SELECT 1; SELECT 2; COMMIT; BEGIN; ROLLBACK; PREPARE one AS SELECT 1; EXECUTE one;
 ---
-pg_stat_reset
-
+pg_stat_reset | one
+ | 1
 SELECT 1
 BEGIN
 ?column?

@@ -86,7 +86,8 @@ SELECT * FROM aclexplode('{nobody}'::text[]);
 SELECT pid FROM pg_stat_gssapi;
 ---
 pid
-SELECT 0
+100005
+SELECT 1
 
 SELECT aggkind, count(*) > 10 AS many FROM pg_aggregate a JOIN pg_proc p ON p.oid = a.aggfnoid GROUP BY 1;
 ---
