@@ -109,6 +109,7 @@ _BY_SQLSTATE: dict[str, type[DatabaseError]] = {
     "40P01": SerializationFailure,
     "40003": UnknownOutcome,
     "25P03": IdleTransactionEnded,
+    "25P04": OperationalError,
     "22": DataError,
     "23": IntegrityError,
     "0A": NotSupportedError,

@@ -1,7 +1,7 @@
 """All sessions of a node: accepts them, checks their timeouts, and ends them when the node stops.
 
     run      one task: checks running statements every `sweep_seconds`, for timeouts and to read their Cancels; without any it sleeps until
-             an open transaction exceeds its idle timeout
+             an idle session exceeds a timeout
     serve    one task per connection: greeting ▸ open ▸ connection.run
     drain    ends idle sessions at once with 57P01, the others after their statement or at the end of the grace period
 
@@ -93,7 +93,7 @@ class SessionServer:
         self._sessions: dict[Session, int] = {}
         self._by_pid: dict[int, Session] = {}
         self._running: dict[Session, None] = {}
-        # Sessions with an idle timeout whose open transaction waits for its next statement.
+        # Sessions that a timeout ends unless a statement comes.
         self._idle: dict[Session, None] = {}
         self._next_session_id = 1
         self._statements = 0
@@ -221,7 +221,11 @@ class SessionServer:
         self.latencies.append(seconds)
         self._statements += runs - 1
         self._running.pop(session, None)
-        if session.state.settings.idle_in_transaction_timeout_ms and session.idle_deadline < NEVER:
+        if session.state.settings.limits_pauses:
+            self._watch_idle(session)
+
+    def _watch_idle(self, session: Session) -> None:
+        if session.idle_deadline < NEVER:
             self._idle[session] = None
             self._wake_sweep()
 
@@ -312,6 +316,9 @@ class SessionServer:
             self._note_log_in(user, database, client, settings.get("application_name", ""), error.sqlstate)
             raise
         self._note_log_in(user, database, client, settings.get("application_name", ""), "ok")
+        self._watch_idle(session)
+        port, has_tls = client.ends[1][1] if client.ends else 0, "off" if client.encryption is None else "on"
+        session.state.own_constants = {"max_connections": str(self.limits.sessions_max), "port": str(port), "ssl": has_tls}
         if found is not None:
             session.times.database_id = found.database_id
             self.counters.of_database(found.database_id).sessions += 1

@@ -25,7 +25,7 @@ from dsdb.session.limits import SessionLimits
 from dsdb.session.log_ins import ANYBODY, Client, LogIns, Prove
 from dsdb.session.port import StatementPort
 from dsdb.session.session_times import SessionTimes
-from dsdb.session.slow_statements import SLOW_S, SlowStatements
+from dsdb.session.slow_statements import SLOW_S, STATEMENT_CHARS_MAX, SlowStatements
 from dsdb.session.statement_outcomes import StatementOutcomes
 from dsdb.session.statement_statistics import StatementStatistics
 from dsdb.sql.errors import (
@@ -39,6 +39,7 @@ from dsdb.sql.errors import (
     StatementTooComplexError,
     UnknownOutcomeError,
 )
+from dsdb.sql.errors.timeouts import IdleSessionError, TransactionTimeoutError
 from dsdb.sql.execute.connection.client_inputs import NO_INPUTS
 from dsdb.sql.execute.connection.result import Parameter
 from dsdb.sql.execute.connection.session_state import SessionState
@@ -127,6 +128,8 @@ class Session:
         # The statement's start and deadline in trio's time.
         self._began = 0.0
         self._deadline = NEVER
+        # The deadline of its transaction, and `ended_transactions` when that was set.
+        self._transaction_deadline, self._timed_transaction = NEVER, 0
         # The text of the running statement.
         self._text = ""
         self._has_failed = False
@@ -188,7 +191,9 @@ class Session:
 
     def sweep(self, now: float) -> None:
         """Stop the running statement after its timeout.  If it has run for a while, start to read the connection."""
-        if now >= self._deadline:
+        if now >= self._transaction_deadline:
+            self._end_long_transaction()
+        elif now >= self._deadline:
             self._deadline = NEVER
             self.interrupt(QueryCanceledError("canceling statement due to statement timeout"))
         elif now - self._began >= self._limits.watch_seconds:
@@ -196,18 +201,26 @@ class Session:
 
     @property
     def idle_deadline(self) -> float:
-        """Return the time at which the idle timeout of the open transaction ends, `NEVER` without one."""
-        timeout_ms = self.state.settings.idle_in_transaction_timeout_ms
-        if not timeout_ms or self.state.transaction is None or self.running_id:
+        """Return the time at which a timeout ends the session unless a statement comes, `NEVER` without one."""
+        settings, is_in_block = self.state.settings, self.state.transaction is not None
+        if self.running_id:
             return NEVER
-        return self._idle_since + timeout_ms / 1000
+        timeout_ms = settings.idle_in_transaction_timeout_ms if is_in_block else settings.idle_timeout_ms
+        return min(self._idle_since + timeout_ms / 1000 if timeout_ms else NEVER, self._transaction_deadline if is_in_block else NEVER)
 
     def end_idle(self) -> None:
-        """End the session with 25P03, because its open transaction exceeded the idle timeout."""
-        self.ending = IdleInTransactionError(
-            "terminating connection due to idle-in-transaction timeout", detail="The open transaction was rolled back."
-        )
-        self.interrupt(self.ending)
+        """End the session, because its `idle_deadline` has passed."""
+        if self.state.transaction is None:
+            self.end_with(IdleSessionError("terminating connection due to idle-session timeout"))
+        elif self.idle_deadline == self._transaction_deadline:
+            self._end_long_transaction()
+        else:
+            message = "terminating connection due to idle-in-transaction timeout"
+            self.end_with(IdleInTransactionError(message, detail="The open transaction was rolled back."))
+
+    def _end_long_transaction(self) -> None:
+        self._transaction_deadline = NEVER
+        self.end_with(TransactionTimeoutError("terminating connection due to transaction timeout"), at_once=True)
 
     def cancel_by_request(self, *, is_ended: bool) -> None:
         """Cancel the running statement, if any, or end the session, at another session's request."""
@@ -296,6 +309,15 @@ class Session:
     def _set_deadline(self, began: float, timeout_ms: int) -> None:
         timeout_ms = timeout_ms or self.state.settings.statement_timeout_ms
         self._deadline = began + timeout_ms / 1000 if timeout_ms else NEVER
+        self._time_transaction(began)
+
+    def _time_transaction(self, now: float) -> None:
+        """Start the time of a new transaction, or of one in which the timeout has just been set."""
+        state = self.state
+        if not (timeout_ms := state.settings.transaction_timeout_ms):
+            self._transaction_deadline = NEVER
+        elif self._transaction_deadline == NEVER or state.transaction is None or state.ended_transactions != self._timed_transaction:
+            self._transaction_deadline, self._timed_transaction = now + timeout_ms / 1000, state.ended_transactions
 
     def count_next_runs(self, runs: int) -> None:
         """Record that the statement has also run for so many further lists of parameters."""
@@ -307,6 +329,8 @@ class Session:
         self.running_id, state.statement_txn, state.inputs, state.query_text = 0, None, NO_INPUTS, None
         now = self._idle_since = self._now()
         self.times.active_s += now - self._began
+        if state.transaction is not None:
+            self._time_transaction(now)
         if is_recorded:
             user, database, text, seconds = state.login_user, state.database, self._text, now - self._began
             running.statement_statistics.record(
@@ -320,6 +344,9 @@ class Session:
                 parameters=self.parameters,
             )
             running.outcomes.record(seconds, self._runs)
+            if seconds >= state.settings.logged_from_s:
+                shown = without_passwords(text[:STATEMENT_CHARS_MAX])
+                _LOG.info("process %d of %r in %r: duration: %.3f ms  statement: %r", state.pid, user, database, seconds * 1000, shown)
             if seconds > SLOW_S:
                 running.slow_statements.record(user=user, database=database, text=text, parameters=self.parameters, seconds=seconds)
         self._text, self.parameters = "", ()

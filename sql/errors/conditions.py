@@ -46,7 +46,7 @@ _CONDITIONS = """
         25008:held_cursor_requires_same_isolation_level 25003:inappropriate_access_mode_for_branch_transaction
         25004:inappropriate_isolation_level_for_branch_transaction 25005:no_active_sql_transaction_for_branch_transaction
         25006:read_only_sql_transaction 25007:schema_and_data_statement_mixing_not_supported 25P01:no_active_sql_transaction
-        25P02:in_failed_sql_transaction 25P03:idle_in_transaction_session_timeout
+        25P02:in_failed_sql_transaction 25P03:idle_in_transaction_session_timeout 25P04:transaction_timeout
     26000:invalid_sql_statement_name
     27000:triggered_data_change_violation
     28000:invalid_authorization_specification 28P01:invalid_password

@@ -1,6 +1,9 @@
 """The encodings of texts that PostgreSQL has, and the decoding of what clients send."""
 
-from dsdb.sql.errors import CharacterError
+from typing import NamedTuple
+
+from dsdb.sql.errors import CharacterError, FeatureNotSupportedError
+from dsdb.sql.errors.values import UntranslatableCharacterError
 
 ENCODINGS = {
     **dict.fromkeys(("utf8", "unicode", "sqlascii"), "utf-8"),
@@ -23,6 +26,52 @@ ENCODINGS = {
 def python_encoding(name: str) -> str | None:
     """Return Python's name of an encoding, or None if PostgreSQL has none of this name."""
     return ENCODINGS.get("".join(filter(str.isalnum, name.lower())))
+
+
+_SINGLE_BYTE = (
+    *[f"LATIN{number}" for number in range(1, 11)],
+    *[f"ISO_8859_{part}" for part in range(5, 9)],
+    *[f"WIN{page}" for page in (866, 874, *range(1250, 1259))],
+    *("KOI8R", "KOI8U"),
+)
+_CLIENT_NAMES = {python_encoding(name): name for name in ("UTF8", *_SINGLE_BYTE)}
+"""The encodings that clients may use, by Python's names."""
+
+
+def client_encoding(text: str) -> str | None:
+    """Return the usual name of an encoding, None if there is none.  Raises FeatureNotSupportedError if clients cannot use it."""
+    if "".join(filter(str.isalnum, text.lower())) == "sqlascii":
+        return "SQL_ASCII"  # the client takes the bytes as they are
+    codec = python_encoding(text)
+    if codec is not None and codec not in _CLIENT_NAMES:
+        hint = "dsdb has UTF8, and the encodings with one byte for each character."
+        raise FeatureNotSupportedError(f'parameter "client_encoding" does not support the value "{text}"', hint=hint)
+    return _CLIENT_NAMES.get(codec)
+
+
+class ClientEncoding(NamedTuple):
+    """An encoding with one byte for each character, by PostgreSQL's name and by Python's."""
+
+    name: str
+    codec: str
+
+    def to_utf8(self, data: bytes) -> bytes:
+        """Convert a client's text.  A byte that the encoding lacks stays, so that decoding the result fails."""
+        return data if data.isascii() else data.decode(self.codec, "surrogateescape").encode(errors="surrogateescape")
+
+    def from_utf8(self, data: bytes) -> bytes:
+        """Convert a value for the client.  Raises UntranslatableCharacterError."""
+        try:
+            return data if data.isascii() else data.decode().encode(self.codec)
+        except UnicodeEncodeError as error:
+            shown = " ".join([f"0x{byte:02x}" for byte in error.object[error.start].encode()])
+            message = f'character with byte sequence {shown} in encoding "UTF8" has no equivalent in encoding "{self.name}"'
+            raise UntranslatableCharacterError(message) from None
+
+
+def converting_encoding(name: str) -> ClientEncoding | None:
+    """Return the encoding for a result of `client_encoding`; None if its texts need no conversion."""
+    return ClientEncoding(name, python_encoding(name) or "") if name in _SINGLE_BYTE else None
 
 
 def decode_value(data: bytes) -> str:

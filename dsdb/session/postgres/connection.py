@@ -49,9 +49,9 @@ from dsdb.protocol.postgres.messages import (
     notice_response,
     notification_response,
     parameter_description,
-    parameter_status,
 )
 from dsdb.protocol.postgres.states import ServerSide
+from dsdb.protocol.postgres.transcoding import for_client, from_client
 from dsdb.session.connection import ClientConnection, ClientGoneError
 from dsdb.session.limits import SessionLimits
 from dsdb.session.link import send_last
@@ -68,6 +68,7 @@ from dsdb.session.postgres.portals import (
     value_formats,
 )
 from dsdb.session.postgres.prepared import Prepared, PreparedStatements
+from dsdb.session.postgres.reported_settings import reported_settings
 from dsdb.session.session import Session
 from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.errors import (
@@ -94,15 +95,6 @@ from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, are_heavy, r
 from dsdb.sql.text.scanner import masked
 from dsdb.sql.types.sql_type import UNKNOWN
 
-REPORTED = {
-    name.lower(): name
-    for name in (
-        *("server_version", "server_encoding", "client_encoding", "application_name", "DateStyle", "IntervalStyle", "TimeZone"),
-        *("standard_conforming_strings", "default_transaction_read_only", "integer_datetimes", "is_superuser", "in_hot_standby"),
-        "session_authorization",
-    )
-}
-"""Settings whose values clients are told, with PostgreSQL's spelling."""
 _QUERY, _EXTENDED, _SYNC = 1, 2, 3
 """Numbers of running statements: of a Query, of an Execute, and the COMMIT of a Sync."""
 _ENDING_VERBS = (Verb.COMMIT, Verb.ROLLBACK, Verb.ROLLBACK_TO)
@@ -152,7 +144,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
 
     def all_settings(self) -> bytes:
         """Encode the settings that a client is told when it connects."""
-        return b"".join([parameter_status(spelled, self._state.settings[name]) for name, spelled in REPORTED.items()])
+        return reported_settings(self._state.settings)
 
     def begin(self, greeting: bytes, data: bytes) -> None:
         """Queue the answer to the Startup, and take the bytes that followed it."""
@@ -247,9 +239,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                 await self._close_portal(name)
             self._portals.clear()
         if self._state.settings is not self._told:
-            for name, spelled in REPORTED.items():
-                if self._state.settings[name] != self._told[name]:
-                    self.queue(parameter_status(spelled, self._state.settings[name]))
+            self.queue(reported_settings(self._state.settings, self._told))
             self._told = self._state.settings
         if self._listener.channels:
             await self._queue_due_notifications()
@@ -351,7 +341,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             if is_described:
                 self.queue(NO_DATA)
             return result.tag
-        form = row_form(result.columns, binary, self._state.settings.formats)
+        form = row_form(result.columns, binary, self._state.settings.formats, self._state.settings.encoding)
         if is_described:
             self.queue(form.description)
         if rows is None or len(rows) > PART_ROWS:
@@ -547,7 +537,9 @@ class PostgresConnection(ClientConnection[ClientMessage]):
     # Reading and sending.
 
     def queue(self, data: bytes) -> None:
-        """Queue encoded messages."""
+        """Queue encoded messages.  Their texts are UTF-8, except in rows."""
+        if (encoding := self._state.settings.encoding) is not None:
+            data = for_client(data, encoding)
         self._outbox.append(data)
         self._outbox_bytes += len(data)
 
@@ -596,4 +588,6 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         self._inbox_bytes += max(len(data) - self._reader.bytes_to_drop, 0)
         self._has_run = False
         messages = self._reader.receive(data)
+        if (encoding := self._state.settings.encoding) is not None:
+            messages = [from_client(kind, fields, encoding) for kind, fields in messages]
         self._inbox += list(starmap(decode_message, joined_rows(messages) if self.is_reading_input else messages))

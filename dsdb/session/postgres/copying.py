@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Sequence
 from functools import partial
 from typing import Protocol
 
+import msgspec
 import pyarrow as pa
 
 from dsdb.protocol.postgres.binary_rows import HEADER, TRAILER, BinaryRowReader
@@ -19,7 +20,7 @@ from dsdb.session.limits import SessionLimits
 from dsdb.session.postgres.portals import OpenRows
 from dsdb.session.session import Session
 from dsdb.sql.catalog.object_ids import descriptor_id
-from dsdb.sql.errors import QueryCanceledError, SqlSyntaxError
+from dsdb.sql.errors import FeatureNotSupportedError, QueryCanceledError, SqlSyntaxError
 from dsdb.sql.execute.connection.client_inputs import inputs_of
 from dsdb.sql.execute.connection.result import Parameter, Result
 from dsdb.sql.parse.parser import ParsedStatement
@@ -71,9 +72,13 @@ class CopyServer:
 
     async def run(self, command: CopyCommand, *, is_last: bool) -> str:
         """Run a COPY, and return its tag.  is_last: no other statement of the same transaction follows.  Raises SqlError."""
+        session = self._connection.session
+        if (encoding := session.state.settings.encoding) is not None and not command.format.names_encoding:
+            if command.format.is_binary and command.is_from:
+                raise FeatureNotSupportedError("the texts of a binary COPY are UTF-8", hint="Set client_encoding to UTF8.")
+            command = msgspec.structs.replace(command, format=msgspec.structs.replace(command.format, encoding=encoding.codec))
         if command.is_from:
             return await self._copy_from(command, is_last)
-        session = self._connection.session
         with session.counters.showing(Progress(Command.COPY_TO, session.state.database)) as progress:
             return await self._copy_to(command, is_last, progress)
 
@@ -99,7 +104,7 @@ class CopyServer:
                 found = await session.executor.prepare_in_thread(f"SELECT {names} FROM {command.table}")
         is_binary = command.format.is_binary
         result = await connection.run_statement(found[0], (), is_last=is_last)
-        rows = OpenRows(result, session.state.settings, (is_binary,))
+        rows = OpenRows(result, session.state.settings, (is_binary,), is_utf8=not is_binary)
         try:
             if not result.has_rows:
                 raise SqlSyntaxError("COPY ... TO takes a query that gives rows")

@@ -5,12 +5,14 @@ can describe and read a cursor as a portal.
 """
 
 from collections.abc import AsyncIterator, Callable, Sequence
+from functools import partial
 from typing import Any, NamedTuple
 
 import msgspec
 import pyarrow as pa
 
 from dsdb.protocol.postgres.messages import COLUMNS_MAX, NO_DATA, Bind, data_rows, row_description
+from dsdb.protocol.postgres.transcoding import converting_encoder, decode_binary
 from dsdb.protocol.postgres.values import check_binary_type, decode_parameter, describe_column, encoder
 from dsdb.session.postgres.prepared import Prepared
 from dsdb.sql.errors import ProgramLimitError, ProtocolViolationError
@@ -25,6 +27,7 @@ from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.text.plurals import counted
+from dsdb.sql.types.encodings import ClientEncoding
 from dsdb.sql.types.sql_type import UNKNOWN
 from dsdb.sql.types.styles.formats import Formats
 
@@ -45,12 +48,12 @@ class RowForm(NamedTuple):
 _FORMS_MAX = 1_024
 # The columns are identified by their tuple, because cached plans return the same one each time, and hashing it costs more than making the
 # form.  The entry keeps the tuple alive, so that no other tuple gets its id.
-_forms: dict[tuple[int, tuple[bool, ...], Formats], tuple[Sequence[ResultColumn], RowForm]] = {}
+_forms: dict[tuple[int, tuple[bool, ...], Formats, ClientEncoding | None], tuple[Sequence[ResultColumn], RowForm]] = {}
 
 
-def row_form(columns: Sequence[ResultColumn], binary: tuple[bool, ...], formats: Formats) -> RowForm:
+def row_form(columns: Sequence[ResultColumn], binary: tuple[bool, ...], formats: Formats, encoding: ClientEncoding | None) -> RowForm:
     """Return the form of a result's rows.  binary: as `is_binary` reads it.  Raises ProgramLimitError, FeatureNotSupportedError."""
-    key = (id(columns), binary, formats)
+    key = (id(columns), binary, formats, encoding)
     cached = _forms.get(key)
     if cached is not None and cached[0] is columns:
         return cached[1]
@@ -58,6 +61,11 @@ def row_form(columns: Sequence[ResultColumn], binary: tuple[bool, ...], formats:
         _forms.clear()
     are_binary = [is_binary(binary, at, len(columns)) for at in range(len(columns))]
     encoders = [encoder(column.type, formats, is_binary=is_so) for column, is_so in zip(columns, are_binary)]
+    if encoding is not None:
+        encoders = [
+            converting_encoder(encode, column.type, encoding, is_binary=is_so)
+            for encode, column, is_so in zip(encoders, columns, are_binary)
+        ]
     form = RowForm(describe_rows(columns, binary), tuple(encoders))
     _forms[key] = (columns, form)
     return form
@@ -66,12 +74,13 @@ def row_form(columns: Sequence[ResultColumn], binary: tuple[bool, ...], formats:
 class OpenRows:
     """The rows of a result, encoded for the client."""
 
-    def __init__(self, result: Result, settings: Settings, binary: tuple[bool, ...]) -> None:
-        """binary: whether the columns are binary, as `is_binary` reads it.  Raises SqlError."""
+    def __init__(self, result: Result, settings: Settings, binary: tuple[bool, ...], *, is_utf8: bool = False) -> None:
+        """binary: whether the columns are binary, as `is_binary` reads it; is_utf8: whatever the client's encoding is.  Raises SqlError."""
         self.columns = result.columns
         self._tag = result.tag
         self._has_count = result.batches is None
-        self._encoders = row_form(self.columns, binary, settings.formats).encoders if self.columns else ()
+        encoding = None if is_utf8 else settings.encoding
+        self._encoders = row_form(self.columns, binary, settings.formats, encoding).encoders if self.columns else ()
         self._rows: list[Row] = result.rows or []
         self._at = 0
         self.part_rows = PART_ROWS
@@ -169,7 +178,7 @@ def bound_parameters(message: Bind, prepared: Prepared, settings: Settings) -> t
             f'bind message supplies {len(message.values)} parameters, but prepared statement "{message.statement}" requires '
             f"{prepared.parameters}"
         )
-    formats, found, arrays = settings.formats, [], []
+    formats, encoding, found, arrays = settings.formats, settings.encoding, [], []
     for at, (data, type_, binary) in enumerate(zip(message.values, prepared.types, value_formats(message))):
         if binary and type_ == UNKNOWN and prepared.described is not None:
             type_ = prepared.described.types[at]
@@ -177,6 +186,10 @@ def bound_parameters(message: Bind, prepared: Prepared, settings: Settings) -> t
                 check_binary_type(prepared.type_ids[at], type_, number=at + 1)
         if data is not None and len(data) > BYTES_MAX and type_.is_array:
             arrays.append(hold_items(min(len(data) // 4, int.from_bytes(data[12:16])) if binary else data.count(b",")))
-        value = None if data is None else decode_parameter(data, type_, formats, is_binary=binary, number=at + 1)
+        if data is None or encoding is None:
+            value = None if data is None else decode_parameter(data, type_, formats, is_binary=binary, number=at + 1)
+        else:
+            decode = partial(decode_parameter, type_=type_, formats=formats, is_binary=binary, number=at + 1)
+            value = decode_binary(data, type_, encoding, decode) if binary else decode(encoding.to_utf8(data))
         found.append(Parameter(type_, value))
     return tuple(found)

@@ -41,7 +41,8 @@ enter_formats, leave_formats = _formats.set, _formats.reset
 
 def formats_of(settings: Mapping[str, str]) -> Formats:
     """Return the formats of a session's settings."""
-    return Formats(*[settings[name] for name in FORMAT_SETTINGS])
+    found = Formats(*[settings[name] for name in FORMAT_SETTINGS])
+    return found._replace(float_digits=DEFAULT_FORMATS.float_digits) if int(found.float_digits) > 0 else found
 
 
 @contextmanager
@@ -138,7 +139,7 @@ def cast_in_formats(node: Scalar, target: SqlType, cast: Callable[[Scalar, SqlTy
 
 def formatted_call(name: str, node: Scalar, result: SqlType) -> Scalar:
     """Make a call of a function of `define_formatted`."""
-    arguments = [node, constant("|".join(_formats.get()), TEXT)]
+    arguments = [node, constant("|".join(_formats.get()).removesuffix(f"|{DEFAULT_FORMATS.float_digits}"), TEXT)]
     return call_by_key(f"{name}(each,text)", arguments, result, nullable=nullable_of(node))
 
 

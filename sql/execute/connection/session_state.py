@@ -19,7 +19,7 @@ from dsdb.sql.execute.connection.listeners import Listener
 from dsdb.sql.execute.connection.memory_limits import check_within
 from dsdb.sql.execute.connection.open_cursors import OpenCursors
 from dsdb.sql.execute.connection.open_transaction import OpenTransaction
-from dsdb.sql.execute.connection.setting_kinds import DEFAULT_SETTINGS, OWN_SETTING, SETTINGS, SEVERITIES, Setting
+from dsdb.sql.execute.connection.setting_kinds import CONSTANTS, DEFAULT_SETTINGS, OWN_SETTING, SETTINGS, SEVERITIES, Setting
 from dsdb.sql.execute.connection.setting_values import RoleIds, Settings
 from dsdb.sql.execute.connection.trigger_queue import Constraint
 from dsdb.sql.execute.locks.session_locks import SessionLocks
@@ -55,6 +55,8 @@ class SessionState:
     """The client's address, without its port; empty if unknown."""
     ends: tuple[tuple[str, int], ...] = ()
     """IP address and port of the client, and those that it connected to; empty without a TCP connection of its own."""
+    own_constants: Mapping[str, str] = {}
+    """The values of CONSTANTS that depend on the node or the connection."""
     is_of_owner = False
     """Whether the client is the process that embeds the node."""
     portal_rows_max = 0
@@ -240,6 +242,9 @@ class SessionState:
     def setting(self, name: str, *, has_unit: bool = True) -> str:
         """Return a setting as SHOW prints it, or else as it is stored.  Raises UndefinedObjectError."""
         key = name.lower()
+        if key in CONSTANTS:
+            value = self.own_constants.get(key, CONSTANTS[key].default)
+            return CONSTANTS[key].shown(value) if has_unit else value
         if key not in self.settings:
             raise _unknown(name)
         if key == "transaction_read_only":
@@ -255,7 +260,7 @@ class SessionState:
 
     def shown_settings(self) -> list[tuple[str, str]]:
         """Return all settings as SHOW ALL prints them."""
-        return [(name, self.setting(name)) for name in sorted(self.settings)]
+        return [(name, self.setting(name)) for name in sorted({*self.settings, *CONSTANTS})]
 
     def change_setting(self, name: str, value: str | None, *, is_local: bool = False) -> None:
         """Change a setting; None resets it.  is_local: until the end of the transaction.
@@ -266,6 +271,8 @@ class SessionState:
         if key in IDENTITY_SETTINGS:
             raise UnchangeableSettingError(f'parameter "{key}" cannot be changed like this', hint="Use SET ROLE.")
         checked = self.defaults.get(key, "") if value is None else kind.checked(key, value)
+        if key in CONSTANTS:
+            return
         if key == "datestyle" and value is not None:
             checked = read_date_style(value, self.settings[key], self.defaults[key])
         if key in self.memory_limits:

@@ -11,7 +11,7 @@ Not here: a session's values (`session_state`), and the rights to change `role` 
 import math
 import re
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 
 import msgspec
@@ -19,9 +19,10 @@ import msgspec
 from dsdb.sql.catalog.cluster_settings import ISOLATION_MODES
 from dsdb.sql.catalog.search_path import parse_search_path
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError
+from dsdb.sql.execute.connection.setting_constants import HINTS, OF_SERVER, OF_SESSIONS
 from dsdb.sql.parse.session.transactions import LEVELS
 from dsdb.sql.text.names import name_parts, quoted_name
-from dsdb.sql.types.encodings import ENCODINGS
+from dsdb.sql.types.encodings import client_encoding
 from dsdb.sql.types.search.configurations import built_in_configuration
 from dsdb.sql.types.styles.formats import INTERVAL_STYLES, read_date_style
 from dsdb.sql.types.times.calendar import SECOND_MICROSECONDS
@@ -37,9 +38,8 @@ _MILLISECONDS = {"d": 86_400_000, "h": 3_600_000, "min": 60_000, "s": 1_000, "ms
 _KILOBYTES = {"TB": 1 << 30, "GB": 1 << 20, "MB": 1 << 10, "kB": 1, "B": 1 / 1024}
 _UNITS: Mapping[str | None, Mapping[str, float]] = {
     None: {},
-    "ms": _MILLISECONDS,
-    "kB": _KILOBYTES,
-    "8kB": {name: size / 8 for name, size in _KILOBYTES.items()},
+    **{unit: {name: size / _MILLISECONDS[unit] for name, size in _MILLISECONDS.items()} for unit in ("ms", "s", "min")},
+    **{unit: {name: size / own for name, size in _KILOBYTES.items()} for unit, own in (*_KILOBYTES.items(), ("8kB", 8))},
 }
 """For the unit of a setting: the units that a value may have, the largest first, with their sizes."""
 
@@ -125,10 +125,11 @@ def _switch(text: str) -> str | None:
     return "off" if word in ("0", "of", "off") or (word and any(whole.startswith(word) for whole in ("false", "no"))) else None
 
 
-def _encoding(text: str) -> str | None:
-    """Read the name of an encoding, of which only letters and digits count.  With SQL_ASCII the client takes the bytes as they are."""
-    word = "".join(filter(str.isalnum, text.lower()))
-    return {"utf8": "UTF8", "unicode": "UTF8", "sqlascii": "SQL_ASCII"}.get(word, word if word in ENCODINGS else None)
+def _language(text: str) -> str | None:
+    """Read the locale of messages, which are English."""
+    if not re.fullmatch(r"(C|POSIX|en(_\w+)?|English_.*|)(\..*)?", text):
+        raise FeatureNotSupportedError(f'parameter "lc_messages" does not support the value "{text}"', hint="Messages are English.")
+    return text
 
 
 def _extra_checks(text: str) -> str | None:
@@ -166,6 +167,23 @@ def _only(value: str, description: str, type_: str = "string", words: tuple[str,
     return Setting(value, description, type_, words=words, read=str.upper if value.isupper() else str.lower, allowed=(value,))
 
 
+def _listed(text: str, description: str) -> Iterator[tuple[str, Setting]]:
+    """Read settings as `setting_constants` writes them."""
+    for word in text.split():
+        (name, type_, *unit), (value, _, more) = word.partition("=")[0].split(":"), word.partition("=")[2].partition("/")
+        found = Setting(value, description, type_, unit[0] if unit else None, least=-1, words=(value,) * (type_ == "enum"))
+        if type_ in ("integer", "real") and more:
+            least, most = map(int if type_ == "integer" else float, more.split(","))
+            found = msgspec.structs.replace(found, least=least, most=most)
+        yield name, msgspec.structs.replace(found, words=tuple(more.split(","))) if type_ == "enum" and more else found
+
+
+def _constants(groups: Mapping[str, str], *, is_fixed: bool) -> Iterator[tuple[str, Setting]]:
+    for description, text in groups.items():
+        for name, found in _listed(text, description):
+            yield name, msgspec.structs.replace(found, allowed=(found.default,), is_fixed=is_fixed)
+
+
 def _fixed_number(value: int, description: str) -> Setting:
     return Setting(str(value), description, "integer", least=value, most=value, is_fixed=True)
 
@@ -173,14 +191,19 @@ def _fixed_number(value: int, description: str) -> Setting:
 _bool = partial(Setting, type="bool")
 _timeout = partial(Setting, "0", type="integer", unit="ms")
 _memory = partial(Setting, "0", type="integer", unit="kB", most=sys.maxsize >> 10)
-_tuning = partial(Setting, description="Without effect: dsdb has no such parameter.")
+_WITHOUT_EFFECT = "Without effect: dsdb has no such parameter."
+_tuning = partial(Setting, description=_WITHOUT_EFFECT)
 _count = partial(_tuning, type="integer")
 _cost = partial(_tuning, type="real", most=sys.float_info.max)
 _ALWAYS_ITERATES = "Without effect: a vector index is always searched until enough rows qualify."
 _WAYS = """async_append bitmapscan gathermerge hashagg hashjoin incremental_sort indexonlyscan material memoize mergejoin nestloop
     parallel_append parallel_hash partition_pruning seqscan sort tidscan"""
 
+CONSTANTS: Mapping[str, Setting] = dict([*_constants(OF_SERVER, is_fixed=True), *_constants(OF_SESSIONS, is_fixed=False)])
+"""The settings that sessions do not store, because each change of a setting copies the others."""
 SETTINGS: Mapping[str, Setting] = {
+    **CONSTANTS,
+    **dict(_listed(HINTS, _WITHOUT_EFFECT)),
     "application_name": Setting("", "Free text: what the client calls itself."),
     "array_nulls": _only("on", "NULL in the text of an array is no value.", "bool"),
     "bytea_output": Setting("hex", "How BYTEA is written as text: hex or escape.", "enum", words=("escape", "hex")),
@@ -188,7 +211,7 @@ SETTINGS: Mapping[str, Setting] = {
     "check_immutability": _bool(
         "on", "off: new indexes and generated columns may depend on the time zone, and are computed in UTC. For dumps."
     ),
-    "client_encoding": Setting("UTF8", "Encoding of text between client and node.", read=_encoding, allowed=("UTF8", "SQL_ASCII")),
+    "client_encoding": Setting("UTF8", "Encoding of text between client and node.", read=client_encoding),
     "client_min_messages": Setting("notice", "Least severity of messages to the client.", "enum", words=SEVERITIES),
     "datestyle": Setting("ISO, MDY", "How dates are written and read.", read=read_date_style),
     "default_table_access_method": _only("heap", "How tables are stored."),
@@ -205,14 +228,14 @@ SETTINGS: Mapping[str, Setting] = {
     "escape_string_warning": _bool("on", "Without effect: a backslash in '…' is a backslash."),
     "executor": Setting("auto", "rows or engine: use this executor wherever possible.", "enum", words=("auto", "rows", "engine")),
     "extra_float_digits": Setting(
-        "1", "Floats are written with as many digits as reading them back needs.", "integer", least=-15, most=3, allowed=("1", "2", "3")
+        "1", "Above 0 floats are written exactly, else with 15 or 6 digits plus this.", "integer", least=-15, most=3
     ),
     "hnsw.ef_search": Setting("40", "Higher values miss fewer of the nearest rows, and take longer.", "integer", least=1, most=1_000),
     "hnsw.iterative_scan": Setting("off", _ALWAYS_ITERATES, "enum", words=("off", "relaxed_order", "strict_order")),
     "hnsw.max_scan_tuples": Setting("20000", _ALWAYS_ITERATES, "integer", least=1),
     "hnsw.scan_mem_multiplier": Setting("1", _ALWAYS_ITERATES, "real", least=1, most=1_000),
     "idle_in_transaction_session_timeout": _timeout("Milliseconds that an open transaction may wait for its next statement; 0: for ever."),
-    "idle_session_timeout": _timeout("Always 0: idle sessions stay.", allowed=("0",)),
+    "idle_session_timeout": _timeout("Milliseconds that a session may wait outside a transaction before it ends; 0: for ever."),
     "in_hot_standby": _bool("off", "Every node takes writes.", is_fixed=True),
     "integer_datetimes": _bool("on", "Times are whole microseconds.", is_fixed=True),
     "intervalstyle": Setting("postgres", "How intervals are written.", "enum", words=INTERVAL_STYLES),
@@ -226,10 +249,17 @@ SETTINGS: Mapping[str, Setting] = {
     "jit": _bool("off", "Without effect, because queries are not compiled."),
     "lc_collate": Setting("C", "Order of text.", is_fixed=True),
     "lc_ctype": Setting("C.UTF-8", "Letters of text.", is_fixed=True),
+    "lc_messages": Setting("C", "Language of messages: always English.", read=_language),
     "lc_monetary": _only("C", "How to_char writes currencies."),
     "lc_numeric": _only("C", "How to_char writes numbers."),
     "lc_time": _only("C", "How to_char writes months and days."),
     "lock_timeout": _timeout("Milliseconds that a statement may wait for a lock; 0: no limit."),
+    "log_min_duration_statement": Setting(
+        "-1", "The node logs statements that take so many milliseconds; -1: none. For superusers.", "integer", "ms", least=-1
+    ),
+    "log_statement": Setting(
+        "none", "all: the node logs each statement. For superusers.", "enum", words=("none", "ddl", "mod", "all"), allowed=("none", "all")
+    ),
     "max_identifier_length": _fixed_number(63, "Length of the names that tools should use."),
     "max_index_keys": _fixed_number(32, "Columns of an index that tools should use."),
     "password_encryption": _only("scram-sha-256", "How passwords of roles are stored.", "enum", ("md5", "scram-sha-256")),
@@ -268,7 +298,7 @@ SETTINGS: Mapping[str, Setting] = {
     "transaction_deferrable": _bool("off", "Without effect, because reads never wait for writes."),
     "transaction_isolation": Setting("serializable", "The level that the open transaction has asked for.", "enum", words=LEVELS),
     "transaction_read_only": _bool("off", "Whether the open transaction is READ ONLY."),
-    "transaction_timeout": _timeout("Always 0: transactions have no limit of their own.", allowed=("0",)),
+    "transaction_timeout": _timeout("Milliseconds that a transaction may take before its session ends; 0: no limit."),
     "xmloption": Setting("content", "Without effect, because there is no type xml.", "enum", words=("content", "document")),
     "cpu_index_tuple_cost": _cost("0.005"),
     "cpu_operator_cost": _cost("0.0025"),
@@ -299,7 +329,7 @@ SETTINGS: Mapping[str, Setting] = {
 }
 """By name in lower case.  Other names with a dot are the users' own, and take any text."""
 OWN_SETTING = Setting("", "")
-DEFAULT_SETTINGS = {name: setting.default for name, setting in SETTINGS.items()} | {"default_transaction_isolation": ""}
+DEFAULT_SETTINGS = {name: kind.default for name, kind in SETTINGS.items() if name not in CONSTANTS} | {"default_transaction_isolation": ""}
 """The level is empty until somebody sets one, because its default depends on isolation_mode."""
 SPELLINGS = {name.lower(): name for name in ("DateStyle", "IntervalStyle", "TimeZone")}
 """The names that PostgreSQL writes with capitals."""

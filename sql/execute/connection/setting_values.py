@@ -1,5 +1,6 @@
 """The values of a session's settings, with and without those of SET LOCAL."""
 
+import math
 from collections.abc import Mapping
 from functools import cached_property
 from typing import NamedTuple
@@ -8,9 +9,11 @@ from dsdb.sql.bind.scalars.session_formats import formats_of
 from dsdb.sql.execute.connection.setting_kinds import SETTINGS
 from dsdb.sql.ports.transactions import Isolation
 from dsdb.sql.resources.memory_budget import Holding
+from dsdb.sql.types.encodings import ClientEncoding, converting_encoding
 from dsdb.sql.types.styles.formats import FORMAT_SETTINGS, Formats
 
 REPLICATION_ROLE = "session_replication_role"
+SUPERUSER_SETTINGS = frozenset({REPLICATION_ROLE, "log_min_duration_statement", "log_statement"})
 
 
 class RoleIds(NamedTuple):
@@ -103,6 +106,32 @@ class Settings(dict[str, str]):
     def idle_in_transaction_timeout_ms(self) -> int:
         """Time limit between two statements of a transaction, 0 for none.  The session enforces it."""
         return int(self["idle_in_transaction_session_timeout"])
+
+    @cached_property
+    def idle_timeout_ms(self) -> int:
+        """Time limit between two transactions, 0 for none.  The session enforces it."""
+        return int(self["idle_session_timeout"])
+
+    @cached_property
+    def transaction_timeout_ms(self) -> int:
+        """Time limit of a transaction, 0 for none.  The session enforces it."""
+        return int(self["transaction_timeout"])
+
+    @cached_property
+    def limits_pauses(self) -> bool:
+        """Whether some time limit may end the session between two statements."""
+        return bool(self.idle_in_transaction_timeout_ms or self.idle_timeout_ms or self.transaction_timeout_ms)
+
+    @cached_property
+    def logged_from_s(self) -> float:
+        """The time from which a statement is written to the node's log."""
+        least_ms = 0 if self["log_statement"] == "all" else int(self["log_min_duration_statement"])
+        return math.inf if least_ms < 0 else least_ms / 1000
+
+    @cached_property
+    def encoding(self) -> ClientEncoding | None:
+        """The encoding of the client's texts; None if they need no conversion."""
+        return converting_encoding(self["client_encoding"])
 
     @cached_property
     def memory_bytes(self) -> tuple[int, int]:

@@ -13,15 +13,23 @@ from collections.abc import Mapping
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.rights import acting_role, role_ids
 from dsdb.sql.catalog.roles import RoleDescriptor
-from dsdb.sql.errors import ActiveTransactionError, InsufficientPrivilegeError, InvalidParameterError, NoActiveTransactionError, SqlError
+from dsdb.sql.errors import (
+    ActiveTransactionError,
+    FeatureNotSupportedError,
+    InsufficientPrivilegeError,
+    InvalidParameterError,
+    NoActiveTransactionError,
+    SqlError,
+)
 from dsdb.sql.execute.connection.memory_limits import memory_limits
 from dsdb.sql.execute.connection.result import Notice, Result
 from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.connection.setting_kinds import OWN_SETTING, SETTINGS
-from dsdb.sql.execute.connection.setting_values import REPLICATION_ROLE, RoleIds
+from dsdb.sql.execute.connection.setting_values import SUPERUSER_SETTINGS, RoleIds
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.parse.session.settings import SetStatement
 from dsdb.sql.ports.transactions import DeadlineExceededError
+from dsdb.sql.types.encodings import converting_encoding
 
 _LOG = logging.getLogger(__name__)
 _LOCAL_OUTSIDE = Notice("SET LOCAL can only be used in transaction blocks", NoActiveTransactionError.sqlstate, "WARNING")
@@ -92,13 +100,15 @@ def change_setting(execution: Execution, name: str, value: str | None, *, is_loc
         check_may_set(key, acting_role(catalog, session.current_user))
         if key == "isolation_mode" and is_local:
             _check_mode_open(session, session.defaults[key] if value is None else SETTINGS[key].checked(key, value))
+        if key == "client_encoding" and value and not session.is_postgres_client and converting_encoding(SETTINGS[key].checked(key, value)):
+            raise FeatureNotSupportedError(f'parameter "{key}" does not support the value "{value}"', hint="dsdb's protocol uses UTF8.")
         session.change_setting(name, value, is_local=is_local)
 
 
 def check_may_set(name: str, role: RoleDescriptor) -> None:
     """Check that a role may give a setting a value, also for later sessions or for a function.  Raises InsufficientPrivilegeError."""
-    if name.lower() == REPLICATION_ROLE and not role.is_superuser:
-        raise InsufficientPrivilegeError(f'permission denied to set parameter "{REPLICATION_ROLE}"', hint="It takes a superuser.")
+    if name.lower() in SUPERUSER_SETTINGS and not role.is_superuser:
+        raise InsufficientPrivilegeError(f'permission denied to set parameter "{name.lower()}"', hint="It takes a superuser.")
 
 
 def _check_mode_open(session: SessionState, mode: str) -> None:

@@ -43,6 +43,8 @@ class CopyFormat(msgspec.Struct, frozen=True, kw_only=True):
     quote: str = '"'
     escape: str = '"'
     encoding: str = "utf-8"
+    names_encoding: bool = False
+    """Whether the statement has ENCODING.  Otherwise that of the client counts."""
     matches_header: bool = False
     force_quote: tuple[str, ...] = ()
     quotes_all: bool = False
@@ -202,6 +204,7 @@ def _format(options: _Options, *, is_from: bool) -> CopyFormat:
         quote=quote,
         escape=str(options.get("ESCAPE", quote)),
         encoding=encoding,
+        names_encoding="ENCODING" in options,
         matches_header=options.get("HEADER") == "MATCH",
         force_quote=lists.get("FORCE_QUOTE", ()),
         quotes_all=options.get("FORCE_QUOTE") is True,

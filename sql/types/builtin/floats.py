@@ -10,6 +10,7 @@ from typing import Any
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.types.builtin.integers import casts_of_numbers
 from dsdb.sql.types.sql_type import Conversion, SqlType, TypeDefinition, TypeName, TypeSizes, define_casts, define_types, invalid_text
+from dsdb.sql.types.styles.formats import Formats
 from dsdb.sql.types.times.time_fields import BLANKS
 from dsdb.storage.datum import Datum, Kind
 
@@ -50,6 +51,12 @@ class _Float(TypeDefinition):
 
     def writer(self, type_: SqlType) -> Callable[[Any], str]:
         return format_real if self.name is TypeName.REAL else _format_double
+
+    def writer_in(self, type_: SqlType, formats: Formats) -> Callable[[Any], str] | None:
+        if (extra := int(formats.float_digits)) > 0:
+            return None
+        digits = max(extra + (6 if self.name is TypeName.REAL else 15), 1)
+        return lambda value: f"{value:.{digits}g}" if math.isfinite(value) else _format_double(value)
 
     def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
         return self._packed.pack

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.types.times.time_zone import UTC, TimeZone, time_zone
 
-FORMAT_SETTINGS = ("timezone", "bytea_output", "datestyle", "intervalstyle")
+FORMAT_SETTINGS = ("timezone", "bytea_output", "datestyle", "intervalstyle", "extra_float_digits")
 """In the order of the fields of `Formats`."""
 INTERVAL_STYLES = ("postgres", "postgres_verbose", "sql_standard", "iso_8601")
 
@@ -23,6 +23,8 @@ class Formats(NamedTuple):
     bytea: str = "hex"
     dates: str = "ISO, MDY"
     intervals: str = "postgres"
+    float_digits: str = "1"
+    """Also 1 for the higher values, which mean the same."""
 
     @property
     def zone(self) -> TimeZone:

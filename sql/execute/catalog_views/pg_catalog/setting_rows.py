@@ -6,8 +6,8 @@ from dsdb.sql.catalog.object_ids import object_oid, role_oid
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, Wanted
 from dsdb.sql.execute.connection.session_state import IDENTITY_SETTINGS
-from dsdb.sql.execute.connection.setting_kinds import SETTINGS, SPELLINGS
-from dsdb.sql.execute.connection.setting_values import Settings
+from dsdb.sql.execute.connection.setting_kinds import CONSTANTS, SETTINGS, SPELLINGS
+from dsdb.sql.execute.connection.setting_values import SUPERUSER_SETTINGS, Settings
 
 
 def setting_rows(shown: Shown, _: Wanted) -> Rows:
@@ -17,19 +17,23 @@ def setting_rows(shown: Shown, _: Wanted) -> Rows:
         if name in IDENTITY_SETTINGS:
             continue
         least, most = kind.bounds if kind.type in ("integer", "real") else (None, None)
+        value = session.setting(name, has_unit=False)
+        first = value if name in CONSTANTS else session.defaults[name]
+        if name in CONSTANTS and least is not None:
+            least = most = value
         yield {
             "name": SPELLINGS.get(name, name),
-            "setting": session.setting(name, has_unit=False),
+            "setting": value,
             "unit": kind.unit,
             "short_desc": kind.description,
-            "context": "internal" if kind.is_fixed else "user",
+            "context": "internal" if kind.is_fixed else "superuser" if name in SUPERUSER_SETTINGS else "user",
             "vartype": kind.type,
-            "source": session.sources.get(name, "default") if session.settings[name] == session.defaults[name] else "session",
+            "source": session.sources.get(name, "default") if session.settings.get(name, first) == first else "session",
             "min_val": least,
             "max_val": most,
             "enumvals": kind.words or None,
             "boot_val": kind.default,
-            "reset_val": Settings(session.defaults).default_level if name == "default_transaction_isolation" else session.defaults[name],
+            "reset_val": Settings(session.defaults).default_level if name == "default_transaction_isolation" else first,
             "sourcefile": None,
             "sourceline": None,
             "pending_restart": False,
