@@ -28,6 +28,9 @@ class ChangesRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     with_base: bool = False
     """Also return the value that each changed key had at `after`, as a version with this timestamp behind the others.  A key that did not
     exist then has none."""
+    only_first: bool = False
+    """Return only the first version.  For the span of one key that is its newest one, so `after` may be below the threshold of garbage
+    collection.  Older nodes ignore this: they return more versions, or BelowThreshold."""
 
 
 class ChangesReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

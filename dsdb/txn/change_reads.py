@@ -26,6 +26,8 @@ class ChangesAsked(NamedTuple):
     after: Timestamp
     until: Timestamp
     with_base: bool
+    only_first: bool = False
+    """As in `ChangesRequest`."""
 
 
 async def read_changes(sender: Sender, span: Span, asked: ChangesAsked) -> AsyncGenerator[VersionBatch]:
@@ -66,7 +68,7 @@ async def _first_parts(sender: Sender, span: Span) -> list[Span]:
 
 async def _ask(sender: Sender, part: Span, asked: ChangesAsked, below: Timestamp | None) -> ChangesReply:
     reply = await sender.send(
-        part.start, lambda desc: ChangesRequest(desc.range_id, part, asked.after, asked.until, below, asked.with_base)
+        part.start, lambda desc: ChangesRequest(desc.range_id, part, asked.after, asked.until, below, asked.with_base, asked.only_first)
     )
     assert isinstance(reply, ChangesReply)
     return reply

@@ -37,7 +37,7 @@ from dsdb.sql.ports.transactions import (
     TransactionRetryError,
     VersionBatch,
 )
-from dsdb.storage.keys import Span
+from dsdb.storage.keys import Span, point_span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.buffer import Mark, Overlay
 from dsdb.txn.change_reads import ChangesAsked, read_changes
@@ -487,17 +487,27 @@ class TxnReads(TxnWrites, eq=False):
         finally:
             self._buffer.marks.remove(mark)
 
-    async def changes(self, span: Span, after: Timestamp, until: Timestamp, *, with_base: bool = False) -> AsyncGenerator[VersionBatch]:
+    def changes(self, span: Span, after: Timestamp, until: Timestamp, *, with_base: bool = False) -> AsyncGenerator[VersionBatch]:
         """Read the versions of a span with after < ts ≤ until."""
+        return self._versions(span, ChangesAsked(after, until, with_base))
+
+    async def version_of(self, key: bytes) -> Timestamp | None:
+        """Return the commit timestamp of a key's row."""
+        asked = ChangesAsked(MIN_TIMESTAMP, await self.read_timestamp(), with_base=False, only_first=True)
+        async with contextlib.aclosing(self._versions(point_span(key), asked)) as batches:
+            batch = await anext(batches, None)
+        return None if batch is None or batch.values[0] is None else batch.timestamps[0]
+
+    async def _versions(self, span: Span, asked: ChangesAsked) -> AsyncGenerator[VersionBatch]:
         try:
-            if until > self._sender.oracle.latest and until > await self._sender.fresh():
+            if asked.until > self._sender.oracle.latest and asked.until > await self._sender.fresh():
                 raise future_read_error()
-            async with contextlib.aclosing(read_changes(self._sender, span, ChangesAsked(after, until, with_base))) as batches:
+            async with contextlib.aclosing(read_changes(self._sender, span, asked)) as batches:
                 async for batch in batches:
                     yield batch
         except KvError as error:
-            if isinstance(error.detail, BelowThreshold):
-                raise changes_collected_error(after, error.detail.threshold) from error
+            if isinstance(error.detail, BelowThreshold) and not asked.only_first:
+                raise changes_collected_error(asked.after, error.detail.threshold) from error
             raise self.port_error(error) from error
 
     # ---- Reads, range by range ----

@@ -176,6 +176,11 @@ def column_names(trees: Iterable[Tree]) -> set[str]:
     return {node.name for tree in trees for node in nodes_in(tree) if type(node) is exp.Column}
 
 
+def free_columns(tree: Tree) -> set[str]:
+    """Return the engine names of the columns that a tree takes from the queries around it."""
+    return column_names([tree]).difference(*[node.columns for node in relations_in(tree)])
+
+
 def columns_in(trees: Iterable[Tree]) -> dict[str, exp.Expr]:
     """Return a node for each of these names."""
     return {node.name: node for tree in trees for node in nodes_in(tree) if type(node) is exp.Column}

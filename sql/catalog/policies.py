@@ -16,6 +16,8 @@ from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import PUBLIC_ID
 
 ALL, SELECT, INSERT, UPDATE, DELETE = COMMANDS = ("all", "select", "insert", "update", "delete")
+POLICY_ROW = "row of the policy"
+"""In the sub-queries of a stored condition, this name qualifies the columns of the policy's row, whatever its table is called."""
 
 
 class PolicyDescriptor(msgspec.Struct, frozen=True, kw_only=True):

@@ -14,7 +14,7 @@ _MODULES = """
     arrays.search arrays.texts times.timetz domains extensions.accents extensions.citext extensions.digests extensions.hstore
     extensions.ltree extensions.uuids network.inet network.macaddr ranges.operations sessions.catalog_functions sessions.effects
     sessions.routines
-    numbers.degrees sessions.object_functions
+    numbers.degrees sessions.object_functions row_ids
 """
 """The modules that define overloads.  Add a new one at the end, because the first of two equally good overloads wins."""
 for _module in _MODULES.split():

@@ -329,9 +329,10 @@ class SkipLocked(Unary, frozen=True, kw_only=True, eq=False):
 
     candidates: gives the keys of all tables, in the query's order; its parameter limits their number.  source: gives the rows for one
     candidate, whose values are its parameters.  after: the number of parameters before these.  order: elements of ORDER BY, over the
-    source's columns.  For a cursor it may also wait for the rows of all its tables.
+    source's columns.  For a cursor it may also wait for the rows of all its tables.  has_effects: the search does, so it runs only once.
     """
 
+    has_effects: bool
     order: tuple[exp.Expr, ...]
     candidates: Operator
     tables: tuple[LockedTable, ...]

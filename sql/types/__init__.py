@@ -19,6 +19,7 @@ from dsdb.sql.types.builtin import (  # noqa: F401
     ranges,
     records,
     strings,
+    tid,
     times,
     timetz,
     uuids,

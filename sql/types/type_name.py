@@ -98,6 +98,7 @@ class TypeName(enum.IntEnum):
     LTREE = 80
     LQUERY = 81
     LTXTQUERY = 82
+    TID = 83
 
     @property
     def since(self) -> int:

@@ -295,6 +295,10 @@ class LocalTransaction:
                 batch.append((key, after, base))
             yield VersionBatch(*zip(*batch))
 
+    async def version_of(self, key: bytes) -> Timestamp | None:
+        version = mvcc.get(self.store.engine, key, View(await self.read_timestamp()))
+        return None if version is None or version.value is None else version.ts
+
     @property
     def buffered_writes(self) -> dict[bytes, bytes | None]:
         return self.writes
@@ -412,6 +416,7 @@ def _leaf_engine() -> tuple[duckdb.DuckDBPyConnection, EngineFunctions]:
         "SET default_null_order='nulls_last_on_asc_first_on_desc'",
         "SET ieee_floating_point_ops=false",
         "SET TimeZone='UTC'",
+        "SET arrow_lossless_conversion=true",
     ):
         connection.execute(setting)
     return connection, EngineFunctions(connection)

@@ -105,7 +105,6 @@ def test_statements_that_only_dsdb_has_are_parsed(sql: str, expected: object) ->
 @pytest.mark.parametrize(
     ("sql", "state"),
     [
-        ("COMMIT AND CHAIN", "0A000"),
         ("PREPARE TRANSACTION 'x'", "0A000"),
         ("COMMIT PREPARED 'x'", "0A000"),
         ("BEGIN READ ONLY,", "42601"),

@@ -12,7 +12,7 @@ from dsdb.kv.intent_requests import PrewriteRequest, TxnMeta
 from dsdb.kv.requests import BumpReply, CollectGarbageRequest, CommitRequest, Write
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.scans.all_versions import plain_entries
-from dsdb.storage.keys import Span
+from dsdb.storage.keys import Span, point_span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import INTENT, SUFFIX_BYTES, Version, decode_version
 from dsdb.store.requests import change_reads
@@ -115,6 +115,23 @@ def test_collected_versions_are_an_error_not_a_gap() -> None:
             await changes(twins, FOLDED, span, old, now, with_base=False)
         assert error.value.detail == BelowThreshold(threshold)
         assert len(await changes(twins, FOLDED, span, threshold, now, with_base=True)) > 0
+
+    simulate(1, run, config=SMALL)
+
+
+def test_the_newest_version_of_a_row_outlasts_garbage_collection() -> None:
+    async def run(cluster: Cluster) -> None:
+        twins = await history(cluster)
+        for table in (FOLDED, PLAIN):
+            versions = versions_of(twins, twins.span(table, 0, ROWS))
+            await twins.store.serve(CollectGarbageRequest(RANGES[table], twins.moments[2]))
+            await trio.sleep(RESTED_S)
+            rows = {each: found[0].ts for each, found in versions.items() if found[0].value is not None}
+            assert min(rows.values()) <= twins.moments[2]
+            for each, ts in rows.items():
+                reply = await twins.store.serve(ChangesRequest(RANGES[table], point_span(each), Timestamp(0), twins.now(), only_first=True))
+                assert isinstance(reply, ChangesReply)
+                assert reply.timestamps == (ts,)
 
     simulate(1, run, config=SMALL)
 

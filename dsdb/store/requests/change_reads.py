@@ -79,7 +79,7 @@ class ChangeReads:
         """Record the span as read, and return the view for a snapshot made at once.  Raises Blocked, IntentsFoundError, KvError."""
         evaluate.check_span_read(replica, request.span, request.until)
         threshold = replica.machine.state.threshold
-        if request.after < threshold:
+        if (request.until if request.only_first else request.after) < threshold:
             raise KvError(BelowThreshold(threshold))
         replica.machine.provisional.check_refresh(request.span, request.until, None, replica.passable)
         replica.cache.note_span(request.span, request.until, None)
@@ -111,6 +111,8 @@ class ChangeReads:
                 version = decode_version(engine_key, stored)
                 if request.below is None or key != span.start or version.ts < request.below:
                     size += found.add(key, version.ts, version.value)
+                if request.only_first:
+                    break
             elif clock.now() > until and (is_next or not found.keys):
                 return found, place
             if not is_version or number % VERSIONS_AT_ONCE == 0:

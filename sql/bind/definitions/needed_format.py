@@ -23,7 +23,7 @@ from dsdb.sql.catalog.catalog import Catalog, Changes
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.policies import PolicyDescriptor
+from dsdb.sql.catalog.policies import POLICY_ROW, PolicyDescriptor
 from dsdb.sql.catalog.released.catalog_format import new_descriptors
 from dsdb.sql.catalog.stored.texts import Use, texts_of
 from dsdb.sql.errors import SqlError
@@ -84,12 +84,12 @@ def _since(node: exp.Expr) -> int:
 
 
 def _is_new_syntax(node: exp.Expr) -> bool:
-    """Tell whether the parser of version 3 refuses the stored text of a node."""
+    """Tell whether version 3 refuses the stored text of a node."""
     match node:
         case exp.WindowSpec():
             return isinstance(node.args.get("start"), exp.Cast) or isinstance(node.args.get("end"), exp.Cast)
         case exp.RegexpLike() | exp.RegexpILike():
             return isinstance(node.expression, exp.All)
         case exp.Column():
-            return node.name == "if" and not node.table and not node.this.quoted
+            return node.table == POLICY_ROW or (node.name == "if" and not node.table and not node.this.quoted)
     return False

@@ -1,10 +1,9 @@
-"""Rewrites the sub-queries of a new policy so that they do not use the row, as the nodes of dsdb 0.1 require.
+"""Rewrites the sub-queries of a new policy so that they do not use the row, where that is possible.
 
     EXISTS (SELECT FROM members m WHERE m.tenant = docs.tenant AND m.name = current_user)
                         ─▶   tenant IN (SELECT m.tenant FROM members m WHERE m.name = current_user)
 
-Invariants:
-- No stored sub-query uses columns of the policy's table.
+Such a query runs once for a statement, and released nodes can bind it.  The others name the row as `catalog.policies.POLICY_ROW`.
 """
 
 from collections.abc import Iterator
@@ -20,7 +19,7 @@ from dsdb.sql.bind.queries.whole_query import query_state
 from dsdb.sql.bind.relational import Query, Select, own_nodes
 from dsdb.sql.bind.rewriting import nodes_in
 from dsdb.sql.bind.scalars.calls import contains_aggregate
-from dsdb.sql.errors import FeatureNotSupportedError, UndefinedColumnError, UndefinedTableError
+from dsdb.sql.errors import UndefinedColumnError, UndefinedTableError
 from dsdb.sql.parse.trees import copy_of, find
 
 _REWRITTEN = frozenset({"kind", "expressions", "from_", "joins", "where", "distinct"})
@@ -39,7 +38,8 @@ def independent_condition(condition: exp.Expr, scope: QueryScope, binder: Statem
         if not _is_bound(_query_of(place), binder):
             # This finds names that nobody knows.
             _bind(_query_of(place), binder, Environment(parent=scope))
-            place.replace(_independent(place, scope, binder))
+            if (independent := _independent(place, scope, binder)) is not None:
+                place.replace(independent)
     return tree
 
 
@@ -84,8 +84,8 @@ def _is_bound(query: exp.Expr, binder: StatementBinder) -> bool:
     return True
 
 
-def _independent(place: exp.Expr, scope: QueryScope, binder: StatementBinder) -> exp.Expr:
-    """Turn EXISTS or IN whose query is tied to the row by one equality into an IN whose query is not.
+def _independent(place: exp.Expr, scope: QueryScope, binder: StatementBinder) -> exp.Expr | None:
+    """Turn EXISTS or IN whose query is tied to the row by one equality into an IN whose query is not; None for others.
 
     An IN may be NULL where the condition was false, which makes no difference below AND and OR.
     """
@@ -97,7 +97,7 @@ def _independent(place: exp.Expr, scope: QueryScope, binder: StatementBinder) ->
         or not clauses <= _REWRITTEN
         or "where" not in clauses
     ):
-        raise _refused()
+        return None
 
     def selecting(*outputs: exp.Expr) -> exp.Select:
         rows = copy_of(query)
@@ -115,28 +115,28 @@ def _independent(place: exp.Expr, scope: QueryScope, binder: StatementBinder) ->
 
     outputs = bound(*query.expressions)
     if sum(map(is_set_call, nodes_in(outputs))) > sum(map(is_set_call, nodes_in(bound(exp.Null())))):
-        raise _refused()
+        return None
     if isinstance(place, exp.Exists) and any(map(contains_aggregate, outputs.values)):
         return exp.true()  # an aggregate without GROUP BY returns a row, whatever the condition is
     has_keys = "distinct" in clauses and query.args["distinct"].args.get("on") is not None
     if isinstance(place, exp.In) and (has_keys or any(find(each, exp.Window) or contains_aggregate(each) for each in outputs.values)):
-        raise _refused()
+        return None
     own, ties = list[exp.Expr](), list[exp.Expr]()
     for condition in _conjuncts(query.args["where"].this):
         (own if is_own(condition) else ties).append(condition)
     if len(ties) != 1 or not isinstance(ties[0], exp.EQ):
-        raise _refused()
+        return None
     inner, outer = ties[0].this, ties[0].expression
     if not is_own(inner):
         inner, outer = outer, inner
     if not is_own(inner) or not _uses_only(bound(outer).values[0], scope):
-        raise _refused()
+        return None
     is_exact = not _is_below_connectors(place)
     if is_exact:
         own.append(exp.Is(this=copy_of(inner), expression=exp.Null(), negate=True))
     if isinstance(place, exp.In):
         if is_exact or find(place.this, exp.Column) is not None:
-            raise _refused()
+            return None
         own.append(exp.EQ(this=copy_of(query.expressions[0].unalias()), expression=copy_of(place.this)))
     values = selecting(inner)
     values.set("where", exp.Where(this=exp.and_(*own)) if own else None)
@@ -154,10 +154,3 @@ def _conjuncts(condition: exp.Expr) -> list[exp.Expr]:
     if isinstance(condition, exp.And):
         return [*_conjuncts(condition.this), *_conjuncts(condition.expression)]
     return [condition]
-
-
-def _refused() -> FeatureNotSupportedError:
-    return FeatureNotSupportedError(
-        "this sub-query of a policy depends on the row in a way that is not supported",
-        hint="Write it as column IN (SELECT ...), where the sub-query does not use the policy's table.",
-    )

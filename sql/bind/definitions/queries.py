@@ -13,7 +13,7 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.expressions import text_to_store
 from dsdb.sql.bind.queries.change_functions import ChangesSource
 from dsdb.sql.bind.queries.query import bind_query
-from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
+from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, policy_scope
 from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState
 from dsdb.sql.bind.queries.whole_query import query_state, used_columns
 from dsdb.sql.bind.relational import Output, Select
@@ -29,6 +29,7 @@ from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.virtual.system_tables import is_virtual, virtual_schema
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.parser import parse_expression, position_of
+from dsdb.sql.parse.trees import find_all
 from dsdb.sql.rows.client_tables import is_given
 
 _replace = msgspec.structs.replace
@@ -52,7 +53,7 @@ def row_scope(table: TableDescriptor, binder: StatementBinder, names: Mapping[in
     if names is not None:
         pairs = zip(columns, [column.column_id for column in table.columns])
         columns = tuple([_replace(column, name=names[number]) for column, number in pairs if number in names])
-    return QueryScope((_replace(relation, columns=columns),), columns)
+    return policy_scope(_replace(relation, columns=columns))
 
 
 def bind_alone(tree: exp.Expr, scope: QueryScope | None, binder: StatementBinder) -> tuple[QueryState, BoundQuery]:
@@ -83,6 +84,9 @@ def stored_query(tree: exp.Expr, scope: QueryScope | None, binder: StatementBind
         mark_stored_calls(stored)
         with noting() as notes:
             state, bound = bind_alone(stored, scope, binder)
+    rows = [node for node in find_all(stored, exp.Column) if position_of(node) in notes.rows and node.find_ancestor(exp.Query)]
+    if scope is not None and any(node.parts[-1 - node.is_star].name == scope.relations[-1].alias for node in rows):
+        raise FeatureNotSupportedError("a sub-query of a policy cannot use a whole row of its table", hint="Name the columns.")
     return StoredQuery(text, references_in(stored, state, used_columns(state, bound) | notes.used, binder), bound)
 
 

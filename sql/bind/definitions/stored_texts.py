@@ -32,6 +32,7 @@ from dsdb.sql.bind.type_names import type_node
 from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import object_oid
+from dsdb.sql.catalog.policies import POLICY_ROW
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.texts import OID_END
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
@@ -90,7 +91,7 @@ def resolved(
             put_routine_id(node, notes.routines[position])
         elif only_enums or keeps_qualifiers:
             continue
-        elif id(node) in own:
+        elif id(node) in own and node.text("table") != POLICY_ROW:
             _refuse_whole_row(node, position, notes)
             node.replace(exp.Column(this=node.this))
         elif isinstance(node, exp.Column | exp.Star):

@@ -298,7 +298,9 @@ def _named_relation(
             if (position := position_of(node)) is not None:
                 state.named[position] = named
     qualifier = () if alias or is_given(table) else (state.database, schema)
-    return Relation(alias=alias.name if alias else name, columns=rename_columns(columns, alias, name), qualifier=qualifier, row_type=table)
+    columns, name = rename_columns(columns, alias, name), alias.name if alias else name
+    is_stored = reference is None and not (table.is_view or is_given(table) or is_virtual(table))
+    return Relation(alias=name, columns=columns, qualifier=qualifier, row_type=table, table=table if is_stored else None)
 
 
 _OF_SUPERUSERS = {"pg_authid": "table", "pg_shadow": "view"}

@@ -7,17 +7,29 @@ from dataclasses import replace
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import is_constant, type_of
+from dsdb.sql.bind.bound import case_of, column_for, column_of, constant, is_constant, mark, nullable_of, type_of
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
-from dsdb.sql.bind.relational import Select
+from dsdb.sql.bind.relational import Output, Select
+from dsdb.sql.bind.rewriting import sorted_by, with_columns
 from dsdb.sql.bind.scalars.coerce import coerce, refuse_order
 from dsdb.sql.bind.scalars.collations import refuse_conflict
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidColumnReferenceError, UndefinedColumnError, UndefinedTableError
+from dsdb.sql.bind.scalars.conditions import compare
+from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.stored.notes import note_since
+from dsdb.sql.errors import (
+    FeatureNotSupportedError,
+    InvalidColumnReferenceError,
+    InvalidLimitError,
+    SqlSyntaxError,
+    UndefinedColumnError,
+    UndefinedTableError,
+)
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import find_all, walk
+from dsdb.sql.parse.trees import copy_of, find_all, walk
 from dsdb.sql.types.sql_type import BIGINT
+from dsdb.storage.datum import INT64_MAX
 
 _NO_LIMIT = ("ALL", "all")
 
@@ -35,10 +47,9 @@ def with_limits(state: QueryState, body: Select, query: exp.Expr, environment: E
     """Bind LIMIT (or FETCH) and OFFSET of the unbound `query`, and add them to the bound `body`."""
     limit, offset = query.args.get("limit"), query.args.get("offset")
     count: exp.Expr | None = None
+    has_ties = False
     if isinstance(limit, exp.Fetch):
-        options = limit.args.get("limit_options")
-        if options is not None and (options.args.get("with_ties") or options.args.get("percent")):
-            raise FeatureNotSupportedError("FETCH ... WITH TIES and PERCENT are not supported", position=position_of(query))
+        has_ties = bool((options := limit.args.get("limit_options")) and options.args.get("with_ties"))
         count = limit.args.get("count") or exp.Literal.number(1)
     elif limit is not None:
         refuse_clauses(limit, "expression")
@@ -51,7 +62,51 @@ def with_limits(state: QueryState, body: Select, query: exp.Expr, environment: E
         refuse_clauses(offset, "expression")
         if not isinstance(offset.expression, exp.Null):
             body = replace(body, offset=_count(state, offset.expression, environment, "OFFSET"))
-    return body
+    return _with_ties(state, body, query) if has_ties else body
+
+
+def _with_ties(state: QueryState, body: Select, query: exp.Expr) -> Select:
+    """Give a SELECT also the rows that equal the last one of its LIMIT in its order.
+
+    ORDER BY a OFFSET 2 FETCH FIRST 3 ROWS WITH TIES   ─▶   FROM (…, rank() OVER (ORDER BY a) r) WHERE r - 2 <= 3 ORDER BY a OFFSET 2
+    """
+    if not query.args.get("order"):
+        raise SqlSyntaxError("WITH TIES cannot be specified without ORDER BY clause", position=position_of(query))
+    if body.limit is None:
+        raise InvalidLimitError("row count cannot be null in FETCH FIRST ... WITH TIES clause")
+    if query.args.get("locks"):
+        raise FeatureNotSupportedError("WITH TIES is not supported with a locking clause", hint="Lock the rows in an outer query.")
+    note_since(4)
+    renamed = {name: column_for(state.engine_name(), value) for name, value in body.outputs}
+    inner = [Output(renamed[name].name, value) for name, value in body.outputs]
+    written, order = [with_columns(element, renamed) for element in body.order], []
+    for element in written:
+        if not any(column_of(element.this) == name for name, _ in inner):
+            inner.append(Output(state.engine_name(), element.this))
+            element = sorted_by(element, column_for(*inner[-1]))
+        order.append(element)
+    keys = tuple([with_columns(key, renamed) for key in body.distinct_on])
+    rows = replace(body, outputs=tuple(inner), distinct_on=keys, order=tuple(written) if keys else (), limit=None, offset=None)
+    window = exp.Window(this=make_call("rank", [], None), order=exp.Order(expressions=list(map(copy_of, order))) if order else None)
+    rank = Output(state.engine_name(), mark(window, BIGINT, nullable=False))
+    ranked = Select((*[Output(name, column_for(name, value)) for name, value in inner], rank), state.derived(rows))
+    place = column_for(*rank)
+    if body.offset is not None:
+        place = make_call("-", [place, _or_else(body.offset, 0)], None)
+    # A count that is not positive stays the LIMIT, which gives no rows or an error.
+    is_positive = compare(exp.GT, copy_of(body.limit), constant(0, BIGINT))
+    return Select(
+        tuple(map(Output, renamed, renamed.values())),
+        state.derived(ranked),
+        where=compare(exp.LTE, place, _or_else(body.limit, INT64_MAX)),
+        order=tuple(order),
+        limit=case_of([(is_positive, constant(None, BIGINT))], copy_of(body.limit), BIGINT),
+        offset=body.offset,
+    )
+
+
+def _or_else(count: exp.Expr, absent: int) -> exp.Expr:
+    return mark(exp.Coalesce(this=copy_of(count), expressions=[constant(absent, BIGINT)]), BIGINT) if nullable_of(count) else copy_of(count)
 
 
 def _count(state: QueryState, raw: exp.Expr, environment: Environment, clause: str) -> exp.Expr:
@@ -63,5 +118,5 @@ def _count(state: QueryState, raw: exp.Expr, environment: Environment, clause: s
             raise InvalidColumnReferenceError(f"argument of {clause} must not contain variables", position=error.position) from error
         raise
     if any(node.name in outer.engine_names for node in find_all(bound, exp.Column) for outer in scope.outwards()):
-        raise FeatureNotSupportedError(f"a column of an outer query in {clause} is not supported", position=position_of(raw))
+        note_since(4)
     return coerce(bound, BIGINT, CastContext.ASSIGNMENT)

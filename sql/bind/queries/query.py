@@ -17,7 +17,7 @@ from dataclasses import replace
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, nullable_of, type_of
+from dsdb.sql.bind.bound import column, is_constant, nullable_of, type_of
 from dsdb.sql.bind.queries.cell_query import bind_cells
 from dsdb.sql.bind.queries.cell_shapes import parsed_rows
 from dsdb.sql.bind.queries.order_and_limit import ordered, with_limits
@@ -45,6 +45,7 @@ from dsdb.sql.bind.rewriting import find_relations, has_effects
 from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, refuse_equality, unify, without_fixed_length
 from dsdb.sql.bind.scalars.collations import CollationMismatchError, common_collation, refuse_conflict
 from dsdb.sql.bind.scalars.overloads import canonical_value
+from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     DuplicateAliasError,
@@ -165,20 +166,24 @@ def _with_order_and_limit(state: QueryState, node: exp.Expr, bound: BoundQuery, 
     inner = _resolve_unknowns(state, bound)
     select, columns = _wrap(state, inner)
     scope = QueryScope((Relation(alias="", columns=inner.columns),), inner.columns, environment.parent, environment.ctes)
-    elements = [ordered(element, _order_key(state, element.this, columns, scope)) for element in (order.expressions if order else ())]
+    keys = [(each, _order_key(state, each.this, columns, scope, node)) for each in (order.expressions if order else ())]
+    elements = [ordered(element, key) for element, key in keys if not is_constant(key)]
     return BoundQuery(tree=with_limits(state, replace(select, order=tuple(elements)), node, environment), columns=columns)
 
 
-def _order_key(state: QueryState, raw: exp.Expr, columns: Sequence[RelationColumn], scope: QueryScope) -> exp.Expr:
+def _order_key(state: QueryState, raw: exp.Expr, columns: Sequence[RelationColumn], scope: QueryScope, query: exp.Expr) -> exp.Expr:
     if isinstance(raw, exp.Literal) and raw.is_int:
         number = int(raw.this)
         if not 1 <= number <= len(columns):
             raise InvalidColumnReferenceError(f"ORDER BY position {number} is not in select list", position=position_of(raw))
         found = columns[number - 1]
         return column(found.engine_name, found.type, nullable=found.nullable)
+    if not isinstance(raw, exp.Column) and isinstance(query, exp.Values):
+        note_since(4)
+        return state.scalar(raw, scope, Clause.VALUES)
     if not isinstance(raw, exp.Column):
         raise FeatureNotSupportedError(
-            "an expression in ORDER BY after a set operation or VALUES is not supported",
+            "an expression in ORDER BY after a set operation is not supported",
             hint="put the query into a sub-query, or order by a column's name or position",
             position=position_of(raw),
         )

@@ -20,9 +20,10 @@ from sqlglot import exp
 from dsdb.sql.bind import bound
 from dsdb.sql.bind.queries.row_security import guarded
 from dsdb.sql.bind.relational import Item, Join, Output, Query, Select, TableInput
-from dsdb.sql.bind.scalars.binder import ScopeColumn, WholeRow
-from dsdb.sql.bind.stored.notes import current_notes
+from dsdb.sql.bind.scalars.binder import ScopeColumn, TableRow, WholeRow
+from dsdb.sql.bind.stored.notes import current_notes, note_since
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.policies import POLICY_ROW
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.row_types import row_type_of
@@ -37,6 +38,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.parse.trees import copy_of, find_all
 from dsdb.sql.rows.client_tables import is_given
+from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.names import hint_of_like
 from dsdb.sql.types.sql_type import SqlType
 
@@ -95,6 +97,10 @@ class Relation(msgspec.Struct, frozen=True, kw_only=True):
     """Whether it has the merged columns of a join with USING."""
     row_type: SqlType | TableDescriptor | None = None
     """The named type of its rows, or the table or view that has it."""
+    table: TableDescriptor | None = None
+    """The table whose system columns it has.  Its columns are then those of that table, in their order."""
+    is_written: bool = False
+    """Whether the statement writes it."""
 
     def whole_row(self) -> WholeRow:
         """Return its columns as the fields of a row."""
@@ -309,6 +315,26 @@ class QueryScope:
         found = next((relation for scope in self.outwards() for relation in scope.relations if relation.is_named(parts)), None)
         return None if found is None else found.whole_row()
 
+    def table_row(self, parts: tuple[str, ...], position: int | None) -> TableRow | None:
+        """Return the row for the name of a system column, as `Scope.table_row` says."""
+        *qualifiers, name = parts
+        if not qualifiers and any(each.name == name and each.row_name for scope in self.outwards() for each in scope.visible):
+            return None
+        for scope in self.outwards():
+            named = [each for each in scope.relations if not qualifiers or each.is_named(qualifiers)]
+            if any(each.name == name and not each.hidden for relation in named for each in relation.columns):
+                return None
+            tables = [(each, each.table) for each in named if each.table is not None]
+            if len(tables) > 1:
+                raise AmbiguousColumnError(f'column reference "{name}" is ambiguous', position=position)
+            for relation, table in tables:
+                key = [relation.columns[at].scope_column() for at in rows_of(table).key_positions]
+                is_returned = relation.is_written and scope.clause_without_aggregates == "RETURNING"
+                return TableRow(table_id=table.table_id, key=key, is_returned=is_returned)
+            if qualifiers and named:
+                break
+        return None
+
     def has(self, name: str) -> bool:
         """Return whether this query, not an outer one, has a column of that name."""
         return any(column.name == name and not column.hidden for column in self.visible)
@@ -340,12 +366,20 @@ class QueryScope:
 
     def expand_star(self, qualifiers: tuple[str, ...], position: int | None) -> tuple[RelationColumn, ...]:
         """Return the columns of `*` or `table.*`.  Raises UndefinedTableError."""
-        columns = next((each.columns for each in self.relations if each.is_named(qualifiers)), None) if qualifiers else self.visible
+        named = (each.columns for scope in self.outwards() for each in scope.relations if each.is_named(qualifiers))
+        columns = next(named, None) if qualifiers else self.visible
         if columns is None:
             raise UndefinedTableError(f'missing FROM-clause entry for table "{qualifiers[-1]}"', position=position)
+        if qualifiers and not any(each.is_named(qualifiers) for each in self.relations):
+            note_since(4)
         found = tuple(column for column in columns if not column.hidden and not column.is_system)
         self._note(position, found)
         return found
+
+
+def policy_scope(relation: Relation) -> QueryScope:
+    """Return the scope of a policy's condition.  A stored sub-query gets the first of its two names for the row."""
+    return QueryScope((Relation(alias=POLICY_ROW, columns=relation.columns), relation), relation.columns)
 
 
 def check_aliases(relations: Iterable[Relation]) -> None:

@@ -159,7 +159,7 @@ def _items(state: QueryState, nodes: Sequence[exp.Expr], scope: QueryScope, clau
     for raw in [field for element in nodes for field in _fields(state, element, scope, clause)]:
         star = _star(raw)
         if star is not None:
-            if not scope.relations:
+            if not star and not scope.relations:
                 raise SqlSyntaxError("SELECT * with no tables specified is not valid", position=position_of(raw))
             for found in scope.expand_star(star, position_of(raw)):
                 node = column(found.engine_name, found.declared_type, nullable=found.nullable, position=position_of(raw))

@@ -14,18 +14,19 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import conjunction, mark, routine_of, type_of
+from dsdb.sql.bind.bound import balanced, call_of, conjunction, conjuncts_of, mark, routine_of, type_of
 from dsdb.sql.bind.facts import IS_IN_POLICY
 from dsdb.sql.bind.queries.computed_values import with_computed_values
 from dsdb.sql.bind.queries.outer_aggregates import move_outer_aggregates
 from dsdb.sql.bind.queries.row_comparisons import expand_rows
 from dsdb.sql.bind.queries.row_security import policy_of
-from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, QueryScope, Relation, RelationColumn, outputs_for
-from dsdb.sql.bind.relational import Derived, Query, Select, SubQuery, SubQueryKind, filler
+from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, QueryScope, Relation, RelationColumn, outputs_for, policy_scope
+from dsdb.sql.bind.relational import Derived, Query, Select, SubQuery, SubQueryKind, filler, own_nodes
 from dsdb.sql.bind.scalars.binder import BindContext, Scope
 from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.scalars.coerce import coerce_condition, common_type, unify
 from dsdb.sql.bind.scalars.scalar import bind_scalar
+from dsdb.sql.bind.scalars.system_columns import with_key_conditions
 from dsdb.sql.bind.stored.references import reference_of
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.port import CatalogSnapshot
@@ -35,8 +36,9 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, sequence_table
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS, virtual_table
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidObjectDefinitionError, SqlSyntaxError
+from dsdb.sql.functions.row_ids import ROW_ID
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import find_all, walk
+from dsdb.sql.parse.trees import copy_of, find_all, walk
 from dsdb.sql.rows.client_tables import given_descriptor, transition_key
 from dsdb.sql.types.sql_type import BOOL, SqlType
 
@@ -232,7 +234,7 @@ class QueryState:
         for reference in references:
             if (read := self.catalog.table_by_id(reference.table_id)) is not None:
                 source.access.check_reached(read, Right.SELECT, [column_id for column_id, _ in reference.columns])
-        scope = QueryScope((Relation(alias=table.name, columns=columns),), columns)
+        scope = policy_scope(Relation(alias=table.name, columns=columns))
         outside, self.row_access = self.row_access, source.access
         self.policy_tables.append(table.table_id)
         known = len(self.computed or ())
@@ -275,6 +277,8 @@ class QueryState:
     def condition(self, expr: exp.Expr, scope: QueryScope, clause: Clause) -> exp.Expr:
         """Bind a condition.  Raises DatatypeMismatchError if it is not a BOOL."""
         bound = coerce_condition(self.scalar(expr, scope, clause), clause.value)
+        if clause in _FILTERS and any(call_of(node) == ROW_ID for node in own_nodes(bound)):
+            bound = balanced(exp.And, [each for part in conjuncts_of(bound) for each in with_key_conditions(copy_of(part))])
         is_on_tables = clause is Clause.POLICY or (clause in (Clause.WHERE, Clause.JOIN) and self.sources)
         if self.context.called and self.computed is not None and is_on_tables:
             return with_computed_values(bound, self.computed, is_policy=clause is Clause.POLICY)

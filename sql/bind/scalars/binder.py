@@ -55,6 +55,14 @@ class WholeRow(msgspec.Struct, frozen=True, kw_only=True):
     presence: Sequence[ScopeColumn] = ()
 
 
+class TableRow(msgspec.Struct, frozen=True, kw_only=True):
+    """The row of a user's table that a system column belongs to.  is_returned: the statement writes it, and this is its RETURNING."""
+
+    table_id: int
+    key: Sequence[ScopeColumn]
+    is_returned: bool
+
+
 class Scope(Protocol):
     """The columns that an expression can refer to."""
 
@@ -66,6 +74,12 @@ class Scope(Protocol):
 
     def row_of(self, parts: tuple[str, ...]) -> WholeRow | None:
         """Return the row of the table that a dotted name refers to; None if there is no such table."""
+
+    def table_row(self, parts: tuple[str, ...], position: int | None) -> TableRow | None:
+        """Return the row for the dotted name of a system column; None if the name means another column, or none.
+
+        Raises: AmbiguousColumnError.
+        """
 
 
 SubqueryBinder: TypeAlias = Callable[[exp.Expr, Scope], SubQuery]

@@ -4,7 +4,7 @@ FILTER and OVER remain nodes around the call, and have its type (`dsdb.sql.bind.
 """
 
 from collections.abc import Callable
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 
 from sqlglot import exp
 
@@ -25,7 +25,7 @@ from dsdb.sql.bind.scalars.coerce import (
     with_blanks,
     without_relabelling,
 )
-from dsdb.sql.bind.scalars.conditions import negated, row_of
+from dsdb.sql.bind.scalars.conditions import compare, negated, row_of
 from dsdb.sql.bind.scalars.derived_calls import DERIVED_CALLS
 from dsdb.sql.bind.scalars.described_objects import OBJECT_CALLS
 from dsdb.sql.bind.scalars.evaluate import is_fixed
@@ -45,12 +45,14 @@ from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, bind_set_call, ch
 from dsdb.sql.bind.scalars.special_syntax import cast_to, setting
 from dsdb.sql.bind.scalars.variadic import listed_arguments
 from dsdb.sql.bind.scalars.window_frames import bind_frame
+from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.bind.stored.routine_names import dotted_name
 from dsdb.sql.bind.type_names import type_of_function
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
     GroupingError,
     InvalidColumnReferenceError,
+    InvalidParameterError,
     SqlSyntaxError,
     UndefinedFunctionError,
     UndefinedObjectError,
@@ -61,6 +63,7 @@ from dsdb.sql.functions import BY_NAME, OVERLOADS, FunctionKind, is_aggregate_na
 from dsdb.sql.functions.aggregates.general import OF_ARRAYS, ORDERED_SETS
 from dsdb.sql.functions.aggregates.statistics import SPREADS, is_exact_spread
 from dsdb.sql.functions.casts import CastContext, cast_context
+from dsdb.sql.functions.times.general import FIELD_NAMES
 from dsdb.sql.functions.times.time_zones import ZONE_FIELDS
 from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.parser import position_of
@@ -73,6 +76,7 @@ from dsdb.sql.types.sql_type import (
     DOUBLE,
     INTERVAL,
     NAME,
+    NUMERIC,
     TEXT,
     TIME,
     TIMESTAMP,
@@ -144,6 +148,10 @@ def _bind_call(node: exp.Expr, binder: Binder) -> exp.Expr:
     bound = [binder.bind(argument) for argument in arguments]
     if len(bound) == 1 and name not in BY_NAME and (place := place_of_field(type_of(bound[0]), name, position)) is not None:
         return field_of(bound[0], place)
+    if name in ("round", "trunc") and len(bound) == 2 and type_of(bound[0]) == DOUBLE:
+        # The variance of exact numbers is a DECIMAL in PostgreSQL, and programs round it.
+        note_since(4)
+        bound[0] = coerce(bound[0], NUMERIC, CastContext.ASSIGNMENT)
     target = None if name in BY_NAME else type_of_function(name, binder.context.find_type)
     return make_call(name, bound, position) if target is None else _bind_as_cast(node, bound, target)
 
@@ -182,10 +190,18 @@ def _bind_setting(node: exp.Expr, _: list[exp.Expr], binder: Binder) -> exp.Expr
 
 
 def _bind_current_schemas(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
-    if len(arguments) != 1 or not isinstance(arguments[0], exp.Boolean):
-        raise FeatureNotSupportedError("current_schemas takes TRUE or FALSE", position=position_of(node))
-    names = setting("all_schemas" if arguments[0].this else "current_schemas", binder)
-    return constant(parse_text(str(constant_of(names)), array_of(NAME)), array_of(NAME))
+    if len(arguments) != 1:
+        raise SqlSyntaxError("current_schemas() takes one argument", position=position_of(node))
+
+    def schemas(with_implicit: bool) -> exp.Expr:
+        names = setting("all_schemas" if with_implicit else "current_schemas", binder)
+        return constant(parse_text(str(constant_of(names)), array_of(NAME)), array_of(NAME))
+
+    if isinstance(arguments[0], exp.Boolean):
+        return schemas(arguments[0].this)
+    note_since(4)
+    flag = binder.bind_as(arguments[0], BOOL)
+    return case_of([(flag, schemas(True)), (negated(copy_of(flag)), schemas(False))], constant(None, array_of(NAME)), array_of(NAME))
 
 
 def _bind_as_cast(node: exp.Expr, arguments: list[exp.Expr], target: SqlType) -> exp.Expr:
@@ -219,9 +235,20 @@ def _bind_date_part(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -
     if len(arguments) != 2:
         raise SqlSyntaxError("date_part() takes a field and a time", position=position_of(node))
     field = coerce(binder.bind(arguments[0]), TEXT)
-    if not is_constant(field):
-        raise FeatureNotSupportedError("the field of date_part() must be a literal", position=position_of(node))
-    source, name, position = binder.bind(arguments[1]), str(constant_of(field)).lower(), position_of(node)
+    source, position = binder.bind(arguments[1]), position_of(node)
+    if is_constant(field):
+        return _date_part(str(constant_of(field)).lower(), source, position)
+    # Each field has its own SQL for the engine, so the value of the argument chooses among all that the type has.
+    source, parts = coerce(source, TIMESTAMPTZ) if is_unknown(source) else source, {}
+    for name in FIELD_NAMES:
+        with suppress(FeatureNotSupportedError, InvalidParameterError):
+            parts[name] = _date_part(name, copy_of(source), position)
+    known = make_call("KNOWN_FIELD", [field, constant(" ".join(parts), TEXT), constant(type_of(source).general_name, TEXT)], position)
+    branches = [(compare(exp.EQ, copy_of(known), constant(name, TEXT)), part) for name, part in parts.items()]
+    return case_of(branches, constant(None, DOUBLE), DOUBLE)
+
+
+def _date_part(name: str, source: exp.Expr, position: int | None) -> exp.Expr:
     if name in ZONE_FIELDS and type_of(source).plain == TIMESTAMPTZ:
         return coerce(zone_field(name, source, lambda called, nodes: make_call(called, nodes, position)), DOUBLE)
     return make_call("date_part", [constant(name, TEXT), source], position)

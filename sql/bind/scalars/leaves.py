@@ -14,6 +14,7 @@ from dsdb.sql.bind.scalars.coerce import cast
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.records import call_on_row, whole_row
 from dsdb.sql.bind.scalars.session_formats import in_iso_style
+from dsdb.sql.bind.scalars.system_columns import SYSTEM_COLUMNS, bind_system_column
 from dsdb.sql.bind.scalars.variables import bind_variable
 from dsdb.sql.errors import (
     DatatypeMismatchError,
@@ -40,6 +41,8 @@ def _bind_column(node: exp.Expr, binder: Binder) -> exp.Expr:
         if (row := whole_row(parts[:-1], binder, position)) is None:
             raise UndefinedTableError(f'missing FROM-clause entry for table "{parts[-2]}"', position=position)
         return row
+    if parts[-1] in SYSTEM_COLUMNS and (table_row := binder.scope.table_row(parts, position)) is not None:
+        return bind_system_column(parts[-1], table_row, position)
     try:
         found = binder.scope.resolve(parts, position)
     except UndefinedColumnError:

@@ -182,9 +182,7 @@ def _pattern(node: exp.Expr, binder: Binder, escape: exp.Expr | None) -> exp.Exp
     if type_of(operand).name is TypeName.LTREE and (quantified := _bind_quantified(_PATTERNS[type(node)], node, binder)) is not None:
         return quantified
     if isinstance(pattern, exp.Any | exp.All):
-        return _match_items(
-            node, operand, binder.bind(_array_of_any(pattern, position).unnest()), position, every=isinstance(pattern, exp.All)
-        )
+        return _match_items(node, operand, binder.bind(_array_of_any(pattern).unnest()), position, every=isinstance(pattern, exp.All))
     operands = [with_blanks(operand), binder.bind(pattern)]
     if escape is not None:
         operands.append(constant(escape.name, TEXT) if escape.is_string else coerce(binder.bind(escape), TEXT))
@@ -193,18 +191,20 @@ def _pattern(node: exp.Expr, binder: Binder, escape: exp.Expr | None) -> exp.Exp
         known = [text for each in operands[1:] if is_constant(each) and isinstance(text := constant_of(each), str)]
         is_known = len(known) == len(operands) - 1
         operands[1:] = [constant(similar_pattern(*known), TEXT) if is_known else make_call("similar_to_escape", operands[1:], position)]
+    elif escape is not None and not escape.is_string:
+        note_since(4)
+        operands[1:] = [make_call("like_escape", operands[1:], position)]
     result = make_call(_PATTERNS[type(node)], operands, position)
     return negated(result) if node.args.get("negate") else result
 
 
-def _array_of_any(quantifier: exp.Expr, position: int | None) -> exp.Expr:
-    """Return the operand of ANY or ALL after another operator than a comparison.  Raises FeatureNotSupportedError for a query."""
+def _array_of_any(quantifier: exp.Expr) -> exp.Expr:
+    """Return the operand of ANY or ALL after another operator than a comparison.  A query becomes the array of its rows."""
     inner: exp.Expr = quantifier.this
-    if isinstance(as_query(without_parentheses(inner)), exp.Query):
-        raise FeatureNotSupportedError(
-            "ANY and ALL take a sub-query only after a comparison", hint="Write ARRAY(SELECT ...).", position=position
-        )
-    return inner
+    if not isinstance(query := as_query(without_parentheses(inner)), exp.Query):
+        return inner
+    note_since(4)
+    return exp.Array(expressions=[copy_of(query)])
 
 
 def _match_items(node: exp.Expr, operand: exp.Expr, array: exp.Expr, position: int | None, *, every: bool) -> exp.Expr:
@@ -224,8 +224,6 @@ def _bind_escape(node: exp.Expr, binder: Binder) -> exp.Expr:
     escape, inner = node.expression, node.this.this if isinstance(node.this, exp.Not) else node.this
     if not isinstance(inner, exp.Like | exp.ILike | exp.SimilarTo):
         raise FeatureNotSupportedError("ESCAPE is only supported with LIKE, ILIKE and SIMILAR TO", position=position_of(node))
-    if not escape.is_string and not isinstance(inner, exp.SimilarTo):
-        raise FeatureNotSupportedError("ESCAPE takes one quoted character", position=position_of(node))
     if escape.is_string and len(escape.name) > 1:
         raise InvalidEscapeError("invalid escape string", hint="an escape is empty or one character", position=position_of(node))
     matched = _pattern(inner, binder, escape)
@@ -237,7 +235,7 @@ def _bind_quantified(symbol: str, node: exp.Expr, binder: Binder) -> exp.Expr | 
     right, position = node.expression, position_of(node)
     if not isinstance(right, exp.Any | exp.All):
         return None
-    value, array = binder.bind(node.this), binder.bind(_array_of_any(right, position))
+    value, array = binder.bind(node.this), binder.bind(_array_of_any(right))
     item_type = None if is_unknown(array) or is_text_list(array) else type_of(as_array(array, value)).element
     operands = [value, constant(None, UNKNOWN) if item_type is None else column("item", item_type, nullable=True)]
     overload = choose_overload(symbol, operands, position)

@@ -18,7 +18,7 @@ from dsdb.sql.bind.stored.references import named_tables
 from dsdb.sql.bind.stored.routine_names import mark_stored_calls
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.policies import PolicyDescriptor
+from dsdb.sql.catalog.policies import POLICY_ROW, PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.texts import StoredText, Use, ids_in
@@ -105,9 +105,15 @@ def trigger_condition(table: TableDescriptor, trigger: TriggerDescriptor, names:
 
 
 def own_columns(tree: exp.Expr) -> list[exp.Column]:
-    """Return the columns outside sub-queries, which are those of the expression's table."""
-    found = tree.dfs(prune=lambda node: isinstance(node, exp.Query))
-    return [node for node in found if isinstance(node, exp.Column) and not is_keyword_value(node)]
+    """Return the columns of the expression's table: those outside sub-queries, and in those of a policy the `row_columns`."""
+    found = list(tree.dfs(prune=lambda node: isinstance(node, exp.Query)))
+    inner = [each for node in found if isinstance(node, exp.Query) for each in row_columns(node)]
+    return [node for node in found if isinstance(node, exp.Column) and not is_keyword_value(node)] + inner
+
+
+def row_columns(tree: exp.Expr) -> list[exp.Column]:
+    """Return the columns by which the sub-queries of a policy use its row."""
+    return [node for node in find_all(tree, exp.Column) if node.table == POLICY_ROW]
 
 
 def field_selections(trees: Sequence[exp.Expr]) -> list[exp.Dot]:

@@ -91,7 +91,8 @@ class WrittenRelation:
         if reference is not None:
             columns, alias = as_referenced(columns, self.named, reference), alias or reference.name
         qualifier = () if alias else (state.database, schema_name(state.catalog, self.named))
-        self.relation = Relation(alias=alias or self.named.name, columns=columns, qualifier=qualifier, row_type=self.named)
+        stored, alias = None if self.named.is_view or reference is not None else self.named, alias or self.named.name
+        self.relation = Relation(alias=alias, columns=columns, qualifier=qualifier, row_type=self.named, table=stored, is_written=True)
         self.table = self.source.table
         state.note_names(self.relation)
 

@@ -2,7 +2,8 @@
 
     search for keys, unrecorded ─▶ lock those that are free ─▶ run the query for each of these ─▶ until there are enough
 
-SKIP LOCKED cannot be serializable in what it leaves out: only the rows that it gives count as read.
+SKIP LOCKED cannot be serializable in what it leaves out: only the rows that it gives count as read.  But a search that locks
+or writes rows is recorded.
 
 Invariants:
 - Every row of the answer is locked, and the query gives it after the lock was granted.
@@ -11,6 +12,7 @@ Invariants:
 
 from collections import deque
 from collections.abc import Callable, Sequence
+from contextlib import nullcontext
 
 from dsdb.sql.bind.call_clauses import sort_keys
 from dsdb.sql.execute.operators.expressions import Compile
@@ -32,7 +34,7 @@ class CompiledCandidates:
     """The functions of a `SkipLocked`."""
 
     def __init__(self, skip: SkipLocked, compile_: Compile) -> None:
-        self.after = skip.after
+        self.after, self.has_effects = skip.after, skip.has_effects
         self.search, self._source = compile_(skip.candidates), compile_(skip.source)
         self.counts = compile_counts(skip.limit, skip.offset, compile_)
         columns = skip.candidates.columns
@@ -89,9 +91,11 @@ class Candidates:
             await self._search(run, max(min(self._missing, wanted), CANDIDATES_MIN))
 
     async def _search(self, run: Run, count: int) -> None:
-        count = min(count, ALL)
-        with run.execution.txn.unrecorded():
-            found = await collect(self._compiled.search, unrecorded_run(run).with_arguments((count,), self._compiled.after))
+        compiled = self._compiled
+        count = ALL if compiled.has_effects else min(count, ALL)
+        with nullcontext() if compiled.has_effects else run.execution.txn.unrecorded():
+            searching = run if compiled.has_effects else unrecorded_run(run)
+            found = await collect(compiled.search, searching.with_arguments((count,), compiled.after))
         self._waiting, self._searched = deque([row for row in found if row not in self._has_rows]), count if len(found) >= count else 0
 
     async def take(self, run: Run, wanted: int) -> list[Row]:

@@ -13,6 +13,7 @@ from dsdb.sql.execute.context.administration import cancel_session, reset_counts
 from dsdb.sql.execute.context.advisory_locks import ADVISORY_FUNCTIONS
 from dsdb.sql.execute.context.exported_snapshots import export_snapshot
 from dsdb.sql.execute.context.notifications import notify
+from dsdb.sql.execute.context.row_versions import row_version
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.context.setting_changes import change_setting
 from dsdb.sql.functions.sessions.seeded_random import seeded_values
@@ -57,6 +58,7 @@ EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
     "setseed": _set_seed,
     "SEEDED_RANDOM": _seeded_random,
     "CURSOR_KEY": _cursor_key,
+    "ROW_VERSION": row_version,
     "pg_sleep": _sleep,
     "pg_notify": notify,
     "pg_export_snapshot": export_snapshot,
@@ -70,7 +72,9 @@ EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
     **ADVISORY_FUNCTIONS,
 }
 """By name.  Each takes the execution and the values of its arguments."""
-REPEATED = frozenset({"nextval", "setval", "set_config", "pg_notify", "pg_export_snapshot", "pg_sequence_last_value", "CURSOR_KEY"})
+REPEATED = frozenset(
+    {"nextval", "setval", "set_config", "pg_notify", "pg_export_snapshot", "pg_sequence_last_value", "CURSOR_KEY", "ROW_VERSION"}
+)
 """Functions that run again with their statement, because they record their effects themselves, or have none outside the attempt."""
 
 

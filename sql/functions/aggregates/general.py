@@ -94,6 +94,8 @@ def _define_ordered_sets() -> None:
         "mode(any) -> any since=2",
         "PERCENTILES_CONT(float8[], float8) -> float8[]",
         "PERCENTILES_DISC(float8[], any) -> anyarray",
+        "percentile_cont(float8, interval) -> interval since=4",
+        "PERCENTILES_CONT(float8[], interval) -> interval[] since=4",
     ):
         _aggregate(signature, "see `ordered_sets`")
 

@@ -4,13 +4,16 @@ The engine's own functions order values as they are, and take a flat list of fra
 paired with it, and the results for other arrays of fractions are put into their places afterwards.
 """
 
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
+from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.functions.arrays.building import engine_collected
+from dsdb.sql.functions.operators import scale_interval
 from dsdb.sql.functions.rows.engine import engine_rule, strict_maker
-from dsdb.sql.types.sql_type import DOUBLE, INT, SqlType, array_of
+from dsdb.sql.types.sql_type import DOUBLE, INT, INTERVAL, SqlType, array_of
 from dsdb.sql.types.text_format import render_constant
 from dsdb.storage.arrays import Array, map_items
+from dsdb.storage.datum import Interval
 
 ENGINE_NAMES = {
     **{name: name for name in ("mode", "percentile_cont", "percentile_disc")},
@@ -33,6 +36,10 @@ class OrderedValues(NamedTuple):
 def engine_ordered_set(name: str, fractions: str, ordered: OrderedValues) -> str:
     """Print a call.  fractions: its printed argument, if it has one."""
     value, key, direction, type_, clause = ordered
+    if type_.plain == INTERVAL and ENGINE_NAMES[name] == "percentile_cont":
+        types = [array_of(DOUBLE), array_of(INTERVAL)] if name.isupper() else [DOUBLE, array_of(INTERVAL)]
+        values = f"list({value} ORDER BY {key} {direction}){clause}"
+        return _engine_interpolated([fractions, values], types, array_of(INTERVAL) if name.isupper() else INTERVAL)
     if key == value:
         return f"{ENGINE_NAMES[name]}({fractions}) WITHIN GROUP (ORDER BY {value} {direction}){clause}"
     if name == "mode":
@@ -59,4 +66,20 @@ def _picked(values: Array, places: Array) -> Array:
     return map_items(values.__getitem__, places)
 
 
+def _interpolated(fractions: Any, intervals: Array) -> Any:
+    """Return percentile_cont of sorted intervals, for a fraction or an array of them.  The engine's own would convert their months."""
+    values: list[Any] = [each for each in intervals if each is not None]
+
+    def at(fraction: float) -> Interval:
+        if not 0 <= fraction <= 1:
+            raise NumericOutOfRangeError(f"percentile value {fraction:g} is not between 0 and 1")
+        place, share = divmod(fraction * (len(values) - 1), 1)
+        low, high = values[int(place)], values[int(place) + (share > 0)]
+        months, days, clock = scale_interval((high[0] - low[0], high[1] - low[1], high[2] - low[2]), share)
+        return low[0] + months, low[1] + days, low[2] + clock
+
+    return None if not values else at(fractions) if isinstance(fractions, float) else map_items(at, fractions)
+
+
+_engine_interpolated = engine_rule("percentiles of intervals", strict_maker(lambda *_: _interpolated))
 _engine_picked = engine_rule("picked items", strict_maker(lambda *_: _picked))

@@ -176,6 +176,22 @@ _FIELDS = {
 }
 
 
+FIELD_NAMES = sorted({*_FIELDS[TypeName.TIMESTAMP], "timezone", "timezone_hour", "timezone_minute"})
+"""The canonical names of the fields that some type has."""
+
+
+def _known_field(name: str, fields: str, type_name: str) -> str:
+    """Return the canonical name of a field, if it is among some that blanks separate."""
+    if (field := field_named(name)) in fields.split():
+        return field
+    if field in FIELD_NAMES or field in _UNSUPPORTED:
+        raise FeatureNotSupportedError(f'unit "{name}" not supported for type {type_name}')
+    raise _unknown_field(name, type_name)
+
+
+define("KNOWN_FIELD(text, text, text) -> text since=4", engine="{udf}", evaluate=_known_field)
+
+
 def check_field(name: object, type_: SqlType, fields: frozenset[str] | None = None) -> str:
     """Return the canonical name of a field, if the type has it.  fields: those of a type that this module lacks.
 

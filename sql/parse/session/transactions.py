@@ -39,7 +39,7 @@ class TransactionStatement(msgspec.Struct, frozen=True, kw_only=True):
 
     tag: the command tag that the client gets.  name: the savepoint's.  read_only: True for READ ONLY, False for READ WRITE, else None.
     as_of: the text after AS OF SYSTEM TIME.  level: one of LEVELS, if it names one.  deferrable: None if it is not named.
-    snapshot: the name after SET TRANSACTION SNAPSHOT.
+    snapshot: the name after SET TRANSACTION SNAPSHOT.  is_chained: it has AND CHAIN.
     """
 
     verb: Verb
@@ -50,6 +50,7 @@ class TransactionStatement(msgspec.Struct, frozen=True, kw_only=True):
     level: str | None = None
     deferrable: bool | None = None
     snapshot: str | None = None
+    is_chained: bool = False
 
 
 class SetConstraints(msgspec.Struct, frozen=True, kw_only=True):
@@ -81,11 +82,9 @@ def parse_end(parser: Parser, word: str) -> TransactionStatement:
     if word == "ROLLBACK" and parser.take("TO"):
         take_before_name(parser, "SAVEPOINT")
         return TransactionStatement(verb=Verb.ROLLBACK_TO, tag=word, name=parser.word(NO_FUNCTION))
-    if parser.take("AND", "CHAIN"):
-        raise FeatureNotSupportedError(f"{word} AND CHAIN is not supported", hint="Send BEGIN after it.")
-    parser.take("AND", "NO", "CHAIN")
+    is_chained = not parser.take("AND", "NO", "CHAIN") and parser.take("AND", "CHAIN")
     verb = Verb.COMMIT if word in ("COMMIT", "END") else Verb.ROLLBACK
-    return TransactionStatement(verb=verb, tag=verb.name)
+    return TransactionStatement(verb=verb, tag=verb.name, is_chained=is_chained)
 
 
 def parse_savepoint(parser: Parser) -> TransactionStatement:

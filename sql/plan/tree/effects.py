@@ -12,13 +12,14 @@ from dataclasses import replace
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import conjunction, conjuncts_of, mark, parameter, type_of
+from dsdb.sql.bind.bound import conjunction, conjuncts_of, constant, mark, parameter, type_of
 from dsdb.sql.bind.queries.barriers import is_barrier
 from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate, is_key_aggregate
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.relational import Output, Select, filler, outputs_of
+from dsdb.sql.bind.relational import Output, Select, filler, outputs_of, own_nodes
 from dsdb.sql.bind.rewriting import (
     column_names,
+    free_columns,
     has_volatile,
     is_effect,
     is_volatile,
@@ -26,6 +27,7 @@ from dsdb.sql.bind.rewriting import (
     reads_session,
     rewritten_by_level,
     takes_locks,
+    with_scalars_rewritten,
     written_order,
 )
 from dsdb.sql.errors import FeatureNotSupportedError
@@ -120,12 +122,19 @@ def _skip_locked(select: Select, keys: list[Output], tables: tuple[LockedTable, 
     select = replace(select, limit=None) if is_barrier(select.limit) else select
     order, planning = written_order(select), scope.planning
     candidates = replace(select.only_rows(keys), order=order, limit=parameter(scope.count + 1, BIGINT))
-    has_calls = any(is_effect(node) and is_volatile(node) for node in nodes_in(candidates))
-    if has_calls or takes_locks(candidates) or any(cte.has_effects for cte in scope.ctes_in(candidates)):
-        raise FeatureNotSupportedError("SKIP LOCKED is not supported in a query whose conditions or order have locks or effects")
+    own_columns = set(select.item_columns)
+    # A sub-query that locks the same rows for each candidate runs once, in the search.
+    locking = [each for each in select.sub_queries if is_effect(each) and own_columns.isdisjoint(free_columns(each))]
+    settled = [part for part in conjuncts_of(select.where) if any(node is each for node in own_nodes(part) for each in locking)]
+    rest = with_scalars_rewritten(candidates, lambda node: constant(None, type_of(node)) if any(node is each for each in locking) else None)
+    if _changes(replace(candidates, where=None)) or _changes(rest):
+        raise FeatureNotSupportedError(
+            "SKIP LOCKED is not supported in a query whose conditions or order have locks or effects for each row",
+            hint="Put these into a query of WITH.",
+        )
     values = [parameter(number, type_of(key.value)) for number, key in enumerate(keys, scope.count + 1)]
     pinned = [mark(exp.EQ(this=copy_of(key.value), expression=value), BOOL) for key, value in zip(keys, values)]
-    where = conjunction([*pinned, *(copy_of(part) for part in conjuncts_of(select.where))])
+    where = conjunction([*pinned, *(copy_of(part) for part in conjuncts_of(select.where) if not any(part is each for each in settled))])
     own = [Output(name, planning.column(name)) for name in select.item_columns if name in planning.used]
     rows = replace(select.only_rows(own), where=where)
     found = msgspec.structs.replace(scope, count=scope.count + 1).plan(candidates)
@@ -143,5 +152,10 @@ def _skip_locked(select: Select, keys: list[Output], tables: tuple[LockedTable, 
         limit=limit,
         offset=offset,
         after=scope.count,
+        has_effects=bool(settled) or any(cte.has_effects for cte in scope.ctes_in(candidates)),
     )
     return finished(locked, select, scope, order if is_sorted else ())
+
+
+def _changes(select: Select) -> bool:
+    return takes_locks(select) or any(is_effect(node) and is_volatile(node) for node in nodes_in(select))

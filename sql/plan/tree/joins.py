@@ -24,6 +24,7 @@ from dsdb.sql.bind.bound import column_of, conjuncts_of, mark, type_of
 from dsdb.sql.bind.call_clauses import sort_keys
 from dsdb.sql.bind.relational import Block, Derived, Item, JoinSide, Select, TableInput
 from dsdb.sql.bind.rewriting import column_names, has_query, has_volatile
+from dsdb.sql.bind.scalars.system_columns import with_key_conditions
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.plan.estimates.selectivity import OTHER_SHARE
@@ -85,7 +86,7 @@ def plan_from(block: Block, scope: Scope, request: Request) -> Operator:
     for condition in conditions:
         extra = as_join(condition, names, scope)
         operands += [] if extra is None else [(extra.item, JoinKind.INNER, [])]
-        for each in [condition] if extra is None else extra.conditions:
+        for each in [condition] if extra is None else [each for part in extra.conditions for each in with_key_conditions(part)]:
             is_last = has_volatile(each) or any(cte.has_effects for cte in scope.ctes_in(each))
             (last if is_last else joined).append(each)
     if len(operands) == 1:

@@ -18,11 +18,12 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, column, column_of, parameter_of, type_of
 from dsdb.sql.bind.queries.scope import BaseSource
-from dsdb.sql.bind.relational import Block, CommonTable, CteReference, Item, Modify, Query, Relational, TableInput, ValuesList
+from dsdb.sql.bind.relational import Block, CommonTable, CteReference, Item, Modify, Query, Relational, Select, TableInput, ValuesList
 from dsdb.sql.bind.rewriting import (
     Tree,
     column_names,
     find_relations,
+    free_columns,
     has_effects,
     has_volatile,
     is_effect,
@@ -319,6 +320,10 @@ class Scope(msgspec.Struct, frozen=True, kw_only=True):
         """Tell whether the engine can run a query on its own."""
         lazy = self.planning.lazy_recursions
         if lazy and any(cte.name in lazy for cte in find_relations(node, CommonTable)):
+            return False
+        counts = [count for select in find_relations(node, Select) for count in select.counts]
+        # The engine takes no column of an outer row in LIMIT and OFFSET, but it takes a parameter.
+        if not all(self.outer.keys() >= free_columns(count) for count in counts):
             return False
         return not self.ctes_in(node) and not has_effects(node) and not any(self.read_present(node))
 

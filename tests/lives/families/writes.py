@@ -259,6 +259,15 @@ def delete(draw: Draw) -> str:
     return f"DELETE FROM {draw.name(table)}{draw.where(table.columns) or draw.where(table.columns)}{_returning(draw)}"
 
 
+@kind()
+def write_by_ctid(draw: Draw) -> str:
+    table = draw.relation()
+    name, changed = draw.name(table), draw.pick(_settable(draw, table))
+    found = f"SELECT ctid FROM {name}{draw.where(table.columns)}{draw.maybe(' FOR UPDATE')}"
+    write = draw.one(f"DELETE FROM {name}", f"UPDATE {name} SET {changed} = {draw.constant(changed)}")
+    return f"{write} WHERE ctid {draw.one(f'IN ({found})', f'= ANY (ARRAY({found}))')}"
+
+
 @kind(3)
 def write_with_other_literals(draw: Draw) -> Iterator[str]:
     """Repeat a statement with other constants, so that it meets its own plan in the cache."""

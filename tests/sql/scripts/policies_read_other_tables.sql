@@ -391,11 +391,6 @@ RESET ROLE;
 ---
 RESET
 
-CREATE POLICY unsupported ON docs USING (body = (SELECT m.name FROM members m WHERE m.tenant = docs.tenant));
----
-0A000 this sub-query of a policy depends on the row in a way that is not supported
-hint: Write it as column IN (SELECT ...), where the sub-query does not use the policy's table.
-
 # A view reads with the rights of its owner.
 
 CREATE VIEW seen AS SELECT id FROM docs;

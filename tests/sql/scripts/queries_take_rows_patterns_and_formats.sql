@@ -387,8 +387,9 @@ SELECT 1 +;
 
 SELECT 'ab' LIKE ANY (SELECT 'a%');
 ---
-0A000 ANY and ALL take a sub-query only after a comparison
-hint: Write ARRAY(SELECT ...).
+?column?
+t
+SELECT 1
 
 REINDEX INDEX r;
 ---

@@ -110,23 +110,28 @@ RESET ROLE;
 ---
 RESET
 
-# A policy is refused if its sub-query would mean something else without the row.
-CREATE POLICY other ON p USING (1 IN (SELECT count(*) FROM b WHERE who = owner));
+# A sub-query of a policy stays as it is if it would mean something else without the row.
+CREATE POLICY other1 ON p USING (1 IN (SELECT count(*) FROM b WHERE who = owner));
 ---
-0A000 this sub-query of a policy depends on the row in a way that is not supported
-hint: Write it as column IN (SELECT ...), where the sub-query does not use the policy's table.
+CREATE POLICY
 
-CREATE POLICY other ON p USING (1 IN (SELECT row_number() OVER () FROM b WHERE who = owner));
+CREATE POLICY other2 ON p USING (1 IN (SELECT row_number() OVER () FROM b WHERE who = owner));
 ---
-0A000 this sub-query of a policy depends on the row in a way that is not supported
-hint: Write it as column IN (SELECT ...), where the sub-query does not use the policy's table.
+CREATE POLICY
 
-CREATE POLICY other ON p USING (EXISTS (SELECT generate_series(1, w) FROM b WHERE who = owner));
+CREATE POLICY other3 ON p USING (EXISTS (SELECT generate_series(1, w) FROM b WHERE who = owner));
 ---
-0A000 this sub-query of a policy depends on the row in a way that is not supported
-hint: Write it as column IN (SELECT ...), where the sub-query does not use the policy's table.
+CREATE POLICY
 
-CREATE POLICY other ON p USING (EXISTS (SELECT FROM b WHERE who = owner + w));
+CREATE POLICY other4 ON p USING (EXISTS (SELECT FROM b WHERE who = owner + w));
 ---
-0A000 this sub-query of a policy depends on the row in a way that is not supported
-hint: Write it as column IN (SELECT ...), where the sub-query does not use the policy's table.
+CREATE POLICY
+
+SELECT policyname FROM pg_policies WHERE policyname LIKE 'other_' AND qual LIKE '%p.owner%' ORDER BY 1;
+---
+policyname
+other1
+other2
+other3
+other4
+SELECT 4

@@ -382,8 +382,7 @@ ROLLBACK
 
 COMMIT AND CHAIN;
 ---
-0A000 COMMIT AND CHAIN is not supported
-hint: Send BEGIN after it.
+25P01 COMMIT AND CHAIN can only be used in transaction blocks
 
 PREPARE TRANSACTION 'x';
 ---

@@ -44,6 +44,7 @@ from dsdb.sql.bind.stored.reading import (
     default_tree,
     own_columns,
     policy_condition,
+    row_columns,
     stored_tree,
     trigger_condition,
     view_query,
@@ -163,7 +164,9 @@ class Display(NamedTuple):
         if (policy.check if of_new_rows else policy.using) is None:
             return None
         tree = policy_condition(table, policy, self.names, of_new_rows=of_new_rows)
-        return expression_text(self._named(tree, lambda copy, binder: bind_alone(copy, row_scope(table, binder), binder)), self.style)
+        tree = self._named(tree, lambda copy, binder: bind_alone(copy, row_scope(table, binder), binder))
+        _put_row_name(tree, table.name)
+        return expression_text(tree, self.style)
 
     def trigger_condition(self, table: TableDescriptor, trigger: TriggerDescriptor) -> str:
         """Show WHEN of a trigger."""
@@ -224,6 +227,23 @@ class Display(NamedTuple):
             _cast_json_paths(tree)
             _qualify_extensions(tree, self.names)
         return tree
+
+
+def _put_row_name(tree: exp.Expr, name: str) -> None:
+    """Qualify the columns of a policy's row by the name of its table.  Items of its sub-queries that have this name get another."""
+    if not (columns := row_columns(tree)):
+        return
+    taken = {node.name for node in find_all(tree, exp.Table, exp.TableAlias)}
+    free = next(each for number in range(1, len(taken) + 2) if (each := f"{name}_{number}") not in taken)
+    for node in list(find_all(tree, exp.Table, exp.TableAlias, exp.Column)):
+        if isinstance(node, exp.Column) and node.table == name:
+            node.set("table", identifier(free))
+        elif isinstance(node, exp.TableAlias) and node.name == name and not isinstance(node.parent, exp.CTE):
+            node.set("this", identifier(free))
+        elif isinstance(node, exp.Table) and node.name == name and not node.alias:
+            node.set("alias", exp.TableAlias(this=identifier(free)))
+    for column in columns:
+        column.set("table", identifier(name))
 
 
 def _in_scope(scope: Scope) -> _Bind:

@@ -75,6 +75,9 @@ class _NoColumns:
     def row_of(self, parts: tuple[str, ...]) -> None:
         return None
 
+    def table_row(self, parts: tuple[str, ...], position: int | None) -> None:
+        return None
+
 
 def bind_routine_call(resolved: Resolved, binder: Binder, position: int | None) -> exp.Expr:
     """Bind a resolved call in an expression: as its body if that is a simple expression, else as a node that is awaited."""

@@ -14,7 +14,7 @@ from dsdb.sql.bind.context.session import find_table
 from dsdb.sql.bind.definitions.policies import independent_condition
 from dsdb.sql.bind.definitions.queries import row_scope, stored_query
 from dsdb.sql.bind.queries.from_clause import base_source
-from dsdb.sql.bind.queries.scope import QueryScope, Relation
+from dsdb.sql.bind.queries.scope import Relation, policy_scope
 from dsdb.sql.bind.queries.state import Clause
 from dsdb.sql.bind.queries.whole_query import query_state
 from dsdb.sql.bind.stored.reading import own_columns, stored_tree
@@ -124,4 +124,4 @@ def compile_condition(tree: ParseTree, table: TableDescriptor, binder: Statement
     state.is_definition = True
     columns = base_source(state, table).columns
     with binder.formats():
-        state.condition(tree, QueryScope((Relation(alias=table.name, columns=columns),), columns), Clause.POLICY)
+        state.condition(tree, policy_scope(Relation(alias=table.name, columns=columns)), Clause.POLICY)

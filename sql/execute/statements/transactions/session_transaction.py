@@ -106,6 +106,8 @@ class SessionTransactions:
         try:
             if isinstance(statement.tree, TransactionStatement):
                 result = await self._control(session, statement.tree, begin)
+                if statement.tree.is_chained:
+                    self._chain(session, statement.tree, transaction)
                 if session.transaction is not None:
                     await session.transaction.txn.wait_unlocked()
                 return result
@@ -329,6 +331,13 @@ class SessionTransactions:
                 session.locks.keep_first(savepoint.locks)
                 await session.cursors.close_after(savepoint.cursors)
         return Result(statement.tag)
+
+    def _chain(self, session: SessionState, statement: TransactionStatement, ended: OpenTransaction | None) -> None:
+        """Open a transaction with the modes of the one that has ended."""
+        if ended is None:
+            raise NoActiveTransactionError(f"{statement.tag} AND CHAIN can only be used in transaction blocks")
+        chained = self.begin(session, is_implicit=ended.is_implicit)
+        chained.level, chained.deferrable, chained.read_only = ended.level, ended.deferrable, ended.read_only
 
     def begin(self, session: SessionState, *, is_implicit: bool) -> OpenTransaction:
         """Open a transaction.  is_implicit: for a client without autocommit."""
