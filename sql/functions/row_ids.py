@@ -8,6 +8,7 @@
 All rows are in block 0, so a tool that reads a table by ranges of blocks misses none.
 """
 
+import hashlib
 import json
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -65,6 +66,11 @@ def _key_parts(types: Sequence[SqlType], result: SqlType) -> Callable[[Any, int]
     return lambda row_ids, place: tuple([part(each, place) for each in row_ids if each is not None])
 
 
+def _sample_percent(row_id: str, seed: float) -> float:
+    """Return a number from 0 to below 100 that looks random, for TABLESAMPLE with REPEATABLE."""
+    return 100 * int.from_bytes(hashlib.sha256(f"{row_id}{seed}".encode()).digest()[:4]) / 2**32
+
+
 def _engine_row_id(in_python: EngineRule) -> EngineRule:
     def printed(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
         if not is_integer_key(types):
@@ -77,5 +83,6 @@ def _engine_row_id(in_python: EngineRule) -> EngineRule:
 define("ROW_ID(each...) -> tid", engine=_engine_row_id(engine_rule(ROW_ID, strict_maker(_row_id))), evaluate=_row_id, typed=True)
 define("KEY_PART(tid, int4) -> each", engine="{python}", evaluate=_key_part, typed=True)
 define("KEY_PARTS(tid[], int4) -> each", engine="{python}", evaluate=_key_parts, typed=True)
+define("SAMPLE_PERCENT(tid, float8) -> float8", engine="{udf}", evaluate=_sample_percent)
 # The xmin of a row, by the id of its table and the columns of its key.
 define("ROW_VERSION(int8, each...) -> int8 since=4", has_effect=True, volatility=Volatility.STABLE)

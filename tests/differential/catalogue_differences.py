@@ -52,7 +52,7 @@ COLUMNS = {
 
 ROWS = {
     ("*", "pg_toast"): _STORAGE,
-    ("pg_attribute", r" -\d$"): "tables have no system columns such as ctid",
+    ("pg_attribute", r" -\d$"): "system columns such as ctid are computed, and not listed",
     ("pg_attribute", r"^(pg_catalog|information_schema)\."): "columns of the catalogue have the nearest type that dsdb has",
     ("pg_class", r"^(pg_catalog|information_schema)\."): "the catalogue's tables are views",
     ("pg_collation", r"^(C\.utf8|ucs_basic)$"): "they order as C does, and dsdb has only one encoding",

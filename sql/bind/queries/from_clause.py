@@ -17,7 +17,8 @@ from collections.abc import Sequence
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import conjunction, conjuncts_of, constant, constant_of, is_constant
+from dsdb.sql.bind.bound import call_by_key, conjunction, conjuncts_of, constant, constant_of, is_constant
+from dsdb.sql.bind.bound import column as column_node
 from dsdb.sql.bind.facts import EXACT_COLUMNS, SHOWS_HIDDEN
 from dsdb.sql.bind.queries.change_functions import bind_changes, is_change_function
 from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn, check_aliases
@@ -54,9 +55,12 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
     UndefinedTableError,
 )
+from dsdb.sql.functions.row_ids import ROW_ID
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.rows.client_tables import is_given
+from dsdb.sql.table.table_rows import rows_of
+from dsdb.sql.types.builtin.tid import TID
 from dsdb.sql.types.sql_type import DOUBLE
 
 NO_FROM = FromItem(tree=None, relations=(), visible=(), filterable=())
@@ -207,7 +211,7 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
     source.policy = state.row_policy(source, (SELECT,))
     state.sources.append(source)
     if node.args.get("sample") is not None:
-        source.add_filter(_in_sample(state, node.args["sample"]))
+        source.add_filter(_in_sample(state, node.args["sample"], source))
     columns = source.columns
     if SHOWS_HIDDEN.is_on(node):
         columns = with_hidden(columns, table)
@@ -249,17 +253,21 @@ def base_source(state: QueryState, table: TableDescriptor) -> BaseSource:
     return source
 
 
-def _in_sample(state: QueryState, sample: exp.Expr) -> exp.Expr:
-    """Return the condition that chooses the rows of TABLESAMPLE: each one by chance, for SYSTEM as for BERNOULLI."""
-    refuse_clauses(sample, "method", "percent")
+def _in_sample(state: QueryState, sample: exp.Expr, source: BaseSource) -> exp.Expr:
+    """Return the condition that chooses the rows of TABLESAMPLE: each one by chance, or with REPEATABLE by a hash of its key."""
+    refuse_clauses(sample, "method", "percent", "seed")
     if sample.args["method"].name.upper() not in ("SYSTEM", "BERNOULLI"):
         raise UndefinedObjectError(f"tablesample method {sample.args['method'].name} does not exist", position=position_of(sample))
     percent = coerce(state.scalar(sample.args["percent"], QueryScope((), ()), Clause.FUNCTION), DOUBLE)
     value = constant_of(percent) if is_constant(percent) else None
     if isinstance(value, float) and not 0 <= value <= 100:
         raise InvalidSampleError("sample percentage must be between 0 and 100", position=position_of(sample))
-    chance = make_call("*", [make_call("random", [], None), constant(100.0, DOUBLE)], None)
-    return compare(exp.LT, chance, percent)
+    if sample.args.get("seed") is None:
+        return compare(exp.LT, make_call("*", [make_call("random", [], None), constant(100.0, DOUBLE)], None), percent)
+    seed = coerce(state.scalar(sample.args["seed"], QueryScope((), ()), Clause.FUNCTION), DOUBLE)
+    key = [source.columns[at] for at in rows_of(source.table).key_positions]
+    row_id = call_by_key(ROW_ID, [column_node(each.engine_name, each.type, nullable=False) for each in key], TID, nullable=False)
+    return compare(exp.LT, make_call("SAMPLE_PERCENT", [row_id, seed], None), percent)
 
 
 def _referenced(state: QueryState, reference: ViewReference) -> TableDescriptor:

@@ -319,7 +319,7 @@ def _pair_scope(left: RelationColumn, right: RelationColumn) -> QueryScope:
     return QueryScope((Relation(alias="", columns=columns),), columns)
 
 
-_WORDS = {"locks": "FOR UPDATE or FOR SHARE", "sample": "TABLESAMPLE", "seed": "REPEATABLE", "into": "SELECT INTO"}
+_WORDS = {"locks": "FOR UPDATE or FOR SHARE", "sample": "TABLESAMPLE", "into": "SELECT INTO"}
 """The SQL names of clauses that sqlglot names differently."""
 
 

@@ -129,9 +129,11 @@ SELECT count(*) FROM shop.orders TABLESAMPLE BERNOULLI (101);
 ---
 2202H sample percentage must be between 0 and 100
 
-SELECT count(*) FROM shop.orders TABLESAMPLE SYSTEM (1) REPEATABLE (5);
+SELECT count(*) FROM shop.orders TABLESAMPLE SYSTEM (10) REPEATABLE (5);
 ---
-0A000 REPEATABLE is not supported here
+count
+111
+SELECT 1
 
 EXPLAIN (FORMAT XML) SELECT 1;
 ---
