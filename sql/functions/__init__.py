@@ -13,7 +13,7 @@ _MODULES = """
     texts.unicode_forms times.time_zones times.general times.to_char vectors arrays.building arrays.quantified arrays.subscripts
     arrays.search arrays.texts times.timetz domains extensions.accents extensions.citext extensions.digests extensions.hstore
     extensions.ltree extensions.uuids network.inet network.macaddr ranges.operations sessions.catalog_functions sessions.effects
-    sessions.routines
+    sessions.log_positions sessions.routines
     numbers.degrees sessions.object_functions row_ids
 """
 """The modules that define overloads.  Add a new one at the end, because the first of two equally good overloads wins."""

@@ -168,6 +168,10 @@ def test_connections_of_a_role_are_counted_over_the_cluster(secure: ProcessClust
         try:
             with dsdb.connect(first):
                 assert failure(second).sqlstate == "53300"
+                shown = "usename, ssl, version, client_dn ~ '/CN=', client_serial > 0"
+                found = connection.execute(f"SELECT {shown} FROM pg_stat_ssl JOIN pg_stat_activity USING (pid)").fetchall()
+                assert ("few", True, "TLSv1.3", None, None) in found
+                assert (True, "TLSv1.3", True, True) in [row[1:] for row in found]
             dsdb.connect(second).close()
         finally:
             connection.execute("DROP ROLE few")

@@ -176,7 +176,8 @@ def explain(life: Life, sql: str) -> str:
 
 @kind()
 def watch_sessions(draw: Draw) -> str:
-    return f"SELECT count(*) >= 0 AS works FROM (SELECT DISTINCT pid FROM {draw.one('pg_stat_activity', 'pg_locks')}) AS pids"
+    views = ("pg_stat_activity", "pg_locks", "pg_stat_progress_create_index", "pg_stat_user_tables", "pg_stat_user_indexes")
+    return f"SELECT count(*) >= 0 AS works FROM (SELECT DISTINCT * FROM {draw.one(*views)}) AS shown"
 
 
 @kind(2)

@@ -12,7 +12,7 @@ _RIGHTS = ("SELECT", "INSERT", "UPDATE", "DELETE", "TRUNCATE", "REFERENCES")
 
 
 def _grantee(draw: Draw) -> str:
-    return "PUBLIC" if draw.chance(0.15) else draw.role()
+    return draw.one("PUBLIC", "PUBLIC", "pg_monitor") if draw.chance(0.2) else draw.role()
 
 
 @kind()

@@ -46,7 +46,7 @@ async def _database_rows(shown: Shown, _: Wanted) -> list[Fields]:
     for counts in [counts for report in reports for counts in report.databases if counts.database_id in sums]:
         sums[counts.database_id].add(counts)
     return [
-        {"datid": object_oid(each.database_id), "datname": each.name, "numbackends": sessions[each.name]} | _work(sums[each.database_id])
+        {"datid": object_oid(each.database_id), "datname": each.name, "numbackends": sessions[each.name], **_work(sums[each.database_id])}
         for each in databases
     ]
 
@@ -185,7 +185,8 @@ async def _progress_rows(commands: Sequence[Command], shown: Shown, _: Wanted) -
     rows: list[Fields] = []
     for progress in running:
         database = shown.catalog.database(progress.database)
-        place: Fields = {"pid": progress.pid, "datid": database and object_oid(database.database_id), "datname": progress.database}
+        oid = None if database is None else object_oid(database.database_id)
+        place: Fields = {"pid": progress.pid, "datid": oid, "datname": progress.database}
         rows.append(place | _details(shown, progress) if sees_all or progress.pid in own else place)
     return rows
 

@@ -4,11 +4,13 @@
     ranges with several tables      an estimate from the table's statistics
 
 Invariants:
-- A size counts one replica, with all versions that time travel can read.
+- A size counts one replica, with all versions that time travel can read.  That of a database includes its tables' descriptors.
 """
 
 from collections.abc import Callable
 from typing import Any
+
+import msgspec
 
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import descriptor_id
@@ -24,6 +26,8 @@ _DEFAULT_TABLESPACE = 1663
 
 async def range_sizes(execution: Execution) -> list[tuple[Span, int]]:
     """Return the size of each range that answers, in bytes."""
+    # The estimates need statistics, which a table gets just after its load.
+    await execution.services.growth.wait_surveyed(list(execution.services.growth.awaited))
     found = await execution.services.cluster.ranges(EVERYTHING)
     return [(Span(info.start_key, info.end_key), info.size_bytes) for info in found if info.size_bytes is not None]
 
@@ -79,7 +83,8 @@ def _database_size(shown: Shown, found: int | str) -> int:
     if not shown.access.has_role(READ_ALL_STATS):
         shown.access.check_database(database)
     tables = shown.catalog.tables(database.database_id)
-    return sum(_within(shown, prefix_span(table_prefix(table.database_id, table.table_id))) or _estimate(shown, table) for table in tables)
+    rows = [_within(shown, prefix_span(table_prefix(table.database_id, table.table_id))) or _estimate(shown, table) for table in tables]
+    return sum(rows) + len(msgspec.msgpack.encode((database, tables)))
 
 
 def _tablespace_size(shown: Shown, found: int | str) -> int:
