@@ -85,6 +85,7 @@ class Subplan(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     """A sub-query in an expression.
 
     comparison: of ANY and ALL, over the columns `left` and `right`.  is_constant: it has the same value in the whole statement.
+    is_memoised: it reads no stored table, and has the same value whenever it has the same arguments.
     """
 
     kind: SubQueryKind
@@ -92,6 +93,7 @@ class Subplan(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     arguments: Arguments
     is_constant: bool
     has_effects: bool
+    is_memoised: bool = False
     comparison: exp.Expr | None = None
 
 

@@ -11,7 +11,7 @@ Invariants:
 """
 
 import math
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence, Sized
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial
@@ -51,6 +51,12 @@ def are_heavy(values: Sequence[Any]) -> bool:
         if type(value) in _LENGTHS_MAX and len(value) > _LENGTHS_MAX[type(value)]:
             return True
     return len(values) > VALUES_MAX
+
+
+def are_short(values: Sequence[Any], text: str) -> bool:
+    """Tell whether the parameters and the text of a statement each have at most BYTES_MAX together, however many its values are."""
+    items = [item for value in values for item in (value if type(value) in (tuple, list) else (value,))]
+    return len(text) <= BYTES_MAX and sum([len(item) if isinstance(item, Sized) else 8 for item in items]) <= BYTES_MAX
 
 
 mark_statement: Callable[[bool], object] = _is_heavy.set

@@ -167,7 +167,7 @@ class KeptTable:
             yield
         part = _Part(rows + more, self._catalog, relation, lookups)
         self._execution.services.catalog_rows_made += len(part.rows)
-        if shown.is_momentary:
+        if shown.moments:
             self._is_momentary = True
         else:
             self._keep(oid, self._context() if shown.is_personal else None, part)

@@ -39,6 +39,7 @@ from dsdb.sql.functions.arrays.building import accumulated
 from dsdb.sql.plan.operators import Operator, Subplan, subplan_of, subplans_in
 from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate
 from dsdb.sql.python.vector_functions import VectorFunction
+from dsdb.sql.resources.worker_thread import is_statement_heavy
 from dsdb.sql.table.table_rows import Row, picker
 
 Awaited: TypeAlias = Callable[[Row, Run], Coroutine[Any, Any, Any]]
@@ -48,6 +49,11 @@ Compile: TypeAlias = Callable[[Operator], Producer]
 
 ROUTINE_COST = 10
 """The least work of a call of a user's function, as `Meter` counts it."""
+MEMOISED_MAX = 256
+MEMOISED_ROWS_MAX = 32
+"""A statement keeps so many results of a sub-query, each made of at most so many rows."""
+_PLAIN = frozenset({int, str, bool, type(None)})
+"""Types of datums that are the same if they are equal."""
 _ROWS_NEEDED = {SubQueryKind.EXISTS: 1, SubQueryKind.VALUE: 2}
 _RESULTS = "results of calls"
 """A further column of the row, with a dict, for a scalar that has copies of a call or of a volatile sub-query."""
@@ -217,9 +223,16 @@ def _subplan(subplan: Subplan, operands: Sequence[Awaited], positions: Mapping[s
 
     async def result(row: Row, run: Run) -> Any:
         if names:
+            given = arguments(row)
+            known = run.shared.setdefault(subplan, {}) if subplan.is_memoised and _PLAIN.issuperset(map(type, given)) else None
+            if known is not None and given in known:
+                return known[given]
             if run.meter.spend(int(RUN_COST)):
                 await run.pause()
-            return result_of(await collect(produce, run.with_arguments(arguments(row), after), wanted))
+            value = result_of(rows := await collect(produce, run.with_arguments(given, after), wanted))
+            if known is not None and len(known) < MEMOISED_MAX and len(rows) <= MEMOISED_ROWS_MAX and not is_statement_heavy():
+                known[given] = value
+            return value
         cache = run.shared if subplan.is_constant else run.local
         if result not in cache:
             await fill_once(cache, result, run, lambda: computed(run))

@@ -106,6 +106,16 @@ def projecting(scalars: Sequence[Scalar], columns: Sequence[str], compile_: Comp
         return _immediate(
             made, partial(counted_rows, make) if has_calls else made, long_values_test(scalars, positions) if has_calls else None
         )
+    places = sorted(range(len(scalars)), key=lambda at: not is_immediate(scalars[at]))
+    if (count := sum(map(is_immediate, scalars))) > 1 and not has_effects(scalars) and not may_lengthen(scalars):
+        # No effect shows the order of evaluation, so the values that need no waiting are computed for the whole batch.
+        first, second = (projecting([scalars[at] for at in part], columns, compile_) for part in (places[:count], places[count:]))
+        in_order = picker(list(map(places.index, range(len(scalars)))))
+
+        async def joined(rows: Sequence[Row], run: Run) -> Sequence[Row]:
+            return [in_order(one + other) for one, other in zip(await first(rows, run), await second(rows, run))]
+
+        return joined
     awaited = [compile_awaited(node, columns, compile_) for node in scalars]
 
     async def evaluate(row: Row, run: Run) -> Row:

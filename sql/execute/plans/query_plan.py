@@ -37,7 +37,7 @@ from dsdb.sql.plan.tree.queries import plan_tree
 from dsdb.sql.plan.tree.scope import Executor, Options
 from dsdb.sql.ports.transactions import RowWait
 from dsdb.sql.resources.memory_budget import FREE_BYTES, HeldRows
-from dsdb.sql.resources.worker_thread import is_statement_heavy, mark_if_long, mark_statement, run_in_thread_if_heavy
+from dsdb.sql.resources.worker_thread import are_short, is_statement_heavy, mark_if_long, mark_statement, run_in_thread_if_heavy
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import arrow_schema
 from dsdb.sql.table.table_rows import Row
@@ -92,6 +92,7 @@ class QueryPlan:
         self.is_locking = query.effects.locks
         self.is_reading = any(shows_catalog(table) if is_virtual(table) else not is_given(table) for table in tables)
         self.is_reading |= query.effects.has_routines or query.effects.has_domains or EXPORT_SNAPSHOT in calls
+        self._is_of_catalog = bool(tables) and all(map(is_virtual, tables)) and not query.effects.writes
         self._cut_plans: dict[object, tuple[CompiledTree, Assumptions, CutPlan | None]] = {}
         """By `_tree_key` and the isolation, each with the tree whose statistics it shares."""
         self._limited: dict[int, QueryPlan] = {}
@@ -155,6 +156,9 @@ class QueryPlan:
         return await self._result(execution, is_statement=is_statement)
 
     async def _result(self, execution: Execution, *, is_statement: bool) -> Result:
+        if self._is_of_catalog and is_statement and is_statement_heavy() and are_short(execution.parameters, execution.text):
+            # Tools list thousands of oids.  A thread for each lookup would cost far more than the lookup.
+            mark_statement(False)
         tree, run = self._known_tree(execution) or await self.tree(execution), begin_run(execution)
         if self._makes_long_values:
             run.meter.is_heavy = True

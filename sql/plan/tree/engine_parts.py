@@ -187,7 +187,9 @@ def adaptive(by_rows: Operator, in_engine: EngineQuery, scope: Scope) -> Operato
         return by_rows
     budget = int(round(_engine_cost(by_rows, scope), -2))
     excess = by_rows.estimate.cost / budget / (JOIN_ERROR if any(scan.in_engine.pairs for scan in scans) else 1)
-    engine_runs = 0 if excess <= 1 else min(math.ceil(excess), FIRST_RUNS_MAX)
+    # The sizes of virtual tables are only assumed.
+    is_assumed = not scans and any(isinstance(each, VirtualScan) for each in operators)
+    engine_runs = 0 if excess <= 1 or is_assumed else min(math.ceil(excess), FIRST_RUNS_MAX)
     return Adaptive(
         columns=by_rows.columns, estimate=by_rows.estimate, by_rows=by_rows, in_engine=in_engine, budget=budget, engine_runs=engine_runs
     )

@@ -10,10 +10,11 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, column, is_constant, mark, parameter, type_of
 from dsdb.sql.bind.facts import ORIGIN, OUTER_COLUMN
-from dsdb.sql.bind.relational import Quantified, SubQuery, SubQueryKind, own_nodes
-from dsdb.sql.bind.rewriting import column_names, is_awaited, is_effect, rewritten
+from dsdb.sql.bind.relational import Quantified, Query, SubQuery, SubQueryKind, TableInput, own_nodes
+from dsdb.sql.bind.rewriting import column_names, find_relations, is_awaited, is_effect, is_volatile, nodes_in, reads_session, rewritten
 from dsdb.sql.bind.scalars.evaluate import is_fixed
 from dsdb.sql.bind.volatile_values import origin_of
+from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.parse.trees import copy_of, find
 from dsdb.sql.plan.estimates.selectivity import guessed_share
@@ -65,11 +66,13 @@ def _of_subquery(node: exp.Expr, columns: Collection[str], scope: Scope) -> exp.
     kind, query = rows.kind, rows.query
     names = column_names([query])
     inner, arguments = scope.with_arguments(names.intersection(columns))
+    is_closed = names.isdisjoint(scope.outer) and not scope.ctes_in(query)
     subplan = Subplan(
         kind=kind,
         plan=inner.plan(query, Request(rows=1 if kind is SubQueryKind.EXISTS else ALL_ROWS)),
         arguments=arguments,
-        is_constant=names.isdisjoint(inner.outer) and not scope.ctes_in(query),
+        is_constant=is_closed and not arguments.columns,
+        is_memoised=is_closed and comparison is None and bool(arguments.columns) and _is_pure(query, scope),
         has_effects=scope.has_effects(query),
         comparison=None if comparison is None else mark(comparison(this=_side("left", node.this), expression=_side("right", rows)), BOOL),
     )
@@ -78,6 +81,12 @@ def _of_subquery(node: exp.Expr, columns: Collection[str], scope: Scope) -> exp.
     if (origin := origin_of(rows)) is not None:
         ORIGIN.set(planned, origin)
     return planned
+
+
+def _is_pure(query: Query, scope: Scope) -> bool:
+    """Tell whether a query reads only virtual tables, and nothing that its statement may change."""
+    is_virtual_only = all(is_virtual(scope.planning.sources[each.name].table) for each in find_relations(query, TableInput))
+    return is_virtual_only and not any(is_volatile(node) or is_awaited(node) or reads_session(node) for node in nodes_in(query))
 
 
 def _side(name: str, value: exp.Expr) -> exp.Expr:

@@ -38,6 +38,9 @@ from dsdb.storage.datum import Datum
 
 FETCHING_FUNCTIONS = frozenset({*SIZE_FUNCTIONS, "pg_blocking_pids", "system_timestamp"})
 """The functions whose results need other nodes."""
+RESULTS_MAX = 1_024
+"""Results that a statement keeps.  Most calls repeat, such as 'pg_class'::regclass or format_type()."""
+_PLAIN = frozenset({int, str, bool, type(None)})
 
 
 class StatementReader:
@@ -45,9 +48,12 @@ class StatementReader:
 
     def __init__(self, execution: Execution) -> None:
         self._execution = execution
+        self._results: dict[object, Any] = {}
+        """Cache of the calls that do not show the moment."""
 
     async def fetch(self, functions: Collection[str]) -> None:
         """Ask the nodes for what some of the FETCHING_FUNCTIONS need, because functions cannot wait."""
+        self._results.clear()
         if any(name in SIZE_FUNCTIONS for name in functions):
             self._shown.range_sizes = await range_sizes(self._execution)
         if "pg_blocking_pids" in functions:
@@ -61,7 +67,15 @@ class StatementReader:
 
     def call(self, name: str, arguments: Sequence[Any]) -> Any:
         """Return the result of a function."""
-        return _FUNCTIONS[name](self._shown, *arguments)
+        shown, types = self._shown, tuple(map(type, arguments))
+        key = (name, types, *arguments) if _PLAIN.issuperset(types) else None
+        if key in self._results:
+            return self._results[key]
+        moments = shown.moments
+        result = _FUNCTIONS[name](shown, *arguments)
+        if key is not None and shown.moments == moments and len(self._results) < RESULTS_MAX:
+            self._results[key] = result
+        return result
 
 
 def _of_items(function: Callable[..., Any]) -> Callable[..., Any]:

@@ -116,8 +116,9 @@ class Shown:
         self.has_others = not only
         """Whether it lists the objects that belong to no relation."""
         self.is_personal = False
-        self.is_momentary = False
-        """Whether its user has asked for the session's user or names, and whether for the execution, which has everything else."""
+        """Whether it has been asked for the session's user or names."""
+        self.moments = 0
+        """How often it has been asked for the execution, which has everything else."""
         self.range_sizes: Sequence[tuple[Span, int]] = ()
         """Size of each range in bytes, if the statement needs them."""
         self.blockers: Mapping[int, tuple[int, ...]] = {}
@@ -126,7 +127,7 @@ class Shown:
     @property
     def execution(self) -> Execution:
         """The statement.  Rows that are made with it are not kept."""
-        self.is_momentary = True
+        self.moments += 1
         return self._execution
 
     @property
@@ -307,10 +308,16 @@ class Shown:
     def holders(self, value: Datum) -> list[Relation] | None:
         """Return the relations that an object with an oid or a name may be or belong to; None if it may be any."""
         if isinstance(value, int):
-            ids = relation_ids_of(value)
-            found = None if ids is None else [self.catalog.table_by_id(each) or self.catalog.sequence_by_id(each) for each in ids]
-            own = None if found is None else [each for each in found if each is not None and each.database_id == self.database_id]
-            return [_VIRTUAL[value]] if value in _VIRTUAL else own
+            if value in _VIRTUAL:
+                return [_VIRTUAL[value]]
+            if (ids := relation_ids_of(value)) is None:
+                return None
+            # As in `index`, the first of tables whose ids give the same oids has them.
+            for each in ids:
+                found = self.catalog.table_by_id(each) or self.catalog.sequence_by_id(each)
+                if found is not None and found.database_id == self.database_id:
+                    return [found]
+            return []
         if not isinstance(value, str) or value.startswith("pg_toast"):
             return None
         indexed = [self.catalog.table_by_id(each) for schema in self._schema_ids for each in self.catalog.tables_with_index(schema, value)]
