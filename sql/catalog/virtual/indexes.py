@@ -1,7 +1,7 @@
 """What the planner assumes about the size of each virtual table, and by which columns its rows are found cheaply.
 
 Any column can be looked up by a hash index over all rows.  The rows of some tables each belong to a relation, and are kept by relation.
-A column that names this relation, or one of its indexes, finds its rows without those of the other relations.
+A column that names this relation, or one of its indexes or constraints, finds its rows without those of the other relations.
 
 Invariants:
 - Estimates are those of a database with some hundred tables, whatever it has.  So a plan stays valid while the catalogue grows.
@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.types.sql_type import NAME, OID
+from dsdb.storage.datum import Datum
 
 
 class Layout(NamedTuple):
@@ -58,10 +59,10 @@ _LAYOUTS = {
     "check_constraints": Layout(300, {}),
     "column_privileges": Layout(9_000, {"table_name": 30}),
     "columns": Layout(5_000, {"table_name": 8}),
-    "constraint_column_usage": Layout(900, {}),
-    "constraint_table_usage": Layout(900, {}),
-    "key_column_usage": Layout(900, {"table_name": 3}),
-    "referential_constraints": Layout(300, {}),
+    "constraint_column_usage": Layout(900, {"constraint_name": 1}),
+    "constraint_table_usage": Layout(900, {"constraint_name": 1}),
+    "key_column_usage": Layout(900, {"table_name": 3, "constraint_name": 1}),
+    "referential_constraints": Layout(300, {"constraint_name": 1}),
     "role_table_grants": Layout(2_000, {"table_name": 7}),
     "table_constraints": Layout(900, {"table_name": 3}),
     "table_privileges": Layout(2_000, {"table_name": 7}),
@@ -70,6 +71,8 @@ _LAYOUTS = {
     "views": Layout(100, {"table_name": 1}),
 }
 """By name, which no two virtual tables share."""
+_OPTIONAL = frozenset({"reltype", "typrelid"})
+"""The holders that are 0 in some rows of each relation."""
 _USUAL = Layout(100)
 _OF_MANY_ROWS = ("namespace", "schemaname", "owner", "classid", "classoid", "tablespace", "collation", "relam", "lang", "atttypid")
 """Endings of columns that name an object which many rows share."""
@@ -78,6 +81,11 @@ _OF_MANY_ROWS = ("namespace", "schemaname", "owner", "classid", "classoid", "tab
 def layout_of(table: TableDescriptor) -> Layout:
     """Return the layout of a virtual table."""
     return _LAYOUTS.get(table.name, _USUAL) if table.table_id > 0 else Layout(1)
+
+
+def names_holder(layout: Layout, column: ColumnDescriptor, value: Datum) -> bool:
+    """Tell whether a value of a column names the relation of the rows that have it."""
+    return column.name in (layout.holders or ()) and not (value == 0 and column.name in _OPTIONAL)
 
 
 def rows_of_value(layout: Layout, column: ColumnDescriptor) -> int | None:

@@ -24,7 +24,7 @@ from typing import Any, TypeAlias, TypeVar
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.virtual.indexes import layout_of
+from dsdb.sql.catalog.virtual.indexes import layout_of, names_holder
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Relation, Shown, relation_oid
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX
@@ -118,16 +118,17 @@ class KeptTable:
         self._execution, self._table, self._produce = execution, table, produce
         self._shown = Shown(execution)
         self._catalog, self._cache = execution.catalog, execution.services.catalog_rows
-        self._holders = layout_of(table).holders
+        self._layout = layout_of(table)
+        self._is_one_part = self._layout.holders is None
         self._parts: dict[int, IndexedRows] = {}
         """Those that the statement has used, by the oid of their relation; 0 for the rest."""
         self._is_momentary = False
         """Whether one of them shows the moment."""
-        self._whole: IndexedRows | None = None if self._holders is None else self._kept(None, self._context(), None)
+        self._whole: IndexedRows | None = None if self._is_one_part else self._kept(None, self._context(), None)
 
     def all(self) -> Steps[IndexedRows]:
         """Return all rows."""
-        if self._holders is None:
+        if self._is_one_part:
             return (yield from self._part(None))
         if self._whole is None:
             rows: list[Row] = []
@@ -142,7 +143,7 @@ class KeptTable:
 
     def find(self, position: int, value: Datum) -> Steps[Sequence[Row]]:
         """Return the rows that have a value in a column."""
-        is_holder = self._whole is None and self._holders is not None and self._table.columns[position].name in self._holders
+        is_holder = self._whole is None and names_holder(self._layout, self._table.columns[position], value)
         relations = self._shown.holders(value) if is_holder else None
         if relations is None:
             return (yield from self.all()).find(position, value)
@@ -159,7 +160,7 @@ class KeptTable:
 
     def _made(self, oid: int, relation: Relation | None) -> Steps[IndexedRows]:
         lookups: _Lookups = {}
-        only = None if self._holders is None else () if relation is None else (relation,)
+        only = None if self._is_one_part else () if relation is None else (relation,)
         shown = Shown(self._execution, _Recorder(self._catalog, lookups), only)
         rows, made = list[Row](), iter(self._produce(shown))
         while len(more := list(islice(made, SLICE_ROWS_MAX))) == SLICE_ROWS_MAX:

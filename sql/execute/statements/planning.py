@@ -117,6 +117,9 @@ COLUMN_BYTES = 1_000
 
 _UNKNOWN = TypeName.UNKNOWN
 
+_Description = tuple[PreparedStatement, RecordingCatalog]
+"""A description, and the look-ups that it rests on."""
+
 
 class StatementPlanner:
     """Parses and plans the statements of a node's sessions."""
@@ -128,7 +131,9 @@ class StatementPlanner:
         self._plans = SizedCache[CachedPlan](bytes_max=scale * PLANS_BYTES_MAX, entries_max=scale * PLANS_MAX)
         self._draft_plans = SizedCache[CachedPlan](bytes_max=PLANS_BYTES_MAX // 8, entries_max=PLANS_MAX // 8)
         """Plans of transactions that have changed the catalogue.  They often run the same INSERT many times."""
-        self._descriptions = SizedCache[PreparedStatement](bytes_max=scale * PLANS_BYTES_MAX // 8, entries_max=scale * PLANS_MAX)
+        self._descriptions = SizedCache[tuple[PreparedStatement, RecordingCatalog]](
+            bytes_max=scale * PLANS_BYTES_MAX // 8, entries_max=scale * PLANS_MAX
+        )
         """Of queries and writes, for one version of the catalogue.  Some drivers ask for it before each run."""
         self.needing_blocks: WeakSet[Plan] = WeakSet()
         """Plans whose functions have needed a transaction block.  Their next runs begin one at once."""
@@ -170,18 +175,20 @@ class StatementPlanner:
         if len(types) > count:
             raise IndeterminateTypeError(f"could not determine data type of parameter ${count + 1}")
         declared = [*[_with_fields(type_, catalog) for type_ in types], *[UNKNOWN] * (count - len(types))]
-        key: object = (statement.text, statement.start, *declared, catalog.version, _context_of(session, statement, ()))
+        key: object = (statement.text, statement.start, *declared, _context_of(session, statement, ()))
         size = TREE_BYTES_PER_CHAR * len(statement.text)
         if statement.literals is not None:
             # Texts that share a plan share its description.
             shared = self.plan(session, statement, [Parameter(type_, None) for type_ in declared], catalog)
             key, size = shared.plan, shared.size
-        found = self._descriptions.get(key)
-        if found is None:
+        found, recording = self._descriptions.get(key) or (None, None)
+        if found is None or recording is None or not (recording.version == catalog.version or recording.is_unchanged_in(catalog)):
+            recording = RecordingCatalog(catalog)
             with in_formats(formats_of(session.settings)):
-                found = describe_statement(exact(statement), session, StatementBinder(catalog, session, declared, count))
+                found = describe_statement(exact(statement), session, StatementBinder(recording, session, declared, count))
             if statement.row_tree is not None and is_cached(statement) and catalog.version >= 0:
-                self._descriptions.keep(key, found, size)
+                recording.release_others()
+                self._descriptions.keep(key, (found, recording), size)
         # A session tells its prepared statements apart by identity.
         return msgspec.structs.replace(found, statement=statement)
 

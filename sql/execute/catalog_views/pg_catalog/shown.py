@@ -320,9 +320,12 @@ class Shown:
             return []
         if not isinstance(value, str) or value.startswith("pg_toast"):
             return None
-        indexed = [self.catalog.table_by_id(each) for schema in self._schema_ids for each in self.catalog.tables_with_index(schema, value)]
+        finders = (self.catalog.tables_with_index, self.catalog.tables_with_constraint)
+        with_part = [
+            self.catalog.table_by_id(each) for schema_id in self._schema_ids for find in finders for each in find(schema_id, value)
+        ]
         # The name of an array type begins with an underscore.
-        named = [*self._named((value, value.removeprefix("_"))), *filter(None, indexed)]
+        named = [*self._named((value, value.removeprefix("_"))), *filter(None, with_part)]
         return list({relation_oid(each): each for each in named}.values())
 
     @cached_property

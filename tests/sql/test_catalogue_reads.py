@@ -1,0 +1,203 @@
+"""Queries of the catalogue read and make only the rows that they need, and kept rows equal those that are made anew."""
+
+import json
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Any
+
+import trio
+
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.object_ids import relation_ids_of
+from dsdb.sql.catalog.virtual.indexes import layout_of, names_holder
+from dsdb.sql.catalog.virtual.information_schema import INFORMATION_TABLES
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
+from dsdb.sql.catalog.virtual.system_tables import SYSTEM_TABLES, virtual_schema
+from dsdb.sql.execute.connection.result import Parameter
+from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.resources.sized_cache import SizedCache
+from dsdb.sql.table.table_rows import Row
+from dsdb.sql.types.sql_type import array_of
+from tests.sql.conformance import LocalDatabase
+
+TABLES = 30
+BY_RELATION = [table for table in (*CATALOG_TABLES.values(), *INFORMATION_TABLES.values()) if layout_of(table).holders is not None]
+SCHEMA = """
+    CREATE ROLE ann; CREATE SCHEMA other; CREATE TYPE mood AS ENUM ('sad', 'glad'); CREATE TYPE pair AS (a INT, b TEXT);
+    CREATE DOMAIN positive AS INT CHECK (VALUE > 0); CREATE SEQUENCE numbers;
+    CREATE FUNCTION twice(n INT) RETURNS INT LANGUAGE sql IMMUTABLE RETURN 2 * n;
+    CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+    CREATE TABLE parent (id SERIAL PRIMARY KEY, code TEXT UNIQUE, mood mood DEFAULT 'sad') WITH (toast.autovacuum_enabled = false);
+    CREATE TABLE child (id INT REFERENCES parent, n INT DEFAULT nextval('numbers') CHECK (twice(n) > 0), p positive);
+    CREATE TABLE other.parent (id INT PRIMARY KEY); CREATE INDEX by_n ON child (n) WHERE n > 1;
+    CREATE VIEW codes AS SELECT code FROM parent; CREATE MATERIALIZED VIEW counted AS SELECT count(*) FROM child;
+    CREATE TRIGGER kept BEFORE INSERT ON child FOR EACH ROW EXECUTE FUNCTION keep(); CREATE POLICY own ON child TO ann USING (n > 0);
+    COMMENT ON COLUMN parent.code IS 'a'; COMMENT ON INDEX by_n IS 'b'; COMMENT ON TRIGGER kept ON child IS 'c';
+    COMMENT ON CONSTRAINT child_id_fkey ON child IS 'd'; COMMENT ON TYPE pair IS 'e'; GRANT SELECT ON parent TO ann;
+    INSERT INTO parent (code) VALUES ('x'); ANALYZE parent
+"""
+CHANGES = (
+    "ALTER TABLE parent RENAME TO elder; ALTER TABLE elder RENAME COLUMN code TO word; ALTER SEQUENCE numbers RENAME TO counter",
+    "ALTER FUNCTION twice RENAME TO doubled; ALTER TYPE mood RENAME TO temper; ALTER ROLE ann RENAME TO ada",
+    "SET search_path = other",
+    "SET search_path = other, public",
+    "CREATE TABLE other.counter (a INT); CREATE TEMP TABLE elder (a INT)",
+    "BEGIN; ALTER TABLE child DROP COLUMN id; ALTER SCHEMA other RENAME TO another",
+    "ROLLBACK; SET ROLE ada",
+)
+"""Each changes rows of other relations than those that it names."""
+OF_ONE_TABLE = (
+    """SELECT attname, format_type(atttypid, atttypmod), pg_get_expr(adbin, adrelid), collname
+    FROM pg_attribute a LEFT JOIN pg_attrdef d ON adrelid = attrelid AND adnum = attnum JOIN pg_type t ON t.oid = atttypid
+    LEFT JOIN pg_collation co ON co.oid = attcollation JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE relkind IN ('r', 'v') AND relname = 't7' AND nspname <> 'pg_catalog' AND pg_table_is_visible(c.oid)""",
+    "SELECT attname FROM pg_attribute WHERE attrelid = 't7'::regclass AND attnum > 0",
+    "SELECT attname FROM pg_class c JOIN pg_attribute ON attrelid = c.oid WHERE relname LIKE 't7' OR relname ~ '^(t8)$'",
+    "SELECT (SELECT array_agg(conname) FROM pg_constraint WHERE conrelid = c.oid) FROM pg_class c WHERE relname = ANY ('{t7}')",
+    """SELECT column_name, column_default FROM pg_attribute f JOIN pg_class c ON c.oid = attrelid
+    LEFT JOIN information_schema.columns s ON column_name = attname AND table_name = relname
+    WHERE relname = 't7' AND table_schema = 'public'""",
+    """SELECT u.table_name FROM information_schema.table_constraints c JOIN information_schema.constraint_column_usage u
+    USING (constraint_name) WHERE c.table_name = 't7'""",
+    """WITH RECURSIVE tree AS (SELECT oid, typelem, typrelid FROM pg_type WHERE typname = '_t7' UNION ALL
+    SELECT t.oid, t.typelem, t.typrelid FROM pg_type t, tree
+    WHERE (tree.typelem <> 0 AND t.oid = tree.typelem) OR t.oid = ANY (ARRAY[tree.typrelid])) SELECT * FROM tree""",
+)
+
+
+class Client:
+    def __init__(self, database: LocalDatabase) -> None:
+        self.database, self.session = database, SessionState()
+
+    async def rows(self, sql: str, *parameters: Parameter) -> list[Row]:
+        return (await self.database.run(self.session, sql, parameters))[-1][1]
+
+    async def script(self, text: str) -> None:
+        for statement in text.replace("; END", "\0").split(";"):
+            await self.rows(statement.replace("\0", "; END"))
+
+    async def made_by(self, sql: str) -> int:
+        """Return how many rows of the catalogue's tables a statement makes."""
+        before = self.database.services.catalog_rows_made
+        await self.rows(sql)
+        return self.database.services.catalog_rows_made - before
+
+    async def all_rows(self) -> dict[str, list[Row]]:
+        return {table.name: await self.rows(f"SELECT * FROM {full_name(table)}") for table in BY_RELATION if table.name != "pg_statistic"}
+
+    async def create_tables(self) -> None:
+        columns = "id SERIAL PRIMARY KEY, name TEXT DEFAULT 'x' UNIQUE"
+        await self.script(f"BEGIN; {'; '.join(f'CREATE TABLE t{number} ({columns})' for number in range(TABLES))}; COMMIT")
+
+
+def full_name(table: TableDescriptor) -> str:
+    return f"{virtual_schema(table)}.{table.name}"
+
+
+def needs_all_rows(value: object) -> bool:
+    return relation_ids_of(value) is None if isinstance(value, int) else str(value).startswith("pg_toast")
+
+
+def run(scenario: Callable[[Client], Awaitable[None]]) -> None:
+    async def main() -> None:
+        database = LocalDatabase()
+        await database.found()
+        try:
+            await scenario(Client(database))
+        finally:
+            database.close()
+
+    trio.run(main)
+
+
+def nodes_of(plan: dict[str, Any]) -> Iterator[dict[str, Any]]:
+    yield plan
+    for child in plan.get("Plans", ()):
+        yield from nodes_of(child)
+
+
+def test_virtual_tables_have_distinct_names_and_ids() -> None:
+    tables = [*SYSTEM_TABLES.values(), *CATALOG_TABLES.values(), *INFORMATION_TABLES.values()]
+    assert len({table.table_id for table in tables}) == len(tables)
+    assert all(sum(other.name == table.name for other in tables) == 1 for table in BY_RELATION)
+
+
+def test_a_query_about_one_table_reads_and_makes_only_its_rows() -> None:
+    async def scenario(client: Client) -> None:
+        await client.create_tables()
+        for query in OF_ONE_TABLE:
+            assert await client.rows(query), query
+            [(text,)] = await client.rows(f"EXPLAIN (ANALYZE, FORMAT JSON) {query}")
+            nodes = list(nodes_of(json.loads(str(text))[0]["Plan"]))
+            assert "Custom Scan" not in [node["Node Type"] for node in nodes], query
+            scans = [node for node in nodes if "Relation Name" in node]
+            read = sum((node["Actual Rows"] + node.get("Rows Removed by Filter", 0)) * node["Actual Loops"] for node in scans)
+            assert 0 < read < TABLES, text
+            assert await client.made_by(query.replace("t7", "t9").replace("t8", "t10")) < TABLES, query
+
+    run(scenario)
+
+
+def test_a_schema_change_renews_only_the_rows_of_its_table() -> None:
+    async def scenario(client: Client) -> None:
+        await client.create_tables()
+        queries = [f"SELECT count(*) FROM {name}" for name in ("pg_attribute", "pg_class", "pg_type", "information_schema.columns")]
+        for query in queries:
+            assert await client.made_by(query) > TABLES
+            assert await client.made_by(query) == 0
+        await client.script("BEGIN; ALTER TABLE t3 ADD COLUMN more INT")
+        own = await client.rows("SELECT attname FROM pg_attribute WHERE attrelid = 't3'::regclass AND attnum > 0")
+        assert own == [("id",), ("name",), ("more",)]
+        assert await Client(client.database).rows("SELECT attname FROM pg_attribute WHERE attname = 'more'") == []
+        await client.rows("COMMIT")
+        for query in queries:
+            assert 0 < await client.made_by(query) < TABLES // 2, query
+        other = Client(client.database)
+        await other.script("SET search_path = ''; SET TIME ZONE 'Asia/Tokyo'")
+        assert await other.made_by(queries[0]) == 0
+
+    run(scenario)
+
+
+def test_lookups_find_the_rows_that_a_scan_finds() -> None:
+    async def scenario(client: Client) -> None:
+        await client.script(SCHEMA)
+        for table in BY_RELATION:
+            rows = await client.rows(f"SELECT * FROM {full_name(table)}")
+            assert len(set(rows)) == len(rows), f"{table.name} repeats rows that belong to no relation"
+            for name in (layout := layout_of(table)).holders or ():
+                at = [column.name for column in table.columns].index(name)
+                # In a new version, lookups do not use the index over all rows.
+                await client.rows(f"COMMENT ON DATABASE defaultdb IS '{table.name} {name}'")
+                values = {row[at] for row in rows if names_holder(layout, table.columns[at], row[at]) and not needs_all_rows(row[at])}
+                given = Parameter(array_of(table.columns[at].type), tuple(values))
+                found = await client.rows(f"SELECT * FROM {full_name(table)} WHERE {name} = ANY ($1)", given)
+                assert Counter(found) == Counter([row for row in rows if row[at] in values]), (table.name, name)
+
+    run(scenario)
+
+
+def test_kept_rows_equal_new_ones_after_each_change() -> None:
+    async def scenario(client: Client) -> None:
+        services = client.database.services
+        await client.script(SCHEMA)
+        before = await client.all_rows()
+        for change in CHANGES:
+            await client.script(change)
+            kept = await client.all_rows()
+            cache, services.catalog_rows = services.catalog_rows, SizedCache(bytes_max=0, entries_max=1)
+            assert kept == await client.all_rows() != before, change
+            before, services.catalog_rows = kept, cache
+
+    run(scenario)
+
+
+def test_kept_rows_show_the_present_statistics() -> None:
+    async def scenario(client: Client) -> None:
+        await client.script("CREATE TABLE t (a INT PRIMARY KEY); INSERT INTO t VALUES (1), (2)")
+        query = "SELECT reltuples FROM pg_class WHERE relname IN ('t', 't_pkey')"
+        assert await client.rows(query) == [(-1.0,), (-1.0,)]
+        await client.rows("ANALYZE t")
+        assert await client.rows(query) == [(2.0,), (2.0,)]
+
+    run(scenario)
