@@ -131,10 +131,8 @@ class StatementPlanner:
         self._plans = SizedCache[CachedPlan](bytes_max=scale * PLANS_BYTES_MAX, entries_max=scale * PLANS_MAX)
         self._draft_plans = SizedCache[CachedPlan](bytes_max=PLANS_BYTES_MAX // 8, entries_max=PLANS_MAX // 8)
         """Plans of transactions that have changed the catalogue.  They often run the same INSERT many times."""
-        self._descriptions = SizedCache[tuple[PreparedStatement, RecordingCatalog]](
-            bytes_max=scale * PLANS_BYTES_MAX // 8, entries_max=scale * PLANS_MAX
-        )
-        """Of queries and writes, for one version of the catalogue.  Some drivers ask for it before each run."""
+        self._descriptions = SizedCache[_Description](bytes_max=scale * PLANS_BYTES_MAX // 8, entries_max=scale * PLANS_MAX)
+        """Of queries and writes.  Some drivers ask for it before each run."""
         self.needing_blocks: WeakSet[Plan] = WeakSet()
         """Plans whose functions have needed a transaction block.  Their next runs begin one at once."""
 
