@@ -35,6 +35,8 @@ from dsdb.storage import formats
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 
 _NO_PARENT = 0
+EDITIONS = 1 << 20
+"""Editions that one version may have on a node."""
 _MEMBER = "member"
 """Members of all kinds share their dictionaries."""
 
@@ -110,6 +112,8 @@ class Catalog:
         lease_expiration: Timestamp = MAX_TIMESTAMP,
     ) -> None:
         self.version = version
+        self.edition = version * EDITIONS
+        """Grows with the version, and with each promise that this node has made at that version (`node_lease`)."""
         self.format = format
         self.fences = {fence.table_id: fence for fence in fences}
         self.watches = {watch.table_id: watch for watch in watches}
@@ -199,6 +203,16 @@ class Catalog:
     def relations(self, database_id: int) -> Sequence[TableDescriptor | SequenceDescriptor]:
         """List the tables, views and sequences of a database."""
         return (*self._in_schemas("table", database_id), *self._in_schemas("sequence", database_id))
+
+    def unordered_relations(self, database_id: int) -> Sequence[TableDescriptor | SequenceDescriptor]:
+        """List the same in any order, which takes far less time."""
+        schema_ids = [database_id, *[schema.schema_id for schema in self._by_name.get(("schema", database_id), _NOTHING).values()]]
+        named = [self._by_name.get((kind, schema_id), _NOTHING).values() for kind in ("table", "sequence") for schema_id in schema_ids]
+        return list(itertools.chain.from_iterable(named))
+
+    def parents_listing(self, table_id: int) -> Sequence[TableDescriptor]:
+        """Return the tables that have a table in their `referenced_by`."""
+        return [self._by_id["table"][number] for number in self._mentioned.get(("child", table_id, ""), ())]
 
     def table_by_id(self, table_id: int) -> TableDescriptor | None:
         """Find a table by id."""
@@ -359,12 +373,26 @@ class Catalog:
                     copied.temporary_schema_id = new.schema_id
         return copied
 
+    def with_fences(self, fences: Iterable[Fence]) -> "Catalog":
+        """Return the next edition of this version, which has some more fences."""
+        copied = Catalog.__new__(Catalog)
+        copied.__dict__.update(self.__dict__)
+        copied.edition, copied.fences = self.edition + 1, self.fences | {fence.table_id: fence for fence in fences}
+        return copied
+
+    def changed_since(self, version: int) -> list[tuple[str, int]] | None:
+        """Return kind and id of the rows that differ from those of an earlier version; None if `recent` does not reach back to it."""
+        missed = self.recent[max(0, len(self.recent) - (self.version - version)) :]
+        if not 0 <= version <= self.version or [change.version for change in missed] != list(range(version + 1, self.version + 1)):
+            return None
+        return list(dict.fromkeys([key for change in missed for key in change.changed]))
+
     def later(
         self, version: int, recent: tuple[VersionChange, ...], news: Mapping[tuple[str, int], Any], format: int = formats.CLUSTER
     ) -> "Catalog":
         """Return a later version.  news: the descriptors, fences and watches that have changed since this one, None if removed."""
         copied = self._with({key: new for key, new in news.items() if _shelf(key[0]) in self._by_id})
-        copied.version, copied.format, copied.recent = version, format, recent
+        copied.version, copied.edition, copied.format, copied.recent = version, version * EDITIONS, format, recent
         copied.fences, copied.watches = _with_news(self.fences, news, "fence"), _with_news(self.watches, news, "watch")
         return copied
 
@@ -401,7 +429,7 @@ def _remove_name(named: dict[str, Any], old: AnyDescriptor) -> None:
 
 
 def _mentions(descriptor: AnyDescriptor | None) -> set[_Mention]:
-    """Return the names of a table's indexes and row constraints and the row types in its columns, or the table that owns a sequence."""
+    """Return the names of a table's indexes and row constraints and the ids of its row types and children, or a sequence's table."""
     if isinstance(descriptor, SequenceDescriptor) and descriptor.owner_table_id is not None:
         return {("owner", descriptor.owner_table_id, "")}
     if not isinstance(descriptor, TableDescriptor):
@@ -410,7 +438,8 @@ def _mentions(descriptor: AnyDescriptor | None) -> set[_Mention]:
     indexes = {("index", schema_id, index.name) for index in (descriptor.primary, *descriptor.indexes)}
     constraints = {("constraint", schema_id, each.name) for each in descriptor.row_constraints}
     row_type_ids = {each.row_type_id for column in descriptor.columns for each in types_within(column.type)}
-    return indexes | constraints | {("row type", number, "") for number in row_type_ids if number}
+    children = {("child", number, "") for number in descriptor.referenced_by}
+    return indexes | constraints | children | {("row type", number, "") for number in row_type_ids if number}
 
 
 def _add_mentions(mentioned: dict[_Mention, tuple[int, ...]], mentions: Iterable[_Mention], number: int) -> None:

@@ -6,7 +6,7 @@ from typing import TypeVar, cast
 import msgspec
 
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, Fence, IndexGarbage, TableWatch, key_of
-from dsdb.sql.catalog.catalog_rows import write_changes
+from dsdb.sql.catalog.catalog_rows import NewVersion, write_changes
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.key_types import check_key_types
 from dsdb.sql.catalog.roles import RoleDescriptor
@@ -16,7 +16,6 @@ from dsdb.sql.catalog.sequence_rows import Mark, Position, write_mark
 from dsdb.sql.catalog.stored.collation_versions import with_versions
 from dsdb.sql.catalog.stored.indexed_routines import changed_code, check_indexed_routines
 from dsdb.sql.ports.transactions import Transaction
-from dsdb.storage.keys import system_key
 from dsdb.storage.timestamp import Timestamp
 
 _DescriptorT = TypeVar("_DescriptorT", bound=AnyDescriptor)
@@ -39,6 +38,8 @@ class CatalogEditor:
         self.restarted: dict[SequenceDescriptor, int] = {}
         self.fences: dict[int, Fence | None] = {}
         self.watches: dict[int, TableWatch | None] = {}
+        self.is_forced = False
+        """Whether to make a new version also without changes."""
         self.excused: set[tuple[str, int]] = set()
         """Changes, by kind and id, that a user may make without owning the object."""
         self.rows: dict[bytes, bytes | None] = {}
@@ -49,7 +50,7 @@ class CatalogEditor:
     @property
     def is_changed(self) -> bool:
         """Whether there is a new version; if not, nothing is written."""
-        return bool(self.changes or self.fences or self.watches) or self.least_format > self.catalog.format
+        return bool(self.changes or self.fences or self.watches or self.is_forced) or self.least_format > self.catalog.format
 
     def clear(self) -> None:
         """Forget the changes of descriptors and sequences so far."""
@@ -202,10 +203,8 @@ class CatalogEditor:
         """Let all transactions use a table again."""
         self.fences[table_id] = None
 
-    def write(self, txn: Transaction) -> int:
-        """Write the changes to the transaction and return the new version.  Without changes, return the old one."""
-        if not self.is_changed:
-            return self.catalog.version
+    def write(self, txn: Transaction) -> NewVersion:
+        """Write the changes to the transaction, and return the new version."""
         if database_ids := changed_code(self.changes):
             check_indexed_routines(self.catalog, self.catalog.changed(self.changes), database_ids)
         for key, value in self.rows.items():
@@ -215,13 +214,8 @@ class CatalogEditor:
                 txn.put(key, value)
         for sequence, first in self.restarted.items():
             write_mark(txn, sequence.sequence_id, sequence.increment, Mark(Position(first, False)))
-        marks: dict[tuple[str, int], object] = {("fence", table_id): fence for table_id, fence in self.fences.items()}
+        marks: dict[tuple[str, int], Fence | TableWatch | None] = {("fence", table_id): fence for table_id, fence in self.fences.items()}
         marks |= {("watch", table_id): watch for table_id, watch in self.watches.items()}
-        for place, mark in marks.items():
-            if mark is None:
-                txn.delete(system_key(*place))
-            else:
-                txn.put(system_key(*place), msgspec.msgpack.encode(mark))
         return write_changes(txn, self.catalog, self.changes, self.discarded, marks=marks, least_format=self.least_format)
 
     def _discard_indexes(self, old: TableDescriptor, new: TableDescriptor | None) -> None:

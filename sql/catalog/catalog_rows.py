@@ -19,7 +19,7 @@ Invariants:
 - Ids are never reused.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -70,6 +70,27 @@ _DECODERS: dict[str, Callable[[bytes], Any]] = {
     "watch": msgspec.msgpack.Decoder(TableWatch).decode,
 }
 _decode_changes = msgspec.msgpack.Decoder(tuple[VersionChange, ...]).decode
+
+
+class NewVersion(msgspec.Struct, frozen=True, array_like=True):
+    """All that a version has changed, so that a node which has the one before need not read it.  rows: kind, id and stored value."""
+
+    version: int
+    format: int
+    rows: tuple[tuple[str, int, bytes | None], ...]
+
+    def applied_to(self, known: Catalog) -> Catalog:
+        """Return this version, given the one before it.  Raises NewerCatalogError."""
+        assert known.version + 1 == self.version, (known.version, self.version)
+        check_format(self.format)
+        news = {(kind, number): None if value is None else _decoded(_DECODERS[kind], value, kind) for kind, number, value in self.rows}
+        return known.later(self.version, _latest((*known.recent, VersionChange(self.version, tuple(news)))), news, self.format)
+
+
+async def lock_catalog(txn: Transaction, known: Catalog | None) -> Catalog:
+    """Lock the version, and read the catalogue as `load_catalog` does."""
+    [(_, stored)] = await txn.get_locked([VERSION_KEY])
+    return known if known is not None and known.version == _version_and_format(stored)[0] else await load_catalog(txn, known)
 
 
 async def read_version(txn: Transaction) -> int:
@@ -176,11 +197,11 @@ def _name_key(parent_id: int, name: str) -> bytes:
     return system_key("namespace", parent_id, name)
 
 
-async def take_id(txn: Transaction) -> int:
-    """Take the next id for a database, schema, table or sequence, as part of the transaction."""
+async def take_id(txn: Transaction, count: int = 1) -> int:
+    """Take the next ids for databases, schemas, tables or sequences, as part of the transaction.  Return the first."""
     [stored] = await txn.get([NEXT_ID_KEY])
     taken = FIRST_FREE_ID if stored is None else _decode_int(stored)
-    txn.put(NEXT_ID_KEY, _encode(taken + 1))
+    txn.put(NEXT_ID_KEY, _encode(taken + count))
     return taken
 
 
@@ -190,41 +211,43 @@ def write_changes(
     changes: Changes,
     discarded: Iterable[IndexGarbage],
     *,
-    marks: Iterable[tuple[str, int]] = (),
+    marks: Mapping[tuple[str, int], Fence | TableWatch | None] | None = None,
     least_format: int = FIRST_FORMAT,
-) -> int:
+) -> NewVersion:
     """Write changes, and the next version, to the transaction that has read the catalogue.  Return that version.
 
-    marks: kind and table id of the fences and watches that this transaction has written.
+    marks: fences and watches by kind and table id, None for one that is removed.
     """
     changes = _with_implicit_database(changes, catalog)
-    changed = [*changes, *marks]
+    news: dict[tuple[str, int], object] = {key: new for key, (_, new) in changes.items()}
+    news.update(marks or {})
+    news.update({("fence", number): None for kind, number in changes if kind == "table" and number in catalog.fences})
+    rows = tuple([(kind, number, None if new is None else _encode(new)) for (kind, number), new in news.items()])
+    for kind, number, value in rows:
+        if value is None:
+            txn.delete(system_key(kind, number))
+        else:
+            txn.put(system_key(kind, number), value)
     for (kind, number), (old, new) in changes.items():
         if (name := _key_of_name(old)) is not None and name != _key_of_name(new):
             txn.delete(name)
         if new is not None:
             continue
         assert old is not None, "a change of nothing"
-        txn.delete(system_key(kind, number))
         if kind == "sequence":
             delete_mark(txn, number)
         if kind == "table":
             txn.delete(system_key("ranges", number))
-    for (kind, number), (_, new) in changes.items():
-        if new is not None:
-            txn.put(system_key(kind, number), _encode(new))
+    for (_, number), (_, new) in changes.items():
         if (name := _key_of_name(new)) is not None:
             txn.put(name, _encode(number))
-        if kind == "table" and number in catalog.fences:
-            txn.delete(system_key("fence", number))
-            changed.append(("fence", number))
     for garbage in discarded:
         txn.put(garbage_key(garbage), _encode(garbage))
     version = catalog.version + 1
     format = needed_format(changes, max(catalog.format, least_format))
     txn.put(VERSION_KEY, _encode(version if format == FIRST_FORMAT else (version, format)))
-    txn.put(CHANGES_KEY, _encode(_latest([*catalog.recent, VersionChange(version, tuple(changed))])))
-    return version
+    txn.put(CHANGES_KEY, _encode(_latest((*catalog.recent, VersionChange(version, tuple(news))))))
+    return NewVersion(version, format, rows)
 
 
 def _with_implicit_database(changes: Changes, catalog: Catalog) -> Changes:
@@ -236,7 +259,7 @@ def _with_implicit_database(changes: Changes, catalog: Catalog) -> Changes:
     return {**changes, key: (None, IMPLICIT_DATABASE)} if is_used else changes
 
 
-def _latest(changes: Sequence[VersionChange]) -> Sequence[VersionChange]:
+def _latest(changes: tuple[VersionChange, ...]) -> tuple[VersionChange, ...]:
     """Keep the latest changes, with at most CHANGES_MAX descriptors in all."""
     named = 0
     for index in range(len(changes) - 1, -1, -1):

@@ -17,7 +17,7 @@ import msgspec
 
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, IndexGarbage, key_of, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.catalog_rows import write_changes
+from dsdb.sql.catalog.catalog_rows import NewVersion, write_changes
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import types_within
@@ -37,6 +37,25 @@ from dsdb.sql.types.enum_labels import EnumLabels
 _AGAIN = "Run the transaction again."
 
 
+class Exclusion(msgspec.Struct, eq=False):
+    """What a change *at once* needs of others at its commit, instead of the locks that it would take (rule 55).
+
+    pid: of its session; modes: by the id of each table to fence, the lock modes as bits that no other session may have there; keys: of the
+    queues of locks that must be empty.
+    """
+
+    pid: int
+    modes: dict[int, int] = {}
+    keys: dict[bytes, None] = {}
+
+
+class NotAtOnceError(SerializationError):
+    """A schema change cannot be one commit without locks: its table is large or in use.  It has had no effect."""
+
+    def __init__(self) -> None:
+        super().__init__("the change cannot be made at once")
+
+
 class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
     """Uncommitted changes.
 
@@ -48,6 +67,8 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
     changes: Changes
     discarded: tuple[IndexGarbage, ...] = ()
     own_sequences: frozenset[int] = frozenset()
+    base_version: int = -1
+    """The stored version to which `catalog` adds the changes; negative if that is not known."""
 
     def edited(self, editor: CatalogEditor) -> "CatalogDraft":
         """Return the draft with an editor's changes added."""
@@ -64,6 +85,7 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
         return CatalogDraft(
             catalog=catalog,
             changes=changes,
+            base_version=self.base_version,
             discarded=(*self.discarded, *editor.discarded),
             own_sequences=self.own_sequences.union(made, (sequence.sequence_id for sequence in editor.restarted)),
         )
@@ -95,6 +117,8 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
 
     def onto(self, catalog: Catalog) -> "CatalogDraft":
         """Apply the changes to another catalogue.  Raises SerializationError if other transactions have changed the same descriptors."""
+        if catalog.version == self.base_version >= 0:
+            return msgspec.structs.replace(self, catalog=catalog.changed(self.changes))
         # Tables first: a table of the same name has brought sequences of the same names, and the error should name the table.
         self.check_unchanged(sorted(self.changes, key=lambda key: key[0] != "table"), catalog)
         applied = catalog.changed(self.changes)
@@ -111,7 +135,7 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
             raise SerializationError("could not serialize access: a function of an index was changed meanwhile", hint=_AGAIN) from error
         _check_domains(self.changes, applied)
         _check_configurations(self.changes, self.catalog, catalog, applied)
-        return msgspec.structs.replace(self, catalog=applied)
+        return msgspec.structs.replace(self, catalog=applied, base_version=catalog.version)
 
     def check_unchanged(self, keys: Iterable[tuple[str, int]], catalog: Catalog) -> None:
         """Check that another catalogue has the descriptors that some changes replace, and not their names.  Raises SerializationError."""
@@ -121,15 +145,24 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
                 raise changed_by_others(old or new, catalog)
             if new is not None and takes_name(old, new):
                 _check_free(new, catalog, self)
+            if isinstance(new, TableDescriptor):
+                _check_index_names(new, catalog, self)
 
-    def write(self, txn: Transaction, catalog: Catalog, format: int) -> int:
+    def check_relatives(self, base: Catalog, present: Catalog) -> None:
+        """Raise NotAtOnceError if others have changed a parent or a child of a table that the draft changes."""
+        for table in [each for change in self.changes.values() for each in change if isinstance(each, TableDescriptor)]:
+            for table_id in (*table.referenced_by, *[key.parent_id for key in table.foreign_keys]):
+                if base.table_by_id(table_id) != present.table_by_id(table_id):
+                    raise NotAtOnceError
+
+    def write(self, txn: Transaction, catalog: Catalog, format: int) -> NewVersion:
         """Write the changes to the transaction that has read `catalog`, after `onto` has accepted it.  Return the next version."""
         return write_changes(txn, catalog, self.changes, dict.fromkeys(self.discarded), least_format=format)
 
 
 def empty_draft(catalog: Catalog) -> CatalogDraft:
     """Return a draft without changes."""
-    return CatalogDraft(catalog=catalog, changes={})
+    return CatalogDraft(catalog=catalog, changes={}, base_version=catalog.version)
 
 
 class OutdatedTableError(SerializationError):
@@ -271,9 +304,36 @@ def _check_free(new: AnyDescriptor, catalog: Catalog, draft: CatalogDraft) -> No
         if isinstance(new, Member):
             taken = next(filter(new.clashes_with, catalog.members_named(schema_of(new), new.name)), None)
         else:
-            taken = catalog.table(schema_of(new), new.name) or catalog.sequence(schema_of(new), new.name)
+            taken = _holder_of(new.name, schema_of(new), catalog)
+    _check_own(new.name, taken, draft)
+
+
+def _check_index_names(table: TableDescriptor, catalog: Catalog, draft: CatalogDraft) -> None:
+    """Check that no other relation has taken the name of a new index."""
+    known, schema_id = catalog.table_by_id(table.table_id), schema_of(table)
+    names = () if known is None else {index.name for index in (known.primary, *known.indexes)}
+    for index in () if table.is_view else (table.primary, *table.indexes):
+        if index.name not in names and not table.has_hidden_key(index):
+            _check_own(index.name, _holder_of(index.name, schema_id, catalog), draft)
+
+
+def _holder_of(name: str, schema_id: int, catalog: Catalog) -> TableDescriptor | SequenceDescriptor | None:
+    """Return the table or sequence that has a name, or the table whose index has it."""
+    return catalog.table(schema_id, name) or catalog.sequence(schema_id, name) or (catalog.index(schema_id, name) or (None,))[0]
+
+
+def _check_own(name: str, taken: AnyDescriptor | None, draft: CatalogDraft) -> None:
     if taken is not None and key_of(taken) not in draft.changes:
-        raise SerializationError(f'could not serialize access: "{new.name}" was created by another transaction', hint=_AGAIN)
+        raise SerializationError(f'could not serialize access: "{name}" was created by another transaction', hint=_AGAIN)
 
 
-__all__ = ["CatalogDraft", "OutdatedTableError", "changed_by_others", "check_used", "empty_draft", "takes_name"]
+__all__ = [
+    "CatalogDraft",
+    "Exclusion",
+    "NotAtOnceError",
+    "OutdatedTableError",
+    "changed_by_others",
+    "check_used",
+    "empty_draft",
+    "takes_name",
+]

@@ -1,72 +1,72 @@
-"""Catalogue leases: each node leases a version of the catalogue, and a schema change waits until no node uses an older one.
+"""Changes of the catalogue: a change commits the next version, and waits until no node uses an older one.
 
-    lease row of a node:  system_key("catalog_lease", node id) = (version, expiration)
-      the node may use `version` and later ones, for reads and commits up to the timestamp `expiration`
-
-    statement   acquire() ▸ run, commit with deadline = expiration ▸ release()
-    DDL         change(): lock the version ▸ wait until no live lease is older than V ▸ commit V+1 ▸ ask all nodes to renew
-                ▸ wait until none is older than V+1
-    COMMIT      commit_draft(): [put up fences] ▸ wait until no live lease is older than V ▸ lock and read the version in the transaction
-                ▸ apply the draft, commit it with the rows ▸ ask all nodes to renew ▸ wait until none is older than V+1
+    DDL         change(): lock the version ▸ wait until no node uses a version before V ▸ commit V+1 ▸ send it to all nodes
+                ▸ wait until each has answered, or has no live lease before V+1
+    COMMIT      commit_draft(): lock the version in the transaction ▸ [get promises of all nodes] ▸ apply the draft, commit it with the rows
+                ▸ send V+1 as above
 
 Fences.  A transaction that drops or truncates a table, and has read or written other rows, must see all earlier writes to that table, and
 later ones must fail even at nodes that still use the old version.  The same is true if it changes a table so that statements cannot use
-both versions at a time (`compatibility`).  So it first publishes a version with a *fence*, which keeps all other transactions from the
-table.  If the transaction dies, the next one that waits for the fence removes it after its time limit.
+both versions at a time (`compatibility`).  So it first has a *fence* keep all other transactions from the table.  Usually the nodes promise
+that, which costs one message each.  If one of them cannot be asked, or the fence must last, it is stored, in a version of its own.
 
 Invariants:
-- At most two adjacent versions are in use in the cluster: V+1 is published only when no unexpired lease is older than V.
-- Every change locks the version before any other row of the catalogue, so changes queue, and neither deadlock nor starve each other.
-- A lease row never names a later version than the oldest one that a statement of this node holds, until that version's lease has expired.
-  Only the newest version's lease is extended, so a statement that stays behind delays a change no longer than a dead node does.
-- A lease has expired when the oracle has issued a later timestamp.  Clocks are not compared.
-- An idle node lets its lease expire, and writes nothing.
+- At most two adjacent versions are in use in the cluster: V+1 is published only when no node uses one before V.
+- Every change locks the version before any other row of the catalogue, so commits queue, and neither deadlock nor starve each other.
+- A change that relies on promises commits only if each live lease row is one with which its node has answered (rule 54).
 - A draft commits above all commits that were made under leases older than its version.  It needs no lease itself, because its transaction
   has read the version.
 
-Not here: the content of the catalogue (`catalog`), how other nodes are asked to renew (`notify`), and how running statements move on to a
-version that does not concern them (`execute.catalog_moves`).
+Not here: the content of the catalogue (`catalog`), a node's own lease and answers (`node_lease`), and how notices travel (`notify`).
 """
 
-import math
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
-from typing import TypeVar
+from typing import TypeAlias, TypeVar
 
-import msgspec
 import trio
 
 from dsdb.sql.catalog.catalog import Catalog, Changes, Fence
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.catalog_rows import VERSION_KEY, bootstrap, load_catalog, read_version, take_id, write_changes
+from dsdb.sql.catalog.catalog_rows import NewVersion, bootstrap, lock_catalog, read_version, take_id, write_changes
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.draft import CatalogDraft, changed_by_others
+from dsdb.sql.catalog.draft import CatalogDraft, Exclusion, NotAtOnceError, changed_by_others
+from dsdb.sql.catalog.node_lease import (
+    LEASE_DURATION_MS,
+    LEASES,
+    PROMISE_S,
+    LeaseRow,
+    NodeLease,
+    Promise,
+    VersionNotice,
+    decode_lease,
+    lease_key,
+    retried,
+)
 from dsdb.sql.catalog.released.catalog_format import needed_format
 from dsdb.sql.errors import CannotConnectNowError, FeatureNotSupportedError, SerializationError, SqlError, UnknownOutcomeError
 from dsdb.sql.ports.transactions import (
-    AmbiguousCommitError,
-    DeadlineExceededError,
+    Isolation,
     PortError,
-    RangeUnavailableError,
     RowLockedError,
+    SpanScan,
     Transaction,
     TransactionRetryError,
     WriteBlockedError,
 )
 from dsdb.storage import formats
-from dsdb.storage.keys import prefix_span, system_key
-from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, from_milliseconds
+from dsdb.storage.keys import point_span
+from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp, from_milliseconds
 
-LEASE_DURATION_MS = 10_000
-"""Duration of a lease, and so the time for which a dead node can delay a schema change."""
 NOTIFY_SECONDS = 1.0
-"""How long a change waits for answers to its requests to renew.  After that it waits for leases to expire."""
+"""How long a change waits for the answers to a notice.  After that it looks whether the leases have expired."""
+NOTICE_BYTES_MAX = 1 << 20
+"""Nodes read a larger change themselves."""
 FINISH_S = 3.0
 """How long a cancelled statement goes on publishing a change that has committed.  After that its client gets 40003."""
-ATTEMPTS_MAX = 20
-"""Attempts at a transaction on the catalogue that conflicts with others."""
-UNKNOWN_LEASE = "the catalogue cannot be reached: it is not known whether this node's lease was renewed"
-_RETRY_PAUSE_S = 0.005
+FORMAT_OF_PROMISES = 4
+RESERVED_IDS_MAX = 32
+"""Ids that a node takes with one commit.  It begins with few, because it drops the rest when another node creates an object."""
 _DRAIN_POLL_S = 0.05
 """Interval at which a waiting change reads the leases of other nodes."""
 
@@ -83,29 +83,19 @@ _LIFT_S = 5.0
 """How long a failed transaction tries to remove its fences."""
 
 T = TypeVar("T")
-
-
-class LeaseRow(msgspec.Struct, frozen=True, array_like=True):
-    """A stored lease: the oldest version that the node may use, and the timestamp at which the lease expires."""
-
-    version: int
-    expiration: Timestamp
-
-
-_encode = msgspec.msgpack.Encoder().encode
-_decode = msgspec.msgpack.Decoder(LeaseRow).decode
+Answers: TypeAlias = dict[int, LeaseRow]
+"""By node id."""
 
 
 async def _no_nodes(format: int) -> Sequence[int]:
     return ()
 
 
-class CatalogLeases:
+class CatalogLeases(NodeLease):
     """This node's lease on the catalogue, and the schema changes that this node makes.
 
-    transactions: begins a transaction; fresh_timestamp: returns a timestamp issued after the call; notify(version): asks all other live
-    nodes to renew until they use `version`.  It may miss some; their leases expire.  outdated_nodes(format): returns the members of the
-    cluster that do not know a format of the catalogue; on_catalog: is called with each version before statements use it.
+    notify(notice, answers): has all other live nodes `answer`, and notes each answer as it comes.  It may miss some; their leases expire.
+    outdated_nodes(format): returns the members of the cluster that do not know a format of the catalogue.
     learn_nodes: asks all nodes which members and versions they know, so that `outdated_nodes` misses none.
     """
 
@@ -115,185 +105,49 @@ class CatalogLeases:
         node_id: int,
         transactions: Callable[..., Transaction],
         fresh_timestamp: Callable[[], Awaitable[Timestamp]],
-        notify: Callable[[int], Awaitable[None]],
+        notify: Callable[[VersionNotice, Answers], Awaitable[None]],
         outdated_nodes: Callable[[int], Awaitable[Sequence[int]]] = _no_nodes,
         learn_nodes: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
         on_catalog: Callable[[Catalog], None] = lambda _: None,
         format_of_texts: Callable[[Catalog, Changes], int] = lambda catalog, _: catalog.format,
         duration_ms: int = LEASE_DURATION_MS,
     ) -> None:
+        super().__init__(node_id, transactions, fresh_timestamp, on_catalog, duration_ms)
         self._format_of_texts = format_of_texts
-        self.node_id = node_id
-        self._begin = transactions
-        self._fresh_timestamp = fresh_timestamp
         self._notify = notify
         self._outdated_nodes, self._learn_nodes = outdated_nodes, learn_nodes
-        self._on_catalog = on_catalog
-        self.before_lease: Callable[[Catalog], Awaitable[None]] | None = None
-        """Is awaited with the newest version before each renewal is stored.  It begins before any statement uses that version."""
-        self.has_writers: Callable[[], bool] = lambda: False
-        """Tells whether open transactions have written.  The lease then stays, so that a schema change cannot overlook their locks."""
-        self._duration = from_milliseconds(duration_ms)
-        self._duration_s = duration_ms / 1000
-        self._current: Catalog | None = None
-        """The newest catalogue that this node has read; None before the first lease."""
-        self._users: dict[int, int] = {}
-        """Version → number of running statements that use it."""
-        self._expirations: dict[int, Timestamp] = {}
-        """Version → end of its lease, of the versions before the current one whose leases may not have expired."""
-        self._row: LeaseRow | None = None
-        """The lease row as last written."""
-        self._renewed_at = -math.inf
-        """When the last successful renewal began, on this node's clock."""
         self.fence_waits = 0
         """Statements that wait for a fenced table now."""
         self._drained = 0
         """The latest version for which this node has seen that no older one is in use.
 
-        New leases are for the current version only, so this stays true while the version does.
+        New leases are for the current version only, so this stays true.
         """
-        self._renewing = trio.Lock()
-        self._renewals = 0
-        """Number of renewals begun."""
-        self._has_renewed = False
-        """Whether the latest renewal has succeeded."""
-        self._failures = 0
-        """Number of renewals that could not reach the cluster."""
-        self._unreachable = ""
-        """The error of the last such renewal."""
-        self._is_used = False
-        """Whether a statement has used the catalogue since the last renewal.  If not, the lease may expire."""
-
-    @property
-    def newest(self) -> Catalog | None:
-        """The newest catalogue that this node has read, without a lease: for display, never for commits.  None before the first lease."""
-        return self._current
-
-    def acquire_nowait(self) -> Catalog | None:
-        """Take the current catalogue for a statement, until `release`; None before the first lease.
-
-        The lease may have expired.  Then the commit fails at its deadline, and the statement runs again after `renew`.
-        """
-        catalog = self._current
-        if catalog is not None:
-            self._is_used = True
-            self._users[catalog.version] = self._users.get(catalog.version, 0) + 1
-        return catalog
-
-    async def acquire(self) -> Catalog:
-        """Take the current catalogue for a statement, until `release`; wait for the first lease if there is none."""
-        while (catalog := self.acquire_nowait()) is None:
-            await self.renew()
-        return catalog
-
-    def release(self, catalog: Catalog) -> None:
-        """End a statement's use of a catalogue."""
-        left = self._users[catalog.version] - 1
-        if left:
-            self._users[catalog.version] = left
-        else:
-            del self._users[catalog.version]
-
-    def resume(self, catalog: Catalog) -> bool:
-        """Take a given version, such as one that was released for a while.  Return False if it is outdated and must not be used."""
-        self._users[catalog.version] = self._users.get(catalog.version, 0) + 1
-        return self._current is not None and self._current.version == catalog.version
-
-    async def has_expired(self, catalog: Catalog) -> bool:
-        """Whether a catalogue's lease has expired, so that its tables may have changed."""
-        try:
-            return await self._fresh_timestamp() > catalog.lease_expiration
-        except RangeUnavailableError:
-            return False  # unknown: the statement's own error is reported
-
-    @property
-    def is_old(self) -> bool:
-        """Whether the lease may expire soon, after a quiet time."""
-        return trio.current_time() - self._renewed_at > self._duration_s / 2
-
-    async def renew_if_old(self) -> None:
-        """Renew the lease if it `is_old`.  Raises what `renew` raises."""
-        if self.is_old:
-            await self.renew()
-
-    async def renew(self, spent_s: float = 0.0) -> None:
-        """Read the newest catalogue and lease it.  Raises CannotConnectNowError, SerializationError.
-
-        Calls share a renewal that began after them; a failed one fails for all calls that came before its end.
-        spent_s: time that the caller's statement has taken already; it reduces the patience of the renewal.
-        """
-        asked, failures = self._renewals, self._failures
-        async with self._renewing:
-            if self._renewals > asked and self._has_renewed:
-                return
-            if self._failures > failures:
-                raise CannotConnectNowError(self._unreachable)
-            self._renewals += 1
-            self._has_renewed = False
-            try:
-                await _retried(lambda: self._renew(spent_s))
-            except (CannotConnectNowError, UnknownOutcomeError) as error:
-                # If the lease was written after all, it does no harm: no statement has used it.
-                self._failures += 1
-                self._unreachable = str(error) if isinstance(error, CannotConnectNowError) else UNKNOWN_LEASE
-                raise CannotConnectNowError(self._unreachable) from error
-            self._has_renewed = True
-
-    async def _renew(self, spent_s: float) -> None:
-        began = trio.current_time()
-        now = await self._fresh_timestamp()
-        txn = self._begin(spent_s=spent_s)
-        catalog = self._current
-        # Reading the version makes this transaction conflict with a change of the catalogue: one of them commits first.
-        if catalog is None or await read_version(txn) != catalog.version:
-            catalog = await load_catalog(txn, self._current)
-            catalog.known_from = await txn.read_timestamp()
-            catalog.lease_expiration = MIN_TIMESTAMP if self._row is None else self._row.expiration
-            self._on_catalog(catalog)
-            # Switch before the lease row is written: no statement may take the old version after its users were counted.  Until the row is
-            # written, new statements run under the old lease, which covers later versions, too.
-            if self._current is not None:
-                self._expirations[self._current.version] = self._current.lease_expiration
-            self._current = catalog
-        if self.before_lease is not None:
-            await self.before_lease(catalog)
-        expiration = Timestamp(now + self._duration)
-        # Statements can neither commit nor read after the end of their version's lease, so changes need not wait for them any longer.
-        self._expirations = {version: end for version, end in self._expirations.items() if end >= now}
-        row = LeaseRow(min(self._users.keys() & self._expirations.keys(), default=catalog.version), expiration)
-        txn.put(self._key(), _encode(row))
-        await txn.commit(deadline=expiration)
-        self._row = row
-        self._renewed_at = began
-        catalog.lease_expiration = expiration
-        self._is_used = False
+        self._misses_answers = False
+        """Whether a node with a live lease has not answered for the last version that this one has waited for."""
+        self._reserved_ids: list[int] = []
+        """Ids that this node has taken and not used, ascending."""
+        self._reserved_count = 1
+        """How many it has taken last."""
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Renew the lease while statements use it, until cancelled."""
+        """Renew the lease while statements use it, and end the promises to changes that have died, until cancelled."""
         await self.renew()
         task_status.started()
-        pause_s = self._duration_s / 3
-        while True:
-            await trio.sleep(pause_s)
-            lags = self._row is not None and self._current is not None and self._row.version < self._current.version
-            if not self._is_used and not self._users and not lags and not self.has_writers():
-                continue
-            try:
-                await self.renew()
-            except (CannotConnectNowError, SerializationError, UnknownOutcomeError):
-                # Try again in the next round.  Statements fail at their deadline meanwhile, and report it.
-                continue
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._end_old_promises)
+            await self._keep_lease()
 
-    async def renew_to(self, version: int) -> None:
-        """Renew the lease, at the request of another node, until no statement here uses a version older than `version`."""
+    async def _end_old_promises(self) -> None:
         while True:
-            if self._current is None:
-                return
-            if self._row is None or self._row.version < version:
-                await self.renew()
-            if self._row is not None and self._row.version >= version:
-                return
-            await trio.sleep(_RETRY_PAUSE_S)
+            while not self._promises:
+                await self._switched.wait()
+            promised = self._stored
+            await trio.sleep(PROMISE_S)
+            if promised is not None and self._stored is promised:
+                await self.lift_fences(b"", promised_at=promised.version)
+                with suppress(SqlError):
+                    await self.renew()
 
     async def change(self, edit: Callable[[CatalogEditor], Awaitable[T]], *, committed: Callable[[], None] | None = None) -> T:
         """Change the catalogue in one transaction, and return when every node uses the new version or has lost its lease.
@@ -303,16 +157,16 @@ class CatalogLeases:
         """
         taken: list[int] = []
         while True:
-            result, version, is_whole = await _retried(lambda: self._try_change(edit, taken))
+            result, change, is_whole = await retried(lambda: self._try_change(edit, taken))
             if is_whole:
                 break
-            assert version is not None, "parents were changed"
-            await self._publish(version)
-        if version is not None:
-            await (self._publish(version) if committed is None else self._finish(version, committed))
+            assert change is not None, "parents were changed"
+            await self._publish(change)
+        if change is not None:
+            await (self._publish(change) if committed is None else self._finish(change, committed))
         return result
 
-    async def _try_change(self, edit: Callable[[CatalogEditor], Awaitable[T]], taken: list[int]) -> tuple[T, int | None, bool]:
+    async def _try_change(self, edit: Callable[[CatalogEditor], Awaitable[T]], taken: list[int]) -> tuple[T, NewVersion | None, bool]:
         """Return the result of `edit`, the new version if there is one, and whether it has all changes.
 
         If not, it only has the parents' lists for new foreign keys (`CatalogEditor.missing_listings`), and the ids that `edit` has taken
@@ -322,13 +176,15 @@ class CatalogLeases:
         ids: list[int] = []
 
         async def new_id() -> int:
+            if len(ids) == len(taken) and self._reserved_ids:
+                taken.append(self._reserved_ids.pop(0))
             ids.append(taken[len(ids)] if len(ids) < len(taken) else await take_id(txn))
             return ids[-1]
 
         try:
-            await txn.get_locked([VERSION_KEY])
-            catalog = await load_catalog(txn, self._current)
-            if catalog.version != self._drained:
+            drained = self._drained
+            catalog = await lock_catalog(txn, self._stored)
+            if catalog.version > drained:
                 await self._wait_older_gone(catalog.version)
                 # Move the reads above all commits under older leases.
                 await txn.advance()
@@ -370,26 +226,40 @@ class CatalogLeases:
                 hint="Upgrade these nodes, or decommission those that will not come back.",
             )
 
-    # Schema changes within transactions.
+    # Ids.
 
     async def take_id(self) -> int:
         """Take an id for a table or sequence that a transaction creates.  It is not given back if the transaction fails."""
-        return (await self.take_ids(1))[0]
+        if not self._reserved_ids:
+            self._reserved_count = min(2 * self._reserved_count, RESERVED_IDS_MAX)
+            taken = await self.take_ids(self._reserved_count)
+            self._reserved_ids = list(taken)
+        return self._reserved_ids.pop(0)
 
     async def take_ids(self, count: int) -> Sequence[int]:
         """Take several such ids, ascending."""
 
-        async def take() -> Sequence[int]:
+        async def take() -> int:
             txn = self._begin()
-            taken = [await take_id(txn) for _ in range(count)]
+            first = await take_id(txn, count)
             await txn.commit()
-            return taken
+            return first
 
         while True:
-            try:
-                return await _retried(take)
-            except UnknownOutcomeError:
-                continue  # if the id was taken, it stays unused
+            # After an unknown outcome the ids may have been taken.  They stay unused.
+            with suppress(UnknownOutcomeError):
+                first = await retried(take)
+                self._reserved_ids = []
+                return range(first, first + count)
+
+    def _use_version(self, catalog: Catalog, now: Timestamp) -> None:
+        # A later object shall have a higher id, because dumps and messages list objects in that order.
+        changed = None if self._stored is None else catalog.changed_since(self._stored.version)
+        if self._reserved_ids and (changed is None or any(number > self._reserved_ids[-1] for _, number in changed)):
+            self._reserved_ids, self._reserved_count = [], 1
+        super()._use_version(catalog, now)
+
+    # Schema changes within transactions.
 
     async def commit_draft(
         self,
@@ -398,29 +268,33 @@ class CatalogLeases:
         check: Callable[[Catalog], None],
         *,
         is_alone: bool,
+        exclusion: Exclusion | None,
         committed: Callable[[], None],
         deadline: Callable[[Catalog], Awaitable[Timestamp]],
     ) -> None:
         """Commit a transaction with its draft, and return when every node uses the new version or has lost its lease.
 
         check: is called with the current catalogue, and raises SerializationError if the transaction cannot commit there; is_alone: the
-        transaction has read and written no rows; deadline: is called last, and gives the latest timestamp of the commit.
+        transaction has read and written no rows; exclusion: stands in for the locks of a change at once; deadline: is called last, and
+        gives the latest timestamp of the commit.
         Raises PortError, CannotConnectNowError, SerializationError, UnknownOutcomeError.
         *Durability*: the transaction is durable when `committed` is called.  A failure before that leaves only fences, which it removes.
         """
-        owner = txn.describe().attempt
-        fenced = draft.fenced(is_alone=is_alone)
-        until = MAX_TIMESTAMP
-        is_committing = False
+        owner, fenced = txn.describe().attempt, draft.fenced(is_alone=is_alone)
+        promise = await self._promise_for(txn, fenced, exclusion)
+        until, promised_at, leased, is_committing = MAX_TIMESTAMP, 0, None, False
         try:
-            if fenced:
+            if fenced and promise is None:
                 until = await self.fence(fenced, owner)
-            with txn.checked():
-                await self._lock_version(txn)
-                catalog = await load_catalog(txn, self._current)
+            catalog = await self._lock_version(txn, waits=promise is None)
             check(catalog)
+            _check_not_fenced(fenced, catalog, owner)
             draft.onto(catalog)
-            version = draft.write(txn, catalog, await self._checked_format(catalog, draft.changes))
+            format = await self._checked_format(catalog, draft.changes)
+            if promise is not None:
+                promised_at = catalog.version
+                leased = await self._get_promises(txn, VersionNotice(promised_at, promise=promise), fenced, exclusion)
+            change = draft.write(txn, catalog, format)
             until = min(until, await deadline(catalog))
             is_committing = True
             await _commit_in_time(txn, until)
@@ -429,20 +303,67 @@ class CatalogLeases:
                 if not is_committing:
                     # Release the lock on the version: other changes wait for it.
                     await txn.rollback()
-                if fenced:
-                    await self.lift_fences(owner)
+                if promised_at or (fenced and exclusion is None):
+                    await self.lift_fences(owner, promised_at=promised_at)
             raise
-        await self._finish(version, committed)
+        await self._finish(change, committed, leased)
 
-    async def _lock_version(self, txn: Transaction) -> None:
-        """Lock and read the version in a transaction, after all older leases have ended."""
-        await self._wait_older_gone(await read_version(self._begin()))
-        await txn.get_locked([VERSION_KEY])
-        version = await read_version(txn)
-        await self._wait_older_gone(version)
-        # This second read forces our commit timestamp above all commits under expired leases.
-        if await read_version(self._begin()) != version:
-            raise TransactionRetryError("the catalogue was changed meanwhile")
+    async def can_get_promises(self) -> bool:
+        """Tell whether all nodes are likely to answer a `Promise`."""
+        if self._misses_answers or self._stored is None:
+            return False
+        return self._stored.format >= FORMAT_OF_PROMISES or not await self._outdated_nodes(FORMAT_OF_PROMISES)
+
+    async def _promise_for(self, txn: Transaction, fenced: Sequence[TableDescriptor], exclusion: Exclusion | None) -> Promise | None:
+        """Return what a commit asks all nodes for; None if it needs nothing, or stores its fences.  Raises NotAtOnceError."""
+        owner, table_ids = txn.describe().attempt, {table.table_id for table in fenced}
+        if exclusion is None:
+            # The commit of a large transaction may take longer than nodes put off their renewals.
+            return Promise(owner, tuple(sorted(table_ids))) if fenced and not txn.has_flushed and await self.can_get_promises() else None
+        if txn.has_flushed or self.has_locks(exclusion.modes, exclusion.pid):
+            raise NotAtOnceError
+        table_ids.update(exclusion.modes)
+        return Promise(owner, tuple(sorted(table_ids)), exclusion.modes, exclusion.pid) if table_ids or exclusion.keys else None
+
+    async def _lock_version(self, txn: Transaction, *, waits: bool) -> Catalog:
+        """Lock the version in a transaction, and return its catalogue.  waits: until no node uses an older one, and commit after that."""
+        if waits and self._stored is not None:
+            await self._wait_older_gone(self._stored.version)
+        drained = self._drained
+        with txn.checked():
+            catalog = await lock_catalog(txn, self._stored)
+        # At the weaker levels the checked read has taken a fresh timestamp.
+        if waits and (catalog.version > drained or txn.isolation is Isolation.SERIALIZABLE):
+            await self._wait_older_gone(catalog.version)
+            # This second read forces our commit timestamp above all commits under older leases.
+            if await read_version(self._begin()) != catalog.version:
+                raise TransactionRetryError("the catalogue was changed meanwhile")
+        return catalog
+
+    async def _get_promises(
+        self, txn: Transaction, notice: VersionNotice, fenced: Sequence[TableDescriptor], exclusion: Exclusion | None
+    ) -> Collection[int]:
+        """Have all nodes with live leases make a promise, and let the commit depend on these leases.  Return the ids of the nodes."""
+        scans = [SpanScan(span, None) for span in (LEASES, *map(point_span, exclusion.keys if exclusion else ()))]
+        with trio.move_on_after(FENCE_WAIT_S):
+            while True:
+                answers: Answers = {}
+                await self._ask(notice, answers)
+                # Read, and so commit, above all that was committed without the fences.
+                if txn.isolation is Isolation.SERIALIZABLE:
+                    await txn.advance()
+                with txn.checked(), txn.unrecorded() as reads:
+                    rows, *queues = await txn.scan_many(scans)
+                    now = await txn.read_timestamp()
+                    live = {key: lease for key, value in rows if (lease := decode_lease(value)).expiration >= now}
+                    promised = [node_id for node_id, lease in answers.items() if live.get(lease_key(node_id)) == lease]
+                    if len(promised) == len(live) and not any(queues):
+                        reads.keep()
+                        return promised
+                if exclusion is not None:
+                    raise NotAtOnceError
+                await trio.sleep(_DRAIN_POLL_S)
+        raise _still_used(fenced[0])
 
     async def fence(self, tables: Sequence[TableDescriptor], owner: bytes, *, admits_readers: bool = False) -> Timestamp:
         """Close tables to all transactions except the owner's, until their next version.  A repetition extends the time limit.
@@ -453,24 +374,21 @@ class CatalogLeases:
         until = Timestamp(await self._fresh_timestamp() + from_milliseconds(FENCE_MS))
 
         async def edit(editor: CatalogEditor) -> None:
+            _check_not_fenced(tables, editor.catalog, owner)
             for table in tables:
                 present = editor.catalog.fences.get(table.table_id)
-                if editor.catalog.table_by_id(table.table_id) != table or (present is not None and present.owner != owner):
-                    raise changed_by_others(table, editor.catalog)
                 editor.set_fence(Fence(table.table_id, owner, until, admits_readers and (present is None or present.admits_readers)))
 
         with trio.move_on_after(FENCE_WAIT_S):
             await self.change(edit)
             return until
-        raise SerializationError(
-            f'could not serialize access: statements still use table "{tables[0].name}", which the transaction changes',
-            hint="Run the transaction again.",
-        )
+        raise _still_used(tables[0])
 
-    async def lift_fences(self, owner: bytes) -> None:
-        """Open the tables that a transaction has fenced."""
+    async def lift_fences(self, owner: bytes, *, promised_at: int = 0) -> None:
+        """Open the tables that a transaction has fenced, and end all promises that were made at a version."""
 
         async def edit(editor: CatalogEditor) -> None:
+            editor.is_forced = editor.catalog.version == promised_at
             for table_id, fence in editor.catalog.fences.items():
                 if fence.owner == owner:
                     editor.remove_fence(table_id)
@@ -489,7 +407,8 @@ class CatalogLeases:
                     return
                 self.fence_waits += 1
                 try:
-                    await trio.sleep(_FENCE_POLL_S)
+                    with trio.move_on_after(_FENCE_POLL_S):
+                        await self._switched.wait()
                 finally:
                     self.fence_waits -= 1
             if fence is not None and await self._fresh_timestamp() > fence.until:
@@ -498,62 +417,74 @@ class CatalogLeases:
 
     async def wait_in_use(self, version: int) -> None:
         """Wait until every node uses a committed version or a later one, or has lost its lease.  Raises PortError, SqlError."""
-        if self._drained < version:
-            await self._wait_older_gone(version)
+        await self._wait_older_gone(version)
 
-    async def _finish(self, version: int, committed: Callable[[], None]) -> None:
+    # Publishing.
+
+    async def _finish(self, change: NewVersion, committed: Callable[[], None], leased: Collection[int] | None = None) -> None:
         """Publish a change for which a client waits.  A cancellation comes too late to undo it, so it has no effect for FINISH_S."""
         # There is no checkpoint between the commit and this call, so a committed change is never reported as cancelled.
         committed()
         with trio.move_on_after(FINISH_S, shield=True):
-            await self._publish(version)
+            await self._publish(change, leased)
             return
-        await self._publish(version)
+        await self._publish(change, leased)
 
-    async def _publish(self, version: int) -> None:
-        """Wait until every node uses a committed version.  Raises UnknownOutcomeError if the cluster cannot be reached."""
+    async def _publish(self, change: NewVersion, leased: Collection[int] | None = None) -> None:
+        """Wait until every node uses a committed version.  Raises UnknownOutcomeError if the cluster cannot be reached.
+
+        leased: the nodes that had live leases at its commit, if they are known.
+        """
+        answers: Answers = {}
+        is_small = sum([len(value or b"") for _, _, value in change.rows]) <= NOTICE_BYTES_MAX
+        self._misses_answers = False
         try:
-            await self._spread(version)
+            # Nodes without a lease are told, too, so that their next statement need not renew.
+            await self._ask(VersionNotice(change.version, change if is_small else None), answers)
+            if leased is not None and all(node_id in answers for node_id in leased):
+                self._drained = max(self._drained, change.version)
+            await self._wait_older_gone(change.version, answers)
         except (PortError, CannotConnectNowError, SerializationError) as error:
             raise UnknownOutcomeError(
                 "the change of the catalogue was committed, but whether every node uses it is not known", detail=f"{error}."
             ) from error
 
-    async def _spread(self, version: int) -> None:
-        failure: SqlError | None = None
+    async def _ask(self, notice: VersionNotice, answers: Answers) -> None:
+        """Give a notice to all nodes, and note the answers that come in time.  This one always learns its version."""
+        failure: PortError | SqlError | None = None
         async with trio.open_nursery() as nursery:
-            # Nodes without a lease are told, too, so that their next statement need not renew.
-            nursery.start_soon(self._tell_others, version)
+            nursery.start_soon(self._ask_others, notice, answers)
             try:
-                await self.renew()
-            except SqlError as error:
+                await self._learn(notice)
+                with trio.move_on_after(NOTIFY_SECONDS):
+                    if (own := await self.answer(notice)) is not None:
+                        answers[self.node_id] = own
+            except (PortError, SqlError) as error:
+                # Raise it outside the nursery, which would wrap it in an ExceptionGroup.
                 failure = error
         if failure is not None:
             raise failure
-        await self._wait_older_gone(version, is_told=True)
 
-    async def _tell_others(self, version: int) -> None:
+    async def _ask_others(self, notice: VersionNotice, answers: Answers) -> None:
         with trio.move_on_after(NOTIFY_SECONDS):
-            await self._notify(version)
+            await self._notify(notice, answers)
 
-    async def _wait_older_gone(self, version: int, *, is_told: bool = False) -> None:
-        """Wait until no unexpired lease is older than `version`."""
-        while await self._has_older(version):
-            if not is_told:
-                # Whoever published this version may have been cancelled, or died, before it told all nodes.
-                is_told = True
-                await self._tell_others(version)
-                continue
-            if self._row is not None and self._row.version < version:
-                await self.renew()
-            await trio.sleep(_DRAIN_POLL_S if self._row is None or self._row.version >= version else _RETRY_PAUSE_S)
-        self._drained = max(self._drained, version)
-
-    async def _has_older(self, version: int) -> bool:
-        now = await self._fresh_timestamp()
-        rows = await self._begin().scan(prefix_span(system_key("catalog_lease")))
-        leases = [_decode(value) for _, value in rows]
-        return any(lease.version < version and lease.expiration >= now for lease in leases)
+    async def _wait_older_gone(self, version: int, answers: Answers | None = None) -> None:
+        """Wait until each node has answered for a version, or has no unexpired lease on an older one.  answers: if all were asked."""
+        is_asked, answers = answers is not None, answers or {}
+        while self._drained < version:
+            txn = self._begin()
+            rows, now = await txn.scan(LEASES), await txn.read_timestamp()
+            older = {key for key, value in rows if (lease := decode_lease(value)).version < version and lease.expiration >= now}
+            if not older.issubset(map(lease_key, answers)):
+                if is_asked:
+                    self._misses_answers = True
+                    await trio.sleep(_DRAIN_POLL_S)
+                # Rows lag behind answers.  And whoever published this version may have died before it told all nodes.
+                await self._ask(VersionNotice(version), answers)
+                is_asked = True
+            if older.issubset(map(lease_key, answers)):
+                self._drained = max(self._drained, version)
 
     async def found(self) -> None:
         """Write the first catalogue of a new cluster, if there is none."""
@@ -563,10 +494,22 @@ class CatalogLeases:
             if await bootstrap(txn):
                 await txn.commit()
 
-        await _retried(write)
+        await retried(write)
 
-    def _key(self) -> bytes:
-        return system_key("catalog_lease", self.node_id)
+
+def _check_not_fenced(tables: Sequence[TableDescriptor], catalog: Catalog, owner: bytes) -> None:
+    """Raise SerializationError if another transaction has changed or fenced one of some tables."""
+    for table in tables:
+        present = catalog.fences.get(table.table_id)
+        if catalog.table_by_id(table.table_id) != table or (present is not None and present.owner != owner):
+            raise changed_by_others(table, catalog)
+
+
+def _still_used(table: TableDescriptor) -> SerializationError:
+    return SerializationError(
+        f'could not serialize access: statements still use table "{table.name}", which the transaction changes',
+        hint="Run the transaction again.",
+    )
 
 
 async def _commit_in_time(txn: Transaction, deadline: Timestamp) -> None:
@@ -578,20 +521,5 @@ async def _commit_in_time(txn: Transaction, deadline: Timestamp) -> None:
         try:
             await txn.lock_writes(ROW_WAIT_S)
         except RowLockedError as error:
+            txn.give_up()
             raise TransactionRetryError("another transaction has locked a row that the schema change has written") from error
-
-
-async def _retried(attempt: Callable[[], Awaitable[T]]) -> T:
-    """Run a transaction on the catalogue, up to ATTEMPTS_MAX times while it conflicts with others."""
-    for number in range(1, ATTEMPTS_MAX + 1):
-        try:
-            return await attempt()
-        except (TransactionRetryError, DeadlineExceededError):
-            await trio.sleep(_RETRY_PAUSE_S * number)
-        except RangeUnavailableError as error:
-            raise CannotConnectNowError(f"the catalogue cannot be reached: {error}") from error
-        except AmbiguousCommitError as error:
-            raise UnknownOutcomeError(
-                f"whether the change of the catalogue took effect is not known: {error}", hint="Look at the schema before you run it again."
-            ) from error
-    raise SerializationError("the catalogue was changed by others at the same time, too often", hint="Run the statement again.")

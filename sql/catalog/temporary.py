@@ -101,7 +101,7 @@ class TemporaryObjects:
         """Return a version of the catalogue with these objects."""
         if not self._objects:
             return catalog
-        if self._shown is None or self._shown.version != catalog.version:
+        if self._shown is None or self._shown.edition != catalog.edition:
             self._shown = SessionCatalog(catalog, self._objects)
         return self._shown
 

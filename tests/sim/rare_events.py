@@ -8,6 +8,7 @@ Invariants:
 - Planted faults are wrapped like the functions that they replace.
 """
 
+import itertools
 import random
 from collections import Counter
 from collections.abc import Callable
@@ -27,6 +28,7 @@ from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.schema.table_changes import index_fill, part_writes
 from dsdb.sql.execute.schema.table_changes.online_change import OnlineChange
+from dsdb.sql.execute.statements import executor
 from dsdb.storage import mvcc
 from dsdb.store.load import key_sample, range_load
 from dsdb.store.load.range_load import LoadWatch
@@ -413,6 +415,9 @@ class Hooks:
         self.wrap(index_fill, "LOADED_ROWS_MIN", lambda _: LOADED_ROWS_MIN)
         self.wrap(part_writes, "PART_ROWS_MIN", lambda _: PART_ROWS_MIN)
         self.wrap(bulk_limits, "PART_BLOCK_ROWS_MIN", lambda _: PART_ROWS_MIN + 1)
+        # Two of three changes go in steps, as those of large tables do.
+        turns = itertools.cycle((False, False, True))
+        self.wrap(executor, "may_run_at_once", lambda original: lambda statement: original(statement) and next(turns))
         self.wrap(draft, "can_outlive", can_outlive)
         self.wrap(OnlineChange, "run", run)
         self.wrap(actions, "bind_writer", bind_writer)

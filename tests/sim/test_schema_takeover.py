@@ -54,7 +54,7 @@ def test_a_late_part_of_a_load_leaves_no_entry_in_a_validated_index() -> None:
                 self.hooks.wrap(OnlineParts, "run", run_part)
                 self.hooks.wrap(table_work, "correct_index", correct_index)
                 async with trio.open_nursery() as changing:
-                    changing.start_soon(execute, node, "CREATE INDEX i ON t (a)")
+                    changing.start_soon(execute, node, "CREATE INDEX CONCURRENTLY i ON t (a)")
                     await has_read.wait()
                     await execute(node, "DELETE FROM t")
                     table = (await load_catalog(parts.transactions.begin())).table(1, "t")

@@ -19,7 +19,8 @@ from dsdb.env import SystemClock
 from dsdb.env.pacer import Pacer
 from dsdb.node.node_config import PythonConfig
 from dsdb.node.python_workers import python_workers
-from dsdb.sql.catalog.leases import CatalogLeases
+from dsdb.sql.catalog.leases import Answers, CatalogLeases
+from dsdb.sql.catalog.node_lease import VersionNotice
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.connection.result import Parameter, Result
 from dsdb.sql.execute.connection.session_state import SessionState
@@ -62,7 +63,7 @@ class LocalDatabase:
             node_id=1,
             transactions=self.store.begin,
             fresh_timestamp=self.store.fresh_timestamp,
-            notify=_notify_nobody,
+            notify=telling(),
             duration_ms=3_600_000,
         )
         self.services = Services(
@@ -104,8 +105,15 @@ class LocalDatabase:
         return gathered
 
 
-async def _notify_nobody(version: int) -> None:
-    return
+def telling(*others: CatalogLeases):
+    """Return the function by which a node gives its notices to some others."""
+
+    async def notify(notice: VersionNotice, answers: Answers) -> None:
+        for other in others:
+            if (answer := await other.answer(notice)) is not None:
+                answers[other.node_id] = answer
+
+    return notify
 
 
 class Connection:

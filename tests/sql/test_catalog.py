@@ -13,14 +13,12 @@ from dsdb.sql.catalog.descriptors import DatabaseDescriptor
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.errors import CannotConnectNowError
 from dsdb.sql.ports.transactions import AmbiguousCommitError, TransactionRetryError
+from tests.sql.conformance import telling
 from tests.sql.local_txn import LocalStore, LocalTransaction
 
 
 def leases_on(store: LocalStore, node_id: int, others: list[CatalogLeases] | None = None, **options: int) -> CatalogLeases:
-    async def notify(version: int) -> None:
-        for other in others or ():
-            await other.renew_to(version)
-
+    notify = telling(*others or ())
     return CatalogLeases(node_id=node_id, transactions=store.begin, fresh_timestamp=store.fresh_timestamp, notify=notify, **options)
 
 
@@ -76,7 +74,7 @@ def test_a_change_waits_until_no_node_uses_the_version_before_the_last() -> None
     async def scenario() -> None:
         store, leases = await new_catalogue()
         other = leases_on(store, 2)
-        leases._notify = other.renew_to  # type: ignore[assignment]
+        leases._notify = telling(other)
         old = await other.acquire()
         done: list[str] = []
 

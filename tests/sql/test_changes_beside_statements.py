@@ -13,10 +13,10 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
+from tests.sql.conformance import telling
 from tests.sql.local_txn import LocalTransaction
 from tests.sql.test_ddl_transactions import Client
 from tests.sql.test_online_changes import CHANGES, run
-from tests.sql.test_statement_leases import _tell_nobody
 
 LEASE_MS = 3_600_000
 """Of the nodes in these tests."""
@@ -229,7 +229,7 @@ def test_a_write_does_not_move_if_it_began_after_a_change_that_its_node_had_miss
     async def scenario(one: Client, two: Client) -> None:
         function = "CREATE OR REPLACE FUNCTION {}() RETURNS INT STABLE LANGUAGE plpgsql AS $$BEGIN RETURN {}; END$$"
         await one.run(f"{function.format('inside', 1)}; {function.format('outside', 'inside()')}")
-        store, one.database.catalogs._notify = one.database.store, _tell_nobody
+        store, one.database.catalogs._notify = one.database.store, telling()
         store.clock = Timestamp(store.clock + from_milliseconds(2 * LEASE_MS))
         await one.run(function.format("inside", 2))
         async with paused(two, "UPDATE t SET a = outside() WHERE id = 1", END):

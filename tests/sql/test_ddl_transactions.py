@@ -15,7 +15,7 @@ from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
-from tests.sql.conformance import LocalDatabase
+from tests.sql.conformance import LocalDatabase, telling
 from tests.sql.local_txn import LocalTransaction
 
 
@@ -43,10 +43,10 @@ def node_beside(first: LocalDatabase) -> LocalDatabase:
         node_id=2,
         transactions=store.begin,
         fresh_timestamp=store.fresh_timestamp,
-        notify=first.catalogs.renew_to,
+        notify=telling(first.catalogs),
         duration_ms=3_600_000,
     )
-    first.catalogs._notify = leases.renew_to  # type: ignore[assignment]
+    first.catalogs._notify = telling(leases)
     leases.before_lease = second.catalogs.before_lease
     second.catalogs = second.services.catalogs = leases
     second.services.begin = second.services.sequences._begin = store.begin

@@ -14,13 +14,15 @@ from dsdb.sql.catalog import leases
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.jobs.schema_jobs import schema_jobs
 from dsdb.sql.catalog.leases import FENCE_MS
+from dsdb.sql.catalog.node_lease import VersionNotice
 from dsdb.sql.errors import SerializationError, SqlError, UnknownOutcomeError
 from dsdb.sql.execute.schema.table_changes import index_fill, online_change
 from dsdb.sql.execute.schema.table_changes.online_change import OnlineChange
+from dsdb.sql.execute.statements import executor
 from dsdb.sql.execute.statements.transactions.closed_tables import closed_tables
 from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
-from tests.sql.conformance import LocalDatabase
+from tests.sql.conformance import LocalDatabase, telling
 from tests.sql.test_ddl_transactions import Client, node_beside
 
 PATIENCE_S = 60.0
@@ -69,17 +71,18 @@ def at_each_version(one: Client, two: Client, act: Callable[[int], Awaitable[Non
     catalogs = one.database.catalogs
     notify, is_acting = catalogs._notify, False
 
-    async def act_and_notify(version: int) -> None:
+    async def act_and_notify(notice: VersionNotice, answers: leases.Answers) -> None:
         nonlocal is_acting
-        await catalogs.renew()
+        if notice.promise is None:
+            await catalogs.renew()
         # Statements would wait for the end of a fence.
-        if not is_acting and catalogs.newest is not None and not catalogs.newest.fences:
+        if not is_acting and notice.promise is None and catalogs.newest is not None and not catalogs.newest.fences:
             is_acting = True
             # On a busy machine, time limits would interrupt it between two statements.
             with trio.CancelScope(shield=True):
-                await act(version)
+                await act(notice.version)
             is_acting = False
-        await notify(version)
+        await notify(notice, answers)
 
     catalogs._notify = act_and_notify
 
@@ -128,6 +131,8 @@ def run(scenario: Callable[[Client, Client], Awaitable[None]]) -> None:
     with pytest.MonkeyPatch.context() as patch:
         # On a busy machine, what `at_each_version` does before a notification takes longer than that may take.
         patch.setattr(leases, "NOTIFY_SECONDS", PATIENCE_S)
+        # The small tables of these tests stand for large or busy ones.
+        patch.setattr(executor, "may_run_at_once", lambda _: False)
         trio.run(main)
 
 
@@ -166,7 +171,7 @@ def test_a_change_that_is_cancelled_at_any_version_is_undone_or_complete(change:
             assert await two.run("SHOW COLUMNS FROM t") == columns
             assert await two.run("SHOW INDEXES FROM t") == indexes
             assert [row[1] for row in await two.run("SHOW SEQUENCES")] == []
-            one.database.catalogs._notify = two.database.catalogs.renew_to
+            one.database.catalogs._notify = telling(two.database.catalogs)
             await one.run(change)
             await writers.check()
 

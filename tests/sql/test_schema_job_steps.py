@@ -19,6 +19,7 @@ from dsdb.sql.execute.schema.table_changes import online_change, rewrite
 from dsdb.sql.execute.schema.table_changes.online_change import OnlineChange, begin_change
 from dsdb.sql.execute.schema.table_changes.table_work import TableWork
 from dsdb.sql.execute.schema.table_changes.whole_change import WholeChange
+from tests.sql.conformance import telling
 from tests.sql.test_ddl_transactions import Client
 from tests.sql.test_online_changes import at_each_version, run
 
@@ -51,7 +52,7 @@ async def abandon(change: str, one: Client, two: Client) -> None:
     with trio.CancelScope() as scope, pytest.raises(UnknownOutcomeError):
         await one.run(change)
     one.database.catalogs._notify = notify
-    two.database.catalogs._notify = one.database.catalogs.renew_to
+    two.database.catalogs._notify = telling(one.database.catalogs)
 
 
 def after_copying(monkeypatch: pytest.MonkeyPatch, act: Callable[[], Awaitable[None]]) -> None:

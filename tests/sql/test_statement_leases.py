@@ -7,7 +7,7 @@ from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.errors import SerializationError
 from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
-from tests.sql.conformance import LocalDatabase
+from tests.sql.conformance import LocalDatabase, telling
 
 
 def test_a_node_with_an_expired_lease_sees_a_new_table() -> None:
@@ -86,13 +86,9 @@ def test_a_transaction_that_locks_a_row_of_a_later_version_of_its_table_is_retri
 def _another_node(idle: LocalDatabase) -> LocalDatabase:
     """Return a database on the same store, with a lease of its own."""
     leases = CatalogLeases(
-        node_id=2, transactions=idle.store.begin, fresh_timestamp=idle.store.fresh_timestamp, notify=_tell_nobody, duration_ms=1000
+        node_id=2, transactions=idle.store.begin, fresh_timestamp=idle.store.fresh_timestamp, notify=telling(), duration_ms=1000
     )
     maker = LocalDatabase()
     maker.store, maker.catalogs = idle.store, leases
     maker.services.begin, maker.services.catalogs = idle.store.begin, leases
     return maker
-
-
-async def _tell_nobody(version: int) -> None:
-    return

@@ -18,6 +18,7 @@ import trio
 import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.sql.catalog.descriptors import IndexState
+from dsdb.sql.execute.schema.table_changes import table_change
 from dsdb.sql.execute.schema.table_changes.online_change import OnlineChange
 from dsdb.sql.execute.writes import source_rows, steps
 from dsdb.sql.execute.writes.bulk_changes import TableChanges
@@ -161,7 +162,7 @@ class Writer:
                 await trio.to_thread.run_sync(self.write, source)
             return await advance(job)
 
-        with mock.patch.object(OnlineChange, "_advance", advance_and_write):
+        with mock.patch.object(OnlineChange, "_advance", advance_and_write), mock.patch.object(table_change, "SMALL_ROWS_MAX", 0):
             owner.execute(change)
         assert states >= {IndexState.DELETE_ONLY, IndexState.WRITE_ONLY}
 

@@ -29,7 +29,8 @@ from dsdb.rpc import CallFailed, Declined, Method, MethodKind, NotSent, NotTrust
 from dsdb.rpc.peer import REFUSALS
 from dsdb.rpc.server import GIVEN_UP
 from dsdb.sql.catalog.catalog_rows import read_format
-from dsdb.sql.catalog.leases import CatalogLeases
+from dsdb.sql.catalog.leases import Answers, CatalogLeases
+from dsdb.sql.catalog.node_lease import LeaseRow, VersionNotice
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError, RangeUnavailableError, TransactionRetryError
 from dsdb.storage import formats
@@ -79,13 +80,16 @@ class MeetReply(msgspec.Struct, frozen=True, array_like=True):
 
 
 class CatalogRenewRequest(msgspec.Struct, frozen=True, array_like=True):
-    """Renew the catalogue lease until no statement uses a version below this one."""
+    """Renew the catalogue lease until no statement uses a version below this one.  With a notice, an answer replaces the renewal."""
 
     version: int
+    notice: VersionNotice | None = None
 
 
 class CatalogRenewReply(msgspec.Struct, frozen=True, array_like=True):
-    """The lease is renewed."""
+    """The lease is renewed, or the node has answered the notice."""
+
+    answer: LeaseRow | None = None
 
 
 JOIN: Method[JoinRequest, JoinReply] = Method(
@@ -368,18 +372,22 @@ def _tried(reasons: dict[Address, str]) -> str:
 async def serve_catalog_renew(leases: CatalogLeases, request: CatalogRenewRequest) -> CatalogRenewReply:
     """Renew this node's lease for another node.  Raises Declined if the cluster cannot serve; the caller waits for the lease to end."""
     try:
+        if request.notice is not None:
+            return CatalogRenewReply(await leases.answer(request.notice))
         await leases.renew_to(request.version)
     except (PortError, SqlError) as error:
         raise Declined(str(error)) from error
     return CatalogRenewReply()
 
 
-async def ask_to_renew(peers: Peers, directory: Directory, own: NodeId, version: int) -> None:
-    """Tell all connected nodes of a new version of the catalogue, and wait for their answers."""
+async def ask_to_renew(peers: Peers, directory: Directory, own: NodeId, notice: VersionNotice, answers: Answers) -> None:
+    """Give all connected nodes a notice about the catalogue, and note their answers."""
 
     async def ask(node_id: NodeId) -> None:
         try:
-            await peers.call(node_id, CATALOG_RENEW, CatalogRenewRequest(version))
+            reply = await peers.call(node_id, CATALOG_RENEW, CatalogRenewRequest(notice.version, notice))
+            if reply.answer is not None:
+                answers[node_id] = reply.answer
         except RpcError as error:
             log.info("node %d did not get a new version of the catalogue: %s", node_id, error)
 

@@ -19,7 +19,7 @@ from dsdb.sql.parse.schema.alter_actions import ValidateConstraint
 from dsdb.sql.parse.schema.alter_table import AlterStatement
 from dsdb.sql.parse.schema.databases import AlterDatabaseStatement, CreateDatabaseStatement, CreateSchemaStatement, DropDatabaseStatement
 from dsdb.sql.parse.schema.indexes import CreateIndexStatement, DropIndexStatement, ReindexStatement
-from dsdb.sql.parse.schema.objects import CommentStatement, Definition
+from dsdb.sql.parse.schema.objects import CommentStatement, Definition, DropObjects
 from dsdb.sql.parse.schema.sequences import AlterSequenceStatement, CreateSequenceStatement
 from dsdb.sql.parse.schema.tables import CreateTableStatement, TruncateStatement
 from dsdb.sql.parse.schema.user_types import AlterTypeStatement, CreateTypeStatement
@@ -129,6 +129,15 @@ def runs_in_block(statement: ParsedStatement) -> bool:
     if isinstance(tree, DeclareStatement):
         return tree.options.is_held
     return isinstance(tree, CopyStatement | ImportStatement)
+
+
+def may_run_at_once(statement: ParsedStatement) -> bool:
+    """Tell whether a statement outside a transaction is first tried as one commit without locks (rule 55)."""
+    tree = statement.tree
+    if isinstance(tree, CreateIndexStatement):
+        return not tree.is_concurrent
+    is_drop = isinstance(tree, DropObjects) and tree.tag == "DROP TABLE"
+    return is_drop or isinstance(tree, CreateTableStatement | AlterStatement | DropIndexStatement)
 
 
 def is_always_serializable(statement: ParsedStatement) -> bool:

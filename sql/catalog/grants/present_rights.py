@@ -23,14 +23,17 @@ _FIELDS: dict[type, tuple[str, ...]] = {
 """Fields of descriptors that decide on who may do what, if they are more than the owner and the grants."""
 
 
-def with_rights_of(present: Catalog, known: Catalog) -> Catalog:
-    """Return the catalogue that a transaction knows, with the rights of the present one."""
+def with_rights_of(present: Catalog, known: Catalog, since: int = -1) -> Catalog:
+    """Return the catalogue that a transaction knows, with the rights of the present one.  since: the version whose rights it has."""
     changes: dict[tuple[str, int], Any] = {}
     fences: dict[int, Fence] = {}
     roles = [("role", role.role_id) for role in present.roles()]
-    for kind, number in dict.fromkeys((*known.keys(), *roles)):
+    changed = present.changed_since(since)
+    for kind, number in dict.fromkeys((*known.keys(), *roles)) if changed is None else changed:
+        if kind in ("fence", "watch"):
+            continue
         old, now = known.descriptor(kind, number), present.descriptor(kind, number)
-        if old is now or (now is None and kind != "role"):
+        if old is now or ((now is None or old is None) and kind != "role"):
             continue
         new = now if old is None or now is None or kind == "role" else _with_rights(old, now)
         if new == old:

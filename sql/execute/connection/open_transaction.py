@@ -19,7 +19,7 @@ import msgspec
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.draft import CatalogDraft
+from dsdb.sql.catalog.draft import CatalogDraft, Exclusion
 from dsdb.sql.catalog.grants.present_rights import with_rights_of
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import ActiveTransactionError, UndefinedSavepointError
@@ -102,6 +102,8 @@ class OpenTransaction(msgspec.Struct, eq=False):
     version: int = 0
     rights_version: int = 0
     """Versions of the catalogue that its tables and its rights are of."""
+    edition: int = 0
+    """The edition of `version`, whose fences it knows."""
     draft: CatalogDraft | None = None
     """Its schema changes; None before the first."""
     used: set[int] = set()
@@ -138,6 +140,8 @@ class OpenTransaction(msgspec.Struct, eq=False):
     """Whether its statements wait for rows that others have locked."""
     is_alone: bool = False
     """Whether it is the transaction of a single statement."""
+    exclusion: Exclusion | None = None
+    """Only if that statement is a schema change at once."""
     job: TransactionJob | None = None
     """The job whose work that statement is."""
     savepoints: list[Savepoint] = []
@@ -180,19 +184,20 @@ class OpenTransaction(msgspec.Struct, eq=False):
 
     def use_catalog(self, catalog: Catalog) -> None:
         """Use a version of the catalogue whose lease covers the read timestamp."""
-        self.catalog = catalog
+        self.catalog, self.edition = catalog, catalog.edition
         self.version = self.rights_version = catalog.version
 
     def use_rights_of(self, present: Catalog) -> None:
         """Use the rights of a later version of the catalogue.  Raises SerializationError if the transaction has changed some, too."""
         if self.catalog is not None and self.rights_version != present.version:
-            self.catalog, self.rights_version = with_rights_of(present, self.catalog), present.version
+            self.catalog, self.rights_version = with_rights_of(present, self.catalog, self.rights_version), present.version
             self.draft = None if self.draft is None else self.draft.onto(self.catalog)
 
     def take_attempt_of(self, earlier: "OpenTransaction") -> None:
         """Return to the attempt of a copy of this transaction, after a replay that has failed."""
         self.txn, self.used, self.written, self.deferred = earlier.txn, earlier.used, earlier.written, earlier.deferred
         self.catalog, self.version, self.rights_version = earlier.catalog, earlier.version, earlier.rights_version
+        self.edition = earlier.edition
 
     def release_statement_mark(self) -> None:
         """Give up repeating the running statement on its own.  It must have set no later savepoint."""

@@ -44,7 +44,7 @@ def _move_all(services: Services, newest: Catalog) -> None:
     now = services.clock()
     for execution, dependencies in services.movable.items():
         held, session = execution.leased, execution.session
-        if not execution.holds_catalog or held.version == newest.version:
+        if not execution.holds_catalog or held.edition == newest.edition:
             continue
         if _is_next(newest, held) and not session.locks.missing(newest.watches):
             shown = session.temporary.shown_in(newest)
@@ -61,8 +61,8 @@ def _move_all(services: Services, newest: Catalog) -> None:
 
 
 def _is_next(newest: Catalog, held: Catalog) -> bool:
-    """Tell whether a version directly follows a held one, and was read before the lease of that one expired."""
-    return newest.version == held.version + 1 and newest.known_from <= held.lease_expiration
+    """Tell whether an edition is of a held version or the next one, and was read before the lease of that one expired."""
+    return newest.version <= held.version + 1 and newest.known_from <= held.lease_expiration
 
 
 def _is_concerned(execution: Execution, dependencies: RecordingCatalog, newest: Catalog) -> bool:

@@ -1,12 +1,12 @@
 """The interface by which statements get the catalogue and change it."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Protocol, TypeVar
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.draft import CatalogDraft
+from dsdb.sql.catalog.draft import CatalogDraft, Exclusion
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage.timestamp import Timestamp
 
@@ -21,6 +21,8 @@ class CatalogSource(Protocol):
     """Is awaited with the newest version before the node's lease on it is stored."""
     has_writers: Callable[[], bool]
     """Tells whether the lease must stay although no statement runs."""
+    has_locks: Callable[[Mapping[int, int], int], bool]
+    """Tells whether a session, other than that of a process id, has a lock in one of the modes that are given as bits by table id."""
 
     @property
     def newest(self) -> Catalog | None:
@@ -37,6 +39,15 @@ class CatalogSource(Protocol):
 
     def resume(self, catalog: Catalog) -> bool:
         """Hold a given version, such as a released one.  Return False if it is no longer the current one; it must not be used then."""
+
+    def is_current(self, catalog: Catalog) -> bool:
+        """Tell whether new statements use the same version, with the same fences."""
+
+    async def wait_for_promised(self) -> None:
+        """Wait, for a moment at most, until this node knows the outcome of a change that it has made a promise to."""
+
+    async def can_get_promises(self) -> bool:
+        """Tell whether a change at once has a chance."""
 
     async def has_expired(self, catalog: Catalog) -> bool:
         """Tell whether the lease of a version has expired."""
@@ -70,6 +81,7 @@ class CatalogSource(Protocol):
         check: Callable[[Catalog], None],
         *,
         is_alone: bool,
+        exclusion: Exclusion | None,
         committed: Callable[[], None],
         deadline: Callable[[Catalog], Awaitable[Timestamp]],
     ) -> None:

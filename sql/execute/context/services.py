@@ -20,7 +20,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.dependencies import RecordingCatalog
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
-from dsdb.sql.catalog.draft import CatalogDraft, empty_draft
+from dsdb.sql.catalog.draft import CatalogDraft, Exclusion, empty_draft
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.sequence_rows import Position
 from dsdb.sql.catalog.temporary import LiveSchemas
@@ -320,6 +320,11 @@ class Execution(msgspec.Struct, eq=False):
         """The transaction with all its writes.  `txn` may be a reader of it."""
         session = self.session
         return (session.statement_txn or self.txn) if session.transaction is None else session.transaction.txn
+
+    @property
+    def exclusion(self) -> Exclusion | None:
+        """What the commit needs instead of locks, if the statement is a schema change at once."""
+        return None if self.session.transaction is None else self.session.transaction.exclusion
 
     def outwards(self) -> "Iterator[Execution]":
         """Yield this execution, and then those of the statements around it."""

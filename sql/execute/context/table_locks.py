@@ -210,6 +210,8 @@ async def _check_still_there(table: TableDescriptor, execution: Execution, *, ma
 async def present_catalog(execution: Execution) -> Catalog:
     """Return the catalogue with the commits of the last holders of the session's locks, without holding it."""
     catalogs = execution.services.catalogs
+    # A change at once may have committed just before, without locks.
+    await catalogs.wait_for_promised()
     await catalogs.renew_if_old()
     catalogs.release(present := await catalogs.acquire())
     return execution.session.temporary.shown_in(present)

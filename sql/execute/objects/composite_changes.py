@@ -32,7 +32,12 @@ from dsdb.sql.errors import (
     StatementTooComplexError,
     UndefinedColumnError,
 )
+from dsdb.sql.execute.objects.relation_index import RelationDescriptor, RelationIndex
 from dsdb.sql.types.sql_type import SqlType
+
+_FIELD_OF = r"[)\]]\s*\.\s*"
+_FIELD_TAKERS = RelationIndex()
+"""Under the key True: the tables and views whose texts may take a field from a row."""
 
 
 def is_row_type_used(old: TableDescriptor, new: TableDescriptor, catalog: Catalog) -> bool:
@@ -45,10 +50,16 @@ def is_row_type_used(old: TableDescriptor, new: TableDescriptor, catalog: Catalo
     lost = _lost_fields(before, after)
     if not lost:
         return False
-    texts = [stored.text for table in (new, *_tables(old.database_id, catalog)) for stored in texts_of(table)]
+    others = [each for each in _FIELD_TAKERS.finder(catalog, old.database_id, _takes_fields)(True) if isinstance(each, TableDescriptor)]
+    texts = [stored.text for table in (new, *others) for stored in texts_of(table)]
     for member in catalog.members(old.database_id):
         member.with_texts(lambda text: _noted(text, texts))
     return any(_may_take(text, name) for name in lost for text in texts)
+
+
+def _takes_fields(held: RelationDescriptor) -> list[bool]:
+    texts = texts_of(held) if isinstance(held, TableDescriptor) else ()
+    return [True for stored in texts if re.search(_FIELD_OF, stored.text)]
 
 
 def _noted(text: str, texts: list[str]) -> str:
@@ -63,7 +74,7 @@ def _lost_fields(old: SqlType, new: SqlType) -> list[str]:
 def _may_take(text: str, name: str) -> bool:
     """Tell whether a text may take a field from a row."""
     spelt = re.escape(name.replace('"', '""'))
-    return "." in text and re.search(rf'[)\]]\s*\.\s*"?{spelt}(?![\w$])', text, re.IGNORECASE) is not None
+    return "." in text and re.search(rf'{_FIELD_OF}"?{spelt}(?![\w$])', text, re.IGNORECASE) is not None
 
 
 def _has_type(table: TableDescriptor, type_id: int) -> bool:

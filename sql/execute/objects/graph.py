@@ -4,7 +4,7 @@ Invariants:
 - The graph is derived from one version of the catalogue when a statement needs it.  It is never stored, so it cannot be out of date.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import cached_property
 
 from dsdb.sql.bind.context.session import Session, current_database, names_of
@@ -21,13 +21,13 @@ from dsdb.sql.execute.objects.domains import Domain, DomainConstraint
 from dsdb.sql.execute.objects.extensions import InstalledExtension
 from dsdb.sql.execute.objects.members import Routine
 from dsdb.sql.execute.objects.range_types import RangeType
-from dsdb.sql.execute.objects.relations import Sequence, Table, relation_object, tables_of
+from dsdb.sql.execute.objects.relation_index import RelationDescriptor, RelationIndex
+from dsdb.sql.execute.objects.relations import Sequence, Table, relation_object
 from dsdb.sql.execute.objects.search_configurations import Configuration
 from dsdb.sql.execute.objects.table_parts import Check, Column, Default, ForeignKey, Index, TablePart, ViewQuery
 from dsdb.sql.execute.objects.table_rules import Policy, Trigger, Ttl
 from dsdb.sql.execute.objects.user_types import Enum, UserType
 from dsdb.sql.parse.object_names import ObjectName
-from dsdb.sql.resources.sized_cache import SizedCache
 
 KINDS: tuple[type[CatalogObject], ...] = (
     PublicSchema,
@@ -57,9 +57,9 @@ KINDS: tuple[type[CatalogObject], ...] = (
 """The kinds of objects in a database.  Dumps have them in this order, as far as dependencies allow."""
 _NAMED_KINDS: tuple[type[CatalogObject], ...] = (Database, *KINDS)
 _PART_KINDS = tuple([kind for kind in KINDS if issubclass(kind, TablePart)])
-_COLUMN_BYTES = 500
-_needs_of_parts = SizedCache[tuple[TableDescriptor, tuple[int, ...]]](bytes_max=32 << 20, entries_max=20_000)
-"""By table id: a version of the table, and the ids that its parts need.  So a DROP does not look into the tables that it cannot reach."""
+_OTHER_KINDS = tuple([kind for kind in KINDS if kind not in (Table, Sequence, *_PART_KINDS)])
+_NEEDS = RelationIndex()
+"""By the ids that relations and their parts need.  So a DROP does not look into the tables that it cannot reach."""
 
 
 def place_of(catalog: Catalog, session: Session) -> Place:
@@ -118,31 +118,27 @@ class ObjectGraph:
 
     @cached_property
     def _users(self) -> dict[int, list[tuple[CatalogObject, str]]]:
-        """The dependents of each id, except for the parts of tables."""
+        """The dependents of each id, except for relations and their parts."""
         users: dict[int, list[tuple[CatalogObject, str]]] = {}
-        for each in [each for kind in KINDS if kind not in _PART_KINDS for each in kind.every(self.place)]:
+        for each in [each for kind in _OTHER_KINDS for each in kind.every(self.place)]:
             for need in each.needs():
                 users.setdefault(need.object_id, []).append((each, need.strength))
         return users
 
     @cached_property
-    def _tables(self) -> dict[int, list[TableDescriptor]]:
-        """By id, the tables that have a part which needs it."""
-        tables: dict[int, list[TableDescriptor]] = {}
-        for table in tables_of(self.place):
-            known = _needs_of_parts.get(table.table_id)
-            if known is None or known[0] is not table:
-                known = (table, tuple({need.object_id: None for part in self._parts(table) for need in part.needs()}))
-                _needs_of_parts.keep(table.table_id, known, _COLUMN_BYTES * len(table.columns))
-            for number in known[1]:
-                tables.setdefault(number, []).append(table)
-        return tables
+    def _relations_needing(self) -> Callable[[int], list[RelationDescriptor]]:
+        def needs(held: RelationDescriptor) -> list[int]:
+            return [need.object_id for part in self._with_parts(held) for need in part.needs()]
 
-    def _parts(self, table: TableDescriptor) -> list[CatalogObject]:
-        return [kind(self.place, table, held) for kind in _PART_KINDS for held in kind.parts_of(table)]
+        return _NEEDS.finder(self.place.catalog, self.place.database.database_id, needs)
+
+    def _with_parts(self, held: RelationDescriptor) -> list[CatalogObject]:
+        tables = [held] if isinstance(held, TableDescriptor) else []
+        parts = [kind(self.place, table, part) for table in tables for kind in _PART_KINDS for part in kind.parts_of(table)]
+        return [relation_object(self.place, held), *parts]
 
     def _users_of(self, number: int) -> list[tuple[CatalogObject, str]]:
-        parts = [part for table in self._tables.get(number, ()) for part in self._parts(table)]
+        parts = [part for held in self._relations_needing(number) for part in self._with_parts(held)]
         return [
             *self._users.get(number, ()),
             *[(part, need.strength) for part in parts for need in part.needs() if need.object_id == number],

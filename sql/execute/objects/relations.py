@@ -93,8 +93,8 @@ class Table(Relation[TableDescriptor]):
     def remove(self, editor: CatalogEditor) -> None:
         """Remove it, also from the lists of its parents.  These also list a table whose ADD FOREIGN KEY has failed."""
         super().remove(editor)
-        for listing in tables_of(self.place):
-            if self.object_id in listing.referenced_by and (parent := editor.current(listing)) is not None:
+        for listing in self.place.catalog.parents_listing(self.object_id):
+            if (parent := editor.current(listing)) is not None:
                 children = tuple([child for child in parent.referenced_by if child != self.object_id])
                 editor.put(msgspec.structs.replace(parent, referenced_by=children))
 

@@ -4,6 +4,7 @@
     postgres, in a block   lock, and run again if the catalogue is new      the same
     postgres, by itself    the same, but later writers pass while it waits  the same; a job has the locks only between its work
     strict                 wait for running writes                          nothing
+    at once                note the locks; the commit checks that nobody has a conflicting one (rule 55)
 
 A table lock keeps out the writers that the change would fail, and no reader.  Locks on objects and names keep out other schema changes.
 
@@ -15,7 +16,7 @@ Not here: what a commit checks without these locks (`catalog.compatibility`).
 """
 
 import math
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import TypeVar
 
 import trio
@@ -26,7 +27,7 @@ from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.compatibility import can_outlive, enforces
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
-from dsdb.sql.catalog.draft import takes_name
+from dsdb.sql.catalog.draft import Exclusion, takes_name
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.stored.needed_ids import needed_ids
@@ -55,6 +56,11 @@ async def lock_named(named: Sequence[Lock], execution: Execution) -> None:
     """
     tables = [(lock, table) for lock in named if (table := execution.catalog.table_by_id(lock.target.number)) is not None]
     tables = [(lock, table) for lock, table in tables if not is_private(table, execution)]
+    if (exclusion := execution.exclusion) is not None:
+        if await _takes_locks(execution):
+            exclude([_explicit_lock(lock, table) for lock, table in tables], exclusion)
+        exclusion.modes |= {table.table_id: exclusion.modes.get(table.table_id, 0) for lock, table in tables if lock.mode >= LockMode.SHARE}
+        return
     if not tables or not execution.session.locks.pid:
         return
     if not await _takes_locks(execution):
@@ -68,10 +74,20 @@ async def lock_named(named: Sequence[Lock], execution: Execution) -> None:
         # An implicit lock that was stored before its explicit one would deadlock with that of another change.
         targets = {lock.target for lock in wanted}
         implicit = [lock for lock, _ in tables if lock.target in targets and lock not in locks.of_transaction]
-        await execution.wait_for_claim(take([*wanted, *implicit], execution))
+        # The edit will need the locks on the definitions, which would cost another commit then.
+        wanted += locks.lacking([object_lock(table.table_id, LockMode.EXCLUSIVE) for _, table in tables])
+        await execution.wait_for_claim(take([*dict.fromkeys(wanted), *implicit], execution))
         await _read_after_locks(execution)
         if not execution.holds_catalog:
             await check_same_tables([table.table_id for _, table in tables], execution)
+
+
+def exclude(locks: Iterable[Lock], exclusion: Exclusion) -> None:
+    """Note locks that a change at once would take.  Explicit ones of others are stored, and implicit ones may be only in their nodes."""
+    for target, mode, is_implicit in locks:
+        exclusion.keys[target.key] = None
+        if target.kind is TargetKind.TABLE and not is_implicit:
+            exclusion.modes[target.number] = exclusion.modes.get(target.number, 0) | mode.conflicts
 
 
 async def add_to_draft(editor: CatalogEditor, execution: Execution) -> None:
@@ -81,6 +97,9 @@ async def add_to_draft(editor: CatalogEditor, execution: Execution) -> None:
     """
     changes = {**editor.missing_listings(), **editor.changes}
     wanted = await _lacking(changes, execution)
+    if execution.exclusion is not None:
+        exclude(wanted, execution.exclusion)
+        wanted = []
     if wanted:
         await execution.wait_for_claim(take(wanted, execution))
     if any(lock.target.kind is TargetKind.TABLE for lock in wanted):

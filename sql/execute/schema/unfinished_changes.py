@@ -12,6 +12,7 @@ import trio
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.draft import NotAtOnceError
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.errors import LockNotAvailableError, SqlError
 from dsdb.sql.execute.context.services import Execution
@@ -87,6 +88,8 @@ async def wait_idle(table: TableDescriptor, execution: Execution) -> None:
 
     Raises LockNotAvailableError; DeadlineExceededError after a wait, because the transaction uses an older version of the table.
     """
+    if table.pending and execution.exclusion is not None:
+        raise NotAtOnceError
     if table.pending:
         execution.release_catalog()  # otherwise the change would wait for this statement
         give_up_at = deadline_of(execution)

@@ -17,7 +17,7 @@ from dsdb.sql.execute.context.services import BlockNeededError, Execution, Plan
 from dsdb.sql.execute.context.setting_changes import MissingRoleError
 from dsdb.sql.execute.context.table_locks import take_implicit
 from dsdb.sql.execute.plans.query_plan import QueryPlan
-from dsdb.sql.execute.schema.change_locks import lock_named
+from dsdb.sql.execute.schema.change_locks import exclude, lock_named
 from dsdb.sql.execute.statements.audited import note_failure, note_statement
 from dsdb.sql.execute.statements.executemany import NextRuns, may_run_together
 from dsdb.sql.execute.statements.plan_cache import CachedPlan
@@ -133,6 +133,9 @@ async def enter_tables(cached: CachedPlan, execution: Execution) -> None:
     if not execution.session.reads_past:
         if cached.changed:
             await lock_named(cached.changed, execution)
+        if execution.exclusion is not None:
+            exclude(cached.locks, execution.exclusion)
+            return
         count = len(locks.of_transaction)
         locks.of_transaction.update(cached.locks)
         await take_implicit(execution.session, execution.services, execution, unused_from=count)
@@ -177,7 +180,8 @@ async def _fail(error: SqlError, execution: Execution, statement: ParsedStatemen
     finish_error(error, execution.catalog, execution.access)
     error.notices = [notice for notice in execution.notices if execution.session.shows(notice.severity)]
     audit = execution.services.audit
-    if audit is not None and audit.is_on and not execution.is_replay:
+    # A change at once that fails runs again in the usual way.
+    if audit is not None and audit.is_on and not execution.is_replay and execution.exclusion is None:
         note_failure(audit, execution, statement, error)
 
 

@@ -24,7 +24,14 @@ from functools import partial
 import trio
 
 from dsdb.sql.bind.context import computed_calls
-from dsdb.sql.bind.context.effects import ROW_STATEMENTS, check_reads_only, is_always_serializable, runs_in_block, writes_rows
+from dsdb.sql.bind.context.effects import (
+    ROW_STATEMENTS,
+    check_reads_only,
+    is_always_serializable,
+    may_run_at_once,
+    runs_in_block,
+    writes_rows,
+)
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.catalog.draft import OutdatedTableError, check_used
 from dsdb.sql.catalog.rights import Access
@@ -56,6 +63,7 @@ from dsdb.sql.execute.statements.nested.computed import computer
 from dsdb.sql.execute.statements.nested.procedure_run import ProcedureRun
 from dsdb.sql.execute.statements.nested.runner import NestedStatements
 from dsdb.sql.execute.statements.planning import StatementPlanner
+from dsdb.sql.execute.statements.transactions.at_once import run_at_once
 from dsdb.sql.execute.statements.transactions.notifications import changing_channels, notify_alone
 from dsdb.sql.execute.statements.transactions.replay import RETRY_SECONDS_MAX
 from dsdb.sql.execute.statements.transactions.session_transaction import SessionTransactions
@@ -100,6 +108,7 @@ class StatementExecutor:
         computed_calls.COMPUTERS[:] = [computer]
         services.nested, services.call_routine = NestedStatements(self._planner), call_routine
         services.catalogs.before_lease, services.catalogs.has_writers = partial(adopt, services), services.watches.has_writers
+        services.catalogs.has_locks = services.watches.has_locks
         services.run_alone = self._transactions.run_alone
         self.prepare = self._planner.prepare
         self.prepare_in_thread = self._planner.prepare_in_thread
@@ -173,6 +182,10 @@ class StatementExecutor:
             # Each run needs its own commit, which empties temporary tables.
             session.next_runs = ()
             return await self._transactions.run_alone(session, statement, parameters)
+        if may_run_at_once(statement) and await self._services.catalogs.can_get_promises():
+            result = await run_at_once(self._transactions, session, statement, parameters)
+            if result is not None:
+                return result
         if session.next_runs and self._may_commit_together(session, statement):
             result = await self._transactions.run_together(session, statement, parameters)
             if result is not None:
@@ -369,7 +382,7 @@ async def _hold_catalog_again(execution: Execution) -> None:
     catalogs, used = execution.services.catalogs, execution.held
     execution.held = present = execution.session.temporary.shown_in(catalogs.acquire_nowait() or await catalogs.acquire())
     execution.holds_catalog, execution.moves = True, None
-    if present.version != used.version:
+    if present.edition != used.edition:
         try:
             check_used(execution.used_tables, execution.written, used, present)
         except OutdatedTableError as error:

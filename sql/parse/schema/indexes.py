@@ -51,6 +51,8 @@ class CreateIndexStatement(msgspec.Struct, frozen=True, kw_only=True):
     predicate: exp.Expr | None
     is_unique: bool
     if_not_exists: bool
+    is_concurrent: bool = False
+    """Whether it is built online even on a small table, so that no writer waits."""
 
 
 class DropIndexStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -70,7 +72,7 @@ class ReindexStatement(msgspec.Struct, frozen=True, kw_only=True):
 
 def parse_create_index(parser: Parser, *, is_unique: bool = False) -> CreateIndexStatement:
     """Parse CREATE INDEX."""
-    parser.take("CONCURRENTLY")  # every index is built online
+    is_concurrent = parser.take("CONCURRENTLY")
     if_not_exists = parser.take("IF", "NOT", "EXISTS")
     name = parser.word(NO_NAME) if if_not_exists or parser.peek() != "ON" else ""
     parser.expect("ON")
@@ -95,6 +97,7 @@ def parse_create_index(parser: Parser, *, is_unique: bool = False) -> CreateInde
         predicate=parser.scalar() if parser.take("WHERE") else None,
         is_unique=is_unique,
         if_not_exists=if_not_exists,
+        is_concurrent=is_concurrent,
     )
 
 

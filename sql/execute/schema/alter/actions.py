@@ -49,7 +49,7 @@ from dsdb.sql.execute.schema.objects.alter_relations import is_for_relations, pl
 from dsdb.sql.execute.schema.objects.triggers import set_firing
 from dsdb.sql.execute.schema.table_changes.alteration import Alteration
 from dsdb.sql.execute.schema.table_changes.rewrite import error_of_old_row, rewrite_table
-from dsdb.sql.execute.schema.table_changes.table_change import TableChange, TableChangePlan
+from dsdb.sql.execute.schema.table_changes.table_change import TableChange, TableChangePlan, has_rows, is_whole
 from dsdb.sql.execute.schema.table_changes.table_work import TableWork
 from dsdb.sql.execute.schema.table_changes.work_parts import BlockParts
 from dsdb.sql.execute.schema.unfinished_changes import wait_idle
@@ -140,12 +140,13 @@ class AlterTablePlan:
         # Writing all rows may take long, and must not delay other schema changes.
         await execution.check_and_release_catalog()
         self.is_writing = True
-        await rewrite_table(alteration, self._binder, execution)
+        await rewrite_table(alteration, self._binder, execution, has_rows=await has_rows(alteration.first, execution))
         binder = self._binder.for_catalog(execution.catalog)
         for table_id, name in check_foreign_keys(alteration):
             child = execution.catalog.table_by_id(table_id)
             assert child is not None, "it refers to the altered table"
-            await TableWork(child, binder, execution.services, BlockParts(execution)).do(Work(WorkKind.VALIDATE_FOREIGN_KEY, name))
+            if await has_rows(child, execution):
+                await TableWork(child, binder, execution.services, BlockParts(execution)).do(Work(WorkKind.VALIDATE_FOREIGN_KEY, name))
         return Result(tag, notices=tuple(alteration.notices))
 
     async def _edit(self, execution: Execution, editor: CatalogEditor) -> TableChange | tuple[Notice, ...]:
@@ -163,6 +164,9 @@ class AlterTablePlan:
         if not execution.is_in_block:
             return change_outside_block(alteration)
         if is_rewritten_in_block(alteration):
+            # Like an online change, one at once keeps the rows where they are if it can, for changefeeds and reads of the past.
+            if execution.exclusion is not None and not is_whole(change := change_outside_block(alteration), alteration.binder):
+                return change
             raise _RewriteError(alteration)
         return TableChange(table, alteration.table, tuple(alteration.notices), reduced=alteration.reduced)
 

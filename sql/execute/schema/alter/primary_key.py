@@ -3,6 +3,7 @@
 A table without a primary key has a hidden one, `rowid`, with a sequence of its own.
 """
 
+import itertools
 from collections.abc import Sequence, Set
 
 import msgspec
@@ -65,7 +66,7 @@ async def drop_primary_key(alteration: Alteration) -> None:
         name += "_"
     base = f"{table.name}_{name}_seq"
     free = base
-    for number in range(1, len(editor.catalog.sequences(table.database_id)) + 2):
+    for number in itertools.count(1):
         if not editor.catalog.is_relation(schema_of(table), free):
             break
         free = f"{base}{number}"

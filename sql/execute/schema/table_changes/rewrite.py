@@ -55,7 +55,7 @@ def with_new_indexes(table: TableDescriptor) -> TableDescriptor:
     )
 
 
-async def rewrite_table(alteration: Alteration, binder: StatementBinder, execution: Execution) -> None:
+async def rewrite_table(alteration: Alteration, binder: StatementBinder, execution: Execution, *, has_rows: bool) -> None:
     """Replace a table by its altered version, with new indexes, and copy its rows.  Raises SqlErrors about the first row that is wrong.
 
     Columns without an expression in `alteration.values` keep their values, and new ones get their defaults.
@@ -66,8 +66,7 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     invoker = binder.for_catalog(execution.catalog)
     query = QueryPlan(bind_old_rows(old, schema_name(execution.catalog, old), copied, values, invoker.as_root()))
     invoker.check_calls()
-    found = await query.table(execution)
-    execution.note_job_rows(found.num_rows)
+    found = await query.table(execution) if has_rows else None
     editor.replace_table(old, _replace(new, version=old.version + 1))
     check_changes(editor, execution.session)
     follow_table_change(old, new, editor, execution.session)
@@ -80,6 +79,9 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     target = Target(_for_old_rows(table, alteration, {new.columns[at].name for at in assigned}), binder.database.name)
     load = Load(target, binder, [new.columns.index(column) for column in copied], assigned)
     invoker.check_calls()
+    if found is None:
+        return
+    execution.note_job_rows(found.num_rows)
     try:
         await load.fill(found, query.columns, execution)
     except SqlError as error:

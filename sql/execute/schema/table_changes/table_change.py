@@ -1,6 +1,7 @@
 """Changes one table: ALTER TABLE, CREATE INDEX, DROP INDEX.
 
     edit(catalogue) ─▶ old and new version of the table ─┬─ in a block:  the draft gets the new version, the work is done in the transaction
+                                                         ├─ at once:     the same, in a block of its own, if the table is small and idle
                                                          └─ else:        online, in steps that other statements survive (`transition`)
                                                                          or whole, by a job (`whole_change`)
 
@@ -20,6 +21,7 @@ from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.draft import NotAtOnceError
 from dsdb.sql.catalog.jobs.schema_jobs import SchemaJob
 from dsdb.sql.catalog.temporary import has_temporary
 from dsdb.sql.catalog.transition import Work, has_work, next_step
@@ -34,8 +36,12 @@ from dsdb.sql.execute.schema.table_changes.table_work import TableWork
 from dsdb.sql.execute.schema.table_changes.whole_change import statement_of
 from dsdb.sql.execute.schema.table_changes.work_parts import BlockParts
 from dsdb.sql.execute.schema.unfinished_changes import BusyTableError, deadline_of, edit_idle, wait_for_change, wait_idle
+from dsdb.sql.ports.transactions import SpanScan
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.formats import FORMAT_OF_JOB_STATEMENTS
+
+SMALL_ROWS_MAX = 1_000
+"""Rows of a table on which a change at once may work.  Their entries fit into one commit, for which the table's writers wait."""
 
 
 class TableChange(msgspec.Struct, frozen=True):
@@ -101,9 +107,9 @@ class TableChangePlan:
         if works:
             # The work may take long, and must not delay other schema changes.
             await execution.check_and_release_catalog()
-        for table, work in works:
             self.is_writing = True
-            await TableWork(table, binder, execution.services, BlockParts(execution)).do(work)
+            for table, work in works if await has_rows(change.old, execution) else ():
+                await TableWork(table, binder, execution.services, BlockParts(execution)).do(work)
         return Result(self._tag, notices=change.notices)
 
     async def _run_online(self, execution: Execution) -> Result:
@@ -120,7 +126,7 @@ class TableChangePlan:
                 raise BlockNeededError
             if isinstance(change, TableChange) and (change.altered or change.new) != change.old:
                 await check_locked({**editor.changes, key_of(change.old): (change.old, change.altered or change.new)}, execution)
-            if isinstance(change, TableChange) and self._is_whole(change, editor.catalog):
+            if isinstance(change, TableChange) and is_whole(change, self._binder.for_catalog(editor.catalog)):
                 await _check_job_is_possible(execution, editor.catalog)
                 editor.clear()
                 notices, found = change.notices, begin_whole_change(editor, change.old, change.new, statement_of(execution), services)
@@ -151,9 +157,19 @@ class TableChangePlan:
             await OnlineChange(begun, services, client=execution, committed=session.note_commit).run()
         return Result(self._tag, notices=notices)
 
-    def _is_whole(self, change: TableChange, catalog: Catalog) -> bool:
-        old, new = change.old, change.new
-        return change.altered is not None or (has_work(old, new) and needs_session(old, new, self._binder.for_catalog(catalog)))
+
+def is_whole(change: TableChange, binder: StatementBinder) -> bool:
+    """Tell whether a change has no steps, or their work would depend on the session."""
+    return change.altered is not None or (has_work(change.old, change.new) and needs_session(change.old, change.new, binder))
+
+
+async def has_rows(table: TableDescriptor, execution: Execution) -> bool:
+    """Tell whether a table has rows in the open transaction.  Raises NotAtOnceError if they are too many for a change at once."""
+    is_at_once = execution.exclusion is not None
+    [rows] = await execution.txn.scan_many([SpanScan(rows_of(table).span, SMALL_ROWS_MAX + 1 if is_at_once else 1, only_keys=True)])
+    if is_at_once and len(rows) > SMALL_ROWS_MAX:
+        raise NotAtOnceError
+    return bool(rows)
 
 
 async def _check_job_is_possible(execution: Execution, catalog: Catalog) -> None:

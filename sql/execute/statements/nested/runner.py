@@ -336,7 +336,7 @@ async def _run_at_own_snapshot(
     locks, tables = session.locks.changes, len(session.locks.of_transaction)
 
     def is_behind() -> bool:
-        return bool(cached.tables) and root.is_in_block and (catalogs.is_old or (catalogs.newest or root.held).version != root.held.version)
+        return bool(cached.tables) and root.is_in_block and (catalogs.is_old or not catalogs.is_current(root.held))
 
     try:
         while True:

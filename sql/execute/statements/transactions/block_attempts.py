@@ -187,11 +187,11 @@ class BlockAttempts:
         """Check the catalogue again after locks have moved the read timestamp forward.  Raises SerializationError."""
         present = await self.present_catalog()
         # This node no longer holds an older version, so its lease no longer counts.
-        if present.version == transaction.version and await transaction.txn.read_timestamp() <= present.lease_expiration:
+        if present.edition == transaction.edition and await transaction.txn.read_timestamp() <= present.lease_expiration:
             return
         await self._services.catalogs.renew()
         newer = session.temporary.shown_in(await self.present_catalog())
-        if newer.version != catalog.version:
+        if newer.version != catalog.version or newer.edition != catalog.edition:
             check_used(transaction.used, transaction.written, catalog, newer)
             transaction.draft = None if transaction.draft is None else transaction.draft.onto(newer)
         transaction.use_catalog(newer)

@@ -525,6 +525,8 @@ class SessionTransactions:
 
         def check(present: Catalog) -> None:
             check_used(transaction.used, transaction.written, base, present, owner=owner)
+            if transaction.exclusion is not None and present.version != base.version:
+                draft.check_relatives(base, present)
 
         def committed() -> None:
             session.transaction = None
@@ -546,7 +548,9 @@ class SessionTransactions:
         for sequence in filter(None, map(draft.catalog.sequence_by_id, draft.own_sequences)):
             transaction.own_sequences.store(sequence, txn)
         is_alone, deadline = not transaction.has_rows, session.locks.deadline_under
-        await services.catalogs.commit_draft(txn, draft, check, is_alone=is_alone, committed=committed, deadline=deadline)
+        await services.catalogs.commit_draft(
+            txn, draft, check, is_alone=is_alone, exclusion=transaction.exclusion, committed=committed, deadline=deadline
+        )
 
 
 def _note_failure(session: SessionState, transaction: OpenTransaction | None, error: BaseException) -> None:

@@ -73,7 +73,7 @@ async def run_at_own_snapshot(
 def _use_catalog(transaction: OpenTransaction, catalog: Catalog, catalogs: CatalogSource) -> None:
     """Move a transaction to a held catalogue, or release that and raise FencedTableError, SerializationError."""
     base = transaction.catalog
-    if base is None or transaction.version == catalog.version:
+    if base is None or transaction.edition == catalog.edition:
         return
     try:
         check_unfenced(transaction.used, catalog, transaction.txn)

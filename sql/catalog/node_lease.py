@@ -1,0 +1,394 @@
+"""A node's lease on the catalogue: the versions that its statements use, and its answers to the nodes that change the catalogue.
+
+    lease row of a node:  system_key("catalog_lease", node id) = (version, expiration)
+      the node may use `version` and later ones, for reads and commits up to the timestamp `expiration`
+
+    statement         acquire() ▸ run, commit with deadline = expiration ▸ release()
+    told of V+1       use it for new statements ▸ wait until none uses V ▸ answer; the row follows with the next renewal
+    asked at V        use an edition of V with the fences of a *promise* ▸ wait until none uses an earlier one ▸ answer
+
+Invariants:
+- Neither a lease row nor an answer names a later version than the oldest one that a statement of this node holds, until that version's
+  lease has expired.  Only the newest edition's lease is extended, so a statement that stays behind delays a change no longer than a dead
+  node does.
+- A promise is not stored.  It lasts until the node has a later version of the catalogue, whoever has made that (rule 54).
+- A lease has expired when the oracle has issued a later timestamp.  Clocks are not compared.
+- An idle node lets its lease expire, and writes nothing.
+
+Not here: changing the catalogue (`leases`), and how running statements move on to a version that does not concern them
+(`execute.catalog_moves`).
+"""
+
+import itertools
+import math
+from collections.abc import Awaitable, Callable, Mapping
+from typing import TypeVar
+
+import msgspec
+import trio
+
+from dsdb.sql.catalog.catalog import EDITIONS, Catalog, Fence
+from dsdb.sql.catalog.catalog_rows import NewVersion, load_catalog, read_version
+from dsdb.sql.errors import CannotConnectNowError, SerializationError, UnknownOutcomeError
+from dsdb.sql.ports.transactions import (
+    AmbiguousCommitError,
+    DeadlineExceededError,
+    RangeUnavailableError,
+    Transaction,
+    TransactionRetryError,
+)
+from dsdb.storage.keys import prefix_span, system_key
+from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, from_milliseconds
+
+LEASE_DURATION_MS = 10_000
+"""Duration of a lease, and so the time for which a dead node can delay a schema change."""
+LEASES = prefix_span(system_key("catalog_lease"))
+PROMISE_S = 2.0
+"""How long a node waits for the change that it has made a promise to.  Then it renews its lease again, and ends the promise."""
+ATTEMPTS_MAX = 20
+"""Attempts at a transaction on the catalogue that conflicts with others."""
+UNKNOWN_LEASE = "the catalogue cannot be reached: it is not known whether this node's lease was renewed"
+_RETRY_PAUSE_S = 0.005
+_BRIEF_PAUSES, _BRIEF_PAUSE_S = 25, 0.002
+"""An answer waits so long for short statements.  After that the node renews its lease while it waits, or declines a promise."""
+
+T = TypeVar("T")
+
+
+class LeaseRow(msgspec.Struct, frozen=True, array_like=True):
+    """A stored lease: the oldest version that the node may use, and the timestamp at which the lease expires."""
+
+    version: int
+    expiration: Timestamp
+
+
+class Promise(msgspec.Struct, frozen=True, array_like=True):
+    """Asks a node to fence tables for the transaction `owner`.
+
+    locked: lock modes as bits, by table id.  If it is not None, the node declines when a session other than `pid` has such a lock, or a
+    statement keeps it waiting.
+    """
+
+    owner: bytes
+    table_ids: tuple[int, ...]
+    locked: dict[int, int] | None = None
+    pid: int = 0
+
+
+class VersionNotice(msgspec.Struct, frozen=True, array_like=True):
+    """Tells a node to use no version before a committed one.  change: what that has changed; promise: what to promise at it."""
+
+    version: int
+    change: NewVersion | None = None
+    promise: Promise | None = None
+
+
+encode_lease = msgspec.msgpack.Encoder().encode
+decode_lease = msgspec.msgpack.Decoder(LeaseRow).decode
+
+
+def lease_key(node_id: int) -> bytes:
+    """Return the key of a node's lease row."""
+    return system_key("catalog_lease", node_id)
+
+
+class NodeLease:
+    """This node's lease on the catalogue.
+
+    transactions: begins a transaction; fresh_timestamp: returns a timestamp issued after the call; on_catalog: is called with each version
+    before statements use it.
+    """
+
+    def __init__(
+        self,
+        node_id: int,
+        transactions: Callable[..., Transaction],
+        fresh_timestamp: Callable[[], Awaitable[Timestamp]],
+        on_catalog: Callable[[Catalog], None],
+        duration_ms: int,
+    ) -> None:
+        self.node_id = node_id
+        self._begin = transactions
+        self._fresh_timestamp = fresh_timestamp
+        self._on_catalog = on_catalog
+        self.before_lease: Callable[[Catalog], Awaitable[None]] | None = None
+        """Is awaited with the newest edition before each renewal is stored, and before each answer."""
+        self.has_writers: Callable[[], bool] = lambda: False
+        """Tells whether open transactions have written.  The lease then stays, so that a schema change cannot overlook their locks."""
+        self.has_locks: Callable[[Mapping[int, int], int], bool] = lambda locked, pid: False
+        """Tells whether a session has a lock that a `Promise` names."""
+        self._duration = from_milliseconds(duration_ms)
+        self._duration_s = duration_ms / 1000
+        self._stored: Catalog | None = None
+        """The newest catalogue that this node knows; None before the first lease."""
+        self._current: Catalog | None = None
+        """The edition of it that new statements use.  It is another object only while there are promises."""
+        self._promises: list[Promise] = []
+        self._promised_at = -math.inf
+        """When the node last answered one of them, on its clock."""
+        self._switched = trio.Event()
+        """Is set, and replaced, with each new edition."""
+        self._users: dict[int, int] = {}
+        """Edition → number of running statements that use it."""
+        self._expirations: dict[int, Timestamp] = {}
+        """Edition → end of its lease, of the editions before the current one whose leases may not have expired."""
+        self._row: LeaseRow | None = None
+        """The lease row as last written."""
+        self._renewed_at = -math.inf
+        """When the last successful renewal began, on this node's clock."""
+        self._renewing = trio.Lock()
+        self._renewals = 0
+        """Number of renewals begun."""
+        self._has_renewed = False
+        """Whether the latest renewal has succeeded."""
+        self._failures = 0
+        """Number of renewals that could not reach the cluster."""
+        self._unreachable = ""
+        """The error of the last such renewal."""
+        self._is_used = False
+        """Whether a statement has used the catalogue since the last renewal.  If not, the lease may expire."""
+
+    @property
+    def newest(self) -> Catalog | None:
+        """The newest catalogue that this node has read, without a lease: for display, never for commits.  None before the first lease."""
+        return self._stored
+
+    def acquire_nowait(self) -> Catalog | None:
+        """Take the current catalogue for a statement, until `release`; None before the first lease.
+
+        The lease may have expired.  Then the commit fails at its deadline, and the statement runs again after `renew`.
+        """
+        catalog = self._current
+        if catalog is not None:
+            self._is_used = True
+            self._users[catalog.edition] = self._users.get(catalog.edition, 0) + 1
+        return catalog
+
+    async def acquire(self) -> Catalog:
+        """Take the current catalogue for a statement, until `release`; wait for the first lease if there is none."""
+        while (catalog := self.acquire_nowait()) is None:
+            await self.renew()
+        return catalog
+
+    def release(self, catalog: Catalog) -> None:
+        """End a statement's use of a catalogue."""
+        left = self._users[catalog.edition] - 1
+        if left:
+            self._users[catalog.edition] = left
+        else:
+            del self._users[catalog.edition]
+
+    def resume(self, catalog: Catalog) -> bool:
+        """Take a given version, such as one that was released for a while.  Return False if it is outdated and must not be used."""
+        self._users[catalog.edition] = self._users.get(catalog.edition, 0) + 1
+        return self.is_current(catalog)
+
+    def is_current(self, catalog: Catalog) -> bool:
+        """Tell whether new statements use the same edition."""
+        return self._current is not None and self._current.edition == catalog.edition
+
+    async def has_expired(self, catalog: Catalog) -> bool:
+        """Whether a catalogue's lease has expired, so that its tables may have changed."""
+        try:
+            return await self._fresh_timestamp() > catalog.lease_expiration
+        except RangeUnavailableError:
+            return False  # unknown: the statement's own error is reported
+
+    @property
+    def is_old(self) -> bool:
+        """Whether the lease may expire soon, after a quiet time."""
+        return trio.current_time() - self._renewed_at > self._duration_s / 2
+
+    async def renew_if_old(self) -> None:
+        """Renew the lease if it `is_old`.  Raises what `renew` raises."""
+        if self.is_old:
+            await self.renew()
+
+    async def renew(self, spent_s: float = 0.0) -> None:
+        """Read the newest catalogue and lease it.  Raises CannotConnectNowError, SerializationError.
+
+        Calls share a renewal that began after them; a failed one fails for all calls that came before its end.
+        spent_s: time that the caller's statement has taken already; it reduces the patience of the renewal.
+        """
+        asked, failures, latest = self._renewals, self._failures, trio.current_time() + PROMISE_S
+        while True:
+            # A new lease row would fail the commit of a change that has a promise.
+            await self.wait_for_promised()
+            async with self._renewing:
+                if not self._promises or trio.current_time() >= min(self._promised_at + PROMISE_S, latest):
+                    return await self._renew_once(asked, failures, spent_s)
+
+    async def wait_for_promised(self) -> None:
+        """Wait until the change has ended to which this node has made a promise, but at most PROMISE_S."""
+        if self._promises:
+            with trio.move_on_at(self._promised_at + PROMISE_S):
+                await self._switched.wait()
+
+    async def _renew_now(self) -> None:
+        """Do as `renew`, also during a promise."""
+        asked, failures = self._renewals, self._failures
+        async with self._renewing:
+            await self._renew_once(asked, failures, 0.0)
+
+    async def _renew_once(self, asked: int, failures: int, spent_s: float) -> None:
+        """Renew the lease, unless a renewal has ended since the caller noted the counts of renewals and failures."""
+        if self._renewals > asked and self._has_renewed:
+            return
+        if self._failures > failures:
+            raise CannotConnectNowError(self._unreachable)
+        self._renewals += 1
+        self._has_renewed = False
+        try:
+            await retried(lambda: self._renew(spent_s))
+        except (CannotConnectNowError, UnknownOutcomeError) as error:
+            # If the lease was written after all, it does no harm: no statement has used it.
+            self._failures += 1
+            self._unreachable = str(error) if isinstance(error, CannotConnectNowError) else UNKNOWN_LEASE
+            raise CannotConnectNowError(self._unreachable) from error
+        self._has_renewed = True
+
+    async def _renew(self, spent_s: float) -> None:
+        began = trio.current_time()
+        txn = self._begin(spent_s=spent_s)
+        now = await txn.read_timestamp()
+        # Reading the version makes this transaction conflict with a change of the catalogue: one of them commits first.
+        if self._stored is None or await read_version(txn) != self._stored.version:
+            self._use_version(await load_catalog(txn, self._stored), now)
+        catalog = self._current
+        assert catalog is not None, "as loaded"
+        if self.before_lease is not None:
+            await self.before_lease(catalog)
+        self._forget_expired(now)
+        row = LeaseRow(self._oldest_edition() // EDITIONS, Timestamp(now + self._duration))
+        txn.put(lease_key(self.node_id), encode_lease(row))
+        await txn.commit(deadline=row.expiration)
+        self._row = row
+        self._renewed_at = began
+        catalog.lease_expiration = row.expiration
+        self._is_used = False
+
+    def _use_version(self, catalog: Catalog, now: Timestamp) -> None:
+        catalog.known_from = now
+        catalog.lease_expiration = MIN_TIMESTAMP if self._row is None else self._row.expiration
+        self._on_catalog(catalog)
+        self._stored, self._promises = catalog, []
+        self._use_edition(catalog)
+
+    def _use_edition(self, catalog: Catalog) -> None:
+        """Give new statements another edition, under the present lease.  None may take the old one after its users were counted."""
+        if self._current is not None:
+            self._expirations[self._current.edition] = self._current.lease_expiration
+        self._current = catalog
+        self._switched.set()
+        self._switched = trio.Event()
+
+    def _forget_expired(self, now: Timestamp) -> None:
+        # Statements can neither commit nor read after the end of their edition's lease, so changes need not wait for them any longer.
+        self._expirations = {edition: end for edition, end in self._expirations.items() if end >= now}
+
+    def _oldest_edition(self) -> int:
+        assert self._current is not None, "it has a lease"
+        return min([edition for edition in self._users if edition in self._expirations], default=self._current.edition)
+
+    async def _keep_lease(self) -> None:
+        """Renew the lease while statements use it, until cancelled."""
+        pause_s = self._duration_s / 3
+        while True:
+            await trio.sleep(pause_s)
+            lags = self._row is not None and self._current is not None and self._row.version < self._current.version
+            if not self._is_used and not self._users and not lags and not self.has_writers():
+                continue
+            try:
+                await self.renew()
+            except (CannotConnectNowError, SerializationError, UnknownOutcomeError):
+                # Try again in the next round.  Statements fail at their deadline meanwhile, and report it.
+                continue
+
+    # Requests of the nodes that change the catalogue.
+
+    async def renew_to(self, version: int) -> None:
+        """Renew the lease until its row names `version` or a later one.  Nodes of released versions ask for that."""
+        while True:
+            if self._current is None:
+                return
+            if self._row is None or self._row.version < version:
+                await self.renew()
+            if self._row is not None and self._row.version >= version:
+                return
+            await trio.sleep(_RETRY_PAUSE_S)
+
+    async def answer(self, notice: VersionNotice) -> LeaseRow | None:
+        """Use no version before that of a notice, and make its promise.  Return the stored lease once no statement uses an earlier edition.
+
+        Return None without a lease, and if the node declines the promise.  Raises PortError, SqlError.
+        """
+        if self._stored is None:
+            return None
+        await self._learn(notice)
+        edition, promise = notice.version * EDITIONS, notice.promise
+        if promise is not None:
+            async with self._renewing:
+                assert self._current is not None, "it has a version"
+                if self._stored.version != notice.version or self._declines(promise) or self._current.edition + 1 == edition + EDITIONS:
+                    return None
+                if promise not in self._promises:
+                    self._promises.append(promise)
+                    self._use_edition(self._current.with_fences([Fence(each, promise.owner, MAX_TIMESTAMP) for each in promise.table_ids]))
+                edition, self._promised_at = self._current.edition, trio.current_time()
+        if not await self._wait_unused_before(edition, is_patient=promise is None or promise.locked is None):
+            return None
+        if promise is None:
+            return self._row
+        self._promised_at = trio.current_time()
+        return None if self._declines(promise) else self._row
+
+    def _declines(self, promise: Promise) -> bool:
+        return promise.locked is not None and self.has_locks(promise.locked, promise.pid)
+
+    async def _learn(self, notice: VersionNotice) -> None:
+        """Give new statements the version of a notice, or a later one.  Raises PortError, SqlError."""
+        if self._lacks(notice) and notice.change is not None and not self.is_old:
+            async with self._renewing:
+                if self._stored is not None and self._stored.version + 1 == notice.version and self._row is not None:
+                    now = await self._fresh_timestamp()
+                    if now < self._row.expiration:
+                        self._use_version(notice.change.applied_to(self._stored), now)
+                        self._forget_expired(now)
+        # After a promise the row must stay as it is for a while.  After a failed renewal the node does not know its row.
+        if self._lacks(notice) or (notice.promise is not None and (self.is_old or not self._has_renewed)):
+            await self._renew_now()
+
+    def _lacks(self, notice: VersionNotice) -> bool:
+        return self._stored is None or self._stored.version < notice.version
+
+    async def _wait_unused_before(self, edition: int, *, is_patient: bool) -> bool:
+        """Wait until no statement can read or commit under an earlier edition.  Without patience, return False after a short time."""
+        for pauses in itertools.count():
+            if self.before_lease is not None and self._current is not None:
+                await self.before_lease(self._current)
+            if self._oldest_edition() >= edition:
+                break
+            if pauses < _BRIEF_PAUSES:
+                await trio.sleep(_BRIEF_PAUSE_S)
+            elif is_patient:
+                await self._renew_now()
+                await trio.sleep(_RETRY_PAUSE_S)
+            else:
+                return False
+        return True
+
+
+async def retried(attempt: Callable[[], Awaitable[T]]) -> T:
+    """Run a transaction on the catalogue, up to ATTEMPTS_MAX times while it conflicts with others."""
+    for number in range(1, ATTEMPTS_MAX + 1):
+        try:
+            return await attempt()
+        except (TransactionRetryError, DeadlineExceededError):
+            await trio.sleep(_RETRY_PAUSE_S * number)
+        except RangeUnavailableError as error:
+            raise CannotConnectNowError(f"the catalogue cannot be reached: {error}") from error
+        except AmbiguousCommitError as error:
+            raise UnknownOutcomeError(
+                f"whether the change of the catalogue took effect is not known: {error}", hint="Look at the schema before you run it again."
+            ) from error
+    raise SerializationError("the catalogue was changed by others at the same time, too often", hint="Run the statement again.")
