@@ -57,6 +57,36 @@ class MissingNumberError(SqlError):
     sqlstate = "2203B"
 
 
+class DuplicateJsonKeyError(SqlError):
+    """An object WITH UNIQUE KEYS has a key twice."""
+
+    sqlstate = "22030"
+
+
+class PathDatetimeError(SqlError):
+    """A path applies a method of dates and times to another value."""
+
+    sqlstate = "22031"
+
+
+class SeveralJsonItemsError(SqlError):
+    """The path of JSON_VALUE or JSON_QUERY finds more than one item."""
+
+    sqlstate = "22034"
+
+
+class NoJsonItemError(SqlError):
+    """A path with ERROR ON EMPTY finds no item."""
+
+    sqlstate = "22035"
+
+
+class ScalarRequiredError(SqlError):
+    """The path of JSON_VALUE finds an array or an object."""
+
+    sqlstate = "2203F"
+
+
 class ZoneOffsetError(SqlError):
     """An offset from UTC has more than 15 hours, or more than 59 minutes or seconds."""
 

@@ -32,10 +32,13 @@ Some have their own syntax:
 | types | `CAST(… AS …)`, `::`, a type's name as a function (`date(x)`, `int8(x)`), `INTERVAL '…'` |
 | [ranges](ranges.md) | `int4range(lower, upper [, '[)'])`, `int4multirange(range …)` and so on for each type; `unnest(multirange)` |
 | JSON of any values | `to_json`, `row_to_json`, `array_to_json`, `json_build_object`, `json_build_array`, `json_extract_path`; `jsonb…` |
+| [SQL/JSON](json.md) | `JSON_VALUE`, `JSON_QUERY`, `JSON_EXISTS`, `JSON_TABLE`, `JSON_OBJECT`, `JSON_ARRAYAGG`, `IS JSON`, … |
+| chance | `random(min, max)`, `random_normal([mean [, stddev]])`, `array_sample(T[], n)`, `array_shuffle(T[])` |
+| input | `pg_input_is_valid(text, type)`, `pg_input_error_info(text, type)`; a user's type must be a constant, outside definitions |
 | text | `SUBSTRING(… FROM … FOR …)`, `TRIM(…)`, `POSITION(… IN …)`, `OVERLAY(…)` |
 | | `quote_literal` and `quote_nullable` cast a value of any type to text |
 | | `show_limit()` and `set_limit(real)` read and change the setting `pg_trgm.similarity_threshold` |
-| time | `EXTRACT(… FROM …)`, `AT TIME ZONE '…'`, `(…, …) OVERLAPS (…, …)` |
+| time | `EXTRACT(… FROM …)`, `AT TIME ZONE '…'`, `AT LOCAL`, `(…, …) OVERLAPS (…, …)` |
 | clock | `'now'`, `'today'`, `'tomorrow'`, `'yesterday'`, `now()`, `CURRENT_DATE`, `CURRENT_TIME[STAMP]`, `LOCALTIME[STAMP]` |
 | | `age(x)`, `timeofday()`, `pg_postmaster_start_time()`, which is the start of the connected node |
 | | `now()` is the start of the transaction, `statement_timestamp()` that of the statement; `clock_timestamp()` advances within one |
@@ -44,6 +47,7 @@ Some have their own syntax:
 | sizes | `pg_column_size`: as in PostgreSQL without compression; `numeric`, `jsonb`, bits and arrays count as their text |
 | session | `CURRENT_USER`, `current_database()`, `version()`, `pg_backend_pid()`, `current_setting`, `system_timestamp()` |
 | | `current_query()`: the text that the client has sent, also within a routine or trigger |
+| | `system_user`: `scram-sha-256:name`, `cert:name`, or NULL after a log-in without proof |
 | sequences | `nextval`, `setval`, `currval`, `lastval`, `pg_sequence_last_value` |
 | [advisory locks](sql.md#advisory-locks) | `pg_advisory_[xact_]lock`, `pg_try_advisory_[xact_]lock`, `pg_advisory_unlock`; `…_shared` |
 | [notifications](sql.md#notifications) | `pg_notify`, `pg_listening_channels`, `pg_notification_queue_usage` |
@@ -82,8 +86,7 @@ _NUMBERS = ("int2", "int4", "int8", "numeric", "float4", "float8")
 _VARIABLE = "any"
 """The type code for arguments that all have the same type, whatever it is."""
 _CONVERTED = {
-    **dict.fromkeys(("json_agg", "jsonb_agg"), (("each",), False)),
-    **dict.fromkeys(("json_object_agg", "jsonb_object_agg"), (("each", "each"), False)),
+    **{name: (("each",) * (1 + ("object" in name)), False) for name in BY_NAME if name.startswith("json") and "_agg" in name},
     **dict.fromkeys(("concat_ws", "format"), (("text", "each"), True)),
     "concat": (("each",), True),
 }

@@ -9,6 +9,7 @@ import pathlib
 import re
 from collections.abc import Iterator
 
+from dsdb.sql.functions.newer_names import NEWER_FUNCTIONS
 from tests.differential.queries import Query
 
 LEFT_OUT = {
@@ -28,6 +29,7 @@ LEFT_OUT_CALLS: tuple[tuple[str, str], ...] = (
     (r"PostgreSQL: .*(float|real|double).*: value for 22003", "arithmetic that underflows gives 0, on every path"),
     (r"PostgreSQL: @[?@].* for 42883", "a path is a text in dsdb, and has a type of its own in PostgreSQL"),
     (r"PostgreSQL: (cast .* to|text input of) name: value for value", "a name of more than 63 bytes is kept whole"),
+    (rf"PostgreSQL: ({'|'.join(sorted(NEWER_FUNCTIONS))}|jsonb?_strip_nulls)\(.* for 42883", "only PostgreSQL 16 to 18 have them"),
     (r"PostgreSQL: div\(int", "dsdb also has div for integers, which gives one"),
     (r"PostgreSQL: (bit_count\(int8|log\(float8,float8)", "PostgreSQL has them for other types only"),
     (r"PostgreSQL: (\^|power|pow)\(numeric", "digits behind those that a quotient or a power is rounded to"),

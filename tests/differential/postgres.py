@@ -43,9 +43,9 @@ def find_programs() -> pathlib.Path:
 
 
 @contextlib.contextmanager
-def run_postgres() -> Iterator[str]:
-    """Run a new cluster, and yield its connection string.  Raises NoPostgresError."""
-    programs = find_programs()
+def run_postgres(programs: pathlib.Path | None = None) -> Iterator[str]:
+    """Run a new cluster, and yield its connection string.  programs: the folder of another version.  Raises NoPostgresError."""
+    programs = programs or find_programs()
     with tempfile.TemporaryDirectory(prefix="dsdb-postgres-") as folder:
         user = "postgres" if os.geteuid() == 0 else None
         if user is not None:

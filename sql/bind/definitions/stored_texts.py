@@ -89,6 +89,8 @@ def resolved(
                 _put_type(node, type_, names, now)
         elif position in notes.routines and isinstance(node, exp.Anonymous):
             put_routine_id(node, notes.routines[position])
+        elif position in notes.calls and isinstance(node, exp.Column):
+            node.replace(exp.Anonymous(this=node.name, expressions=[]))
         elif only_enums or keeps_qualifiers:
             continue
         elif id(node) in own and node.text("table") != POLICY_ROW:

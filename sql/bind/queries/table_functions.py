@@ -24,6 +24,7 @@ from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.calls import is_built_in
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.conditions import compare
+from dsdb.sql.bind.scalars.json_queries import table_columns
 from dsdb.sql.bind.scalars.json_records import RECORD_FUNCTIONS, RECORD_SET_FUNCTIONS, populated
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.routines.arguments import call_in
@@ -139,6 +140,10 @@ def _function(node: exp.Expr, binder: _ArgumentBinder, *, is_alone: bool) -> _Fu
         raise SqlSyntaxError("ROWS FROM takes calls of functions", position=position_of(node))
     function = call_in(node.this) or node.this
     name = function.name if isinstance(function, exp.Anonymous) else str(function.key)
+    if function.args.get("columns"):
+        if _definitions(node):
+            raise _needless_definitions(node, "JSON_TABLE")
+        return _Function(name, table_columns(function, binder), is_set=True, is_row=True)
     arguments = resolve_function(function, binder, is_built_in) if isinstance(function, exp.Anonymous) else function.expressions
     if isinstance(arguments, Resolved):
         return _of_user(arguments, node, binder, is_alone=is_alone)._replace(name=name)

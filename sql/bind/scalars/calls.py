@@ -32,6 +32,15 @@ from dsdb.sql.bind.scalars.evaluate import is_fixed
 from dsdb.sql.bind.scalars.hstore_calls import constructed_hstore, populated_row
 from dsdb.sql.bind.scalars.hypothetical_rows import as_counts, is_hypothetical
 from dsdb.sql.bind.scalars.json_building import JSON_AGGREGATES, JSON_CALLS, aggregate_pieces, distinct_aggregate
+from dsdb.sql.bind.scalars.json_constructors import (
+    CLAUSE_CONSTRUCTORS,
+    CONSTRUCTORS,
+    GATHERING_AGGREGATES,
+    gathered_pieces,
+    returned_by_aggregate,
+    standard_aggregate,
+)
+from dsdb.sql.bind.scalars.json_queries import QUERY_CALLS
 from dsdb.sql.bind.scalars.json_records import RECORD_FUNCTIONS, populated
 from dsdb.sql.bind.scalars.overloads import make_call, without_longer_cast
 from dsdb.sql.bind.scalars.ranges import constructed
@@ -65,6 +74,7 @@ from dsdb.sql.functions.aggregates.statistics import SPREADS, is_exact_spread
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.functions.times.general import FIELD_NAMES
 from dsdb.sql.functions.times.time_zones import ZONE_FIELDS
+from dsdb.sql.parse.dialect.json_nodes import JSON_AGGREGATE_CALLS, JsonCall
 from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
@@ -154,6 +164,15 @@ def _bind_call(node: exp.Expr, binder: Binder) -> exp.Expr:
         bound[0] = coerce(bound[0], NUMERIC, CastContext.ASSIGNMENT)
     target = None if name in BY_NAME else type_of_function(name, binder.context.find_type)
     return make_call(name, bound, position) if target is None else _bind_as_cast(node, bound, target)
+
+
+@rule(JsonCall)
+def _bind_json_call(node: exp.Expr, binder: Binder) -> exp.Expr:
+    return (CLAUSE_CONSTRUCTORS.get(node.name) or _SPECIAL[node.name])(node, list(node.expressions), binder)
+
+
+def _bind_json_aggregate(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+    return returned_by_aggregate(node, _bind_aggregate(node, node.name, arguments, binder), binder)
 
 
 def is_built_in(name: str) -> bool:
@@ -286,6 +305,9 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
     **OBJECT_CALLS,
     **CONFIGURED_CALLS,
     **JSON_CALLS,
+    **CONSTRUCTORS,
+    **QUERY_CALLS,
+    **dict.fromkeys(JSON_AGGREGATE_CALLS, _bind_json_aggregate),
     **dict.fromkeys(
         RECORD_FUNCTIONS, lambda node, arguments, binder: populated(node.name, list(map(binder.bind, arguments)), position_of(node))
     ),
@@ -304,7 +326,7 @@ def _bind_aggregate(node: exp.Expr, name: str, arguments: list[exp.Expr], binder
     if not windowed and not context.allow_aggregates:
         raise GroupingError(f"aggregate functions are not allowed in {context.clause}", position=position)
     inner = Binder(binder.scope, context.within(f"the arguments of {name}", allow_aggregates=windowed and context.allow_aggregates))
-    order: exp.Expr | None = None
+    order: exp.Expr | None = node.args.get("order")
     distinct = False
     if arguments and isinstance(arguments[-1], exp.Order):
         order = arguments[-1]
@@ -325,8 +347,7 @@ def _bind_aggregate(node: exp.Expr, name: str, arguments: list[exp.Expr], binder
     if distinct and name in JSON_AGGREGATES:
         return distinct_aggregate(name, arguments, order, inner)
     with largest_common_scale() if name in ("sum", "avg") else nullcontext():
-        is_json = name in JSON_AGGREGATES
-        bound = aggregate_pieces(name, arguments, inner) if is_json else [inner.bind(argument) for argument in arguments]
+        name, bound = _aggregated_values(node, name, arguments, inner, is_distinct=distinct)
     within = node.parent
     if isinstance(within, exp.WithinGroup):
         if name not in ORDERED_SETS:
@@ -348,6 +369,19 @@ def _bind_aggregate(node: exp.Expr, name: str, arguments: list[exp.Expr], binder
         if order is not None:
             call.set("order", exp.Order(expressions=[_bind_ordered(item, inner) for item in order.expressions]))
     return _distinct(call, windowed, position) if distinct else call
+
+
+def _aggregated_values(
+    node: exp.Expr, name: str, arguments: list[exp.Expr], binder: Binder, *, is_distinct: bool
+) -> tuple[str, list[exp.Expr]]:
+    """Bind the arguments of an aggregate.  Return them with the name of the overloads that take them."""
+    if name in JSON_AGGREGATE_CALLS:
+        return standard_aggregate(node, arguments, binder)
+    if name in GATHERING_AGGREGATES:
+        if is_distinct:
+            raise FeatureNotSupportedError(f"{name}(DISTINCT ...) is not supported", hint="Use a sub-query with SELECT DISTINCT.")
+        return name, gathered_pieces(name, arguments, binder)
+    return name, aggregate_pieces(name, arguments, binder) if name in JSON_AGGREGATES else list(map(binder.bind, arguments))
 
 
 def _distinct(call: exp.Expr, is_windowed: bool, position: int | None) -> exp.Expr:
@@ -392,7 +426,7 @@ def _bind_filter(node: exp.Expr, binder: Binder) -> exp.Expr:
     inner = Binder(binder.scope, binder.context.within("FILTER"))
     condition = inner.bind_condition(node.expression.this, "FILTER")
     bound = exp.Filter(this=call, expression=exp.Where(this=condition))
-    return mark(bound, type_of(call), nullable=nullable_of(call))
+    return returned_by_aggregate(node, mark(bound, type_of(call), nullable=nullable_of(call)), binder)
 
 
 @rule(exp.IgnoreNulls, exp.RespectNulls)
@@ -426,4 +460,4 @@ def _bind_window(node: exp.Expr, binder: Binder) -> exp.Expr:
     spec = node.args.get("spec")
     if spec is not None:
         bound.set("spec", bind_frame(spec, bound.args.get("order"), inner))
-    return mark(bound, type_of(call), nullable=nullable_of(call))
+    return returned_by_aggregate(node, mark(bound, type_of(call), nullable=nullable_of(call)), binder)

@@ -4,15 +4,20 @@ age(x) ─▶ age(CURRENT_DATE, x)        timeofday() ─▶ to_char(clock_times
 """
 
 from collections.abc import Callable
+from contextlib import suppress
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import case_of, constant, mark, type_of
+from dsdb.sql.bind.bound import case_of, column, constant, mark, type_of
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, with_blanks
+from dsdb.sql.bind.scalars.input_checks import bind_error_info, bind_is_valid
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.errors import DatatypeMismatchError
+from dsdb.sql.bind.scalars.session_formats import present_formats
+from dsdb.sql.bind.stored.notes import note_since
+from dsdb.sql.errors import DatatypeMismatchError, SqlSyntaxError, UndefinedColumnError, UndefinedFunctionError, UndefinedTableError
 from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.functions.draws import DRAWN
 from dsdb.sql.functions.texts.trigrams import SIMILARITY_THRESHOLD
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, find_all
@@ -21,6 +26,8 @@ from dsdb.sql.types.collation import DEFAULT_NAME, INDETERMINATE
 from dsdb.sql.types.sql_type import BOOL, BYTEA, DATE, INT, INTERVAL, REAL, TEXT, TIMESTAMP, TIMESTAMPTZ
 from dsdb.sql.types.type_ids import entry_of
 
+MERGE_ACTION = "merge action"
+"""The name of the relation, and of its column, that RETURNING has for merge_action()."""
 _HEADER_BYTES = 4
 _SHORT_BYTES_MAX = 126
 """In PostgreSQL's tables, values up to this length have a header of one byte."""
@@ -40,12 +47,34 @@ def _bind_time_of_day(node: exp.Expr, arguments: list[exp.Expr], binder: Binder)
 
 
 def _bind_random(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
-    """Bind random().  After setseed() it has an effect, which only statements can have, and not the expressions of tables."""
+    """Bind random() or one of DRAWN.  After setseed() it has an effect, which statements can have, but no expressions of tables."""
     is_seeded = binder.context.bind_subquery is not None and (
         binder.context.is_seeded or any(call.name == "setseed" for call in find_all(node.root(), exp.Anonymous))
     )
-    name = "SEEDED_RANDOM" if is_seeded and not arguments else "random"
-    return make_call(name, [binder.bind(argument) for argument in arguments], position_of(node))
+    draw, bound = make_call("SEEDED_RANDOM" if is_seeded else "random", [], position_of(node)), list(map(binder.bind, arguments))
+    if node.name == "random" and not arguments:
+        return draw
+    try:
+        return make_call(DRAWN[node.name], [draw, *bound], position_of(node))
+    except UndefinedFunctionError:
+        types = ", ".join([str(type_of(each)) for each in bound])
+        raise UndefinedFunctionError(f"function {node.name}({types}) does not exist", position=position_of(node)) from None
+
+
+def _bind_zone(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+    """Bind timezone().  With one argument, which AT LOCAL stands for, it takes the session's zone."""
+    bound = list(map(binder.bind, arguments))
+    if len(bound) == 1:
+        note_since(4)
+        bound.insert(0, constant(f":{present_formats().zone_name}", TEXT))
+    return make_call("timezone", bound, position_of(node))
+
+
+def _bind_merge_action(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+    with suppress(UndefinedColumnError, UndefinedTableError):
+        if not arguments:
+            return column(binder.scope.resolve((MERGE_ACTION, MERGE_ACTION), None).engine_name, TEXT, nullable=False)
+    raise SqlSyntaxError("MERGE_ACTION() can only be used in the RETURNING list of a MERGE command", position=position_of(node))
 
 
 def _bind_column_size(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
@@ -117,7 +146,11 @@ def _seconds(time: exp.Expr) -> exp.Expr:
 DERIVED_CALLS: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
     "age": _bind_age,
     "timeofday": _bind_time_of_day,
-    "random": _bind_random,
+    **dict.fromkeys(DRAWN, _bind_random),
+    "timezone": _bind_zone,
+    "merge_action": _bind_merge_action,
+    "pg_input_is_valid": bind_is_valid,
+    "pg_input_error_info": bind_error_info,
     **dict.fromkeys(("show_limit", "set_limit"), _bind_trigram_limit),
     **dict.fromkeys(("pg_sleep_for", "pg_sleep_until"), _bind_sleep),
     "pg_collation_for": _bind_collation_for,

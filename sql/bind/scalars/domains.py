@@ -22,10 +22,12 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import (
     TESTED,
     call_by_key,
+    call_of,
     case_of,
     column,
     column_of,
     conjunction,
+    conjuncts_of,
     constant,
     mark,
     null_test,
@@ -107,6 +109,20 @@ def bind_test(type_: SqlType, binder: DomainBinder, *, is_for_engine: bool = Fal
     if of_fields is None:
         return None
     return case_of([(null_test(copy_of(value)), constant(True, BOOL))], of_fields, BOOL, nullable=False)
+
+
+def rules_for(type_: SqlType, value: exp.Expr) -> list[tuple[exp.Expr, exp.Expr]]:
+    """Return the constraints of a domain for a bound value, each as a condition that is not NULL, with the call that raises its error.
+
+    Raises FeatureNotSupportedError for domains within arrays and rows, whose tests can only raise errors.
+    """
+    binder = _binder.get()
+    test = None if binder is None or not type_.has_domain else bind_test(type_, binder, is_for_engine=True)
+    rules = conjuncts_of(None if test is None else with_value(test, value))
+    if any(call_of(each) != RULE for each in rules):
+        raise FeatureNotSupportedError(f"errors of the domains within {type_} cannot be caught")
+    truths = [exp.Coalesce(this=copy_of(each.expressions[0]), expressions=[constant(True, BOOL)]) for each in rules]
+    return [(mark(truth, BOOL, nullable=False), each) for truth, each in zip(truths, rules)]
 
 
 def with_value(test: exp.Expr, value: exp.Expr) -> exp.Expr:

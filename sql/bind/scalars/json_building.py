@@ -36,14 +36,16 @@ def _text(text: str) -> exp.Expr:
     return constant(text, TEXT)
 
 
-def _or_null(piece: exp.Expr) -> exp.Expr:
+def or_null(piece: exp.Expr) -> exp.Expr:
+    """Return a piece that is null of JSON in place of NULL."""
     if is_constant(piece):
         return _text("null") if constant_of(piece) is None else piece
     # Also where no operand is NULL: a[9] is NULL all the same, and so is a key of ROLLUP.  A missing piece would make invalid JSON.
     return mark(exp.Coalesce(this=piece, expressions=[_text("null")]), TEXT, nullable=False)
 
 
-def _joined(parts: Sequence[exp.Expr]) -> exp.Expr:
+def joined(parts: Sequence[exp.Expr]) -> exp.Expr:
+    """Concatenate texts, of which NULLs count as empty."""
     return make_call("concat", parts, None)
 
 
@@ -55,14 +57,14 @@ def _piece_of_rows(value: exp.Expr) -> exp.Expr:
     """Return the JSON text of a bound row, or of an array of rows.  A row that is written out is not built."""
     fields, items = type_of(value).fields, items_of_row(value)
     if fields is not None and items is not None:
-        return _row(list(zip(fields.names, map(_piece, items))))
-    if (joined := joined_row(value)) is not None:
-        return case_of([(joined[1], constant(None, TEXT))], _piece(joined[0]), TEXT)
+        return _row(list(zip(fields.names, map(piece_of, items))))
+    if (outer := joined_row(value)) is not None:
+        return case_of([(outer[1], constant(None, TEXT))], piece_of(outer[0]), TEXT)
     return formatted_call("ROW_JSON", value, TEXT)
 
 
 def json_writer(type_: SqlType) -> Callable[[Any], str]:
-    """Return the function that does what `_piece` does, for values that are not NULL."""
+    """Return the function that does what `piece_of` does, for values that are not NULL."""
     if type_.is_row:
         return row_function(type_, json_writer, _json_object)
     if type_.element is not None:
@@ -83,12 +85,12 @@ define_formatted("ROW_JSON", lambda type_, _: json_writer(type_))
 
 
 def _row(pieces: Sequence[tuple[str, exp.Expr]]) -> exp.Expr:
-    parts = [part for name, piece in pieces for part in (_text(f",{quoted(name)}:"), _or_null(piece))]
+    parts = [part for name, piece in pieces for part in (_text(f",{quoted(name)}:"), or_null(piece))]
     parts[:1] = [_text("{" + str(constant_of(parts[0]))[1:])] if parts else [_text("{")]
-    return _joined([*parts, _text("}")])
+    return joined([*parts, _text("}")])
 
 
-def _piece(value: exp.Expr) -> exp.Expr:
+def piece_of(value: exp.Expr) -> exp.Expr:
     """Return the JSON text of a bound value, by its type."""
     value = coerce(value, TEXT) if is_unknown(value) else without_longer_cast(with_blanks(value))
     type_ = type_of(value)
@@ -129,12 +131,12 @@ def _bind_value(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> ex
     value = binder.bind(arguments[0])
     if str(node.this) == "row_to_json" and not type_of(value).is_row and not is_unknown(value):
         raise UndefinedFunctionError(f"function row_to_json({type_of(value)}) does not exist", position=position_of(node))
-    return _built(node, make_call("JSON_LINES", [_piece(value), binder.bind(arguments[1])], None) if has_lines else _piece(value))
+    return _built(node, make_call("JSON_LINES", [piece_of(value), binder.bind(arguments[1])], None) if has_lines else piece_of(value))
 
 
 def _bind_array(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
-    pieces = [_or_null(_piece(binder.bind(argument))) for argument in arguments]
-    return _built(node, _joined([_text("["), *_separated(pieces, ", "), _text("]")]))
+    pieces = [or_null(piece_of(binder.bind(argument))) for argument in arguments]
+    return _built(node, joined([_text("["), *_separated(pieces, ", "), _text("]")]))
 
 
 def _bind_object(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
@@ -146,19 +148,21 @@ def _bind_object(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> e
         )
     members = []
     for place in range(0, len(arguments), 2):
-        key, value = _key(arguments[place], binder, place + 1), _or_null(_piece(binder.bind(arguments[place + 1])))
-        members.append(_joined([key, _text(" : "), value]))
-    return _built(node, _joined([_text("{"), *_separated(members, ", "), _text("}")]))
+        key, value = key_of(arguments[place], binder, place + 1), or_null(piece_of(binder.bind(arguments[place + 1])))
+        members.append(joined([key, _text(" : "), value]))
+    return _built(node, joined([_text("{"), *_separated(members, ", "), _text("}")]))
 
 
-def _key(raw: exp.Expr, binder: Binder, place: int) -> exp.Expr:
-    """Return the JSON text of an object's key, which must not be NULL.  place: among the arguments, for the error."""
+def key_of(raw: exp.Expr, binder: Binder, place: int | None) -> exp.Expr:
+    """Return the JSON text of an object's key, which must not be NULL.  place: among the arguments of a call, for the error."""
     value = with_blanks(binder.bind(raw))
     if type_of(value).is_row or type_of(value).is_array or type_of(value).is_json:
         raise InvalidParameterError("key value must be scalar, not array, composite, or json", position=position_of(raw))
     if type_of(value).name in _TIMES:
-        value = make_call("JSON_AS_TEXT", [make_call("AS_JSON", [_piece(value)], None)], None)
-    return make_call("JSON_KEY", [coerce(value, TEXT, CastContext.ASSIGNMENT), constant(place, INT)], position_of(raw))
+        value = make_call("JSON_AS_TEXT", [make_call("AS_JSON", [piece_of(value)], None)], None)
+    return make_call(
+        "JSON_KEY", [coerce(value, TEXT, CastContext.ASSIGNMENT), constant(-1 if place is None else place, INT)], position_of(raw)
+    )
 
 
 def _bind_path(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
@@ -194,14 +198,14 @@ def distinct_aggregate(name: str, arguments: Sequence[exp.Expr], order: exp.Expr
     return make_call(name, [*aggregate_pieces(name, arguments, binder), value, _text(direction)], None)
 
 
-def aggregate_pieces(name: str, arguments: Sequence[exp.Expr], binder: Binder) -> list[exp.Expr]:
+def aggregate_pieces(name: str, arguments: Sequence[exp.Expr], binder: Binder, key_place: int | None = 0) -> list[exp.Expr]:
     """Return the arguments with which the engine builds the JSON of an aggregate: a piece, and what separates pieces."""
     if "object" in name:
         if len(arguments) != 2:
             raise SqlSyntaxError(f"{name} takes a key and a value")
-        return [_joined([_key(arguments[0], binder, 0), _text(" : "), _or_null(_piece(binder.bind(arguments[1])))])]
+        return [joined([key_of(arguments[0], binder, key_place), _text(" : "), or_null(piece_of(binder.bind(arguments[1])))])]
     if len(arguments) != 1:
         raise SqlSyntaxError(f"{name} takes one argument")
     value = binder.bind(arguments[0])
     is_structured = type_of(value).is_row or type_of(value).is_array
-    return [_or_null(_piece(value)), _text(", \n " if is_structured else ", ")]
+    return [or_null(piece_of(value)), _text(", \n " if is_structured else ", ")]

@@ -16,6 +16,7 @@ from dsdb.sql.bind.scalars.records import call_on_row, whole_row
 from dsdb.sql.bind.scalars.session_formats import in_iso_style
 from dsdb.sql.bind.scalars.system_columns import SYSTEM_COLUMNS, bind_system_column
 from dsdb.sql.bind.scalars.variables import bind_variable
+from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     UndefinedColumnError,
@@ -53,9 +54,13 @@ def _bind_column(node: exp.Expr, binder: Binder) -> exp.Expr:
 
 
 def _other_than_column(node: exp.Column, parts: tuple[str, ...], binder: Binder) -> exp.Expr | None:
-    """Bind a name that no column has: USER, the row of a table, or `t.f` for the call f(t)."""
+    """Bind a name that no column has: USER, SYSTEM_USER, the row of a table, or `t.f` for the call f(t)."""
     if parts == ("user",) and not node.this.args.get("quoted"):
         return binder.bind(exp.CurrentUser())
+    if parts == ("system_user",) and not node.this.args.get("quoted") and binder.scope.row_of(parts) is None:
+        if (notes := current_notes()) is not None:
+            notes.calls.add(position_of(node))
+        return make_call("system_user", [], position_of(node))
     if len(parts) == 1:
         return whole_row(parts, binder, position_of(node))
     row = copy_of(node)

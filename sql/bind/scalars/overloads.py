@@ -40,6 +40,7 @@ from dsdb.sql.bind.scalars.coerce import (
     without_relabelling,
 )
 from dsdb.sql.bind.scalars.collations import common_collation, has_collation
+from dsdb.sql.bind.scalars.row_values import has_json
 from dsdb.sql.bind.scalars.session_formats import call_in_zone, is_formatted, session_zone
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.catalog.absent import why_absent
@@ -142,6 +143,8 @@ def _fit_items(overload: Overload, arguments: list[exp.Expr]) -> tuple[list[exp.
         common.labels is not None or common != common.shown or common.is_row or common.ranges or is_formatted(common)
     ):
         common = TEXT
+    if overload.name == "array_sort" and has_json(common):
+        raise FeatureNotSupportedError(f"could not identify a comparison function for type {common}")
     if overload.name in _SORTING_ITEMS:
         refuse_order(arguments[0])
     wanted = {"any": common, "anyarray": array_of(common)}

@@ -23,6 +23,7 @@ from dsdb.sql.errors import (
     UndefinedFunctionError,
     WrongObjectTypeError,
 )
+from dsdb.sql.functions.newer_names import SYNTAX_CALLS
 from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, own_position
@@ -114,6 +115,8 @@ def _column_of_table(node: exp.Expr, binder: Binder) -> exp.Expr | None:
 
 def call_on_row(name: str, row: exp.Expr, binder: Binder) -> exp.Expr | None:
     """Bind `row.name` as the call name(row); None if no function takes the parsed row."""
+    if name in SYNTAX_CALLS and not (binder.context.names and binder.context.names.routines((name,))):
+        return None
     try:
         return binder.bind(exp.Anonymous(this=name, expressions=[copy_of(row)]))
     except UndefinedFunctionError:

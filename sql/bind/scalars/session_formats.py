@@ -246,7 +246,7 @@ def call_in_zone(key: str, arguments: Sequence[Scalar], zone: TimeZone, make: Ma
             return make(name, [to_local(node, zone) if type_of(node).name is TypeName.TIMESTAMPTZ else node for node in arguments])
         case "to_timestamp(text,text)":
             return make("TIMESTAMP_IN_ZONE", [*arguments, _name(zone)])
-        case "date_trunc(text,timestamptz)":
+        case "date_trunc(text,timestamptz)" | "date_add(timestamptz,interval)" | "date_subtract(timestamptz,interval)":
             return make(name, [*arguments, _name(zone)])
         case "+(timestamptz,interval)":
             return make("ADD_IN_ZONE", [_name(zone), *arguments])

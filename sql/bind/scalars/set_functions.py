@@ -306,6 +306,7 @@ _JSON_PARTS: dict[str, tuple[str, tuple[tuple[str, SqlType | None], ...]]] = {
     "each_text": ("MEMBER_TEXTS", (("key", TEXT), ("value", TEXT))),
     "object_keys": ("KEYS", (("", TEXT),)),
     "path_query": ("PATH_QUERY", (("", None),)),
+    "path_query_tz": ("PATH_QUERY_TZ", (("", None),)),
 }
 """The function that returns all rows as a JSON array, and the columns with their types; None for the type of the argument."""
 
@@ -318,9 +319,13 @@ def _of_json(name: str, arguments: list[exp.Expr], position: int | None) -> Colu
     rows = make_call(function, [coerce(arguments[0], document), *arguments[1:]], position)
     if len(columns) == 1:
         return [(column, _set_call("UNPACK", [rows], type_ or document)) for column, type_ in columns]
-    row = _set_call("UNPACK_ARRAYS", [rows], array_of(TEXT))
-    parts = [make_call("SUBSCRIPT", [copy_of(row), constant(at, INT)], position) for at in (1, 2)]
-    return [(column, mark(part, type_ or document)) for (column, type_), part in zip(columns, parts)]
+    return [(column, mark(part, type_ or document)) for (column, type_), part in zip(columns, unpacked_texts(rows, 2))]
+
+
+def unpacked_texts(rows: exp.Expr, width: int) -> list[exp.Expr]:
+    """Return the columns for a bound JSON array of rows, each of which is an array of texts."""
+    row = _set_call("UNPACK_ARRAYS", [rows], _TEXTS)
+    return [make_call("SUBSCRIPT", [copy_of(row), constant(at + 1, INT)], None) for at in range(width)]
 
 
 _TEXTS = array_of(TEXT)
@@ -339,10 +344,9 @@ _SEARCH_PARTS: dict[str, tuple[str, dict[str, SqlType]]] = {
 def _of_search(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
     function, columns = _SEARCH_PARTS[name]
     try:
-        row = _set_call("UNPACK_ARRAYS", [make_call(function, arguments, position)], _TEXTS)
+        parts = unpacked_texts(make_call(function, arguments, position), len(columns))
     except UndefinedFunctionError:
         raise _no_such_function(name, arguments, position) from None
-    parts = [make_call("SUBSCRIPT", [copy_of(row), constant(at + 1, INT)], position) for at in range(len(columns))]
     return [(column, cast(part, type_, explicit=True)) for (column, type_), part in zip(columns.items(), parts)]
 
 

@@ -17,9 +17,11 @@ from typing import NamedTuple
 from sqlglot import exp
 
 from dsdb.sql.bind.facts import IS_DOMAIN_VALUE, IS_JSON_PATH, OF_EXTENSION, QUALIFIERS
+from dsdb.sql.bind.stored.json_printer import JSON_NODES, json_text
 from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.errors import SqlError
+from dsdb.sql.parse.dialect.json_nodes import IsJson
 from dsdb.sql.parse.dialect.nodes import (
     COMPARISONS,
     PREFIX_NODES,
@@ -210,6 +212,9 @@ class ExpressionPrinter:
             case exp.Is() if not (is_negated and isinstance(node.expression, exp.Null)):
                 # NOT (row IS NULL) differs from row IS NOT NULL.
                 return Printed(f"{self.operand(node.this)} IS {word}{self.text(node.expression).upper()}", Level.OPERATOR)
+            case IsJson() if not is_negated:
+                test = " ".join(filter(None, ["IS JSON", node.args.get("kind"), node.args.get("unique")]))
+                return Printed(f"{self.operand(node.this)} {test}", Level.OPERATOR)
             case exp.In():
                 return self._in(node, word)
             case exp.Between():
@@ -263,6 +268,8 @@ class ExpressionPrinter:
     def _value(self, node: exp.Expr) -> Printed | None:
         if type(node) in _WORDS:
             return Printed(_WORDS[type(node)])
+        if isinstance(node, JSON_NODES):
+            return Printed(json_text(node, self))
         match node:
             case exp.Column():
                 is_word = is_keyword_value(node) or IS_DOMAIN_VALUE.get(node)
@@ -306,6 +313,8 @@ class ExpressionPrinter:
 
     def _call(self, node: exp.Anonymous) -> str:
         name = node.name
+        if name == "system_user":  # a reserved word since PostgreSQL 16
+            return f'"{name}"({self.listed(node.expressions)})'
         return f"{name.upper() if name in _KEYWORD_CALLS else quoted_name(name)}({self.listed(node.expressions)})"
 
     def _special(self, node: exp.Expr) -> str:

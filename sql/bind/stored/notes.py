@@ -61,6 +61,8 @@ class Notes:
         """The user's function that a call means."""
         self.rows: set[int | None] = set()
         """The names that stand for the whole row of a table."""
+        self.calls: set[int | None] = set()
+        """The names that stand for a call without arguments, as SYSTEM_USER does."""
         self.variables: set[int | None] = set()
         """The names that stand for arguments of a routine."""
         self.fields: dict[int, tuple[str, ...]] = {}

@@ -14,6 +14,7 @@ from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions import OVERLOADS, FunctionKind
+from dsdb.sql.parse.dialect.json_nodes import JSON_AGGREGATE_CALLS
 
 _CLAUSES = {
     "distinct": "DISTINCT",
@@ -70,7 +71,7 @@ def _reason(query: exp.Expr, catalog: CatalogSnapshot) -> str | None:
         return "that return window functions"
     called = {node.name.lower() for node in nodes if isinstance(node, exp.Anonymous) and routine_id_of(node) is None}
     kinds = {each.kind for each in OVERLOADS.values() if each.name.lower() in called} if called else set()
-    if FunctionKind.AGGREGATE in kinds:
+    if FunctionKind.AGGREGATE in kinds or not called.isdisjoint(JSON_AGGREGATE_CALLS):
         return "that return aggregate functions"
     routines = [catalog.routine_by_id(routine_id_of(node) or 0) for node in nodes if isinstance(node, exp.Anonymous)]
     if any(map(is_set_returning, nodes)) or any(each is not None and each.returns_set for each in routines):

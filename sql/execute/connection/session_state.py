@@ -57,6 +57,8 @@ class SessionState:
     """IP address and port of the client, and those that it connected to; empty without a TCP connection of its own."""
     own_constants: Mapping[str, str] = {}
     """The values of CONSTANTS that depend on the node or the connection."""
+    proved_identity: str | None = None
+    """The method and the user of its log-in, as in `cert:ann`; None if the client has proved nothing."""
     is_of_owner = False
     """Whether the client is the process that embeds the node."""
     portal_rows_max = 0

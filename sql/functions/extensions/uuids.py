@@ -8,10 +8,9 @@ from dsdb.sql.functions.call_record import recorded
 from dsdb.sql.functions.conditional import random_uuid
 from dsdb.sql.functions.python_udfs import define_volatile_udf
 from dsdb.sql.functions.registry import Volatility, define
+from dsdb.sql.functions.uuid_versions import TICKS_BEFORE_1970
 from dsdb.sql.types.sql_type import UUID
 
-_TICKS_BEFORE_1970 = 0x01B21DD213814000
-"""Version 1 counts 100 nanoseconds since 1582."""
 _MULTICAST = 1 << 40
 _CONSTANTS = {
     "nil": uuid.UUID(int=0),
@@ -23,7 +22,7 @@ _CONSTANTS = {
 
 
 def _of_time() -> bytes:
-    ticks = time.time_ns() // 100 + _TICKS_BEFORE_1970
+    ticks = time.time_ns() // 100 + TICKS_BEFORE_1970
     clock = (ticks & 0xFFFF_FFFF) << 32 | (ticks >> 32 & 0xFFFF) << 16 | ticks >> 48
     return uuid.UUID(int=clock << 64 | random.getrandbits(64) | _MULTICAST, version=1).bytes
 

@@ -3,6 +3,6 @@
 Start with `operators`, which defines the most used ones.  Importing this package registers all overloads.
 """
 
-from dsdb.sql.functions.json import building, operators, path_functions, rows
+from dsdb.sql.functions.json import building, constructors, operators, path_functions, queries, rows
 
-__all__ = ["building", "operators", "path_functions", "rows"]
+__all__ = ["building", "constructors", "operators", "path_functions", "queries", "rows"]

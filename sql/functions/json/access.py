@@ -65,14 +65,16 @@ def jsonb_element(text: str, index: int) -> str | None:
     return element(text if text[0] in "[{" else f"[{text}]", index)
 
 
-def strip_nulls(text: str) -> str:
-    """Remove the members of objects that are null, and all blanks between values."""
+def strip_nulls(text: str, in_arrays: bool = False) -> str:
+    """Remove the members of objects that are null, perhaps such elements too, and all blanks between values."""
     found = members(text)
     if found is not None:
-        kept = [f"{json.dumps(key, ensure_ascii=False)}:{strip_nulls(part)}" for key, part in found.items() if part != "null"]
+        kept = [f"{json.dumps(key, ensure_ascii=False)}:{strip_nulls(part, in_arrays)}" for key, part in found.items() if part != "null"]
         return f"{{{','.join(kept)}}}"
     items = elements(text)
-    return text.strip(_BLANKS) if items is None else f"[{','.join(map(strip_nulls, items))}]"
+    if items is None:
+        return text.strip(_BLANKS)
+    return f"[{','.join([strip_nulls(item, in_arrays) for item in items if not in_arrays or item != 'null'])}]"
 
 
 def _half_pair() -> InvalidTextError:

@@ -88,7 +88,9 @@ def _object(keys: Array, values: Array | None = None) -> str:
 
 
 def _key(text: str | None, place: int) -> str:
-    """Return the JSON string of an object's key.  place: among the arguments of a call, 0 in an aggregate."""
+    """Return the JSON string of an object's key.  place: among the arguments of a call, 0 in an aggregate, -1 in a function of SQL/JSON."""
+    if text is None and place < 0:
+        raise NullNotAllowedError("null value not allowed for object key")
     if text is None:
         raise InvalidParameterError(f"argument {place} cannot be null" if place else "field name must not be null")
     return quoted(text)

@@ -13,7 +13,7 @@ from dsdb.sql.functions.json import access, editing, engine
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.sort_keys import engine_canonical_json
-from dsdb.sql.types.json_text import canonical_numbers, json_typeof, jsonb_text, value_of
+from dsdb.sql.types.json_text import canonical_numbers, json_typeof, jsonb_text, normalised, value_of
 from dsdb.sql.types.sql_type import JSONB, TEXT
 
 
@@ -91,6 +91,10 @@ def _define_editing() -> None:
         define(f"WITH_MEMBER(jsonb, {first}, text[], jsonb) -> jsonb", engine="{udf}", evaluate=editing.with_member, strict=False)
     define("jsonb_strip_nulls(jsonb) -> jsonb", engine="{udf}", evaluate=lambda text: jsonb_text(editing.without_nulls(value_of(text))))
     define("json_strip_nulls(json) -> json", engine="{udf}", evaluate=access.strip_nulls)
+    define("json_strip_nulls(json, bool) -> json since=4", engine="{udf}", evaluate=access.strip_nulls)
+    define(
+        "jsonb_strip_nulls(jsonb, bool) -> jsonb since=4", engine="{udf}", evaluate=lambda *given: normalised(access.strip_nulls(*given))
+    )
     define("jsonb_pretty(jsonb) -> text", engine="{udf}", evaluate=lambda text: editing.pretty(value_of(text)))
     for code in ("json", "jsonb"):
         define(f"{code}_array_length({code}) -> int4", engine="{udf}", evaluate=_length, usual=engine.length if code == "jsonb" else None)

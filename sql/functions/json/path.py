@@ -12,16 +12,16 @@ Invariants:
 - Values are found one by one, so those before an error count, and a search for any value stops at the first.
 - One of VALUE_ERRORS inside a predicate makes it unknown (None).  Other errors, such as a missing variable, always end the statement.
 
-Not supported: datetime(), keyvalue().
+Not here: the methods of scalars (`path_methods`), and dates and times (`path_times`).
 """
 
-import math
 import operator
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from decimal import ROUND_CEILING, ROUND_FLOOR, Decimal
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from decimal import Decimal
+from functools import partial
 from typing import Any, NamedTuple, TypeAlias
 
-from dsdb.sql.errors import DivisionByZeroError, InvalidTextError, NumericOutOfRangeError, UndefinedObjectError
+from dsdb.sql.errors import DatetimeOverflowError, DivisionByZeroError, InvalidDatetimeError, NumericOutOfRangeError, UndefinedObjectError
 from dsdb.sql.errors.values import (
     JsonPathError,
     MissingArrayError,
@@ -29,19 +29,22 @@ from dsdb.sql.errors.values import (
     MissingNumberError,
     MissingObjectError,
     NonNumericItemError,
+    PathDatetimeError,
     SubscriptError,
+    ZoneOffsetError,
 )
-from dsdb.sql.functions.casts import cast_function
 from dsdb.sql.functions.decimals import check_digits, quotient, remainder
+from dsdb.sql.functions.json.path_methods import SCALAR_METHODS, is_number, type_of_item
+from dsdb.sql.functions.json.path_times import TIME_METHODS, Moment, by_template, converted, recognised, sort_keys
 from dsdb.sql.functions.texts.regex import regexp_like
 from dsdb.sql.types.builtin.numeric import EXACT
-from dsdb.sql.types.json_text import json_typeof
-from dsdb.sql.types.sql_type import DOUBLE, NUMERIC
-from dsdb.sql.types.text_format import parse_text
+from dsdb.sql.types.json_text import key_order
+from dsdb.sql.types.times.time_zone import TimeZone
 
 VALUE_ERRORS = (
     *(JsonPathError, MissingArrayError, MissingMemberError, MissingNumberError, MissingObjectError, NonNumericItemError),
     *(SubscriptError, DivisionByZeroError, NumericOutOfRangeError),
+    *(PathDatetimeError, InvalidDatetimeError, DatetimeOverflowError, ZoneOffsetError),
 )
 """The errors that depend on the document.  Predicates and silent calls suppress them."""
 
@@ -50,7 +53,8 @@ class Run(NamedTuple):
     """One evaluation.
 
     skips_missing: a member or element that is not there is no error, as in a lax path and after `.**`.  current: the value of `@`.
-    last: the last index of the array whose subscripts are evaluated.
+    last: the last index of the array whose subscripts are evaluated.  zone: None if the call may not depend on the session's.
+    objects: those that have an id for .keyvalue(), by their identity.
     """
 
     root: Any
@@ -59,6 +63,8 @@ class Run(NamedTuple):
     skips_missing: bool
     current: Any = None
     last: int = 0
+    zone: TimeZone | None = None
+    objects: dict[int, tuple[int, Any]] | None = None
 
 
 Items: TypeAlias = Callable[[Run], Iterable[Any]]
@@ -69,10 +75,6 @@ Predicate: TypeAlias = Callable[[Run], bool | None]
 def _unwrapped(run: Run, items: Iterable[Any]) -> list[Any]:
     """Replace arrays by their elements, in a lax path."""
     return [part for item in items for part in (item if run.is_lax and isinstance(item, list) else (item,))]
-
-
-def _is_number(item: Any) -> bool:
-    return json_typeof(item) == "number"
 
 
 def variable(name: str) -> Items:
@@ -139,7 +141,7 @@ def elements(ranges: list[tuple[Items, Items | None]] | None) -> Step:
 
 
 def _index(found: list[Any]) -> int:
-    if len(found) != 1 or not _is_number(found[0]):
+    if len(found) != 1 or not is_number(found[0]):
         raise SubscriptError("jsonpath array subscript is not a single numeric value")
     if not -(2**31) <= int(found[0]) < 2**31:
         raise SubscriptError("jsonpath array subscript is out of integer range")
@@ -173,40 +175,41 @@ def _size(run: Run, item: Any) -> list[int]:
     raise MissingArrayError("jsonpath item method .size() can only be applied to an array")
 
 
-def _double(item: Any) -> Any:
-    if not isinstance(item, str) and not _is_number(item):
-        raise NonNumericItemError("jsonpath item method .double() can only be applied to a string or numeric value")
-    try:
-        value = parse_text(str(item), DOUBLE)
-    except (InvalidTextError, NumericOutOfRangeError):
-        value = math.nan
-    if not isinstance(value, float) or not math.isfinite(value):
-        raise NonNumericItemError("argument of jsonpath item method .double() is not a valid double precision number")
-    to_decimal = cast_function(DOUBLE, NUMERIC)
-    return to_decimal(value) if isinstance(item, str) and to_decimal is not None else item
+def _pairs(run: Run, value: Any) -> Iterator[Any]:
+    """Yield the results of .keyvalue().  The document has the id 0, and other objects are numbered as they are met."""
+    for item in _unwrapped(run, [value]):
+        if not isinstance(item, dict):
+            raise MissingObjectError("jsonpath item method .keyvalue() can only be applied to an object")
+        assert run.objects is not None, "`JsonPath.run` has made it"
+        number = 0 if item is run.root else run.objects.setdefault(id(item), (len(run.objects) + 1, item))[0]
+        yield from ({"id": number, "key": key, "value": item[key]} for key in sorted(item, key=key_order))
 
 
-_ROUNDED: dict[str, Callable[[Any], Any]] = {
-    "abs": lambda value: Decimal(value).copy_abs(),
-    "floor": lambda value: int(Decimal(value).to_integral_value(ROUND_FLOOR)),
-    "ceiling": lambda value: int(Decimal(value).to_integral_value(ROUND_CEILING)),
-}
-METHODS = frozenset({"type", "size", "double", *_ROUNDED})
+METHODS = frozenset({"type", "size", "keyvalue", "datetime", *SCALAR_METHODS, *TIME_METHODS})
 
 
-def method(name: str) -> Step:
+def method(name: str, arguments: Sequence[Any]) -> Step:
     """Return the result of a method."""
 
-    def numeric(item: Any) -> Any:
-        if not _is_number(item):
-            raise NonNumericItemError(f"jsonpath item method .{name}() can only be applied to a numeric value")
-        return _ROUNDED[name](item)
+    def of_time(run: Run, item: Any) -> Moment:
+        if not isinstance(item, str):
+            raise PathDatetimeError(f"jsonpath item method .{name}() can only be applied to a string")
+        if name == "datetime":
+            return by_template(item, *arguments) if arguments else recognised(item, name)
+        if arguments and arguments[0] >= 2**31:
+            raise PathDatetimeError(f"time precision of jsonpath item method .{name}() is out of range for type integer")
+        return converted(item, name, arguments[0] if arguments else None, run.zone)
 
     if name == "type":
-        return lambda _, item: [json_typeof(item)]
-    if name == "size":
-        return _size
-    return lambda run, value: map(_double if name == "double" else numeric, _unwrapped(run, [value]))
+        return lambda _, item: [type_of_item(item)]
+    if name in SCALAR_METHODS:
+        return lambda run, value: (SCALAR_METHODS[name](item, *arguments) for item in _unwrapped(run, [value]))
+    return {"size": _size, "keyvalue": _pairs}.get(name) or (lambda run, value: (of_time(run, item) for item in _unwrapped(run, [value])))
+
+
+def plain_value(item: Any) -> Any:
+    """Return a value that a path has found as one of JSON."""
+    return str(item) if type(item) is Moment else item
 
 
 _ARITHMETIC: dict[str, Callable[[Decimal, Decimal], Decimal]] = {
@@ -222,7 +225,7 @@ def arithmetic(symbol: str, left: Items, right: Items) -> Items:
     """Return the result of an operator on two numbers."""
 
     def operand(side: str, found: list[Any]) -> Decimal:
-        if len(found) != 1 or not _is_number(found[0]):
+        if len(found) != 1 or not is_number(found[0]):
             raise JsonPathError(f"{side} operand of jsonpath operator {symbol} is not a single numeric value")
         return Decimal(found[0])
 
@@ -243,7 +246,7 @@ class Signed:
     def __call__(self, run: Run) -> Iterator[Any]:
         """Return the numbers."""
         for item in _unwrapped(run, self.source(run)):
-            if not _is_number(item):
+            if not is_number(item):
                 raise MissingNumberError(f"operand of unary jsonpath operator {self.symbol} is not a numeric value")
             yield EXACT.minus(item) if self.symbol == "-" else item
 
@@ -253,7 +256,7 @@ def finds_any(source: Items, run: Run) -> bool:
     if not run.is_lax:
         return bool(list(source(run)))
     if isinstance(source, Signed):
-        return any(map(_is_number, _unwrapped(run, source.source(run))))
+        return any(map(is_number, _unwrapped(run, source.source(run))))
     return any(True for _ in source(run))
 
 
@@ -267,8 +270,11 @@ _TESTS: dict[str, Callable[[Any, Any], bool]] = {
 }
 
 
-def _compare(symbol: str, left: Any, right: Any) -> bool | None:
-    kinds = json_typeof(left), json_typeof(right)
+def _compare(symbol: str, run: Run, left: Any, right: Any) -> bool | None:
+    if type(left) is type(right) is Moment:
+        keys = sort_keys(left, right, run.zone)
+        return None if keys is None else _TESTS[symbol](*keys)
+    kinds = type_of_item(left), type_of_item(right)
     if kinds[0] != kinds[1]:
         return symbol == "!=" if "null" in kinds else None
     if kinds[0] in ("array", "object"):
@@ -280,10 +286,10 @@ def _compare(symbol: str, left: Any, right: Any) -> bool | None:
 
 def comparison(symbol: str, left: Items, right: Items) -> Predicate:
     """Compare each value of one side with each of the other."""
-    return _any_pair(left, lambda run: _unwrapped(run, right(run)), lambda one, other: _compare(symbol, one, other))
+    return _any_pair(left, lambda run: _unwrapped(run, right(run)), partial(_compare, symbol))
 
 
-def _any_pair(left: Items, right: Items, test: Callable[[Any, Any], bool | None]) -> Predicate:
+def _any_pair(left: Items, right: Items, test: Callable[[Run, Any, Any], bool | None]) -> Predicate:
     """Return the predicate that is true if a test is true for any pair.  In a strict path, an unknown pair makes it unknown."""
 
     def predicate(run: Run) -> bool | None:
@@ -291,7 +297,7 @@ def _any_pair(left: Items, right: Items, test: Callable[[Any, Any], bool | None]
             ones, others = _unwrapped(run, left(run)), list(right(run))
         except VALUE_ERRORS:
             return None
-        results = [test(one, other) for one in ones for other in others]
+        results = [test(run, one, other) for one in ones for other in others]
         if None in results and not run.is_lax:
             return None
         return True if True in results else None if None in results else False
@@ -302,7 +308,7 @@ def _any_pair(left: Items, right: Items, test: Callable[[Any, Any], bool | None]
 def starts_with(source: Items, prefix: Items) -> Predicate:
     """Return whether a string begins with another."""
 
-    def test(item: Any, start: Any) -> bool | None:
+    def test(_: Run, item: Any, start: Any) -> bool | None:
         return item.startswith(start) if isinstance(item, str) and isinstance(start, str) else None
 
     return _any_pair(source, prefix, test)
@@ -311,10 +317,10 @@ def starts_with(source: Items, prefix: Items) -> Predicate:
 def like_regex(source: Items, pattern: str, flags: str) -> Predicate:
     """Return whether a string matches a regular expression.  flags: as `regexp_like` takes them."""
 
-    def test(item: Any, _: Any) -> bool | None:
+    def test(_: Run, item: Any, __: Any) -> bool | None:
         return regexp_like(item, pattern, flags) if isinstance(item, str) else None
 
-    test("", None)  # an invalid pattern is an error even without a string
+    regexp_like("", pattern, flags)  # an invalid pattern is an error even without a string
     return _any_pair(source, lambda run: [None], test)
 
 

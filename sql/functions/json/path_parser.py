@@ -5,6 +5,8 @@ items         a + b, a - b  ▸  a * b, a / b, a % b  ▸  -a  ▸  value.member
 """
 
 import re
+from collections.abc import Mapping, Set
+from decimal import Decimal
 from functools import lru_cache
 from typing import Any, NamedTuple
 
@@ -12,12 +14,17 @@ import msgspec
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError, SqlSyntaxError
 from dsdb.sql.functions.json import path
-from dsdb.sql.functions.json.path import Items, Predicate, Step
+from dsdb.sql.functions.json.path import Items, Predicate, Run, Step
+from dsdb.sql.functions.json.path_times import TIME_METHODS
+from dsdb.sql.functions.times.from_char import template_kinds
 from dsdb.sql.types.sql_type import NUMERIC
 from dsdb.sql.types.text_format import parse_text
+from dsdb.sql.types.times.time_zone import TimeZone
 
+_DIGITS = r"[0-9](?:_?[0-9])*"
 _TOKEN = re.compile(
-    r'\s*(?:(?P<string>"(?:[^"\\]|\\.)*")|(?P<number>(?:(?:0|[1-9][0-9]*)(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?)'
+    r'\s*(?:(?P<string>"(?:[^"\\]|\\.)*")|(?P<based>0[xX][0-9a-fA-F](?:_?[0-9a-fA-F])*|0[oO][0-7](?:_?[0-7])*|0[bB][01](?:_?[01])*)'
+    rf"|(?P<number>(?:(?:0|[1-9](?:_?[0-9])*)(?:\.(?:{_DIGITS})?)?|\.{_DIGITS})(?:[eE][+-]?{_DIGITS})?)"
     r'|(?P<variable>\$(?:\w+|"(?:[^"\\]|\\.)*"))'
     r"|(?P<sign>==|!=|<>|<=|>=|&&|\|\||\*\*|[-+*/%<>!()\[\]{}.,?@$])|(?P<word>[^\W\d]\w*))",
     re.DOTALL,
@@ -26,15 +33,30 @@ _PATHS_MAX = 1_024
 """Size of the cache of compiled paths."""
 _DEPTH_MAX = 100
 """Most levels of parentheses and signs."""
+_INTEGER_DIGITS_MAX = 100
 _COMPARISONS = {"==": "==", "!=": "!=", "<>": "!=", "<": "<", "<=": "<=", ">": ">", ">=": ">="}
 _LITERALS: dict[str, Any] = {"true": True, "false": False, "null": None}
 
 
 class JsonPath(NamedTuple):
-    """A compiled path.  A predicate as the whole path has one value: true, false or null."""
+    """A compiled path.  A predicate as the whole path has one value: true, false or null.
+
+    zoned: has True if its methods may make times with a zone, and False if they may make dates or times without one.
+    """
 
     items: Items
     is_lax: bool
+    zoned: frozenset[bool]
+    converts_times: bool
+    compares: bool
+
+    def run(self, root: Any, variables: Mapping[str, Any], zone: TimeZone | None) -> Run:
+        """Begin an evaluation."""
+        return Run(root, variables, self.is_lax, self.is_lax, zone=zone, objects={})
+
+    def needs_zone(self, of_variables: Set[bool]) -> bool:
+        """Tell whether its items may depend on the time zone.  of_variables: as `zoned`."""
+        return self.converts_times or (self.compares and len(self.zoned | of_variables) > 1)
 
 
 @lru_cache(_PATHS_MAX)
@@ -49,7 +71,7 @@ def parse_path(text: str) -> JsonPath:
     found = parser.any_expression()
     if parser.kind:
         raise parser.error()
-    return JsonPath(_as_items(found), not is_strict)
+    return JsonPath(_as_items(found), not is_strict, frozenset(parser.zoned), parser.converts_times, parser.compares)
 
 
 class _Test(NamedTuple):
@@ -71,6 +93,8 @@ class _Parser:
         """Number of filters around the next token.  `@` needs one."""
         self._subscripts_open = 0
         """Number of subscripts around it.  `last` needs one."""
+        self.zoned: set[bool] = set()
+        self.converts_times = self.compares = False
         self.kind = ""
         """Kind of the next token: a group of _TOKEN, or "" at the end."""
         self.word = ""
@@ -86,6 +110,8 @@ class _Parser:
             raise SqlSyntaxError(f'syntax error at or near "{self._text[self._place :].strip()[:20]}" of jsonpath input')
         self.kind, self.word = str(found.lastgroup), found[str(found.lastgroup)]
         self._place = found.end()
+        if self.kind in ("based", "number"):
+            self.kind, self.word = "number", format(Decimal(int(self.word, 0))) if self.kind == "based" else self.word.replace("_", "")
         return before
 
     def error(self) -> SqlSyntaxError:
@@ -144,6 +170,7 @@ class _Parser:
                 return _Test(lambda run: inner(run) is None)
             return left
         if self.kind == "sign" and self.word in _COMPARISONS:
+            self.compares = True
             return _Test(path.comparison(_COMPARISONS[self._advance()], left, self._items()))
         if self.take("starts"):
             self._expect("with")
@@ -265,9 +292,28 @@ class _Parser:
         if not self.take("("):
             return path.member(name)
         if name.lower() not in path.METHODS:
-            raise FeatureNotSupportedError(f"the jsonpath method .{name}() is not supported")
+            raise SqlSyntaxError(f"the jsonpath method .{name}() does not exist")
+        arguments = [] if self.word == ")" else self._method_arguments(name.lower())
         self._expect(")")
-        return path.method(name.lower())
+        if name.lower() == "datetime" or name.lower() in TIME_METHODS:
+            self.converts_times |= name.lower() in TIME_METHODS
+            self.zoned |= {template_kinds(arguments[0])[2]} if arguments and name.lower() == "datetime" else {True, False}
+        return path.method(name.lower(), arguments)
+
+    def _method_arguments(self, name: str) -> list[Any]:
+        if name == "datetime":
+            return [self._string()]
+        if name == "decimal":
+            return [self._signed_integer(), *([self._signed_integer()] if self.take(",") else [])]
+        return [self._integer()] if name in TIME_METHODS and name != "date" else []
+
+    def _signed_integer(self) -> int:
+        return -self._integer() if not self.take("+") and self.take("-") else self._integer()
+
+    def _integer(self) -> int:
+        if self.kind != "number" or not self.word.isdigit() or len(self.word) > _INTEGER_DIGITS_MAX:
+            raise self.error()
+        return int(self._advance())
 
     def _levels(self) -> tuple[int | None, int | None]:
         if not self.take("{"):
@@ -278,11 +324,7 @@ class _Parser:
         return least, most
 
     def _level(self) -> int | None:
-        if self.take("last"):
-            return None
-        if self.kind != "number" or not self.word.isdigit():
-            raise self.error()
-        return int(self._advance())
+        return None if self.take("last") else self._integer()
 
     def _subscripts(self) -> Step:
         if self.take("*"):

@@ -67,6 +67,7 @@ SIGNATURES = """
     currval(text) -> int8 since=1
     format_type(oid, int4) -> text
     getdatabaseencoding() -> name
+    system_user() -> text since=4
     inet_client_addr() -> inet
     inet_client_port() -> int4 since=3
     inet_server_addr() -> inet

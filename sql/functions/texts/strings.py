@@ -243,6 +243,7 @@ def _define_measures() -> None:
 def _define_changes() -> None:
     define("lower(text) -> text", engine="lower({0})", evaluate=lower)
     define("upper(text) -> text", engine="(CASE WHEN contains({0}, 'ß') THEN {udf} ELSE upper({0}) END)", evaluate=upper)
+    define("casefold(text) -> text since=4", engine="lower({0})", evaluate=lower)
     define("initcap(text) -> text", engine="{udf}", evaluate=_initcap)
     # The engine keeps what looks like one character together: a letter and its accent, a flag.
     define(

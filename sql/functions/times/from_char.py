@@ -32,8 +32,8 @@ from dsdb.sql.types.times.calendar import (
     month_length,
 )
 from dsdb.sql.types.times.time_fields import DAY_NAMES, MONTH_NAMES
-from dsdb.sql.types.times.time_format import round_seconds
-from dsdb.sql.types.times.time_zone import fixed_zone, time_zone
+from dsdb.sql.types.times.time_format import round_seconds, rounded
+from dsdb.sql.types.times.time_zone import TimeZone, abbreviated_zone, fixed_zone, time_zone
 from dsdb.storage.datum import DAY_MICROSECONDS
 
 
@@ -80,6 +80,8 @@ _WORDS = {
 }
 _ISO_WORDS = frozenset({"IYYY", "IYY", "IY", "I", "IW", "ID", "IDDD"})
 _DATE_PARTS = frozenset({"year", "month", "day", "day of year", "week", "week of month"})
+_TIME_PARTS = frozenset({"hour", "minute", "second", "millisecond", "microsecond", "seconds of day", "half"})
+_ZONE = re.compile(r"(?P<name>[A-Za-z]+)|(?P<sign>[+ -]?)(?P<hours>[0-9]{1,9})(?::(?P<minutes>[0-9]{1,9}))?")
 _CHOICES = "|".join(map(re.escape, sorted(_WORDS, key=lambda word: -len(word))))
 _FORMAT = re.compile(rf'(?:(FM)|TM)?({_CHOICES})(?:(TH)|SP)?|"((?:[^"\\]|\\.)*)"?|FM|(?:\\(?="))?(.)', re.IGNORECASE | re.DOTALL | re.ASCII)
 _NUMBER = re.compile(r"[+-]?[0-9]{1,99}")
@@ -136,7 +138,10 @@ class _Reading:
         self._is_iso: bool | None = None
         """Whether the date is one of ISO 8601's weeks, once a word has shown it."""
         self._zone_sign = 0
-        skipped, is_exact = 0, False
+        self._read_all(template)
+
+    def _read_all(self, template: str) -> None:
+        text, skipped, is_exact = self._text, 0, False
         for number, part in enumerate(_parts_of(template)):
             is_exact = is_exact or part.word == "FX"
             if not is_exact and (part.word or not number):
@@ -277,6 +282,66 @@ class _Reading:
     def second_digits(self) -> int:
         """Return the digits of a second to which FF1 to FF6 round."""
         return max((_WORDS[word].digits for word in self._words if word.startswith("FF")), default=6)
+
+
+class _StrictReading(_Reading):
+    """Reads as the SQL standard wants: each character of the format must be there, and nothing may be left."""
+
+    _abbreviation: TimeZone | None = None
+
+    def _read_all(self, template: str) -> None:
+        for part in _parts_of(template):
+            if self._at >= len(self._text):
+                raise InvalidDatetimeError("input string is too short for datetime format")
+            if part.word in ("TZ", "OF"):
+                self._read_zone(part)
+            elif part.word:
+                self._read(part, follows_separator=False)
+            elif self._text[self._at] == part.text:
+                self._at += 1
+            else:
+                raise InvalidDatetimeError(f'unmatched format {"separator" if part.is_separator else "character"} "{part.text}"')
+        if self._text[self._at :].strip():
+            raise InvalidDatetimeError("trailing characters remain in input string after datetime format")
+
+    def _read_zone(self, part: _Part) -> None:
+        found = _ZONE.match(self._text, self._at)
+        if found is not None and found["name"] and part.word == "TZ":
+            self._abbreviation = abbreviated_zone(found["name"].lower())
+        if found is None or (found["name"] and self._abbreviation is None):
+            raise InvalidDatetimeError(f'invalid value "{self._text[self._at :]}" for "{part.text}"')
+        self._at, self._zone_sign = found.end(), -1 if found["sign"] == "-" else 1
+        self._parts["zone hours"], self._parts["zone minutes"] = int(found["hours"] or 0), int(found["minutes"] or 0)
+        self._words.add("TZH")
+
+    def offset(self) -> int | None:
+        if self._abbreviation is None:
+            return super().offset()
+        local = self.days() * DAY_MICROSECONDS + self.time()
+        return local - self._abbreviation.to_utc(local)
+
+
+def template_kinds(template: str) -> tuple[bool, bool, bool]:
+    """Tell whether a format of the standard has a date, a time and a zone.  Raises InvalidDatetimeError for other separators."""
+    bare = re.sub(r'"(?:[^"\\]|\\.)*"?', "", template)
+    if (other := next((part.text for part in _parts_of(bare) if not part.word and part.text not in "-./,':; "), None)) is not None:
+        raise InvalidDatetimeError(f'invalid datetime format separator: "{other}"')
+    words = {part.word for part in _parts_of(template) if part.word not in ("", "FX")}
+    zoned, timed = words & {"TZ", "OF", "TZH", "TZM"}, {word for word in words if _WORDS[word].part in _TIME_PARTS}
+    return bool(words - zoned - timed), bool(timed), bool(zoned)
+
+
+def read_strictly(text: str, template: str) -> tuple[int | None, int | None, int | None]:
+    """Return the date, the time of day and the offset in a text, each if the format has it.
+
+    Raises InvalidDatetimeError, DatetimeOverflowError, ZoneOffsetError.
+    """
+    has_date, has_time, has_zone = template_kinds(template)
+    reading = _StrictReading(text, template)
+    if not has_time and (has_zone or not has_date):
+        raise InvalidDatetimeError(f"datetime format is {'zoned but not timed' if has_date else 'not dated and not timed'}")
+    time = rounded(reading.time(), 10 ** (6 - reading.second_digits()))
+    return check_date(reading.days()) if has_date else None, time if has_time else None, reading.offset()
 
 
 def _first_monday(year: int) -> int:

@@ -80,6 +80,10 @@ def _add_in(zone: str, moment: int, span: Interval) -> int:
     return check_timestamp(moment + microseconds)
 
 
+def _shifted(sign: int, moment: int, span: Interval, zone: str = "UTC") -> int:
+    return _add_in(zone, moment, (sign * span[0], sign * span[1], sign * span[2]))
+
+
 def _zone_field(field: str, zone: str, moment: int) -> int:
     return offset_field(field, time_zone(zone).offset_at(moment))
 
@@ -173,6 +177,9 @@ def _define_all() -> None:
         since=2,
     )
     define("ADD_IN_ZONE(text, timestamptz, interval) -> timestamptz", engine="{udf}", evaluate=_add_in, on_columns=zone_columns.added)
+    for name, sign in (("date_add", 1), ("date_subtract", -1)):
+        for zone in ("", ", text"):
+            define(f"{name}(timestamptz, interval{zone}) -> timestamptz since=4", engine="{udf}", evaluate=partial(_shifted, sign))
     define("ZONE_FIELD(text, text, timestamptz) -> int4", engine="{udf}", evaluate=_zone_field)
     define(
         "TEXT_IN_ZONE(text, timestamptz) -> text",

@@ -4,7 +4,7 @@
 
 The parser is a stack of classes, each of which adds productions:
 
-    cursor ▸ types ▸ calls ▸ operands ▸ expressions ▸ sources ▸ queries ▸ grammar (writes)
+    cursor ▸ types ▸ calls ▸ operands ▸ json_syntax ▸ expressions ▸ sources ▸ queries ▸ grammar (writes)
 
 A production starts at the cursor, stops at the first token that is not its own, and returns a finished tree.
 

@@ -10,8 +10,8 @@ from sqlglot.tokenizer_core import TokenType
 
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.dialect.calls import NORMAL_FORMS
-from dsdb.sql.parse.dialect.nodes import INFIX_NODES, PREFIX_NODES, PrefixOperator, QualifiedOperator
-from dsdb.sql.parse.dialect.operands import OperandGrammar
+from dsdb.sql.parse.dialect.json_syntax import JsonGrammar
+from dsdb.sql.parse.dialect.nodes import INFIX_NODES, PREFIX_NODES, CatalogCall, PrefixOperator, QualifiedOperator
 from dsdb.sql.text.keywords import word_set
 
 _OR, _AND, _NOT, _IS, _EQUALITY, _ORDER, _PATTERN, _OTHER, _SUM, _PRODUCT, _POWER, _ZONE, _COLLATE, _SIGN = range(1, 15)
@@ -33,7 +33,7 @@ _WORD_LEVELS = {
     "AT": _ZONE,
     "COLLATE": _COLLATE,
 }
-_SECOND_WORDS = {"NOT": (*_NEGATABLE, "NULL"), "SIMILAR": ("TO",), "OPERATOR": ("(",), "AT": ("TIME",)}
+_SECOND_WORDS = {"NOT": (*_NEGATABLE, "NULL"), "SIMILAR": ("TO",), "OPERATOR": ("(",), "AT": ("TIME", "LOCAL")}
 """The words that are operators only before certain others."""
 _STORED_AS_PATTERNS = ("~~", "~~*", "!~~", "!~~*", "^@")
 """Released versions gave these the precedence of LIKE."""
@@ -48,7 +48,7 @@ ENDS_OUTPUT = word_set(
 """The words that may follow an output column."""
 
 
-class ExpressionGrammar(OperandGrammar):
+class ExpressionGrammar(JsonGrammar):
     """Adds operators to the parser."""
 
     def scalar(self, level_min: int = _OR, *, is_restricted: bool = False, is_output: bool = False) -> exp.Expr:
@@ -196,6 +196,8 @@ class ExpressionGrammar(OperandGrammar):
                 return self._test(left, is_restricted=is_restricted)
             case "ISNULL" | "NOTNULL":
                 return exp.Is(this=left, expression=exp.Null(), negate=word == "NOTNULL" or None)
+            case "AT" if self.take("LOCAL"):
+                return self.located(CatalogCall(this="timezone", expressions=[left]), self.index - 1)
             case "AT":
                 self.expect("TIME", "ZONE")
                 return exp.AtTimeZone(this=left, zone=self.scalar(_ZONE + 1, is_restricted=is_restricted))
@@ -219,10 +221,12 @@ class ExpressionGrammar(OperandGrammar):
             self.expect("FROM")
             right = self.scalar(_IS + 1, is_restricted=is_restricted)
             return (exp.NullSafeEQ if is_negated else exp.NullSafeNEQ)(this=left, expression=right)
-        if self.peek() in ("JSON", "DOCUMENT"):
-            raise FeatureNotSupportedError(f"IS {self.peek()} is not supported", position=self.position())
+        if self.peek() == "DOCUMENT":
+            raise FeatureNotSupportedError("IS DOCUMENT is not supported", position=self.position())
         node: exp.Expr
-        if truth := self.take_one("TRUE", "FALSE"):
+        if self.take("JSON"):
+            node = self._json_test(left)
+        elif truth := self.take_one("TRUE", "FALSE"):
             node = exp.Is(this=left, expression=exp.Boolean(this=truth == "TRUE"))
         else:
             node = exp.Anonymous(this="is_normalized", expressions=[left, exp.Literal.string(self.take_one(*NORMAL_FORMS) or "NFC")])

@@ -26,6 +26,8 @@ COMPARISONS: tuple[type[exp.Expr], ...] = (exp.EQ, exp.NEQ, exp.LT, exp.LTE, exp
 
 DEPTH, BREADTH, CYCLE = "DEPTH", "BREADTH", "CYCLE"
 """The kinds of `exp.RecursiveWithSearch`."""
+ROW_VERSIONS = ("old", "new")
+"""The rows that RETURNING can name."""
 _SEPARATOR = "\0"
 """Joins the parts of a collation's name.  No name contains it."""
 
@@ -52,6 +54,12 @@ class CurrentOf(exp.Expression):
 
 class OverridingInsert(exp.Insert):
     """An INSERT with OVERRIDING SYSTEM VALUE."""
+
+
+class VersionedReturning(exp.Returning):
+    """RETURNING WITH (OLD AS old, NEW AS new)."""
+
+    arg_types: ClassVar = {**exp.Returning.arg_types, "old": False, "new": False}
 
 
 class AliasedJoin(exp.Join):

@@ -5,6 +5,7 @@ from typing import ClassVar
 from sqlglot import ErrorLevel, exp
 from sqlglot.generators.postgres import PostgresGenerator
 
+from dsdb.sql.parse.dialect.json_nodes import Formatted, IsJson, JsonCall, JsonMember
 from dsdb.sql.parse.dialect.nodes import (
     AliasedJoin,
     CatalogCall,
@@ -13,6 +14,7 @@ from dsdb.sql.parse.dialect.nodes import (
     PrefixOperator,
     QualifiedOperator,
     SearchedCTE,
+    VersionedReturning,
 )
 
 
@@ -24,8 +26,13 @@ class _Generator(PostgresGenerator):
         CurrentOf: lambda self, node: f"CURRENT OF {self.sql(node, 'this')}",
         QualifiedOperator: PostgresGenerator.paren_sql,
         CatalogCall: PostgresGenerator.anonymous_sql,
+        JsonCall: PostgresGenerator.anonymous_sql,
+        Formatted: lambda self, node: f"{self.sql(node, 'this')} FORMAT JSON",
+        JsonMember: lambda self, node: f"{self.sql(node, 'this')} : {self.sql(node, 'expression')}",
+        IsJson: lambda self, node: f"{self.sql(node, 'this')} IS JSON",
         OverridingInsert: PostgresGenerator.insert_sql,
         AliasedJoin: PostgresGenerator.join_sql,
+        VersionedReturning: PostgresGenerator.returning_sql,
         SearchedCTE: PostgresGenerator.cte_sql,
     }
 

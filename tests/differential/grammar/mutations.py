@@ -16,6 +16,8 @@ from tests.differential.grammar.databases import CANCELLED, INTERNAL, SYNTAX, Ou
 from tests.differential.grammar.kept_forms import in_postgres_forms, with_quoted_names
 
 SCRIPTS = sorted((Path(__file__).parents[2] / "sql" / "scripts").glob("*.sql"))
+SCRIPTS = [script for script in SCRIPTS if not script.stem.startswith("newer_")]
+"""Without those whose syntax PostgreSQL 15 lacks."""
 
 _TOKEN = re.compile(r"""'#*'|"#*"|\d+\.\d+|[\w$]+|::|:=|\.\.|[-+*/<>=~!@#%^&|?]+|\S""")
 _BEGINS_CLAUSE = re.compile(

@@ -26,7 +26,12 @@ _ARGUMENTS = {
     "jsonb_set_lax": "jsonb_in path replacement create_if_missing=true null_value_treatment='use_json_null'",
     "jsonb_insert": "jsonb_in path replacement insert_after=false",
     "parse_ident": "str strict=true",
-    **{f"jsonb_path_{name}": _PATH for name in ("exists", "match", "query", "query_array", "query_first")},
+    **{f"jsonb_path_{name}{zone}": _PATH for name in ("exists", "match", "query", "query_array", "query_first") for zone in ("", "_tz")},
+    **{f"{code}_strip_nulls": "target strip_in_arrays=false" for code in ("json", "jsonb")},
+    "random": "min max",
+    "random_normal": "mean=0 stddev=1",
+    "array_sort": "array descending=false nulls_first",
+    "uuidv7": "shift",
     **{
         f"{code}_{name}{suffix}": arguments
         for code in ("json", "jsonb")

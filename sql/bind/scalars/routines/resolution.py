@@ -18,6 +18,7 @@ from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.errors import AmbiguousFunctionError, UndefinedFunctionError
 from dsdb.sql.functions import BY_NAME
 from dsdb.sql.functions.casts import CastContext, cast_context
+from dsdb.sql.functions.newer_names import NEWER_FUNCTIONS
 from dsdb.sql.functions.ranges.signatures import MULTIRANGE, RANGE, SUBTYPE
 from dsdb.sql.functions.registry import type_of_code
 from dsdb.sql.types.sql_type import BIGINT, INT, INTERVAL, NUMERIC, TIMESTAMP, TIMESTAMPTZ, UNKNOWN, SqlType, TypeName
@@ -60,7 +61,8 @@ def choose_candidate(
 ) -> Candidate:
     """Choose the routine for some types.  kind: its word in messages.  Raises UndefinedFunctionError, AmbiguousFunctionError."""
     found = [each._replace(rank=_rank(routine, names)) for routine in routines if (each := _candidate(routine, call)) is not None]
-    if has_built_in:
+    # Programs had to define these functions themselves, and theirs may differ.
+    if has_built_in and not (call.parts[-1] in NEWER_FUNCTIONS and any(_accepts(each.types, given) for each in found)):
         rank = names.path.index(PG_CATALOG) if PG_CATALOG in names.path else -1
         rank = len(names.path) if call.parts[-1] in EXTENSION_OF_FUNCTION or call.parts[-2:-1] not in ((), (PG_CATALOG,)) else rank
         found += [Candidate(None, types, rank=rank) for types in _built_in_signatures(call)]

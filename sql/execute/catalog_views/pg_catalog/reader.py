@@ -201,6 +201,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "currval": current_value,
     "format_type": lambda shown, oid, modifier: None if oid is None else shown.type_text(oid, modifier),
     "getdatabaseencoding": lambda _: "UTF8",
+    "system_user": lambda shown: shown.execution.session.proved_identity,
     "inet_client_addr": lambda shown: _address(shown, 0),
     "inet_client_port": lambda shown: _port(shown, 0),
     "inet_server_addr": lambda shown: _address(shown, 1),

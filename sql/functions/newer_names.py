@@ -1,0 +1,13 @@
+"""Names of the functions that PostgreSQL has only since version 16.  A user's function of such a name wins over the built-in one."""
+
+_SYNTAX = "json_scalar json_serialize json_array json_arrayagg json_exists json_value json_query json_table json_objectagg merge_action"
+_NAMES = """
+    json_agg_strict json_object_agg_strict json_object_agg_unique json_object_agg_unique_strict
+    jsonb_agg_strict jsonb_object_agg_strict jsonb_object_agg_unique jsonb_object_agg_unique_strict
+    uuidv4 uuidv7 uuid_extract_timestamp uuid_extract_version pg_input_is_valid pg_input_error_info
+    array_sample array_shuffle array_sort array_reverse random_normal date_add date_subtract casefold crc32 crc32c to_bin to_oct
+    erf erfc gamma lgamma system_user
+"""
+NEWER_FUNCTIONS = frozenset(f"{_SYNTAX} {_NAMES}".split())
+SYNTAX_CALLS = frozenset({"json", *_SYNTAX.split()})
+"""These are syntax in PostgreSQL, so that `t.json` is no call there."""
