@@ -15,7 +15,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.stored.expression_printer import ExpressionPrinter, Level, Style
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
-from dsdb.sql.parse.dialect.nodes import CYCLE, OverridingInsert, without_parentheses
+from dsdb.sql.parse.dialect.nodes import CYCLE, ROW_VERSIONS, OverridingInsert, without_parentheses
 from dsdb.sql.parse.parser import parse_expression, parse_stored
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.parse.writes import target_of
@@ -200,8 +200,11 @@ class _Printer(ExpressionPrinter):
             case _:
                 whens = "".join(map(self._when, args["whens"].expressions))
                 text = f"MERGE INTO {target} USING {self._item(args['using'])} ON {self.text(args['on'])}{whens}"
-        returned = ", ".join(map(self._output, args["returning"].expressions)) if args.get("returning") else ""
-        return text + self._where(args.get("where")) + (returned and f"{self._line(2)}RETURNING {returned}")
+        return text + self._where(args.get("where")) + (self._returning(args["returning"]) if args.get("returning") else "")
+
+    def _returning(self, node: exp.Expr) -> str:
+        aliases = ", ".join([f"{word.upper()} AS {self.name(node.args[word])}" for word in ROW_VERSIONS if node.args.get(word)])
+        return f"{self._line(2)}RETURNING {aliases and f'WITH ({aliases}) '}{', '.join(map(self._output, node.expressions))}"
 
     def _columns(self, insert: exp.Expr) -> str:
         listed = insert.this.expressions if isinstance(insert.this, exp.Schema | exp.Tuple) else []

@@ -19,6 +19,7 @@ from dsdb.sql.bind.relational import Modify, Output, Query, Select, ValuesList
 from dsdb.sql.bind.rewriting import column_names, with_scalars_rewritten
 from dsdb.sql.bind.writes.assignments import assigned, assignments, generated_always, is_default
 from dsdb.sql.bind.writes.bound_write import Action, Check, Numbered, Write
+from dsdb.sql.bind.writes.row_versions import RowVersions, may_use_versions
 from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target, bind_writer, check_default
 from dsdb.sql.bind.writes.triggers import bind_triggers
 from dsdb.sql.bind.writes.written_relation import WrittenRelation
@@ -29,6 +30,7 @@ from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.domain_defaults import with_domain_defaults
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import InsufficientPrivilegeError, SqlError
+from dsdb.sql.parse.dialect.nodes import ROW_VERSIONS
 
 _NO_COLUMNS = QueryScope((), ())
 
@@ -57,6 +59,9 @@ class WriteBinder:
         self.scalars: list[exp.Expr] = []
         self.outputs: list[tuple[RelationColumn, exp.Expr]] = []
         """Those of RETURNING."""
+        self._versions: tuple[str, ...] = ()
+        """The columns of `RowVersions`, if RETURNING uses any."""
+        self._read_versions: set[str] = set()
         self._node = node
 
     def add(self, scalar: exp.Expr) -> int:
@@ -67,13 +72,19 @@ class WriteBinder:
     def bind_returning(self, scope: QueryScope) -> None:
         """Bind RETURNING, if the statement has it."""
         returning = self._node.args.get("returning")
-        if returning is not None:
-            refuse_clauses(returning, "expressions")
-            self.outputs = bind_outputs(self.state, returning.expressions, scope, Clause.RETURNING)
+        if returning is None:
+            return
+        refuse_clauses(returning, "expressions", *ROW_VERSIONS)
+        versions = RowVersions(self.state, self.relation, returning) if may_use_versions(returning) else None
+        self.outputs = bind_outputs(self.state, returning.expressions, versions.scope(scope) if versions else scope, Clause.RETURNING)
+        if versions is not None:
+            self._read_versions = versions.read([value for _, value in self.outputs])
+            self.outputs = [(column, versions.expanded(value)) for column, value in self.outputs]
+            self._versions = versions.columns([value for _, value in self.outputs])
 
     def used_names(self) -> set[str]:
         """Return the engine names of the columns that RETURNING and the scalars so far use."""
-        return column_names([*self.scalars, *(value for _, value in self.outputs)])
+        return column_names([*self.scalars, *(value for _, value in self.outputs)]) | self._read_versions
 
     # ---- Values ----
 
@@ -155,12 +166,13 @@ class WriteBinder:
             names=names,
             actions=tuple(actions),
             is_returning=bool(self._node.args.get("returning")),
+            returns_versions=bool(self._versions),
             is_statement=not isinstance(self._node.parent, exp.CTE),
             triggers=bind_triggers(self.table, self.binder, {action.command for action in performed}, positions),
             **more,
         )
         outputs = tuple([Output(column.engine_name, value) for column, value in self.outputs])
-        tree = Select(outputs, Modify(write, source, tuple(self.scalars), (*names, *others)), is_star=not outputs)
+        tree = Select(outputs, Modify(write, source, tuple(self.scalars), (*names, *others, *self._versions)), is_star=not outputs)
         if self.relation.computed:
             tree = with_scalars_rewritten(tree, self.relation.expanded)
         return BoundQuery(tree=tree, columns=tuple([column for column, _ in self.outputs]))

@@ -26,8 +26,9 @@ from dsdb.sql.bind.relational import Modify
 from dsdb.sql.bind.writes.target_table import RowRules, Target
 from dsdb.sql.bind.writes.triggers import BoundTriggers
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
-from dsdb.sql.catalog.policies import DELETE
+from dsdb.sql.catalog.policies import DELETE, INSERT
 from dsdb.sql.errors import SqlError
+from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.writer import IndexEntries, TableWriter
 
 MERGE = "merge"
@@ -95,6 +96,8 @@ class Write(msgspec.Struct, frozen=True, kw_only=True):
     is_returning: bool
     is_statement: bool
     """Whether it is the statement itself, and not a part of its WITH."""
+    returns_versions: bool = False
+    """Whether the rows of `Modify` end with `versions`."""
     may_repeat_rows: bool = False
     """Whether a join may give a row of the table several times."""
     conflict: Conflict | None = None
@@ -109,6 +112,14 @@ class Write(msgspec.Struct, frozen=True, kw_only=True):
     def deletes(self) -> bool:
         """Whether an action deletes rows."""
         return any(action.command == DELETE for action in self.actions)
+
+    def versions(self, command: str, old: Row, written: Row) -> Row:
+        """Return the old row, the new row and the action (`row_versions`), if RETURNING uses these."""
+        if not self.returns_versions:
+            return ()
+        width = len(self.names)
+        absent = (None,) * width
+        return (*(absent if command == INSERT else old[:width]), *(absent if command == DELETE else written[:width]), command.upper())
 
 
 def write_of(node: Modify) -> Write:

@@ -47,4 +47,4 @@ def plain_write(query: WholeQuery) -> tuple[Write, list[exp.Expr], list[exp.Expr
     else:
         is_alone = len(query.sources) == 1 and len(source.columns) <= len(write.names)
         is_plain = is_alone and isinstance(source, Select) and not source.where and isinstance(source.first, TableInput)
-    return (write, list(node.values), tree.values) if is_plain else None
+    return (write, list(node.values), tree.values) if is_plain and not write.returns_versions else None

@@ -85,7 +85,7 @@ class _Mutation:
         self._conflict = None if write.conflict is None else OnConflict(mutate, compiled, self._actions[0].steps)
         parts: list[Steps | OnConflict] = [action.steps for action in self._actions]
         parts += [] if self._conflict is None else [self._conflict]
-        self._has_columns = bool(given) and all(part.has_columns for part in parts)
+        self._has_columns = bool(given) and not write.returns_versions and all(part.has_columns for part in parts)
         self._is_row_by_row = any(part.is_row_by_row for part in parts)
         self._is_at_once = any(action.command == UPDATE for action in write.actions) and write.writer.moves_keys(self._positions)
         self._only_inserts = write.command == INSERT and write.conflict is None
@@ -188,7 +188,10 @@ class _Mutation:
         if is_noted and not made:
             writes_of(writing.run).touched.discard(write.target.rows.key(rows[0]))
         if write.is_returning:
-            writing.returned.take(made if write.command == INSERT else [new[:width] + row[width:] for new, row in zip(made, rows)])
+            found = made if write.command == INSERT else [new[:width] + row[width:] for new, row in zip(made, rows)]
+            if write.returns_versions:
+                found = [new + write.versions(action.command, row, new) for new, row in zip(found, rows)]
+            writing.returned.take(found)
 
     def _untouched(self, rows: Sequence[Row], touched: set[bytes]) -> list[Row]:
         """Return the rows that the statement has not changed yet, and note them.  Raises CardinalityViolationError."""

@@ -17,6 +17,7 @@ import trio
 
 from dsdb.sql.bind.rewriting import is_volatile, nodes_in, with_columns
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
+from dsdb.sql.catalog.policies import INSERT, UPDATE
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.context.services import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.execute.operators.matching_rows import lock_ahead
@@ -100,7 +101,7 @@ class OnConflict:
                 owners.update(dict.fromkeys(own_keys, owner))
                 touched.add(owner)
                 new.append(row)
-                written.append(row)
+                written.append(row + self.compiled.write.versions(INSERT, (), row))
                 continue
             if self.update is None:
                 continue
@@ -123,7 +124,7 @@ class OnConflict:
                 owner = self._target.rows.key(changed)
                 owners.update({index.rows.key(entry): owner for index, entry in self._entries(changed)})
             touched.add(owner)
-            written.append(changed)
+            written.append(changed + self.compiled.write.versions(UPDATE, old, changed))
         if new:
             await self.insert.all_rows((), new, writing)
         # The reads of the absent keys are recorded.  If another transaction inserts one, the statement is retried and updates the row.

@@ -2,9 +2,9 @@
 
 from sqlglot import exp
 
-from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.dialect.cursor import NO_NAME
-from dsdb.sql.parse.dialect.nodes import CurrentOf, OverridingInsert
+from dsdb.sql.parse.dialect.nodes import CurrentOf, OverridingInsert, VersionedReturning
 from dsdb.sql.parse.dialect.queries import QueryGrammar
 from dsdb.sql.parse.dialect.sources import with_joins
 
@@ -18,7 +18,7 @@ class Parser(QueryGrammar):
         if verb := self.take_one("INSERT", "UPDATE", "DELETE", "MERGE"):
             node = {"INSERT": self._insert, "UPDATE": self._update, "DELETE": self._delete, "MERGE": self._merge}[verb]()
             if self.take("RETURNING"):
-                node.set("returning", exp.Returning(expressions=self.listed(self._output)))
+                node.set("returning", self._returning())
                 if self.is_stored and verb == "UPDATE" and not node.args.get("where"):
                     self._with_filter(node)
             self._take_as_of()
@@ -27,6 +27,22 @@ class Parser(QueryGrammar):
         else:
             node = self.query(self._simple_query())
         return node if with_ is None else self._under(with_, node)
+
+    def _returning(self) -> exp.Returning:
+        if not self.take("WITH"):
+            return exp.Returning(expressions=self.listed(self._output))
+        node = VersionedReturning()
+
+        def take_alias() -> None:
+            position, word = self.position(), self.expect_one("OLD", "NEW")
+            if node.args.get(word.lower()):
+                raise SqlSyntaxError(f"{word} cannot be specified multiple times", position=position)
+            self.expect("AS")
+            node.set(word.lower(), self.identifier())
+
+        self.wrapped_list(take_alias)
+        node.set("expressions", self.listed(self._output))
+        return node
 
     # ---- INSERT ----
 

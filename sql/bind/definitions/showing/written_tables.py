@@ -13,6 +13,7 @@ from dsdb.sql.bind.definitions.stored_texts import identifier
 from dsdb.sql.bind.facts import REFERENCE
 from dsdb.sql.bind.stored.references import reference_of
 from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.parse.dialect.nodes import ROW_VERSIONS
 from dsdb.sql.parse.trees import copy_of, find_all
 from dsdb.sql.parse.writes import target_of, writes_in
 
@@ -51,8 +52,10 @@ def _column_names(write: exp.Expr, alias: str) -> Iterator[exp.Identifier]:
         yield from [first for item in listed if (first := item.find(exp.Identifier, bfs=False)) is not None]
         for key in filter(None, [*(part.args.get("conflict_keys") or ()), part.args.get("index_predicate")]):
             yield from [column.this for column in find_all(key, exp.Column)]
+    returning, others = write.args.get("returning"), {each.alias_or_name for each in find_all(write, exp.Table, exp.Subquery)}
+    versions = {returning.text(word) or word for word in ROW_VERSIONS} - others if returning else set()
     for column in find_all(write, exp.Column):
-        if column.table in (alias, "excluded") and not column.is_star and _owner(column) is write and not _is_assigned(column):
+        if column.table in (alias, "excluded", *versions) and not column.is_star and _owner(column) is write and not _is_assigned(column):
             yield column.this
 
 
