@@ -34,6 +34,8 @@ def format_of(options: str, *, is_from: bool) -> CopyFormat:
         raise _for_client(error) from None
     if form.is_binary:
         raise NotSupportedError("COPY does not know PostgreSQL's format binary here", sqlstate="0A000", hint="Use csv.")
+    if str(form.values):
+        raise NotSupportedError("ON_ERROR and DEFAULT need PostgreSQL's protocol", sqlstate="0A000", hint="Use REJECT 'file'.")
     return form
 
 

@@ -23,7 +23,8 @@ import pyarrow.csv
 
 from dsdb.protocol.postgres.errors import BadCopyFormatError, UntranslatableError
 from dsdb.sql.errors import CharacterError, InvalidColumnReferenceError
-from dsdb.sql.parse.transfer.copy_command import CopyFormat
+from dsdb.sql.parse.transfer.copy_command import ALL_COLUMNS, CopyFormat
+from dsdb.sql.parse.transfer.loads import DEFAULT_MARK
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.array_format import repeated
 from dsdb.sql.types.encodings import decode_value
@@ -73,7 +74,7 @@ class _CsvGrammar:
         """Tell whether Arrow reads the rows alike."""
         form = self._form
         has_escapes = form.escape != form.quote and (form.escape.encode() in data or form.quote.encode() * 2 in data)
-        if form.force_null or form.not_null or has_escapes or data.startswith(codecs.BOM_UTF8):
+        if form.force_null or form.not_null or form.default is not None or has_escapes or data.startswith(codecs.BOM_UTF8):
             return False
         if form.quote.encode() not in data:
             return _has_plain_lines(data)
@@ -90,6 +91,7 @@ class _CsvGrammar:
             is_quoted = form.quote in field
             value = self._quoted.sub(lambda part: self._pair.sub(r"\1", part[1]), field) if is_quoted else field
             if_quoted, if_unquoted = (False, True) if is_header or at >= len(self._nulls) else self._nulls[at]
+            value = DEFAULT_MARK if field == form.default and not is_header else value
             found.append(None if value == form.null and (if_quoted if is_quoted else if_unquoted) else value)
         return found
 
@@ -113,7 +115,7 @@ class _TextGrammar:
 
     def is_plain(self, data: bytes) -> bool:
         """Tell whether Arrow finds the same fields: no delimiter or end of a line is escaped, and no line is empty."""
-        if not _has_plain_lines(data) or data.startswith(codecs.BOM_UTF8):
+        if self._form.default is not None or not _has_plain_lines(data) or data.startswith(codecs.BOM_UTF8):
             return False
         return b"\\" not in data or self._escaped_end.search(data.replace(b"\\\\", b"")) is None
 
@@ -131,6 +133,8 @@ class _TextGrammar:
     def fields(self, line: str, *, is_header: bool = False) -> list[str | None]:
         """Return the values of a line.  Raises CharacterError."""
         found = self._field.findall(line) if "\\" in line else line.split(self._form.delimiter)
+        if self._form.default is not None and not is_header:
+            found = [DEFAULT_MARK if field == self._form.default else field for field in found]
         return [
             None if field == self._form.null else decode_value(_ESCAPE.sub(_unescape, field.encode())) if "\\" in field else field
             for field in found
@@ -164,6 +168,8 @@ def _unescape(match: re.Match[bytes]) -> bytes:
 
 def _named(option: str, names: Sequence[str], columns: Sequence[str]) -> list[bool]:
     """Tell for each column whether an option names it.  Raises InvalidColumnReferenceError."""
+    if names == ALL_COLUMNS:
+        return [True] * len(columns)
     for name in names:
         if name not in columns:
             raise InvalidColumnReferenceError(f'{option} column "{name}" not referenced by COPY')

@@ -30,6 +30,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.execute.connection.client_inputs import InputStream
 from dsdb.sql.execute.connection.result import Result
 from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.plans.copy_options import LenientConverter
 from dsdb.sql.execute.plans.import_parts import PartJob, begin_part, end_part, run_job
 from dsdb.sql.execute.plans.loads import Batches, Load, Loading
 from dsdb.sql.execute.plans.write_plan import WritePlan
@@ -60,6 +61,7 @@ class _CopyFrom(ABC):
         self._bind(target, positions, binder)
         columns = [self._table.columns[position] for position in positions]
         self._converter = BatchConverter([type_ for _, type_ in stream.columns], columns, is_exact=True)
+        self._lenient = statement.values and LenientConverter(statement.values, self._converter, target, positions, binder)
 
     @abstractmethod
     def _bind(self, target: Target, positions: Sequence[int], binder: StatementBinder) -> None:
@@ -78,20 +80,23 @@ class _CopyFrom(ABC):
         async def copy() -> Result:
             await execution.check_and_release_catalog()
             with execution.services.cluster.counters.showing(Progress(Command.COPY_FROM, self._database, self._table.table_id)) as progress:
-                count = await self._write(self._received(stream, job, progress), execution)
+                count = await self._write(self._received(stream, job, progress, execution), execution)
             await job.begin_commit()
             return Result(f"COPY {count}", row_count=count)
 
         return await run_job(execution, job, copy)
 
-    async def _received(self, stream: InputStream, job: ImportJob, progress: Progress) -> Batches:
-        row = self._statement.after + 1
+    async def _received(self, stream: InputStream, job: ImportJob, progress: Progress, execution: Execution) -> Batches:
+        row, skipped, lenient = self._statement.after + 1, 0, self._lenient
         async with aclosing(stream.batches()) as batches:  # type: ignore[type-var]
             async for batch in batches:
-                yield await self._converter.convert(batch, row)
-                row += batch.num_rows
-                progress.rows += batch.num_rows
-                job.note(batch.num_rows)
+                kept = await (lenient.convert(batch, row, skipped, execution) if lenient else self._converter.convert(batch, row))
+                yield kept
+                row, skipped = row + batch.num_rows, skipped + batch.num_rows - kept.num_rows
+                progress.rows += kept.num_rows
+                job.note(kept.num_rows)
+        if lenient:
+            lenient.finish(skipped, execution)
 
 
 class CopyPlan(_CopyFrom):

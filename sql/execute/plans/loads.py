@@ -29,7 +29,7 @@ from dsdb.sql.execute.writes.step_forms import Phase, Steps
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.resources.slices import pause, slices
-from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
+from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, rows_of_batch
 from dsdb.sql.rows.staged_import import NUMBER, staged_table
 from dsdb.sql.table.writer import TableWriter
 from dsdb.sql.types.sql_type import stored_type
@@ -106,6 +106,13 @@ class Loading:
                 numbers = pa.array(range(writing.source_rows + 1, writing.source_rows + 1 + rows.num_rows), pa.int64())
                 await changes.write(None, rows.append_column(NUMBER, numbers))
         return changes.count
+
+    async def defaults(self, position: int, count: int) -> pa.Array:
+        """Return defaults of the only column that the load lacks."""
+        schema = arrow_schema([each for at, each in enumerate(self._columns) if at != position])
+        rows = pa.RecordBatch.from_arrays([pa.nulls(count, each.type) for each in schema], schema=schema)
+        rows = rows if len(schema) else pa.record_batch({"": pa.nulls(count)}).select([])
+        return (await self._propose.columns(None, rows, self._writing)).column(position)
 
     async def _proposed(self, batches: Batches) -> Batches:
         async with aclosing(batches):

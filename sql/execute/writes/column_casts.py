@@ -6,6 +6,7 @@ Invariants:
 """
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Any
 
 import pyarrow as pa
@@ -92,6 +93,24 @@ class ColumnConverter:
             found = parse_column(array, self._column.type, self._zone, self._convert)
         return self._one_by_one(array, first_row) if found is None else found
 
+    def convert_valid(self, array: pa.Array) -> tuple[pa.Array, list[int]]:
+        """Do the same, but with NULL for each value that cannot be converted.  Also return the places of these."""
+        with suppress(SqlError):
+            return self.convert(array, 0), []
+        converted, wrong = list[Datum](), list[int]()
+        for value in row_arrow.array_to_datums(layout_column(0, self._given), array):
+            try:
+                converted.append(None if value is None else self._convert(value))
+            except SqlError as error:
+                if not error.sqlstate.startswith(("22", "42601")):
+                    raise
+                wrong.append(len(converted))
+                converted.append(None)
+        try:
+            return row_arrow.datums_to_arrow(self._layout, converted), wrong
+        except ValueRangeError as error:
+            raise InvalidDataError(f'column "{self._column.name}": {error}') from None
+
     def _one_by_one(self, array: pa.Array, first_row: int) -> pa.Array:
         datums = row_arrow.array_to_datums(layout_column(0, self._given), array)
         converted: list[Datum] = []
@@ -138,13 +157,13 @@ class BatchConverter:
     """Converts batches with values of some types to the types of some columns.  Raises DatatypeMismatchError."""
 
     def __init__(self, given: Sequence[SqlType], columns: Sequence[ColumnDescriptor], *, is_exact: bool = False) -> None:
-        self._converters = [ColumnConverter(type_, column, is_exact=is_exact) for type_, column in zip(given, columns)]
+        self.columns = [ColumnConverter(type_, column, is_exact=is_exact) for type_, column in zip(given, columns)]
         self.schema = arrow_schema([ResultColumn(column.name, column.type) for column in columns])
 
     async def convert(self, batch: pa.RecordBatch, first_row: int) -> pa.RecordBatch:
         """Return a batch of `schema`.  Raises SqlErrors that name the row."""
         arrays = []
-        for converter, array in zip(self._converters, batch.columns):
+        for converter, array in zip(self.columns, batch.columns):
             arrays.append(converter.convert(array, first_row))
             await trio.lowlevel.checkpoint()
         return pa.RecordBatch.from_arrays(arrays, schema=self.schema) if arrays else batch.select([])

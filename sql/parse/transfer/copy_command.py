@@ -16,12 +16,17 @@ from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, Sql
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.dialect.tokenizer import tokenize
 from dsdb.sql.parse.phrases import SWITCHES, is_string, repeated_option, take_columns, take_text
+from dsdb.sql.parse.transfer.loads import VERBOSITIES, ValueOptions
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.text.scanner import statement_spans
 from dsdb.sql.types.encodings import python_encoding
 
 _COPY = re.compile(r"copy(?![\w$])", re.IGNORECASE)
 _TEXTS = frozenset({"DELIMITER", "NULL", "QUOTE", "ESCAPE", "ENCODING"})
+_NEWER_TEXTS = frozenset({"DEFAULT", "ON_ERROR", "LOG_VERBOSITY"})
+"""Only the form in parentheses has these."""
+ALL_COLUMNS = ("",)
+"""Stands for `*` in a list of columns."""
 _LISTS = frozenset({"FORCE_QUOTE", "FORCE_NULL", "FORCE_NOT_NULL"})
 _Value: TypeAlias = str | bool | tuple[str, ...]
 _Options: TypeAlias = dict[str, _Value]
@@ -32,7 +37,7 @@ class CopyFormat(msgspec.Struct, frozen=True, kw_only=True):
     """How rows are written: as text, as csv, or in binary.
 
     null: the spelling of NULL; encoding: Python's name of it; matches_header: the header must name the columns.  Only in csv: quote,
-    escape, and the columns of FORCE_QUOTE (quotes_all: `*`), FORCE_NULL and FORCE_NOT_NULL.
+    escape, and the columns of FORCE_QUOTE (quotes_all: `*`), FORCE_NULL and FORCE_NOT_NULL.  default: the spelling of a column's default.
     """
 
     is_binary: bool = False
@@ -50,6 +55,8 @@ class CopyFormat(msgspec.Struct, frozen=True, kw_only=True):
     quotes_all: bool = False
     force_null: tuple[str, ...] = ()
     not_null: tuple[str, ...] = ()
+    default: str | None = None
+    values: ValueOptions = ValueOptions()
 
 
 class CopyCommand(msgspec.Struct, frozen=True, kw_only=True):
@@ -70,7 +77,7 @@ class CopyCommand(msgspec.Struct, frozen=True, kw_only=True):
     def statement(self) -> str:
         """Return the text of the COPY … FROM STDIN that a node runs."""
         columns = f" ({', '.join(map(quoted_name, self.columns))})" if self.columns else ""
-        return f"COPY {self.table}{columns} FROM STDIN"
+        return f"COPY {self.table}{columns} FROM STDIN{self.format.values}"
 
 
 def split_copies(text: str) -> list[CopyCommand | str] | None:
@@ -137,8 +144,12 @@ def _parse_format(parser: Parser, *, is_from: bool) -> CopyFormat:
 def _listed_options(parser: Parser) -> Iterator[tuple[str, _Value]]:
     while True:
         name = parser.word().upper()
-        if name == "FORMAT" or name in _TEXTS:
+        if name == "FORMAT" or name in _TEXTS or name in _NEWER_TEXTS:
             yield name, take_text(parser, ())
+        elif name == "REJECT_LIMIT":
+            yield name, parser.take_one("-") + str(parser.integer())
+        elif name in ("FORCE_NULL", "FORCE_NOT_NULL") and parser.take("*"):
+            yield name, ALL_COLUMNS
         elif name in ("HEADER", "FREEZE"):
             yield name, _switch(parser, name)
         elif name == "FORCE_QUOTE" and parser.take("*"):
@@ -187,8 +198,10 @@ def _format(options: _Options, *, is_from: bool) -> CopyFormat:
     encoding = python_encoding(str(options.get("ENCODING", "utf8")))
     if encoding is None:
         raise InvalidParameterError('argument to option "encoding" must be a valid encoding name')
+    values = _value_options(options, is_from=is_from)
     if name == "binary":
-        if others := sorted(option for option in options.keys() - {"FORMAT", "ENCODING"} if options[option] is not False):
+        harmless = {"FORMAT", "ENCODING", "LOG_VERBOSITY", *(() if values.skips_rows else ("ON_ERROR",))}
+        if others := sorted(option for option in options.keys() - harmless if options[option] is not False):
             raise SqlSyntaxError(f"cannot specify {others[0]} in BINARY mode")
         if encoding != "utf-8":
             raise FeatureNotSupportedError("the texts of a binary COPY are UTF-8")
@@ -210,9 +223,29 @@ def _format(options: _Options, *, is_from: bool) -> CopyFormat:
         quotes_all=options.get("FORCE_QUOTE") is True,
         force_null=lists.get("FORCE_NULL", ()),
         not_null=lists.get("FORCE_NOT_NULL", ()),
+        default=str(options["DEFAULT"]) if values.has_defaults else None,
+        values=values,
     )
     _check_signs(found)
     return found
+
+
+def _value_options(options: _Options, *, is_from: bool) -> ValueOptions:
+    action, verbosity = str(options.get("ON_ERROR", "stop")).lower(), str(options.get("LOG_VERBOSITY", "default")).lower()
+    most = int(str(options.get("REJECT_LIMIT", 0)))
+    if not is_from and "ON_ERROR" in options:
+        raise InvalidParameterError("COPY ON_ERROR cannot be used with COPY TO")
+    if not is_from and "DEFAULT" in options:
+        raise FeatureNotSupportedError("COPY DEFAULT cannot be used with COPY TO")
+    if action not in ("stop", "ignore"):
+        raise InvalidParameterError(f'COPY ON_ERROR "{action}" not recognized', hint="Use stop or ignore.")
+    if verbosity.upper() not in VERBOSITIES:
+        raise InvalidParameterError(f'COPY LOG_VERBOSITY "{verbosity}" not recognized', hint="Use default, verbose or silent.")
+    if "REJECT_LIMIT" in options and most <= 0:
+        raise InvalidParameterError(f"REJECT_LIMIT ({most}) must be greater than zero")
+    if most and action != "ignore":
+        raise InvalidParameterError("COPY REJECT_LIMIT requires ON_ERROR to be set to IGNORE")
+    return ValueOptions(skips_rows=action == "ignore", rejects_max=most, verbosity=verbosity, has_defaults="DEFAULT" in options)
 
 
 def _check_use(options: _Options, *, is_csv: bool, is_from: bool) -> None:
@@ -240,3 +273,9 @@ def _check_signs(form: CopyFormat) -> None:
         raise InvalidParameterError("COPY delimiter and quote must be different")
     if form.delimiter in form.null or (form.is_csv and form.quote in form.null):
         raise FeatureNotSupportedError("COPY delimiter and quote must not appear in the NULL specification")
+    if form.default is None:
+        return
+    if "\r" in form.default or "\n" in form.default:
+        raise InvalidParameterError("COPY default representation cannot use newline or carriage return")
+    if form.default == form.null or form.delimiter in form.default or (form.is_csv and form.quote in form.default):
+        raise FeatureNotSupportedError("the DEFAULT specification must differ from that of NULL, and have neither delimiter nor quote")

@@ -1,6 +1,7 @@
 """Parses COPY and IMPORT as a node runs them.  The client sends the rows, as Arrow: nodes read no files (`dsdb.driver.copying`).
 
     COPY t [(columns)] FROM STDIN [(UPSERT)]
+    COPY t [(columns)] FROM STDIN VALUES [SKIP at most VERBOSITY] [DEFAULT]       PostgreSQL's ON_ERROR and DEFAULT, for texts
 
 An import is a load that a client can resume: it sends the rows in parts, and they become visible together at the end.
 
@@ -25,6 +26,28 @@ _CLIENT_HINT = "Use dsdb sql, dsdb import, dsdb export or cursor.copy, which rea
 """Hint of the errors for statements that name files."""
 
 
+VERBOSITIES = ("DEFAULT", "VERBOSE", "SILENT")
+DEFAULT_MARK = "\0"
+"""The text that stands for a column's default.  No value has this character."""
+
+
+class ValueOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """PostgreSQL's options for single values.
+
+    skips_rows: ON_ERROR ignore; rejects_max: REJECT_LIMIT, 0 for none; verbosity: LOG_VERBOSITY; has_defaults: DEFAULT_MARK may come.
+    """
+
+    skips_rows: bool = False
+    rejects_max: int = 0
+    verbosity: str = "default"
+    has_defaults: bool = False
+
+    def __str__(self) -> str:
+        """Return the clause that a node reads, with a blank before it; nothing if no option is set."""
+        words = f" SKIP {self.rejects_max} {self.verbosity}" * self.skips_rows + " DEFAULT" * self.has_defaults
+        return words and f" VALUES{words}"
+
+
 class CopyStatement(msgspec.Struct, frozen=True, kw_only=True):
     """COPY t FROM STDIN.
 
@@ -37,6 +60,7 @@ class CopyStatement(msgspec.Struct, frozen=True, kw_only=True):
     part_of: int | None = None
     after: int = 0
     is_upsert: bool = False
+    values: ValueOptions | None = None
 
 
 class ImportVerb(Enum):
@@ -66,6 +90,11 @@ def parse_copy(parser: Parser) -> CopyStatement:
     parser.expect("FROM")
     if not parser.take("STDIN"):
         raise FeatureNotSupportedError("a node cannot read files for COPY", hint=_CLIENT_HINT)
+    if parser.take("VALUES"):
+        skips_rows = parser.take("SKIP")
+        most, verbosity = (parser.integer(), parser.expect_one(*VERBOSITIES).lower()) if skips_rows else (0, "default")
+        values = ValueOptions(skips_rows=skips_rows, rejects_max=most, verbosity=verbosity, has_defaults=parser.take("DEFAULT"))
+        return CopyStatement(table=table, columns=columns, values=values)
     parser.take("WITH")
     if parser.take("(", "FORMAT") and (parser.word() != "arrow" or not parser.take(")")):
         raise FeatureNotSupportedError("a node accepts the rows of COPY ... FROM STDIN only as Arrow", hint=_CLIENT_HINT)

@@ -1,0 +1,50 @@
+"""The features of PostgreSQL 16 to 18 with parameters, in COPY, and in dumps and backups."""
+
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from dsdb.driver.connection import Connection
+from tests.clients.test_types import clients, copies, port
+from tests.node.copy_option_cases import CASES, outcome
+
+__all__ = ["clients", "port"]
+pytestmark = pytest.mark.long
+
+SCHEMA = """
+    CREATE TYPE mood AS ENUM ('calm');
+    CREATE TABLE t (
+        id uuid PRIMARY KEY DEFAULT uuidv7(), author text DEFAULT system_user, s text CHECK (s IS JSON OBJECT WITH UNIQUE KEYS),
+        n int GENERATED ALWAYS AS (JSON_VALUE(s, '$.n' RETURNING int DEFAULT -1 ON EMPTY)) STORED
+    );
+    CREATE INDEX ON t (JSON_QUERY(s, '$.l' WITH CONDITIONAL WRAPPER)) WHERE JSON_EXISTS(s, '$.l');
+    CREATE VIEW v AS SELECT JSON_OBJECTAGG(j.x : JSON_ARRAY(t.n, j.m) RETURNING jsonb)::text AS o FROM t,
+        JSON_TABLE(s, '$' PASSING 2 AS k COLUMNS (m mood DEFAULT 'calm' ON EMPTY, NESTED '$.l[*]' COLUMNS (x int PATH '$ * $k'))) j;
+    INSERT INTO t (s) VALUES ('{"n": 5, "l": [1, 2]}')
+"""
+
+
+def test_the_options_of_copy(clients: tuple[Connection, psycopg.Connection]) -> None:
+    assert [outcome(clients[1], statement, data) for statement, data, _ in CASES] == [wanted for _, _, wanted in CASES]
+
+
+def test_parameters_literals_and_copies(clients: tuple[Connection, psycopg.Connection], tmp_path: Path) -> None:
+    own, other = clients
+    own.execute(SCHEMA)
+    query = "SELECT JSON_VALUE(?, ? PASSING ? AS x RETURNING int DEFAULT ? ON EMPTY), JSON_OBJECT(?: ?), ? IS JSON, pg_input_is_valid(?, ?)"
+    for path, found in (("$.a + $x", 3), ("$.b", 9)):
+        values, wanted = ('{"a": 1}', path, 2, 9, "k", 4, "[", "1", "date"), [(found, {"k": 4}, False, False)]
+        assert own.execute(query, values).fetchall() == other.execute(query.replace("?", "%s"), values).fetchall() == wanted
+    # Texts that differ only in their literals share a plan, unless these are paths or names of types.
+    for number, (key, type_) in enumerate([("a", "int"), ("b", "int"), ("a", "date"), ("b", "int"), ("a", "int")]):
+        document = f"""'{{"a": 1, "b": {number}}}'"""
+        text = (
+            f"SELECT x, JSON_VALUE({document}, '$.{key}' RETURNING int), JSON_VALUE('1', '$.c' DEFAULT 'd{number}' ON EMPTY), "
+            f"pg_input_is_valid('{number}', '{type_}') FROM JSON_TABLE({document}, '$' COLUMNS (x int PATH '$.{key}'))"
+        )
+        assert other.execute(text).fetchall() == [(*[number if key == "b" else 1] * 2, f"d{number}", type_ == "int")]
+    for copied in copies(own, tmp_path):
+        assert copied.execute("SELECT o FROM v").fetchall() == [('{"2": [5, "calm"], "4": [5, "calm"]}',)]
+        changed = copied.execute("UPDATE t SET s = ? RETURNING old.n, new.n, uuid_extract_version(id), author", ("{}",))
+        assert changed.fetchall() == [(5, -1, 7, None)]

@@ -1,0 +1,60 @@
+"""Cases of COPY with ON_ERROR, REJECT_LIMIT, LOG_VERBOSITY and DEFAULT.  `tests.differential.newer_postgres` gives them to PostgreSQL."""
+
+import psycopg
+
+SCHEMA = """
+    CREATE DOMAIN positive AS int CHECK (VALUE > 0);
+    CREATE TABLE loaded (id serial, n positive DEFAULT 7, s varchar(3) DEFAULT 'd' CHECK (s <> 'no'), day date)
+"""
+_INTO, _MIXED = "COPY loaded (n, s, day) FROM STDIN", "1,a,2026-01-01\nx,b,\n3,long,\n-4,d,\n5,e,2026-13-01\n6,f,\n"
+_KEPT = "(f,1,a,2026-01-01) (f,6,f,)"
+CASES = (
+    (f"{_INTO} (FORMAT csv, ON_ERROR ignore)", _MIXED, f"2 rows, 1 notices: {_KEPT}"),
+    (f"{_INTO} (FORMAT csv, ON_ERROR 'IGNORE', LOG_VERBOSITY verbose)", _MIXED, f"2 rows, 5 notices: {_KEPT}"),
+    (f"{_INTO} (FORMAT csv, ON_ERROR ignore, LOG_VERBOSITY silent, REJECT_LIMIT 4)", _MIXED, f"2 rows, 0 notices: {_KEPT}"),
+    (f"{_INTO} (FORMAT csv, ON_ERROR ignore, REJECT_LIMIT 3)", _MIXED, "22P02"),
+    (f"{_INTO} (FORMAT csv, ON_ERROR stop, LOG_VERBOSITY default)", _MIXED, "22P02"),
+    (f"{_INTO} (FORMAT csv, ON_ERROR ignore)", "x,a,\n", "0 rows, 1 notices: None"),
+    (f"{_INTO} (FORMAT csv, ON_ERROR ignore)", "1,no,\n", "23514"),
+    (f"{_INTO} (FORMAT csv, ON_ERROR ignore)", "1,a\n", "22P04"),
+    ("COPY loaded (n) FROM STDIN (ON_ERROR ignore, LOG_VERBOSITY silent)", "x\n" * 3_000 + "5\n", "1 rows, 0 notices: (f,5,d,)"),
+    (
+        "COPY loaded FROM STDIN (DEFAULT '\\D')",
+        "\\D\t\\D\t\\\\D\t\\N\n9\t2\t\\D\t\\N\n\\D\t\\N\t\\N\t\\N\n",
+        '3 rows, 0 notices: (f,7,"\\\\D",) (f,,,) (t,2,d,)',
+    ),
+    (f"{_INTO} (FORMAT csv, DEFAULT '?', ON_ERROR ignore)", '?,"?",\nx,?,\n2,?,\n', "2 rows, 1 notices: (f,7,?,) (f,2,d,)"),
+    ("COPY loaded (s) FROM STDIN (FORMAT csv, FORCE_NOT_NULL *)", "\n", '1 rows, 0 notices: (f,7,"",)'),
+    (f"{_INTO} (FORMAT csv, DEFAULT '?')", "1,a,?\n", "22P04"),
+    (f"{_INTO} (ON_ERROR skip)", "", "22023"),
+    (f"{_INTO} (LOG_VERBOSITY loud)", "", "22023"),
+    (f"{_INTO} (REJECT_LIMIT 1)", "", "22023"),
+    (f"{_INTO} (ON_ERROR ignore, REJECT_LIMIT 0)", "", "22023"),
+    (f"{_INTO} (ON_ERROR ignore, ON_ERROR stop)", "", "42601"),
+    (f"{_INTO} (FORMAT binary, ON_ERROR ignore)", "", "42601"),
+    (f"{_INTO} (FORMAT binary, DEFAULT 'x')", "", "42601"),
+    (f"{_INTO} (DEFAULT '\\N')", "", "0A000"),
+    (f"{_INTO} (FORMAT csv, DEFAULT 'a,b')", "", "0A000"),
+    ("COPY loaded TO STDOUT (ON_ERROR stop)", "", "22023"),
+    ("COPY loaded TO STDOUT (DEFAULT 'x')", "", "0A000"),
+)
+"""A statement, its data, and its `outcome`."""
+
+
+def outcome(connection: psycopg.Connection, statement: str, data: str) -> str:
+    """Run a COPY into an empty table.  Return its SQLSTATE, or the numbers of its rows and notices with the rows."""
+    if connection.execute("SELECT to_regclass('loaded')").fetchone() == (None,):
+        connection.execute(SCHEMA)
+    connection.execute("DELETE FROM loaded; SELECT setval('loaded_id_seq', 1, false)")
+    notices: list[object] = []
+    connection.add_notice_handler(notices.append)
+    try:
+        with (cursor := connection.cursor()).copy(statement.encode()) as copy:
+            copy.write(data)
+    except psycopg.Error as error:
+        return str(error.sqlstate)
+    finally:
+        connection.remove_notice_handler(notices.append)
+    # The rows that PostgreSQL skips use up ids.
+    [(rows,)] = connection.execute("SELECT string_agg(ROW(id = 9, n, s, day)::text, ' ' ORDER BY id) FROM loaded").fetchall()
+    return f"{cursor.rowcount} rows, {len(notices)} notices: {rows}"
