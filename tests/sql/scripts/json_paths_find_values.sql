@@ -58,7 +58,7 @@ SELECT jsonb_path_query('{"a":1}', '$.a.');
 
 SELECT jsonb_path_query('{"a":1}', '$.a.datetime()');
 ---
-0A000 the jsonpath method .datetime() is not supported
+22031 jsonpath item method .datetime() can only be applied to a string
 
 SELECT '{"a":1}'::jsonb @? 'strict $.b', '{"a":1}'::jsonb @@ '$.a';
 ---
