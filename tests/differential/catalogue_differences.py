@@ -16,6 +16,8 @@ TABLES = {
     "pg_stat_ssl": "of other processes",
     "pg_available_extension_versions": "lists dsdb's extensions",
     "pg_stat_gssapi": "of other processes",
+    "pg_stat_bgwriter": _OTHER_WORK,
+    "pg_stat_wal": _OTHER_WORK,
     "pg_stat_slru": "empty: dsdb has no such caches",
 }
 """Tables that are not compared."""
@@ -39,7 +41,7 @@ COLUMNS = {
     r"pg_settings\.\w+": "describes dsdb's settings",
     r"pg_rewrite\.ev_(action|qual)": "PostgreSQL's internal form of a query",
     r"pg_stat(io|_xact)?_(all|user)_(tables|indexes|sequences)\.(?!.*(name|relid)$)\w+": _OTHER_WORK,
-    r"pg_stat_(database|archiver|bgwriter|wal|recovery_prefetch)\.(?!dat|numbackends)\w+": _OTHER_WORK,
+    r"pg_stat_(database|archiver|recovery_prefetch)\.(?!dat|numbackends)\w+": _OTHER_WORK,
     r"pg_cursors\.creation_time": _NOT_COUNTED,
     r"pg_prepared_statements\.(prepare_time|from_sql|generic_plans|custom_plans)": _NOT_COUNTED,
     r"pg_stat_activity\.backend_xmin": _NOT_COUNTED,
@@ -51,6 +53,7 @@ COLUMNS = {
 """Patterns of `table.column`."""
 
 ROWS = {
+    ("pg_proc", r"^pg_stat_reset"): "the function itself checks that its caller is a superuser",
     ("*", "pg_toast"): _STORAGE,
     ("pg_attribute", r" -\d$"): "system columns such as ctid are computed, and not listed",
     ("pg_attribute", r"^(pg_catalog|information_schema)\."): "columns of the catalogue have the nearest type that dsdb has",

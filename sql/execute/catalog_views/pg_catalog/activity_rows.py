@@ -180,7 +180,7 @@ async def statement_rows(shown: Shown, _: Wanted) -> list[Fields]:
         groups.setdefault((info.user, info.database, info.statement), []).append(info)
     viewer, rows = Viewer(shown.execution), list[Fields]()
     for (user, database, form), group in groups.items():
-        role, found, is_own = shown.named_role(user), shown.catalog.database(database), viewer.is_own(user)
+        role, found, is_own = shown.catalog.role(user), shown.catalog.database(database), viewer.is_own(user)
         calls, total_ms = sum(info.runs for info in group), sum(info.total_ms for info in group)
         rows.append(
             {

@@ -99,7 +99,7 @@ def _role(shown: Shown, found: int | str) -> RoleDescriptor:
         return RoleDescriptor(role_id=PUBLIC_ID, name="public")
     if isinstance(found, int):
         return shown.role(found) or RoleDescriptor(role_id=PUBLIC_ID, name="public")
-    role = shown.named_role(found) or (shown.role(USER_OID) if found == shown.user else None)
+    role = shown.catalog.role(found) or (shown.role(USER_OID) if found == shown.user else None)
     if role is None:
         raise UndefinedObjectError(f'role "{found}" does not exist')
     return role

@@ -88,7 +88,7 @@ def _schema_name(shown: Shown, oid: int) -> str | None:
 
 def _role_id(shown: Shown, text: str) -> int:
     name = name_parts(text)[-1]
-    role = shown.named_role(name)
+    role = shown.catalog.role(name)
     if role is None and name != shown.user:
         raise UndefinedObjectError(f'role "{text}" does not exist')
     return USER_OID if role is None else role_oid(role.role_id)

@@ -25,7 +25,6 @@ from dsdb.sql.catalog.descriptors import (
     TableDescriptor,
 )
 from dsdb.sql.catalog.object_ids import (
-    DATABASE_OWNER,
     FIRST_OID,
     PUBLIC_OID,
     ROOT_OID,
@@ -229,13 +228,7 @@ class Shown:
         """Find a role by oid.  A user without a role acts as `root`."""
         if oid == USER_OID:
             return msgspec.structs.replace(ROOT, name=self.user)
-        if oid == role_oid(DATABASE_OWNER.role_id):
-            return DATABASE_OWNER
         return self.catalog.role_by_id(ROOT_ID if oid == ROOT_OID else descriptor_id(oid))
-
-    def named_role(self, name: str) -> RoleDescriptor | None:
-        """Find a stored role, or pg_database_owner, by name."""
-        return self.catalog.role(name) or (DATABASE_OWNER if name == DATABASE_OWNER.name else None)
 
     def role_name(self, oid: int) -> str | None:
         """Return the name of the role with an oid."""
