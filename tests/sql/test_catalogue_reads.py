@@ -57,8 +57,8 @@ OF_ONE_TABLE = (
     """SELECT column_name, column_default FROM pg_attribute f JOIN pg_class c ON c.oid = attrelid
     LEFT JOIN information_schema.columns s ON column_name = attname AND table_name = relname
     WHERE relname = 't7' AND table_schema = 'public'""",
-    """SELECT u.table_name FROM information_schema.table_constraints c JOIN information_schema.constraint_column_usage u
-    USING (constraint_name) WHERE c.table_name = 't7'""",
+    """SELECT u.column_name FROM information_schema.table_constraints c JOIN information_schema.constraint_column_usage u
+    USING (constraint_name, table_name) WHERE c.table_name = 't7'""",
     """WITH RECURSIVE tree AS (SELECT oid, typelem, typrelid FROM pg_type WHERE typname = '_t7' UNION ALL
     SELECT t.oid, t.typelem, t.typrelid FROM pg_type t, tree
     WHERE (tree.typelem <> 0 AND t.oid = tree.typelem) OR t.oid = ANY (ARRAY[tree.typrelid])) SELECT * FROM tree""",
@@ -116,6 +116,10 @@ def nodes_of(plan: dict[str, Any]) -> Iterator[dict[str, Any]]:
         yield from nodes_of(child)
 
 
+def rows_read(node: dict[str, Any]) -> float:
+    return float((node["Actual Rows"] + node.get("Rows Removed by Filter", 0)) * node["Actual Loops"])
+
+
 def test_virtual_tables_have_distinct_names_and_ids() -> None:
     tables = [*SYSTEM_TABLES.values(), *CATALOG_TABLES.values(), *INFORMATION_TABLES.values()]
     assert len({table.table_id for table in tables}) == len(tables)
@@ -131,9 +135,23 @@ def test_a_query_about_one_table_reads_and_makes_only_its_rows() -> None:
             nodes = list(nodes_of(json.loads(str(text))[0]["Plan"]))
             assert "Custom Scan" not in [node["Node Type"] for node in nodes], query
             scans = [node for node in nodes if "Relation Name" in node]
-            read = sum((node["Actual Rows"] + node.get("Rows Removed by Filter", 0)) * node["Actual Loops"] for node in scans)
+            read = sum(map(rows_read, scans))
             assert 0 < read < TABLES, text
-            assert await client.made_by(query.replace("t7", "t9").replace("t8", "t10")) < TABLES, query
+        for table in BY_RELATION:
+            # So the queries have not made the rows of any other table.
+            if table.name in ("pg_attribute", "pg_class", "pg_type", "columns", "table_constraints", "constraint_column_usage"):
+                assert await client.made_by(f"SELECT count(*) FROM {full_name(table)}") > TABLES, table.name
+
+    run(scenario)
+
+
+def test_a_join_with_a_list_of_oids_reads_each_row_once() -> None:
+    async def scenario(client: Client) -> None:
+        await client.create_tables()
+        oids = ",".join([str(oid) for (oid,) in await client.rows("SELECT oid FROM pg_class WHERE relname ~ '^t[0-9]+$'")])
+        query = f"SELECT conname FROM unnest('{{{oids}}}'::oid[]) t (id) JOIN pg_constraint ON conrelid = id WHERE conparentid = 0"
+        [(text,)] = await client.rows(f"EXPLAIN (ANALYZE, FORMAT JSON) {query} AND contype = 'p'")
+        assert max(map(rows_read, nodes_of(json.loads(str(text))[0]["Plan"]))) <= 4 * TABLES, text
 
     run(scenario)
 

@@ -73,6 +73,8 @@ _LAYOUTS = {
 """By name, which no two virtual tables share."""
 _OPTIONAL = frozenset({"reltype", "typrelid"})
 """The holders that are 0 in some rows of each relation."""
+_VALUES = 100
+"""Distinct values of another column that names an object."""
 _USUAL = Layout(100)
 _OF_MANY_ROWS = ("namespace", "schemaname", "owner", "classid", "classoid", "tablespace", "collation", "relam", "lang", "atttypid")
 """Endings of columns that name an object which many rows share."""
@@ -92,5 +94,7 @@ def rows_of_value(layout: Layout, column: ColumnDescriptor) -> int | None:
     """Return how many rows have one value of a column that names an object; None for other columns, whose values are few."""
     if layout.holders is not None and column.name in layout.holders:
         return layout.holders[column.name]
+    if column.name == "oid":
+        return 1
     is_name = column.type in (OID, NAME) or column.name.endswith("name")
-    return 1 if is_name and not column.name.endswith((*_OF_MANY_ROWS, "_schema", "_catalog")) else None
+    return max(layout.rows // _VALUES, 1) if is_name and not column.name.endswith((*_OF_MANY_ROWS, "_schema", "_catalog")) else None

@@ -1,11 +1,11 @@
 """Chooses how the row executor reads a virtual table: all its rows, or those with the keys of one condition."""
 
 import math
-from collections.abc import Sequence
 from functools import partial
 
 from sqlglot import exp
 
+from dsdb.sql.bind.bound import constant_of, has_value
 from dsdb.sql.bind.facts import OUTER_COLUMN
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.rewriting import column_names, nodes_in
@@ -24,6 +24,8 @@ LISTED_VALUE_COST = 0.05
 """Cost of preparing one value of an IN for a filter."""
 WEAK_SHARE = 0.5
 """Share of the rows that pass a condition which names no object, such as `relkind = 'r'`."""
+FILTERED_ROWS_MIN = 3.0
+"""Rows that a filter is expected to keep at least.  For fewer, a join would repeat any inner plan for each of them."""
 PATTERN_VALUES = 10
 """Names that a pattern is expected to match."""
 WHOLE_TABLE_RANK = 20.0
@@ -40,7 +42,10 @@ def plan_virtual_scan(source: BaseSource, scope: Scope, request: Request) -> Ope
     lookups = [found for each in immediate if (found := lookup_of(each, positions, rank)) is not None]
     lookup = min(lookups, key=rank, default=None)
     read = float(layout_of(table).rows) if lookup is None else _rows(table, lookup)
+    is_correlated = lookup is not None and any(map(OUTER_COLUMN.is_on, nodes_in(lookup.condition)))
     startup = 0.0 if lookup is None else len(lookup.keys) * KEY_COST
+    if lookup is not None and not is_correlated and _needs_all(table, lookup):
+        startup += layout_of(table).rows * ROW_COST
     names, used = {position: name for name, position in positions.items()}, scope.planning.used | column_names(immediate)
     plan: Operator = VirtualScan(
         columns=tuple([names.get(position, "") for position in range(len(table.columns))]),
@@ -48,16 +53,15 @@ def plan_virtual_scan(source: BaseSource, scope: Scope, request: Request) -> Ope
         input_name=source.input_name,
         table=table,
         lookup=lookup,
-        is_correlated=lookup is not None and any(map(OUTER_COLUMN.is_on, nodes_in(lookup.condition))),
+        is_correlated=is_correlated,
         wanted=frozenset([position for name, position in positions.items() if name in used]),
     )
     if left := [each for each in immediate if lookup is None or not (lookup.is_exact and each is lookup.condition)]:
         rows = min([read, *[_rows(table, each) for each in lookups]]) * _share(len(immediate) - bool(lookups))
         lists = sum(len(each.expressions) for each in left if isinstance(each, exp.In)) * LISTED_VALUE_COST
-        estimate = Estimate(max(rows, min(read, 1.0)), plan.estimate.cost + lists + read * ROW_COST, startup + lists)
+        estimate = Estimate(max(rows, min(read, FILTERED_ROWS_MIN)), plan.estimate.cost + lists + read * ROW_COST, startup + lists)
         plan = Filter(columns=plan.columns, estimate=estimate, source=plan, conditions=tuple(left))
-    awaited: Sequence[exp.Expr] = [each for each in conditions if not is_immediate(each)]
-    return filtered(plan, awaited, scope)
+    return filtered(plan, [each for each in conditions if not is_immediate(each)], scope)
 
 
 def _share(conditions: int) -> float:
@@ -70,13 +74,18 @@ def _rows(table: TableDescriptor, lookup: Lookup) -> float:
     for key in lookup.keys:
         values = 1 if key.form is Form.VALUE else ARRAY_ITEMS if key.form is Form.ARRAY else PATTERN_VALUES
         each = rows_of_value(layout, table.columns[key.position])
-        if each is None:
+        # The oid 0 stands for no object.
+        if each is None or (has_value(key.operand) and constant_of(key.operand) == 0 and table.columns[key.position].name != "oid"):
             return layout.rows * WEAK_SHARE
         rows += values * each
     return min(rows, layout.rows)
 
 
 def _rank(table: TableDescriptor, lookup: Lookup) -> float:
+    return _rows(table, lookup) + _needs_all(table, lookup) * WHOLE_TABLE_RANK
+
+
+def _needs_all(table: TableDescriptor, lookup: Lookup) -> bool:
+    """Tell whether a lookup needs the rows of all relations."""
     holders = layout_of(table).holders
-    needs_all = holders is not None and any(table.columns[key.position].name not in holders for key in lookup.keys)
-    return _rows(table, lookup) + needs_all * WHOLE_TABLE_RANK
+    return holders is not None and any(table.columns[key.position].name not in holders for key in lookup.keys)
