@@ -84,6 +84,8 @@ _LITERALS: dict[tuple[str, int], Sequence[str]] = {
     **{(name, 1): (r"\w", "(a)(b)?", "", "ß") for name in ("regexp_count", "regexp_instr", "regexp_substr")},
     **dict.fromkeys((("regexp_count", 3), ("regexp_instr", 5), ("regexp_substr", 4), ("regexp_replace", 5)), ("i", "")),
     **dict.fromkeys((("convert_from", 1), ("convert_to", 1), ("convert", 1), ("convert", 2), ("length", 1)), ("UTF8", "LATIN1")),
+    **dict.fromkeys((("pg_lsn", 0), ("pg_wal_lsn_diff", 0)), ("16/b374D848", "0/0", "x")),
+    ("pg_wal_lsn_diff", 1): ("0/A", "FFFFFFFF/0"),
     ("encode", 1): ("hex", "base64", "escape"),
     ("decode", 1): ("hex", "base64", "escape"),
     ("regexp_replace", 1): (r"\w+", "(a)(b)?", "$", "^", "", "ß", "[[:alpha:]]", "a|ab", ".", r"\s", "(", "[^a]*"),

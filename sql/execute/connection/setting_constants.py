@@ -82,7 +82,7 @@ OF_SESSIONS = {
         log_parser_stats:bool=off log_planner_stats:bool=off log_replication_commands:bool=off log_statement_stats:bool=off
         log_temp_files:integer:kB=-1 log_transaction_sample_rate:real=0 trace_notify:bool=off trace_sort:bool=off""",
     "There is no such limit.": """
-        gin_fuzzy_search_limit:integer=0 restrict_nonsystem_relation_kind:string= temp_file_limit:integer:kB=-1""",
+        gin_fuzzy_search_limit:integer=0 temp_file_limit:integer:kB=-1""",
     "How texts of SQL and of times are read.": """
         backslash_quote:enum=safe_encoding timezone_abbreviations:string=Default transform_null_equals:bool=off""",
     "dsdb does not have this feature.": """
