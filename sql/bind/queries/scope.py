@@ -101,6 +101,8 @@ class Relation(msgspec.Struct, frozen=True, kw_only=True):
     """The table whose system columns it has.  Its columns are then those of that table, in their order."""
     is_written: bool = False
     """Whether the statement writes it."""
+    action: RelationColumn | None = None
+    """In RETURNING of an INSERT, the column that tells whether a row was inserted or updated."""
 
     def whole_row(self) -> WholeRow:
         """Return its columns as the fields of a row."""
@@ -330,7 +332,8 @@ class QueryScope:
             for relation, table in tables:
                 key = [relation.columns[at].scope_column() for at in rows_of(table).key_positions]
                 is_returned = relation.is_written and scope.clause_without_aggregates == "RETURNING"
-                return TableRow(table_id=table.table_id, key=key, is_returned=is_returned)
+                action = relation.action and relation.action.scope_column()
+                return TableRow(table_id=table.table_id, key=key, is_returned=is_returned, action=action)
             if qualifiers and named:
                 break
         return None

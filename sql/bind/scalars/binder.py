@@ -56,11 +56,15 @@ class WholeRow(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TableRow(msgspec.Struct, frozen=True, kw_only=True):
-    """The row of a user's table that a system column belongs to.  is_returned: the statement writes it, and this is its RETURNING."""
+    """The row of a user's table that a system column belongs to.
+
+    is_returned: the statement writes it, and this is its RETURNING.  action: in that of an INSERT, a column with INSERT or UPDATE.
+    """
 
     table_id: int
     key: Sequence[ScopeColumn]
     is_returned: bool
+    action: ScopeColumn | None
 
 
 class Scope(Protocol):

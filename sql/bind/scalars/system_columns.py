@@ -1,7 +1,8 @@
-"""Binds the system columns of users' tables, as expressions over the primary key.
+"""Binds the system columns of users' tables, as expressions over other columns.
 
     ctid        ROW_ID(key)                  equal for all versions of a row, and different for all rows
     xmin        ROW_VERSION(table, key)      the timestamp at which the row's version was committed
+    xmax        CASE of the action           in RETURNING of an INSERT: 0 for a new row, 1 for one that ON CONFLICT has updated
     tableoid    a constant
 
 Invariants:
@@ -22,7 +23,7 @@ from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.row_ids import KEY_PART, KEY_PARTS, ROW_ID, WHOLE_INTEGER, is_integer_key
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.builtin.tid import TID
-from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, OID, array_of
+from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, OID, TEXT, array_of
 
 SYSTEM_COLUMNS = frozenset({"ctid", "xmin", "xmax", "cmin", "cmax", "tableoid"})
 VERSION_HINT = "A row gets its xmin at the commit. Read it afterwards, or count versions in a column of your own."
@@ -42,7 +43,11 @@ def bind_system_column(name: str, row: TableRow, position: int | None) -> exp.Ex
         if row.is_returned:
             raise FeatureNotSupportedError('system column "xmin" is not supported in RETURNING', hint=VERSION_HINT, position=position)
         return make_call("ROW_VERSION", [constant(row.table_id, BIGINT), *key], position)
-    raise FeatureNotSupportedError(f'system column "{name}" is not supported', position=position)
+    if name == "xmax" and row.action is not None:
+        is_new = mark(exp.EQ(this=column(row.action.engine_name, TEXT, nullable=False), expression=constant("INSERT", TEXT)), BOOL)
+        return case_of([(is_new, constant(0, BIGINT))], constant(1, BIGINT), BIGINT, nullable=False)
+    where = " outside the RETURNING of an INSERT" if name == "xmax" else ""
+    raise FeatureNotSupportedError(f'system column "{name}" is not supported{where}', position=position)
 
 
 def with_key_conditions(condition: exp.Expr) -> list[exp.Expr]:

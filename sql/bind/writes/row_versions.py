@@ -1,4 +1,4 @@
-"""The names that only RETURNING has: the rows `old` and `new`, and the action of MERGE.
+"""The names that only RETURNING has: the rows `old` and `new`, and the action, for merge_action() and xmax.
 
     a row of `Modify`     the written row, other columns │ old row │ new row │ action          the last three only if they are used
 
@@ -43,6 +43,8 @@ class RowVersions:
     def scope(self, scope: QueryScope) -> QueryScope:
         """Add the names to a scope.  Raises DuplicateAliasError."""
         relations = [*scope.relations, *self._rows(scope)]
+        if isinstance(self._returning.parent, exp.Insert):
+            relations[0] = msgspec.structs.replace(relations[0], action=self._action)
         if isinstance(self._returning.parent, exp.Merge):
             relations.append(Relation(alias=MERGE_ACTION, columns=(self._action,)))
         check_aliases(relations)
@@ -87,4 +89,4 @@ def may_use_versions(returning: exp.Expr) -> bool:
     """Tell whether a parsed RETURNING may name `old`, `new` or the action.  Most do not, and are bound without them."""
     if isinstance(returning.parent, exp.Merge) or any(map(returning.args.get, ROW_VERSIONS)):
         return True
-    return any(node.parts[0].name in ROW_VERSIONS for node in find_all(returning, exp.Column))
+    return any(node.parts[0].name in ROW_VERSIONS or node.name == "xmax" for node in find_all(returning, exp.Column))

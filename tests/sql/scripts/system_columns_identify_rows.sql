@@ -140,6 +140,17 @@ ROLLBACK;
 ---
 ROLLBACK
 
+INSERT INTO n VALUES (0), (1) ON CONFLICT (id) DO UPDATE SET id = excluded.id RETURNING id, xmax = 0 AS is_new, n.xmax::text::int > 0 AS was_there;
+---
+id | is_new | was_there
+0 | f | t
+1 | t | f
+INSERT 0 2
+
+SELECT xmax FROM n;
+---
+0A000 system column "xmax" is not supported outside the RETURNING of an INSERT
+
 SELECT ctid FROM h, k;
 ---
 42702 column reference "ctid" is ambiguous
