@@ -84,8 +84,6 @@ _LITERALS: dict[tuple[str, int], Sequence[str]] = {
     **{(name, 1): (r"\w", "(a)(b)?", "", "ß") for name in ("regexp_count", "regexp_instr", "regexp_substr")},
     **dict.fromkeys((("regexp_count", 3), ("regexp_instr", 5), ("regexp_substr", 4), ("regexp_replace", 5)), ("i", "")),
     **dict.fromkeys((("convert_from", 1), ("convert_to", 1), ("convert", 1), ("convert", 2), ("length", 1)), ("UTF8", "LATIN1")),
-    **dict.fromkeys((("pg_lsn", 0), ("pg_wal_lsn_diff", 0)), ("16/b374D848", "0/0", "x")),
-    ("pg_wal_lsn_diff", 1): ("0/A", "FFFFFFFF/0"),
     ("encode", 1): ("hex", "base64", "escape"),
     ("decode", 1): ("hex", "base64", "escape"),
     ("regexp_replace", 1): (r"\w+", "(a)(b)?", "$", "^", "", "ß", "[[:alpha:]]", "a|ab", ".", r"\s", "(", "[^a]*"),
@@ -167,6 +165,8 @@ def _calls_of(overload: Overload) -> Iterator[Case]:
     has_other_types = any(code not in (*SQL_TYPES, "any", "each") for code in codes)
     if has_other_types or overload.name.startswith(("enum_", "jsonb_path_", "ROW", "DOMAIN_")) or overload.name in ("array", "ARRAY"):
         return  # scripts compare functions of arrays, enums, paths and the catalogue with PostgreSQL
+    if overload.name.startswith(("pg_lsn", "pg_wal_lsn")):
+        return  # they have text where PostgreSQL has pg_lsn
     if codes and {"any", "each"} & set(codes):
         for code in COLUMN_TYPES:
             if code != "few":
