@@ -95,6 +95,8 @@ LATER_DEFINITIONS = (
     "BEGIN; ALTER TABLE plain ADD CHECK (num_nulls(a) = 0); COMMIT",
 )
 LATER_SYNTAX = (
+    "CREATE INDEX ON plain (JSON_VALUE(s, '$.a'))",
+    "CREATE VIEW v AS SELECT JSON_ARRAYAGG(a NULL ON NULL) FROM plain",
     "CREATE VIEW later AS SELECT @ a AS size FROM plain",
     "CREATE VIEW later AS SELECT count(*) OVER (ORDER BY a RANGE '1'::bigint PRECEDING) FROM plain",
 )

@@ -23,12 +23,16 @@ from dsdb.sql.bind.stored.notes import current_notes, note_since
 from dsdb.sql.bind.type_names import built_in_type, type_from
 from dsdb.sql.catalog.code.named_types import id_of_type, types_within
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError, UndefinedFunctionError, UndefinedObjectError
+from dsdb.sql.functions.json.path_parser import parse_path
 from dsdb.sql.functions.rows.general import define_of_rows
 from dsdb.sql.parse.parser import parse_type, position_of
 from dsdb.sql.parse.trees import copy_of, without_positions
 from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType, row_of
+from dsdb.sql.types.times.time_fields import clock_word
 
 _FIELDS = ("message", "detail", "hint", "sql_error_code")
+_JSON_PATH = "jsonpath"
+"""Another name of TEXT, whose texts would all be valid."""
 _ERROR = row_of(_FIELDS, [TEXT] * len(_FIELDS))
 
 
@@ -47,6 +51,8 @@ def _checking(given: SqlType, _: SqlType) -> Callable[[Any], Any]:
 
     @cache
     def parser(name: str) -> Callable[[str], object]:
+        if name == _JSON_PATH:
+            return parse_path
         try:
             return text_parser(_readable(built_in_type(name)) if name else known)
         except UndefinedObjectError as error:
@@ -60,9 +66,10 @@ def _checking(given: SqlType, _: SqlType) -> Callable[[Any], Any]:
         try:
             parse(row[0])
         except SqlError as error:
-            if not error.sqlstate.startswith(("22", "42601")):
+            if error.sqlstate.startswith(("22", "42601")):
+                return error.message, error.detail, error.hint, error.sqlstate
+            if clock_word(row[0]) is None:  # else it is valid, although only a literal may have such a word
                 raise
-            return error.message, error.detail, error.hint, error.sqlstate
         return (None,) * len(_FIELDS)
 
     return check
@@ -80,7 +87,7 @@ def bind_error_info(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binde
         raise UndefinedFunctionError(f"function {node.name}({types}) does not exist", position=position_of(node))
     note_since(4)
     (text, name), type_ = [coerce(each, TEXT) for each in bound], TEXT
-    if is_constant(name) and constant_of(name) is not None:
+    if is_constant(name) and constant_of(name) not in (None, _JSON_PATH):
         type_, name = _named_type(str(constant_of(name)), binder), constant("", TEXT)
     given = make_row([text, name, constant(None, type_.base)], row_of(("text", "name", "type"), (TEXT, TEXT, type_.base)))
     found = mark(formatted_call("INPUT_ERROR", given, _ERROR), _ERROR)

@@ -10,8 +10,6 @@ from decimal import Decimal
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-import msgspec
-
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError, SqlSyntaxError
 from dsdb.sql.functions.json import path
 from dsdb.sql.functions.json.path import Items, Predicate, Run, Step
@@ -29,6 +27,9 @@ _TOKEN = re.compile(
     r"|(?P<sign>==|!=|<>|<=|>=|&&|\|\||\*\*|[-+*/%<>!()\[\]{}.,?@$])|(?P<word>[^\W\d]\w*))",
     re.DOTALL,
 )
+_ESCAPE = re.compile(r"\\(?:x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|u\{([0-9a-fA-F]{1,6})\}|(.))", re.DOTALL)
+_ESCAPED = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "x": "\0", "u": "\0"}
+"""The last two lack their digits."""
 _PATHS_MAX = 1_024
 """Size of the cache of compiled paths."""
 _DEPTH_MAX = 100
@@ -187,9 +188,13 @@ class _Parser:
 
     def _unquoted(self, text: str) -> str:
         try:
-            return str(msgspec.json.decode(text, type=str))
-        except msgspec.DecodeError:
-            raise SqlSyntaxError(f"the string {text[:20]} of jsonpath input has an unknown escape") from None
+            # Escapes may give the halves of a surrogate pair.
+            found = _ESCAPE.sub(_unescaped, text[1:-1]).encode("utf-16", "surrogatepass").decode("utf-16")
+        except ValueError:
+            found = "\0"
+        if "\0" in found:
+            raise SqlSyntaxError(f"the string {text[:20]} of jsonpath input has an invalid escape")
+        return found
 
     def _items(self) -> Items:
         found = self._sum()
@@ -338,6 +343,10 @@ class _Parser:
         self._subscripts_open -= 1
         self._expect("]")
         return path.elements(ranges)
+
+
+def _unescaped(escape: re.Match[str]) -> str:
+    return _ESCAPED.get(escape[4], escape[4]) if escape[4] else chr(int(escape[1] or escape[2] or escape[3], 16))
 
 
 def _regex_options(flags: str) -> str:

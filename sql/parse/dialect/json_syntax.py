@@ -42,7 +42,7 @@ class JsonGrammar(OperandGrammar):
 
     def _call_of(self, parts: list[exp.Identifier], begin: int) -> exp.Expr:
         word = self.words[begin] if len(parts) == 1 else ""
-        if word not in _CLAUSES:
+        if word not in _CLAUSES or (self.is_stored and word != "JSON_ARRAY" and self.after(1) == "SELECT"):
             return super()._call_of(parts, begin)
         self.expect("(")
         node = JsonCall(this=word.lower(), expressions=[])
@@ -54,7 +54,7 @@ class JsonGrammar(OperandGrammar):
         self._take_json_clauses(
             node, _CLAUSES[word] if has_values else [name for name in _CLAUSES[word] if name in ("returning", "format")]
         )
-        self.expect(")")
+        self.expect_unless_stored(")")
         has_syntax = len(node.args) > 2 or any(isinstance(each, Formatted | JsonMember) for each in node.expressions)
         is_plain = not has_syntax and (has_values or word != "JSON_OBJECT")
         return self.located(exp.Anonymous(this=node.this, expressions=node.expressions) if is_plain else node, begin)

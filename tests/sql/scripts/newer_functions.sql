@@ -172,10 +172,10 @@ calm | f | f | t | f | f | 22P02
 {1} | f | f | f | f | t | 22P02
 SELECT 5
 
-SELECT pg_input_is_valid(NULL, 'int') AS a, pg_input_is_valid('1', NULL) AS b, pg_input_is_valid('x', 'positive') AS c, pg_input_is_valid('100', 'numeric(2)') AS d, pg_input_is_valid('(1,int)', 'inputs') AS e, pg_input_is_valid('a b', 'tsquery') AS f;
+SELECT pg_input_is_valid(NULL, 'int') AS a, pg_input_is_valid('1', NULL) AS b, pg_input_is_valid('x', 'positive') AS c, pg_input_is_valid('100', 'numeric(2)') AS d, pg_input_is_valid('(1,int)', 'inputs') AS e, pg_input_is_valid('a b', 'tsquery') AS f, pg_input_is_valid('now', 'timestamp') AS g, pg_input_is_valid('$.', 'jsonpath') AS h, pg_input_is_valid('[1,0]', 'int4range') AS i, pg_input_is_valid('today', 'time') AS j;
 ---
-a | b | c | d | e | f
-NULL | NULL | f | f | t | f
+a | b | c | d | e | f | g | h | i | j
+NULL | NULL | f | f | t | f | t | f | f | f
 SELECT 1
 
 SELECT * FROM pg_input_error_info('42000000000', 'integer');

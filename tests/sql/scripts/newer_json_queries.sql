@@ -305,6 +305,16 @@ null | bigint() | NULL
 [1] | string() | NULL
 SELECT 15
 
+SELECT jsonb_path_query('1', '"\x61\u{62}\u0063\d\"\t\ud83d\ude00"');
+---
+jsonb_path_query
+"abcd\"\t😀"
+SELECT 1
+
+SELECT jsonb_path_query('1', '"\u12"');
+---
+42601 the string "\u12" of jsonpath input has an invalid escape
+
 SELECT jsonb_path_query('"x"', '$.integer()');
 ---
 22036 argument "x" of jsonpath item method .integer() is invalid for type integer
