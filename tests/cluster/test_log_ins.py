@@ -116,7 +116,7 @@ def test_the_driver_logs_in_with_a_password(node: Secure, monkeypatch: pytest.Mo
     engine = sqlalchemy.create_engine(node.url(f"ann:{IN_URL}"))
     assert PASSWORD not in repr(engine)
     with engine.connect() as connection:
-        assert connection.exec_driver_sql("SELECT current_user").scalar() == "ann"
+        assert connection.exec_driver_sql("SELECT current_user, system_user").one() == ("ann", "scram-sha-256:ann")
     engine.dispose()
 
     async def waited() -> object:
