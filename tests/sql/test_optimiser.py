@@ -34,6 +34,8 @@ CASES = [
     ("SELECT id FROM events WHERE at > TIMESTAMPTZ '2024-04-11 15:00+00'", "events_at_id_idx", 5),
     ("SELECT id FROM events WHERE id = 9 OR author = (SELECT max(id) FROM details WHERE id < 50)", "Append", 30),
     ("SELECT id FROM events WHERE author IN (3, (SELECT size FROM details WHERE id = 8), (SELECT 1 WHERE false))", "Index Cond", 11),
+    ("SELECT id FROM events WHERE todo OR ref LIKE 'abc%' OR author = (SELECT max(id) FROM details WHERE id < 50)", "Append", 35),
+    ("SELECT id FROM events WHERE id = 9 OR (note <> 'none' AND (author = 3 OR ref = md5('77') OR id = 9))", "Append", 8),
     ("SELECT id FROM events WHERE at::date IN ('2024-03-05', '2024-03-09', NULL)", "events_at_id_idx", 192),
     ("SELECT id FROM events WHERE ref = md5('3') OR upper(ref) = upper(md5('4'))", "Append", 2),
     ("SELECT id FROM events WHERE ref LIKE md5('5')", "events_ref_idx", 1),

@@ -80,6 +80,13 @@ def constraint_of(condition: exp.Expr, table: TableDescriptor, columns: Mapping[
     return _Reader(table, columns).read(condition)
 
 
+def may_constrain(condition: exp.Expr) -> bool:
+    """Tell whether a condition other than an OR has the form of a constraint, whatever its operands are."""
+    tested = condition.this if isinstance(condition, exp.Not) else condition
+    is_comparison = type(condition) in MIRRORED or isinstance(condition, exp.In)
+    return is_comparison or isinstance(tested, exp.Column | exp.Is) or call_of(condition) in ("=ANY(any,anyarray)", *_PREFIXES)
+
+
 class _Reader(msgspec.Struct, frozen=True):
     table: TableDescriptor
     columns: Mapping[str, int]

@@ -7,6 +7,7 @@
 If a run finds far more rows than expected, the engine takes over (`operators.Adaptive`).
 """
 
+import itertools
 import math
 from collections.abc import Iterator, Sequence
 from functools import cached_property, partial
@@ -302,7 +303,7 @@ class _TableReads:
 
     # ---- Several scans ----
 
-    def _unions(self, conditions: Sequence[exp.Expr], rows: float) -> Iterator[Operator]:
+    def _unions(self, conditions: Sequence[exp.Expr], rows: float, *, may_nest: bool = True) -> Iterator[Operator]:
         """Yield a union for each OR whose branches all narrow some index.  Branches with the same subjects stay together."""
         order = self._request.order
         for at, condition in enumerate(conditions):
@@ -316,7 +317,7 @@ class _TableReads:
                 own = balanced(exp.Or, branches)
                 parts.append(([*conditions[:at], *before, *conjuncts_of(own), *conditions[at + 1 :]], order))
                 before.append(mark(exp.NullSafeNEQ(this=copy_of(own), expression=constant(True, BOOL)), BOOL, nullable=False))
-            yield from self._appended(parts, order, rows)
+            yield from self._appended(parts, order, rows, may_nest=may_nest)
 
     def _with_nulls_apart(self, conditions: Sequence[exp.Expr], rows: float) -> list[Operator]:
         """Return the plan for an order whose first column has its NULLs at the other end than keys have."""
@@ -328,16 +329,28 @@ class _TableReads:
         return self._appended([nulls, others] if nulls_first else [others, nulls], (), rows)
 
     def _appended(
-        self, parts: Sequence[tuple[Sequence[exp.Expr], Sequence[exp.Expr]]], order: Sequence[exp.Expr], rows: float
+        self,
+        parts: Sequence[tuple[Sequence[exp.Expr], Sequence[exp.Expr]]],
+        order: Sequence[exp.Expr],
+        rows: float,
+        *,
+        may_nest: bool = False,
     ) -> list[Operator]:
-        """Return the plan that combines a narrowed scan for each pair of conditions and order, if all have one."""
+        """Return the plan that combines a narrowed scan for each pair of conditions and order, if all have one.
+
+        may_nest: a pair without one may have a union.
+        """
         table, positions, sources = self._source.table, self._source.positions, []
         names = sorted(self._needed.union(key_columns(self._source)))
         outputs = [(name, column(name, table.columns[positions[name]].type, nullable=True)) for name in names]
         for conditions, own_order in parts:
-            if not (scans := list(filter(_is_narrowed, self._scans(conditions, own_order)[0]))):
+            scans, own_rows = self._scans(conditions, own_order)
+            plans: list[Operator] = list(filter(_is_narrowed, scans))
+            if may_nest and (not plans or min(map(self._rank, plans))[0] > UNION_COST_MIN):
+                plans += itertools.islice(self._unions(conditions, own_rows, may_nest=False), 1)
+            if not plans:
                 return []
-            sources.append(projected(min(scans, key=self._rank), outputs, self._scope))
+            sources.append(projected(min(plans, key=self._rank), outputs, self._scope))
         plan = appended(sources, order, self._scope)
         return [msgspec.structs.replace(plan, estimate=plan.estimate._replace(rows=min(rows, plan.estimate.rows)))]
 

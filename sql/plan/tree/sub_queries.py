@@ -15,11 +15,11 @@ from typing import NamedTuple
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import arguments_of, call_of, conjunction, conjuncts_of, disjuncts_of, mark, type_of
-from dsdb.sql.bind.implication import MIRRORED
 from dsdb.sql.bind.queries.outer_aggregates import is_grouped
 from dsdb.sql.bind.relational import Derived, Item, Output, Quantified, Select, SubQuery, SubQueryKind, own_nodes
 from dsdb.sql.bind.rewriting import column_names, has_query, has_volatile, is_volatile, rewritten
 from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.plan.access.constraints import may_constrain
 from dsdb.sql.plan.tree.scope import Scope
 from dsdb.sql.types.sql_type import BOOL
 
@@ -99,7 +99,7 @@ def _comparisons(condition: exp.Expr) -> list[exp.Expr]:
     if isinstance(condition, exp.Or):
         branches = [[each for part in conjuncts_of(branch) for each in _comparisons(part)] for branch in disjuncts_of(condition)]
         return [each for branch in branches for each in branch] if all(branches) else []
-    return [condition] if type(condition) in MIRRORED or isinstance(condition, exp.In) or call_of(condition) == "=ANY(any,anyarray)" else []
+    return [condition] if may_constrain(condition) else []
 
 
 def _operands(comparison: exp.Expr) -> Sequence[exp.Expr]:
