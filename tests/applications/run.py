@@ -1,16 +1,15 @@
 """`make applications`: runs programs that were written for PostgreSQL on dsdb and on PostgreSQL, and prints which of them pass.
 
-    scripts/NAME.py ─▶ an environment of its own (uv) ─▶ an empty database on PostgreSQL, then on node 3 of a cluster ─▶ a row of the table
+    scripts/NAME.py ─▶ an environment of its own ─▶ an empty database on PostgreSQL, then on node 3 of a cluster ─▶ a row of the table
 
-A script names its packages in its first line, takes a `postgresql://` URL, and exits with 0 if all is well.  OTHER_URLS in its environment
-has the URLs of the other nodes.  The exit code of this module is 1 if a script fails on dsdb and is not in LACKING, and 2 if PostgreSQL or
-a script is missing.  Each result also goes into the table of docs/postgresql.md (`table`).
+A script names its packages in its first lines (`packages`), takes a `postgresql://` URL, and exits with 0 if all is well.  OTHER_URLS in
+its environment has the URLs of the other nodes.  The exit code of this module is 1 if a script fails on dsdb and is not in LACKING, and
+else 2 if PostgreSQL, a script or a package is missing.  Each result also goes into the table of docs/postgresql.md (`table`).
 """
 
 import argparse
 import contextlib
 import os
-import re
 import subprocess
 import sys
 import tempfile
@@ -24,6 +23,7 @@ from psycopg.conninfo import conninfo_to_dict
 
 from bench.table import current_commit
 from dsdb.cli.processes import NodeProcess
+from tests.applications.packages import NotInstalledError, install, installed_version, packages_of
 from tests.applications.table import SCRIPTS, Result, keep
 from tests.differential.postgres import NoPostgresError, find_programs, run_postgres
 
@@ -32,10 +32,28 @@ RESULTS = ROOT / "build" / "applications"
 SCRIPT_S = 900
 LACKING: dict[str, str] = {}
 """Scripts that need a feature which dsdb lacks, with the feature."""
-WITH_POSTGRES_MODE = frozenset({"django_migrations", "django_workers", "optuna_study", "pgbench_default"})
+WITH_POSTGRES_MODE = frozenset(
+    {
+        "activerecord_schema",
+        "django_migrations",
+        "django_workers",
+        "gitea_issues",
+        "optuna_study",
+        "pgbench_default",
+        "pgloader_sqlite",
+        "pgmq_messages",
+    }
+)
 """Scripts with concurrent clients that repeat no transaction.  On dsdb, their databases get isolation_mode = 'postgres'."""
 POSTGRES_PROGRAMS = {"pg_dump_restore": "pg_dump", "pgbench_default": "pgbench"}
-"""Scripts that try a program of PostgreSQL.  The others try the first package that they need."""
+"""Scripts that try a program of PostgreSQL."""
+TRIED_PACKAGES = {
+    "activerecord_schema": "ruby-activerecord",
+    "exporter_metrics": "prometheus-postgres-exporter",
+    "gitea_issues": "gitea",
+    "pgloader_sqlite": "pgloader",
+}
+"""The package that a script tries, unless it is the first one from PyPI."""
 NO_TELEMETRY = {"DO_NOT_TRACK": "1", "DAGSTER_DISABLE_TELEMETRY": "1", "LANGSMITH_TRACING": "false"}
 
 
@@ -50,41 +68,30 @@ class Outcome(NamedTuple):
         return f"{'passes' if self.has_passed else 'FAILS'} {self.seconds:4.0f} s"
 
 
-def packages_of(name: str) -> list[str]:
-    """Return the requirements in a script's first line."""
-    return (SCRIPTS / f"{name}.py").read_text().splitlines()[0].removeprefix("# needs:").split()
-
-
-def program_of(name: str, python: Path) -> str:
+def program_of(name: str, environment: Path, conda: Path) -> str:
     """Return the name and the installed version of the program that a script tries."""
     if program := POSTGRES_PROGRAMS.get(name):
         return f"{program} {subprocess.check_output([find_programs() / program, '--version'], text=True).split()[2]}"
-    package = re.split(r"[\[<>=]", packages_of(name)[0])[0]
-    code = f"from importlib.metadata import metadata; found = metadata({package!r}); print(found['Name'], found['Version'])"
-    return subprocess.check_output([python, "-c", code], text=True).strip()
+    script = SCRIPTS / f"{name}.py"
+    return installed_version(script, TRIED_PACKAGES.get(name) or packages_of(script)["needs"][0], environment, conda)
 
 
-def environment_of(name: str) -> Path:
-    """Install the packages of a script, and return the interpreter that has them.  Raises CalledProcessError."""
-    packages = packages_of(name)
-    folder, uv = RESULTS / "environments" / name, [sys.executable, "-m", "uv", "--quiet"]
-    if not folder.exists():
-        subprocess.run([*uv, "venv", "--python", sys.executable, folder], check=True)
-    subprocess.run([*uv, "pip", "install", "--compile-bytecode", "--python", folder / "bin" / "python", *packages], check=True)
-    return folder / "bin" / "python"
+def run_script(name: str, python: Path, server: str, *others: str, programs: Sequence[Path] = ()) -> Outcome:
+    """Run a script in a new database.  Raises NoPostgresError.
 
-
-def run_script(name: str, python: Path, server: str, *others: str) -> Outcome:
-    """Run a script in a new database.  server, others: URLs of nodes, without a database.  Raises NoPostgresError."""
+    server, others: URLs of nodes, without a database.  programs: further folders for its PATH.
+    """
     with psycopg.connect(f"{server}/postgres", autocommit=True) as connection:
         connection.execute(f"CREATE DATABASE {name}")
         if name in WITH_POSTGRES_MODE and connection.execute("SELECT 1 FROM pg_settings WHERE name = 'isolation_mode'").fetchall():
             connection.execute(f"ALTER DATABASE {name} SET isolation_mode = 'postgres'")
-    path = os.pathsep.join([str(python.parent), str(find_programs()), os.environ["PATH"]])
+    path = os.pathsep.join([str(python.parent), str(find_programs()), *map(str, programs), os.environ["PATH"]])
     command, environment = [python, SCRIPTS / f"{name}.py", f"{server}/{name}"], {**os.environ, **NO_TELEMETRY, "PATH": path}
     environment["OTHER_URLS"] = " ".join(f"{other}/{name}" for other in others)
     began = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="dsdb-application-") as folder:
+        if (modules := python.parents[1] / "node_modules").exists():
+            Path(folder, "node_modules").symlink_to(modules)
         try:
             done = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=SCRIPT_S, check=False)
         except subprocess.TimeoutExpired:
@@ -104,28 +111,45 @@ def run_cluster() -> Iterator[list[str]]:
         yield [f"postgresql://root@{node.address}" for node in reversed(nodes)]
 
 
+def run_on_both(name: str, postgres: str, cluster: Sequence[str]) -> tuple[Outcome, Outcome]:
+    """Install a script's packages, run it on PostgreSQL and on dsdb, and keep the result.  Raises NotInstalledError."""
+    environment = RESULTS / "environments" / name
+    with tempfile.TemporaryDirectory(prefix="dsdb-programs-") as folder:
+        # Gitea refuses to run as root, and another user may be unable to read the repository.
+        Path(folder).chmod(0o755)
+        conda, python = Path(folder) / "conda", environment / "bin" / "python"
+        install(SCRIPTS / f"{name}.py", environment, conda)
+        reference, found = (run_script(name, python, *servers, programs=[conda / "bin"]) for servers in ([postgres], cluster))
+        program = program_of(name, environment, conda)
+    (RESULTS / f"{name}.postgres.log").write_text(reference.output)
+    (RESULTS / f"{name}.dsdb.log").write_text(found.output)
+    result = Result(
+        program=program,
+        isolation_mode="postgres" if name in WITH_POSTGRES_MODE else "strict",
+        has_passed=found.has_passed,
+        lacking=LACKING.get(name, ""),
+        commit=current_commit(),
+    )
+    keep(name, result)
+    return reference, found
+
+
 def compare(names: Sequence[str], postgres: str, cluster: Sequence[str]) -> int:
     """Run scripts on both servers and print the table.  Return the exit code."""
     print(f"{'script':24}{'PostgreSQL':16}{'dsdb':16}dsdb lacks")
-    passed = []
+    passed, not_run = [], []
     for name in names:
-        python = environment_of(name)
-        reference, found = run_script(name, python, postgres), run_script(name, python, *cluster)
-        (RESULTS / f"{name}.postgres.log").write_text(reference.output)
-        (RESULTS / f"{name}.dsdb.log").write_text(found.output)
-        result = Result(
-            program=program_of(name, python),
-            isolation_mode="postgres" if name in WITH_POSTGRES_MODE else "strict",
-            has_passed=found.has_passed,
-            lacking=LACKING.get(name, ""),
-            commit=current_commit(),
-        )
-        keep(name, result)
+        try:
+            reference, found = run_on_both(name, postgres, cluster)
+        except NotInstalledError as error:
+            not_run.append(name)
+            print(f"{name:24}NOT RUN: {error}", flush=True)
+            continue
         passed += [name] * found.has_passed
         reason = "" if found.has_passed else LACKING.get(name, "nothing: this is a fault")
         print(f"{name:24}{reference!s:16}{found!s:16}{reason}", flush=True)
     print(f"{len(passed)} of {len(names)} pass on dsdb.  Their output is in {RESULTS}.")
-    return 1 if set(names) - set(passed) - LACKING.keys() else 0
+    return 1 if set(names) - {*passed, *not_run, *LACKING} else 2 if not_run else 0
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

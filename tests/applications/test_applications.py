@@ -9,7 +9,7 @@ import pytest
 
 from bench.table import BEGIN, END, with_table
 from dsdb.cli.processes import NodeProcess
-from tests.applications import run, table
+from tests.applications import packages, run, table
 from tests.differential.postgres import NoPostgresError, find_programs
 
 
@@ -62,6 +62,24 @@ def test_pgbench_fills_its_tables_and_keeps_their_sums_equal(server):
 def test_the_runner_names_a_missing_script(capsys):
     assert run.main(["rails"]) == 2
     assert "There is no script rails" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("name", "reason"),
+    [
+        ("pgloader_sqlite", "Debian's pgloader is missing, and installing it takes root and apt-get"),
+        ("gitea_issues", "gitea is missing, and installing it takes micromamba"),
+    ],
+)
+def test_the_runner_names_a_package_that_it_cannot_install(name, reason, monkeypatch, tmp_path, capsys):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert run.compare([name], "unused", ["unused"]) == 2
+    assert f"NOT RUN: {reason}" in capsys.readouterr().out
+
+
+def test_a_script_installs_the_package_that_it_tries():
+    for name, package in run.TRIED_PACKAGES.items():
+        assert any(package in names for names in packages.packages_of(table.SCRIPTS / f"{name}.py").values()), name
 
 
 def test_the_page_has_the_latest_results():
