@@ -37,6 +37,8 @@ FORMAT_OF_BYTE_KEYS = 3
 """Keys of collated texts, arrays and JSONB."""
 FORMAT_OF_COLLATIONS = 3
 """Collations in types and stored texts."""
+FORMAT_OF_DEFINITIONS = 4
+"""Descriptors keep all that was written: columns of REGCLASS, OID and NAME, TIMESTAMP(6), BRIN, locales."""
 FORMAT_OF_DESCRIPTORS = 3
 """Nodes read backups that have descriptors."""
 FORMAT_OF_JOB_STATEMENTS = 3

@@ -140,6 +140,7 @@ class Clone:
         assert isinstance(target, DatabaseDescriptor), "it was just added"
         access, is_past = Access(editor.catalog, session.current_user), self._statement.as_of is not None
         placing = _ClonePlacing(definitions, self._ids, editor.catalog, target, access, is_past)
+        placing.named_locales = tuple(dict(self._statement.locales))
         await placing.edit(editor)
 
         async def before_commit(txn: Transaction) -> Timestamp:
@@ -161,6 +162,8 @@ class _ClonePlacing(Placing):
         super().__init__(definitions, None, catalog, target, access)
         self.ids |= ids
         self._is_past = is_past
+        self.named_locales: tuple[str, ...] = ()
+        """The fields of locales that the statement sets.  The others are the template's."""
 
     def _paused(self, part: Part) -> Part:
         """Pause row TTL only in a copy of the past, which may be made to get expired rows back."""
@@ -183,7 +186,7 @@ class _ClonePlacing(Placing):
     def _database(self, database: DatabaseDescriptor) -> DatabaseDescriptor:
         """Return the new database with the template's fields about its contents."""
         own = ("name", "owner_id", "grants", "settings", "comment", "is_template", "allows_connections", "connections_max")
-        return _replace(database, **{field: getattr(self._target, field) for field in own})
+        return _replace(database, **{field: getattr(self._target, field) for field in (*own, *self.named_locales)})
 
 
 async def _given(number: int) -> int:

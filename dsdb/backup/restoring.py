@@ -281,7 +281,7 @@ class Restore:
 
     def _load_of(self, table_id: int, contents: Contents, job: ImportJob) -> "_Load":
         old = next(table for table in contents.definitions.tables if table.table_id == table_id)
-        return _Load(contents.rows[table_id], old, self._new_ids[table_id], contents.next_values, job)
+        return _Load(contents.rows[table_id], old, self._new_ids, contents.next_values, job)
 
     async def refresh(self, session: OwnSession, contents: Contents) -> None:
         """Compute the materialized views whose rows the backup lacks, the oldest first.  One that fails stays empty."""
@@ -299,11 +299,12 @@ class Restore:
 class _Load:
     """Writes the rows of one table, a group of files in each step."""
 
-    def __init__(self, rows: Rows, old: TableDescriptor, table_id: int, next_values: dict[int, int], job: ImportJob) -> None:
-        """old: the table in the backup; table_id: of the restored one; next_values: of the sequences, by their old ids."""
+    def __init__(self, rows: Rows, old: TableDescriptor, ids: dict[int, int], next_values: dict[int, int], job: ImportJob) -> None:
+        """old: the table in the backup; ids: of the restored objects, and next_values: of the sequences, both by old ids."""
         self._rows = rows
         self._old = old
-        self._table_id = table_id
+        self._ids = ids
+        self._table_id = ids[old.table_id]
         self._job = job
         self._source: RowSource | None = None
         self._begun: Sequence[TableFile] | None = None
@@ -323,7 +324,7 @@ class _Load:
         await execution.check_and_release_catalog()
         self._begun = files
         table = self._table(execution.catalog)
-        self._source = self._source or RowSource(self._rows, self._old, table)
+        self._source = self._source or RowSource(self._rows, self._old, table, self._ids)
         batches: Iterator[pa.RecordBatch] = self._source.batches(files)
         binder = StatementBinder(execution.catalog, execution.session, (), 0)
         async with open_changes(TableWriter(table, []) if self.defers_indexes else index_writer(table, binder), execution) as changes:

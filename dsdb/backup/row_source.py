@@ -6,12 +6,13 @@
 Invariants:
 - Both are in the order of keys, so only the changed keys of one file of the copy are in memory.
 - A column is found in files by its id, and a label by the name that it had when the file was written.
-- No value is computed again, or checked against a constraint.
+- No value is computed again, or checked against a constraint.  REGCLASS and its like follow their objects to the new oids.
 
 All methods block, so call them in a worker thread.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cached_property
 
 import msgspec
 import pyarrow as pa
@@ -23,6 +24,7 @@ from dsdb.backup.table_files import read_rows
 from dsdb.driver.files.client_columns import given_type
 from dsdb.sql.catalog.code.named_types import types_within, with_each_type
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.object_ids import with_new_id
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.execute.writes.column_casts import ColumnConverter
@@ -30,17 +32,19 @@ from dsdb.sql.rows.arrow_input import columns_of, convert_batch
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.rows.row_structs import as_texts
 from dsdb.sql.table.table_rows import rows_of
+from dsdb.sql.types.named_objects import object_conversion
 from dsdb.sql.types.record_format import shape_of
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
-from dsdb.storage.encoding.row_arrow import arrow_type, datums_to_arrow
+from dsdb.storage.encoding.row_arrow import array_to_datums, arrow_type, datums_to_arrow
 from dsdb.storage.encoding.row_codec import decode_datum
 
 
 class RowSource:
     """The rows of one table."""
 
-    def __init__(self, rows: Rows, old: TableDescriptor, new: TableDescriptor) -> None:
-        """old: the table in the backup; new: the restored one, which has the same columns."""
+    def __init__(self, rows: Rows, old: TableDescriptor, new: TableDescriptor, ids: Mapping[int, int]) -> None:
+        """old: the table in the backup; new: the restored one, which has the same columns; ids: of all restored objects, by old ids."""
+        self._ids = ids
         self._copy = rows.copy
         self._old = old
         self._new = new
@@ -91,7 +95,24 @@ class RowSource:
 
     def _for_new(self, columns: Sequence[pa.Array]) -> pa.RecordBatch:
         arrays = [_relabelled(array, old.type, new.type) for array, old, new in zip(columns, self._old.columns, self._new.columns)]
+        for at, column in enumerate(self._new.columns):
+            if (convert := object_conversion(column.type, lambda _, oid: with_new_id(oid, self._new_id))) is not None:
+                layout = layout_column(0, column.type)
+                arrays[at] = datums_to_arrow(layout, [each and convert(each) for each in array_to_datums(layout, arrays[at])])
         return pa.RecordBatch.from_arrays(arrays, names=[f"c{at}" for at in range(len(arrays))])
+
+    def _new_id(self, number: int) -> int:
+        """Return the new id of an object in a column such as one of REGCLASS.  Different ids stay different, because they may be keys."""
+        if number in self._ids:
+            return self._ids[number]
+        # The backup lacks the object.  If a restored one has its id, it takes an id that has become free.
+        while number in self._old_ids:
+            number = self._old_ids[number]
+        return number
+
+    @cached_property
+    def _old_ids(self) -> dict[int, int]:
+        return {new: old for old, new in self._ids.items()}
 
 
 class _Versions:

@@ -19,6 +19,7 @@ import contextlib
 import json
 import re
 from collections.abc import Callable, Iterator, Sequence
+from itertools import takewhile
 from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
@@ -48,6 +49,8 @@ _PLAIN = ("sequence", "position", "table")
 _FIRST = ("setting", "schema", "extension", "configuration", "type", "routine", "sequence")
 """Kinds of statements that can come before all tables."""
 _NEXTVAL = re.compile(r"nextval\('(.*)'\)")
+_HAS_OBJECTS = re.compile(r"CREATE (UNLOGGED TABLE|TABLE|TYPE|DOMAIN) .* reg(class|type|proc)", re.DOTALL)
+_AFTER_ROWS = re.compile("ALTER TABLE|CREATE (CONSTRAINT )?TRIGGER|CREATE POLICY")
 _SCHEMA = re.compile(r"CREATE SCHEMA (.*)", re.DOTALL)
 _CHECK_VIOLATION = "23514"
 _OF_CONDITIONS = ("22", "42704")
@@ -232,13 +235,19 @@ def load(
             paths.enter(table.schema)
             for statement in (*table.before, table.create):
                 connection.execute(statement)
+        early = _before_rows(manifest)
+        for statement in early:
+            paths.enter(old_statements.schema_of(statement))
+            connection.execute(statement)
+        for table in manifest.tables:
+            paths.enter(table.schema)
             if table.file:
                 _load_rows(connection, table, folder.file(table.file), options)
             elif table.rows:
                 connection.cursor().executemany(f"INSERT INTO {table.sql_name} DEFAULT VALUES", [()] * table.rows)
             if not stored.counters and not stored.after:
                 _advance(connection, table)
-        for statement in manifest.after:
+        for statement in manifest.after[len(early) :]:
             paths.enter(old_statements.schema_of(statement))
             connection.execute(statement)
         for statement in manifest.rights if with_rights else ():
@@ -253,6 +262,14 @@ def load(
         finally:
             with contextlib.suppress(DatabaseError):
                 connection.execute("SELECT set_config('search_path', ?, false)", [search_path])
+
+
+def _before_rows(manifest: Manifest) -> list[str]:
+    """Return the first statements of `after` if rows may name the views and routines that they create, as those of REGCLASS do."""
+    texts = [*manifest.before, *[text for table in manifest.tables for text in (*table.before, table.create)]]
+    if not any(map(_HAS_OBJECTS.match, texts)):
+        return []
+    return list(takewhile(lambda text: not _AFTER_ROWS.match(text), manifest.after))
 
 
 class _SearchPaths:

@@ -13,6 +13,7 @@ from dsdb.sql.parse.dialect.nodes import name_parts_of
 from dsdb.sql.parse.parser import parse_type, position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.sql_type import (
+    BIT,
     DEFINITIONS,
     DOUBLE,
     REAL,
@@ -83,6 +84,8 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
     if kind in _KEYWORDS:
         return _with_arguments(_BY_CODE[_KEYWORDS[kind]], arguments, position)
     name = _shown(node).lower()
+    if name == '"bit"':
+        return BIT  # only without quotes it is BIT(1)
     if isinstance(qualified, exp.Expr) and (found := find_type([part.name for part in name_parts_of(qualified)])) is not None:
         if arguments and (found.row_type_id or found.domain is not None):
             raise SqlSyntaxError(f'type modifier is not allowed for type "{found}"', position=position)

@@ -189,7 +189,7 @@ def _keeps_names(used: TableDescriptor, present: TableDescriptor) -> bool:
 def _values_outlive(known: ColumnDescriptor | None, column: ColumnDescriptor) -> bool:
     """Tell whether values that were written for one version of a column, or left out, are right for a later one."""
     if known is None:
-        is_computed = column.default is not None or column.identity is not None or column.generated is not None
+        is_computed = column.default not in (None, "NULL") or column.identity is not None or column.generated is not None
         return column.initial is not None or (column.nullable and not is_computed and column.conversion is None)
     has_same_default = known.hidden or (known.default, known.identity) == (column.default, column.identity)
     is_same = is_same_type(known.type, column.type) and known.generated == column.generated

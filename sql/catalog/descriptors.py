@@ -163,6 +163,12 @@ class IndexDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Its access method (`options.access_methods`), unless that is an ordered one."""
     collation_version: str = ""
     """The version of ICU that it was built with, if it needs that (`stored.collation_versions`)."""
+    is_brin: bool = False
+    """Whether it was declared USING brin.  It is an ordered index all the same.  Like the next two fields, this is kept for clients."""
+    class_options: tuple[tuple[str, ...], ...] = ()
+    """The parameters of the operator class for each column of the key, each as `name=value`; none if no class has any."""
+    collations: tuple[str, ...] = ()
+    """The built-in collation that COLLATE names for each column of the key and that orders as its own does, else ""; none if all are ""."""
 
     @property
     def refuses_duplicates(self) -> bool:
@@ -180,6 +186,8 @@ class CheckDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     not_null: int | None = None
     """Id of the column that is becoming NOT NULL by this constraint, which is removed in the end."""
     comment: str | None = None
+    is_no_inherit: bool = False
+    """Whether it was declared NO INHERIT, which has no effect."""
 
 
 class ForeignKeyAction(enum.StrEnum):
@@ -478,6 +486,9 @@ class DatabaseDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     allows_connections: bool = True
     connections_max: int = -1
     """Sessions that it may have in the cluster before it refuses all but superusers; -1: no limit."""
+    lc_collate: str = "C"
+    lc_ctype: str = "C.UTF-8"
+    """As CREATE DATABASE named them.  Text is ordered by code point and has Unicode's letters under all that it takes."""
 
     def grants_of_type(self, type_id: int) -> tuple[Grant, ...]:
         """Return the grants on an enum type."""

@@ -12,7 +12,7 @@ Invariants:
 Not here: the oids of PostgreSQL's own objects (`pg_catalog`, `types.type_ids`).
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from zlib import crc32
 
 from dsdb.sql.catalog.code.domains import DomainCheck, DomainDescriptor
@@ -142,6 +142,15 @@ def default_oid(table: TableDescriptor, number: int) -> int:
 def descriptor_id(oid: int) -> int:
     """Return the id of the database, schema, table or sequence with an oid; no descriptor has it if there is none."""
     return oid - FIRST_OID
+
+
+def with_new_id(oid: int, new_id: Callable[[int], int]) -> int:
+    """Return the oid that an object has after the ids of its descriptors have changed."""
+    if oid >= _PARTS_FROM:
+        table_id, slot = divmod(oid - _PARTS_FROM, _PARTS_OF_TABLE)
+        return _PARTS_FROM + new_id(table_id) % _TABLES * _PARTS_OF_TABLE + slot
+    number = type_id_of(oid)
+    return oid - number + new_id(number) if 0 < number < _KIND_OIDS else oid
 
 
 def index_oids(table: TableDescriptor) -> dict[int, int]:

@@ -50,7 +50,7 @@ CLOCK_TYPES = frozenset({TypeName.TIME, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ
 """Types with seconds."""
 OBJECT_NAMES = frozenset(
     {TypeName.REGCLASS, TypeName.REGTYPE, TypeName.REGPROC, TypeName.REGPROCEDURE, TypeName.REGNAMESPACE, TypeName.REGROLE}
-) | {TypeName.REGDICTIONARY}
+) | {TypeName.REGDICTIONARY, TypeName.REGOPER, TypeName.REGOPERATOR, TypeName.REGCOLLATION}
 """Types of oids that are written as the name of their object."""
 
 
@@ -103,8 +103,8 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
     collation: of a text; None for the default.  An array has it in its `element`.
     ranges: of a RANGE or a MULTIRANGE.
     domain: if the type is a domain.  The other fields then describe its base type.
-    modifier: PostgreSQL's type modifier, if it only limits the values, as in NUMERIC(78, 0), INTERVAL DAY and TIMETZ(3).  Storage and
-    expressions have the type without it.
+    modifier: PostgreSQL's type modifier, if it only limits the values, as in NUMERIC(78, 0), INTERVAL DAY and TIMETZ(3), or
+    not even that, as in TIMESTAMP(6).  Storage and expressions have the type without it.
     """
 
     name: TypeName
@@ -147,6 +147,14 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
         if self.element is not None and self.element.modifier is not None:
             return array_of(self.element.evaluated)
         return self.base if self.modifier is None else SqlType(self.name)
+
+    @property
+    def effective(self) -> "SqlType":
+        """The type without a `modifier` that all values fit, as that of TIMESTAMP(6)."""
+        if self.element is not None:
+            return self if (element := self.element.effective) is self.element else msgspec.structs.replace(self, element=element)
+        is_idle = self.modifier is not None and self.name in CLOCK_TYPES and self.definition.fitter(self, explicit=False) is None
+        return msgspec.structs.replace(self, modifier=None) if is_idle else self
 
     @property
     def has_domain(self) -> bool:
@@ -203,9 +211,11 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def shown(self) -> "SqlType":
-        """The type that clients receive: names of objects as TEXT, others as they are."""
+        """The type that clients receive: names of objects as TEXT, also in arrays and rows; others as they are."""
         if self.element is not None:
-            return array_of(TEXT) if self.element.name in OBJECT_NAMES else self
+            return self if (element := self.element.shown) is self.element else array_of(element)
+        if self.fields is not None and any(field.shown is not field for field in self.fields.types):
+            return row_of(self.fields.names, [field.shown for field in self.fields.types])
         return TEXT if self.name in OBJECT_NAMES else self
 
     @property
@@ -332,7 +342,7 @@ class TypeDefinition:
     bulk_form: tuple[str, int] | None = None
     """If a binary value is one number: its format for `struct`, and what to add to it for the datum."""
     column_type: SqlType | None = None
-    """The type that stands for it in tables and in dsdb's own protocol, if that is another.  Both have the same datums."""
+    """The type that stands for it in dsdb's own protocol and in released tables, if that is another.  Both have the same datums."""
     is_padded = False
     """Whether trailing blanks mean nothing, so that keys lack them."""
     is_key_order = True
@@ -569,15 +579,15 @@ def stored_type(type_: SqlType) -> SqlType:
     """Return the type of a table column that stores a result column's values."""
     if type_.element is not None and type_.domain is None:
         return array_of(stored_type(type_.element))
-    return NUMERIC if type_ == COMPUTED_NUMERIC else plain_type(type_)
+    return NUMERIC if type_ == COMPUTED_NUMERIC else plain_type(type_) if type_.is_pseudo else type_
 
 
 def plain_type(type_: SqlType) -> SqlType:
-    """Return the type that stands for one of PostgreSQL's catalogue in tables and in dsdb's own protocol; other types as they are."""
+    """Return the type that stands for one in dsdb's own protocol and in tables of released versions, as BIGINT does for OID."""
     if type_.domain is not None:
         return type_
     return (
-        (type_.definition.column_type or type_).with_collation(type_.collation)
+        (type_.definition.column_type or type_.effective).with_collation(type_.collation)
         if type_.element is None
         else array_of(plain_type(type_.element))
     )

@@ -99,6 +99,9 @@ class TypeName(enum.IntEnum):
     LQUERY = 81
     LTXTQUERY = 82
     TID = 83
+    REGOPER = 84
+    REGOPERATOR = 85
+    REGCOLLATION = 86
 
     @property
     def since(self) -> int:

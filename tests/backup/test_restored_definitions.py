@@ -365,3 +365,20 @@ def test_the_indexes_of_a_large_table_are_loaded_after_its_rows(
         node.execute(f"RESTORE {'' if is_whole else 'TABLE t'} FROM '{tmp_path}/b' INTO {name}_again")
         assert rows(restored, "SHOW CONSISTENCY FROM INDEXES") == []
         assert state(restored) == state(source)
+
+
+def test_columns_of_objects_name_the_restored_ones(node: Connection, tmp_path: Path) -> None:
+    source = entered(node, "named", is_new=True)
+    source.execute("""
+        CREATE TABLE notes (rel regclass PRIMARY KEY, types regtype[], n oid); CREATE TABLE t (a int PRIMARY KEY);
+        CREATE TYPE mood AS ENUM (); CREATE VIEW v AS SELECT a FROM t;
+        INSERT INTO notes VALUES ('t', '{mood,t,mood[],int}', 7), ('t_pkey', '{}', NULL), ('pg_class', NULL, 0), ('v', NULL, 1)""")
+    query = "SELECT * FROM notes ORDER BY rel::text"
+    expected = [("pg_class", None, 0), ("t", ["mood", "t", "mood[]", "integer"], 7), ("t_pkey", [], None), ("v", None, 1)]
+    assert rows(source, query) == expected
+    assert source.execute("SELECT n FROM notes WHERE rel = ?::regclass OR rel = ?", ["t", 1_259]).fetchall() == [(0,), (7,)]
+    source.execute(f"BACKUP INTO '{tmp_path}/b'; RESTORE FROM '{tmp_path}/b' INTO named_restored")
+    list(dump(source, f"{tmp_path}/d", "parquet"))
+    with source, entered(node, "named_restored") as restored, entered(node, "named_loaded", is_new=True) as loaded:
+        list(load(loaded, f"{tmp_path}/d"))
+        assert rows(restored, query) == rows(loaded, query) == expected

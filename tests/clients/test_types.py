@@ -248,3 +248,23 @@ def test_styles_of_dates_and_intervals(clients: tuple[Connection, psycopg.Connec
     with other.cursor().copy("COPY t TO STDOUT") as copy:
         assert b"".join(copy) == b"\t".join(shown[:3]) + b"\n"
     assert own.execute("SELECT d::text, i::text FROM t").fetchall() == [("2003-02-01", "-1 days -02:00:00")]
+
+
+def test_objects_travel_as_their_names(clients: tuple[Connection, psycopg.Connection]) -> None:
+    own, other = clients
+    own.execute("CREATE TABLE t (id int PRIMARY KEY, rel regclass, types regtype[], at timestamp(6))")
+    own.cursor().executemany("INSERT INTO t VALUES (?, ?, ?, ?)", [(n, "t", ["int4"], datetime.datetime(2020, 1, 1)) for n in range(MANY)])
+    other.execute("INSERT INTO t VALUES (-1, %s, %s), (-2, %s, NULL)", ["pg_class", ["bool"], 1_259])
+    for form in ("text", "binary"):
+        with other.cursor().copy(f"COPY t TO STDOUT (FORMAT {form})") as out:
+            data = b"".join(out)
+        other.execute("TRUNCATE t")
+        with other.cursor().copy(f"COPY t FROM STDIN (FORMAT {form})") as into:
+            into.write(data)
+    expected = [("pg_class", None), ("pg_class", ["boolean"]), *[("t", ["integer"])] * MANY]
+    for executor in ("rows", "engine"):
+        for connection in clients:
+            connection.execute(f"SET executor = {executor}")
+            assert connection.execute("SELECT rel, types FROM t ORDER BY id").fetchall() == expected
+    assert other.execute("SELECT rel FROM t WHERE rel = %s GROUP BY rel", ["t"], binary=True).fetchall() == [("t",)]
+    assert own.execute("UPDATE t SET rel = ? WHERE rel = ? RETURNING rel", ["t_pkey", "t"]).fetchall() == [("t_pkey",)] * MANY

@@ -15,6 +15,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import TESTED, type_of
 from dsdb.sql.bind.context.computed_calls import with_computed_calls
 from dsdb.sql.bind.context.session import Session, current_database, names_of
+from dsdb.sql.bind.facts import KEEPS_OIDS
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.queries.whole_query import WholeQuery, bind_whole_query, query_state
 from dsdb.sql.bind.scalars.binder import BindContext, Scope
@@ -37,11 +38,13 @@ from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedTableError
 from dsdb.sql.parse.dialect.nodes import without_parentheses
 from dsdb.sql.parse.parser import ParsedStatement, position_of
+from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.rows.client_tables import by_key
 from dsdb.sql.text.names import name_parts
-from dsdb.sql.types.sql_type import DATE, TEXT, TIMESTAMP, TIMESTAMPTZ, UNKNOWN, SqlType, plain_type
+from dsdb.sql.types.sql_type import DATE, TEXT, TIMESTAMP, TIMESTAMPTZ, UNKNOWN, SqlType, plain_type, stored_type
 from dsdb.sql.types.styles.formats import Formats
 from dsdb.storage.datum import Datum
+from dsdb.storage.formats import FORMAT_OF_DEFINITIONS
 
 Compiled: TypeAlias = Callable[[Sequence[Datum], Sequence[Datum]], Datum]
 """Function of (row, parameters) that returns a datum."""
@@ -183,7 +186,11 @@ class StatementBinder:
     def type_named(self, node: exp.DataType) -> SqlType:
         """Return the type of a column's declaration.  Raises UndefinedObjectError, FeatureNotSupportedError."""
         type_ = type_from(node, self.context.find_type)
-        return type_ if type_.is_pseudo else plain_type(type_)
+        return type_ if type_.is_pseudo else self.column_type(type_)
+
+    def column_type(self, type_: SqlType) -> SqlType:
+        """Return the type of a column for values of a type.  Until an upgrade is finished, it is the one that older nodes would choose."""
+        return stored_type(type_ if self.catalog.format >= FORMAT_OF_DEFINITIONS else plain_type(type_))
 
     def bind_scalar(self, node: exp.Expr, scope: Scope, clause: str) -> exp.Expr:
         """Bind an expression.  If its type stays unknown, it is text."""
@@ -253,6 +260,10 @@ class StatementBinder:
         with self.formats():
             return bind_whole_query(node, self.catalog, self.database.database_id, self.context)
 
+    def bind_stored_rows(self, node: exp.Expr) -> WholeQuery:
+        """Bind a query whose rows go into a table, so that objects keep their oids."""
+        return self.bind_query(KEEPS_OIDS.put(copy_of(node)) if self.catalog.format >= FORMAT_OF_DEFINITIONS else node)
+
     def bind_writing(self, statement: ParsedStatement) -> WholeQuery:
         """Bind a statement that changes rows."""
         with self.formats():
@@ -263,7 +274,7 @@ class StatementBinder:
         with self.formats():
             context = self.context.within("this clause")
             context.access = None if self.context.access is None else self.context.access.of_role(view.owner_id)
-            return bind_whole_query(view_query(view, self.names), self.catalog, self.database.database_id, context)
+            return bind_whole_query(KEEPS_OIDS.put(view_query(view, self.names)), self.catalog, self.database.database_id, context)
 
 
 def value_scope(type_: SqlType) -> QueryScope:

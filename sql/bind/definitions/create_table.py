@@ -43,7 +43,7 @@ class CreateInvalidTable(msgspec.Struct, frozen=True, kw_only=True):
 def bind_create_table(statement: CreateTableStatement, binder: StatementBinder) -> CreateTable | CreateInvalidTable:
     """Bind CREATE TABLE.  Raises SqlErrors."""
     name = checked_parts(statement.name, binder, is_temporary=statement.is_temporary)
-    query = None if statement.query is None else binder.bind_query(statement.query)
+    query = None if statement.query is None else binder.bind_stored_rows(statement.query)
     try:
         elements, like = expand_like(statement.elements, binder)
         ttl_options, parameters = divide_options(statement.parameters)
@@ -72,5 +72,5 @@ def _table_of_query(statement: CreateTableStatement, query: WholeQuery, binder: 
     names += [column.name for column in query.columns[len(names) :]]
     for each, column in zip(names, query.columns):
         check_storable(each, stored_type(column.type))
-    types = [TEXT if column.type.is_unknown else stored_type(column.type) for column in query.columns]
+    types = [TEXT if column.type.is_unknown else binder.column_type(column.type) for column in query.columns]
     return table_for_rows(name, [(each, query.domains.get(at, types[at])) for at, each in enumerate(names)], binder)

@@ -21,8 +21,8 @@ from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.descriptors import IndexColumn, IndexDescriptor, IndexExpression, IndexState, TableDescriptor
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
-from dsdb.sql.catalog.options.operator_classes import checked_class, key_types, method_of
-from dsdb.sql.catalog.options.storage_parameters import OF_INDEXES, with_parameters
+from dsdb.sql.catalog.options.operator_classes import OPERATOR_CLASSES, checked_class, has_brin_class, key_types, method_of
+from dsdb.sql.catalog.options.storage_parameters import OF_CLASSES, OF_INDEXES, with_parameters
 from dsdb.sql.catalog.options.vector_indexes import finds_nearest, holds_vectors
 from dsdb.sql.catalog.released.corrected_functions import newly_filled
 from dsdb.sql.catalog.stored.texts import Use
@@ -37,7 +37,10 @@ from dsdb.sql.parse.schema.indexes import ColumnName, CreateIndexStatement, Inde
 from dsdb.sql.parse.schema.storage import StorageParameter
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.table.key_buckets import BUCKETS_MAX
+from dsdb.sql.types.collation import DEFAULT_NAME
 from dsdb.sql.types.key_forms import compare_alike
+from dsdb.sql.types.sql_type import SqlType
+from dsdb.storage.formats import FORMAT_OF_DEFINITIONS
 
 BUCKETS_DEFAULT = 8
 """Buckets of USING HASH without a number."""
@@ -45,7 +48,6 @@ BUCKETS_DEFAULT = 8
 
 _BRIN = "brin"
 """PostgreSQL's small indexes of block ranges.  A B-tree serves the same queries."""
-_SIGNATURE_BYTES_MAX = 2_024
 
 
 class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
@@ -68,7 +70,7 @@ class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
         """Where the index differs from the statement.  An ORDER BY may move only the NULLs of its first column."""
         has_other_nulls = any(key.has_other_nulls for key in self.keys)
         found = ["indexes have NULLs last in ascending columns, and first in descending ones"] if has_other_nulls else []
-        return [*found, 'substituting access method "btree" for "brin"'] if self.method == _BRIN else found
+        return [*found, 'an index with access method "brin" is stored as a B-tree'] if self.method == _BRIN else found
 
     def name_for(self, table: TableDescriptor, catalog: Catalog, binder: StatementBinder) -> str:
         """Check the keys, and return the name of the index.  A default one has the names that a query would give them."""
@@ -94,18 +96,40 @@ class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
             nulls_distinct=self.nulls_distinct,
             parameters=self.parameters,
             other_nulls=tuple([at for at, key in enumerate(self.keys) if key.has_other_nulls]),
-            method="" if self.method == _BRIN or ACCESS_METHODS[self.method].is_ordered else self.method,
+            method="" if ACCESS_METHODS[self.method].is_ordered else self.method,
         )
         if finds_nearest(new) and expressions:
             _check_cast(self.keys[0].value.unnest(), table, self.method)
-        types = key_types(table, new)
-        classes = [checked_class(key.operator_class, method_of(new), type_) for key, type_ in zip(self.keys, types)]
-        new = newly_filled(msgspec.structs.replace(new, operator_classes=tuple(classes) if any(classes) else ()))
+        new = newly_filled(self._with_classes(new, table, binder))
         return msgspec.structs.replace(
             table,
             indexes=(*table.indexes, new),
             next_index_id=table.next_index_id + 1,
             next_column_id=table.next_column_id + len(expressions),
+        )
+
+    def _with_classes(self, index: IndexDescriptor, table: TableDescriptor, binder: StatementBinder) -> IndexDescriptor:
+        """Return an index with its operator classes, and with the other clauses that it only keeps for clients."""
+        types, options = key_types(table, index), tuple(map(_class_options, self.keys))
+        keeps_all, names = binder.catalog.format >= FORMAT_OF_DEFINITIONS, [key.operator_class for key in self.keys]
+        if self.method == _BRIN:
+            # Released versions made a B-tree of any such statement, also of one that PostgreSQL refuses.
+            is_plain = not (index.unique or index.stored or index.other_nulls or any(key.is_descending for key in self.keys))
+            has_classes = all(
+                has_brin_class(type_) and (not name or (_BRIN, name) in OPERATOR_CLASSES) for name, type_ in zip(names, types)
+            )
+            if keeps_all and is_plain and has_classes:
+                index = msgspec.structs.replace(index, is_brin=True)
+            else:
+                names, options = [re.sub("_(minmax|minmax_multi|bloom)_ops$", "_ops", name) for name in names], ()
+                index = msgspec.structs.replace(index, parameters=())
+        classes = tuple([checked_class(name, method_of(index), type_) for name, type_ in zip(names, types)])
+        collations = tuple([_idle_collation(key, table, binder) for key in self.keys])
+        return msgspec.structs.replace(
+            index,
+            operator_classes=classes if any(classes) else (),
+            class_options=options if keeps_all and any(options) else (),
+            collations=collations if keeps_all and any(collations) else (),
         )
 
 
@@ -116,7 +140,7 @@ def bind_create_index(statement: CreateIndexStatement, binder: StatementBinder) 
     bound = CreateIndex(
         name=statement.name,
         table=statement.table,
-        keys=tuple([_checked_key(key, statement.method) for key in statement.keys]),
+        keys=tuple([msgspec.structs.replace(key, value=_bare(key.value)) for key in statement.keys]),
         included=statement.included,
         predicate=statement.predicate,
         method=statement.method,
@@ -173,25 +197,29 @@ def read_storage(method: str, given: Sequence[StorageParameter]) -> tuple[int, t
             raise InvalidParameterError(f"buckets must be a number from 2 to {BUCKETS_MAX}")
         count = int(value)
     others = with_parameters((), [each for each in given if each.name != "buckets"], OF_INDEXES[method])
-    return count, () if method == _BRIN else others
+    return count, others
 
 
-def _checked_key(key: IndexKey, method: str) -> IndexKey:
-    if key.class_options:
-        _check_class_options(key.operator_class, key.class_options)
-    name = re.sub("_(minmax|minmax_multi|bloom)_ops$", "_ops", key.operator_class) if method == _BRIN else key.operator_class
-    return msgspec.structs.replace(key, value=_bare(key.value), operator_class=name)
+def _class_options(key: IndexKey) -> tuple[str, ...]:
+    """Check and return the parameters of a key's operator class.  Raises InvalidParameterError."""
+    known = next((each for ending, each in OF_CLASSES.items() if key.operator_class.endswith(ending)), None)
+    if known is None and key.class_options:
+        raise InvalidParameterError(f"operator class {key.operator_class} has no options")
+    return with_parameters((), key.class_options, known or {})
 
 
-def _check_class_options(operator_class: str, options: Sequence[StorageParameter]) -> None:
-    """Check the options of an operator class.  The only one is the size of GiST's signatures, which inverted indexes do not have."""
-    if operator_class not in ("gist_trgm_ops", "tsvector_ops", "gist_hstore_ops", "gist_ltree_ops", "gist__ltree_ops"):
-        raise InvalidParameterError(f"operator class {operator_class} has no options")
-    for name, value in options:
-        if name != "siglen":
-            raise InvalidParameterError(f'unrecognized parameter "{name}"')
-        if not re.fullmatch("[0-9]{1,4}", value or "") or not 1 <= int(value or 0) <= _SIGNATURE_BYTES_MAX:
-            raise InvalidParameterError(f'value {value} out of bounds for option "siglen"')
+def _idle_collation(key: IndexKey, table: TableDescriptor, binder: StatementBinder) -> str:
+    """Return the name of a built-in collation that a key has in place of its own, although both order alike; else ""."""
+    if not isinstance(key.value, exp.Collate) or _without_own_collation(key.value, table, binder) is key.value:
+        return ""
+    given, own = [type_.item_collation for type_ in _collated_types(key.value, table, binder)]
+    return "" if given == own or (given is not None and given.collation_id) else DEFAULT_NAME if given is None else given.name
+
+
+def _collated_types(node: exp.Collate, table: TableDescriptor, binder: StatementBinder) -> list[SqlType]:
+    """Return the types of a key with and without its COLLATE."""
+    scope = Target(table, binder.database.name, schema=binder.names.schema_of(table)).scope
+    return [type_of(binder.bind_for(copy_of(each), Use.INDEX_KEY, scope)) for each in (node, node.this)]
 
 
 def _bare(node: exp.Expr) -> exp.Expr:
@@ -203,9 +231,7 @@ def _without_own_collation(node: exp.Expr, table: TableDescriptor, binder: State
     """Return a key without a clause COLLATE that does not change its order.  With another, a column is indexed as an expression."""
     if not isinstance(node, exp.Collate):
         return node
-    scope = Target(table, binder.database.name, schema=binder.names.schema_of(table)).scope
-    types = [type_of(binder.bind_for(copy_of(each), Use.INDEX_KEY, scope)) for each in (node, node.this)]
-    return _bare(node.this) if compare_alike(*types) else node
+    return _bare(node.this) if compare_alike(*_collated_types(node, table, binder)) else node
 
 
 def _bound_keys(

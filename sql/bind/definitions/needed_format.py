@@ -29,6 +29,7 @@ from dsdb.sql.catalog.stored.texts import Use, texts_of
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import TYPE_CODES
 from dsdb.sql.parse.trees import walk
+from dsdb.sql.types.sql_type import BIT
 from dsdb.storage.formats import FORMAT_OF_COLLATIONS
 
 _FIRST_COLLATIONS = frozenset({"C", "POSIX", "default", "ucs_basic"})
@@ -77,7 +78,7 @@ def _since(node: exp.Expr) -> int:
     if _is_new_syntax(node):
         return 4
     if isinstance(node, exp.DataType) and (type_ := type_of_name(node)) is not None:
-        return type_.name.since
+        return 4 if type_ == BIT else type_.name.since
     if isinstance(node, exp.Anonymous) and node.name in TYPE_CODES:
         return TYPE_CODES[node.name].since
     return FORMAT_OF_COLLATIONS if isinstance(node, exp.Collate) and node.expression.name not in _FIRST_COLLATIONS else 1

@@ -11,6 +11,8 @@ Invariants:
 Not here: which expressions a clause allows (`dsdb.sql.bind.definitions.expressions`).
 """
 
+import contextlib
+import math
 from collections.abc import Callable, Mapping, Sequence
 
 from sqlglot import exp
@@ -28,7 +30,7 @@ from dsdb.sql.bind.stored.object_names import put_collation_ids, put_ids, put_ty
 from dsdb.sql.bind.stored.printer import exact_text
 from dsdb.sql.bind.stored.reading import own_columns
 from dsdb.sql.bind.stored.routine_names import put_routine_id
-from dsdb.sql.bind.type_names import type_node
+from dsdb.sql.bind.type_names import built_in_type, type_node
 from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import object_oid
@@ -38,11 +40,12 @@ from dsdb.sql.catalog.stored.texts import OID_END
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
+from dsdb.sql.functions import BY_NAME
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.parse.trees import START, copy_of, without_positions
 from dsdb.sql.text.names import name_parts, quoted_name
 from dsdb.sql.types.search.configurations import REGCONFIG
-from dsdb.sql.types.sql_type import BOOL, INT, OBJECT_NAMES, SqlType, TypeName
+from dsdb.sql.types.sql_type import BOOL, INT, OBJECT_NAMES, TEXT, SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
 from dsdb.sql.types.times.time_fields import clock_word
 
@@ -52,6 +55,9 @@ Bind = Callable[[exp.Expr], Mapping[int, NamedTable] | None]
 _KEYWORDS = Dialect.get_or_raise("postgres").tokenizer_class.KEYWORDS
 _UNNAMED_TYPES = frozenset({TypeName.CHAR, TypeName.BIT, TypeName.RECORD, TypeName.UNKNOWN})
 """Types that no cast can name without a length, or at all.  Their literals mean the same everywhere."""
+_ANY_TYPE_FROM = {"concat": 0, "concat_ws": 1, "format": 1, "num_nulls": 0, "num_nonnulls": 0}
+_ANY_TYPE_FROM |= {f"{kind}_build_{what}": 0 for kind in ("json", "jsonb") for what in ("array", "object")}
+"""The place of the first argument that may have any type, by function."""
 
 
 def resolved(
@@ -141,7 +147,7 @@ def _put_type(literal: exp.Expr, type_: SqlType, names: Names, now: int | None) 
     outer = literal
     while isinstance(outer.parent, exp.Paren) and outer.parent.parent is not None:
         outer = outer.parent
-    if isinstance(outer.parent, exp.Cast):
+    if isinstance(outer.parent, exp.Cast) or (type_ == TEXT and _takes_any_type(outer)):
         return
     typed: exp.Expr
     if type_ == BOOL:
@@ -152,6 +158,16 @@ def _put_type(literal: exp.Expr, type_: SqlType, names: Names, now: int | None) 
         typed = exp.Cast(this=exp.Literal.string(literal.name), to=_type_node(type_))
     # The type would give a column of a query another name.
     outer.replace(exp.alias_(typed, UNNAMED, quoted=True) if isinstance(outer.parent, exp.Select) else typed)
+
+
+def _takes_any_type(argument: exp.Expr) -> bool:
+    """Tell whether a node is an argument that PostgreSQL leaves without a type.  A literal is a text there in every session."""
+    call = argument.parent
+    return (
+        isinstance(call, exp.Anonymous)
+        and not isinstance(call.parent, exp.Dot)
+        and (argument.index or 0) >= _ANY_TYPE_FROM.get(call.name, math.inf)
+    )
 
 
 def _type_node(type_: SqlType) -> exp.DataType:
@@ -174,6 +190,15 @@ def _object_text(text: str, type_: SqlType, names: Names) -> str:
     parts, number = name_parts(text), None
     if type_.name is TypeName.REGTYPE and (found := names.type(parts)) is not None and found.labels is not None:
         number = found.labels.type_id
+    elif type_.name is TypeName.REGTYPE and found is None:
+        with contextlib.suppress(SqlError):
+            text = built_in_type(text).general_name
+    elif type_.name is TypeName.REGTYPE and found is not None:
+        return ".".join(map(quoted_name, without_path(names).type_parts(found)))
+    elif type_.name in (TypeName.REGPROC, TypeName.REGPROCEDURE):
+        name = name_parts(text.partition("(")[0])
+        routines = names.routines(name) if len(name) == 1 and name[0] not in BY_NAME else []
+        return f"{quoted_name(names.schema_of(routines[0]))}.{text}" if len({each.schema_id for each in routines}) == 1 else text
     elif type_.name is TypeName.REGNAMESPACE and parts[-1] != PUBLIC_SCHEMA:
         number = names.schema_id(parts[-1])
     elif type_.name is TypeName.REGCLASS and set(parts[-2:-1]).isdisjoint(VIRTUAL_SCHEMAS):

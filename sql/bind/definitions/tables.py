@@ -50,7 +50,8 @@ from dsdb.sql.parse.trees import find_all
 from dsdb.sql.resources.limits import COLUMNS_MAX
 from dsdb.sql.types.collation import INDETERMINATE, IndeterminateCollationError
 from dsdb.sql.types.sql_type import BIGINT, INT, SMALLINT, SqlType
-from dsdb.sql.types.type_ids import entry_of
+from dsdb.sql.types.type_ids import entry_of, type_modifier
+from dsdb.storage.datum import Kind
 
 _replace = msgspec.structs.replace
 
@@ -73,6 +74,8 @@ class TableDefinition(msgspec.Struct, frozen=True, kw_only=True):
     buckets: int = 0
     """Of a hash-sharded primary key."""
     key_parameters: tuple[str, ...] = ()
+    key_included: tuple[str, ...] = ()
+    """The columns of INCLUDE.  The primary index has all columns anyway."""
     constraints: tuple[Constraint, ...] = ()
     """Besides PRIMARY KEY and NOT NULL."""
 
@@ -101,6 +104,7 @@ class TableDefinition(msgspec.Struct, frozen=True, kw_only=True):
                 columns=tuple(IndexColumn(by_name[name], descending) for name, descending in self.key),
                 buckets=self.buckets,
                 parameters=self.key_parameters,
+                stored=tuple([by_name[name] for name in self.key_included]),
             ),
             next_column_id=len(columns) + 1,
             next_index_id=2,
@@ -150,8 +154,6 @@ class _Reader:
             constraints += self._column(element) if isinstance(element, ColumnDefinition) else [element]
         for constraint in constraints:
             match constraint:
-                case Unique(is_key=True) if constraint.included:
-                    raise FeatureNotSupportedError("PRIMARY KEY takes no other options than USING HASH and WITH")
                 # A DEFERRABLE key is a secondary index.
                 case Unique(is_key=True) if not constraint.timing.is_deferrable:
                     self._primary_key(constraint)
@@ -221,8 +223,7 @@ class _Reader:
         if sequence is not None:
             column.change(identity=IdentityKind(sequence.sequence_id, is_default=True))
             return
-        # NULL overrides the default of a domain.
-        if not isinstance(node, exp.Null) or column.descriptor.type.domain is not None:
+        if not _is_no_default(node, column.descriptor.type):
             column.descriptor, column.expression = _replace(column.descriptor, default=""), node
 
     def _identity(self, column: _Column, identity: Identity) -> None:
@@ -245,16 +246,26 @@ class _Reader:
         buckets, parameters = read_storage(new.method, new.parameters)
         key: list[tuple[str, bool]] = []
         for column_name, position, descending in new.columns:
-            column = next((column for column in self._columns if column.descriptor.name == column_name), None)
-            known = None if self._base is None else self._base.column(column_name)
-            if column is None and (known is None or known.hidden):
-                raise UndefinedColumnError(f'column "{column_name}" named in key does not exist', position=position)
+            column = self._key_column(column_name, position)
             if any(column_name == other for other, _ in key):
                 raise DuplicateColumnError(f'column "{column_name}" appears twice in primary key constraint', position=position)
             if column is not None:
                 column.change(nullable=False)
             key.append((column_name, descending))
-        self._table = _replace(self._table, key=tuple(key), key_name=new.name, buckets=buckets, key_parameters=parameters)
+        for each in new.included:
+            self._key_column(each.name, each.position)
+        included = tuple([each.name for each in new.included])
+        self._table = _replace(
+            self._table, key=tuple(key), key_name=new.name, buckets=buckets, key_parameters=parameters, key_included=included
+        )
+
+    def _key_column(self, name: str, position: int | None) -> _Column | None:
+        """Return a new column that a key names; None for one that the table has already.  Raises UndefinedColumnError."""
+        column = next((column for column in self._columns if column.descriptor.name == name), None)
+        known = None if self._base is None else self._base.column(name)
+        if column is None and (known is None or known.hidden):
+            raise UndefinedColumnError(f'column "{name}" named in key does not exist', position=position)
+        return column
 
     def _add_row_id(self) -> None:
         name = ROW_ID
@@ -281,6 +292,11 @@ class _Reader:
                 _check_generated(column.expression, table)
                 generated = stored_expression(column.expression, Use.GENERATED, table, self._binder, described)
                 column.change(generated=generated)
+
+
+def _is_no_default(node: exp.Expr, type_: SqlType) -> bool:
+    """Tell whether a DEFAULT is not kept.  NULL overrides the default of a domain, and PostgreSQL keeps it for a type with a length."""
+    return isinstance(node, exp.Null) and type_.domain is None and (type_modifier(type_) < 0 or type_.kind is Kind.INTERVAL)
 
 
 def _check_generated(node: exp.Expr, table: TableDescriptor) -> None:
@@ -350,7 +366,7 @@ def bind_default(
     node: exp.Expr | None, table: TableDescriptor, column: ColumnDescriptor, binder: StatementBinder
 ) -> tuple[str | None, IdentityKind | None]:
     """Return `default` and `identity` of a column that gets another default, or none.  Raises SqlErrors."""
-    if node is None or (isinstance(node, exp.Null) and column.type.domain is None):
+    if node is None or _is_no_default(node, column.type):
         return None, None
     if (sequence := binder.sequence_call(node)) is not None:
         return None, IdentityKind(sequence.sequence_id, is_default=True)

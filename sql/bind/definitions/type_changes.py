@@ -31,6 +31,8 @@ def bind_conversion(
 ) -> exp.Expr | None:
     """Check and return the expression for a column's new values; None if a cast gives them.  Raises SqlErrors."""
     using = action.using
+    if using is None and _converts_names(column.type, new_type):
+        return exp.Cast(this=column_value(column.name), to=action.type)
     if using is None or _is_plain_cast(using, column, new_type, binder):
         if not is_assignable(column.type, new_type):
             raise DatatypeMismatchError(
@@ -47,6 +49,11 @@ def bind_conversion(
             hint="You might need to add an explicit cast.",
         )
     return using
+
+
+def _converts_names(old: SqlType, new: SqlType) -> bool:
+    """Tell whether a cast is between objects and their names, which only an expression can look up."""
+    return any(one != one.shown and (other.element or other).is_text for one, other in ((old, new), (new, old)))
 
 
 def _is_plain_cast(using: exp.Expr, column: ColumnDescriptor, new_type: SqlType, binder: StatementBinder) -> bool:
@@ -71,7 +78,7 @@ def bind_old_rows(
     ]
     table = exp.table_(exp.to_identifier(old.name, quoted=True), db=exp.to_identifier(schema, quoted=True))
     SHOWS_HIDDEN.put(table)
-    return binder.bind_query(exp.Select(expressions=outputs, from_=exp.From(this=table)))
+    return binder.bind_stored_rows(exp.Select(expressions=outputs, from_=exp.From(this=table)))
 
 
 def is_cast_of_column(text: str, column: ColumnDescriptor) -> bool:
@@ -82,6 +89,7 @@ def is_cast_of_column(text: str, column: ColumnDescriptor) -> bool:
 
 def is_readable_as(old: SqlType, new: SqlType) -> bool:
     """Tell whether rows with a column of the old type can be read as if it had the new one, without any change of a value."""
+    old, new = old.effective, new.effective
     if order_of(old.item_collation) != order_of(new.item_collation):
         return False  # keys and constraints depend on it
     if new.modifier is not None:

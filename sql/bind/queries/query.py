@@ -41,7 +41,7 @@ from dsdb.sql.bind.relational import (
     ValuesList,
     filler,
 )
-from dsdb.sql.bind.rewriting import find_relations, has_effects
+from dsdb.sql.bind.rewriting import find_relations, has_effects, with_columns
 from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, refuse_equality, unify, without_fixed_length
 from dsdb.sql.bind.scalars.collations import CollationMismatchError, common_collation, refuse_conflict
 from dsdb.sql.bind.scalars.overloads import canonical_value
@@ -135,6 +135,15 @@ def cast_query(state: QueryState, bound: BoundQuery, types: Sequence[SqlType]) -
         output if found.type == wanted else Output(output.name, coerce_exactly(output.value, wanted))
         for output, found, wanted in zip(select.outputs, columns, types)
     ]
+    # Objects are sorted by their oids, also if the outputs get their names.
+    oids = {
+        output.name: output.value
+        for output, found, wanted in zip(select.outputs, columns, types)
+        if found.type != wanted == found.type.shown
+    }
+    if oids:
+        order, distinct_on = (tuple([with_columns(key, oids) for key in keys]) for keys in (select.order, select.distinct_on))
+        select = replace(select, order=order, distinct_on=distinct_on)
     columns = tuple([msgspec.structs.replace(found, type=wanted) for found, wanted in zip(columns, types)])
     return BoundQuery(tree=replace(select, outputs=tuple(outputs)), columns=columns)
 

@@ -44,7 +44,22 @@ from dsdb.sql.functions.rows.casts import cannot_cast_row
 from dsdb.sql.parse.trees import Fact, copy_of, own_position
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.collation import Collation, merged, order_of
-from dsdb.sql.types.sql_type import BIT, BOOL, CLOCK_TYPES, INT, NUMERIC, RECORD, TEXT, UNKNOWN, VARBIT, SqlType, TypeName, array_of, row_of
+from dsdb.sql.types.sql_type import (
+    BIT,
+    BOOL,
+    CLOCK_TYPES,
+    INT,
+    NUMERIC,
+    OBJECT_NAMES,
+    RECORD,
+    TEXT,
+    UNKNOWN,
+    VARBIT,
+    SqlType,
+    TypeName,
+    array_of,
+    row_of,
+)
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 from dsdb.sql.types.text_format import parse_text, text_reader
 from dsdb.sql.types.times.time_fields import clock_word
@@ -174,6 +189,9 @@ def _coerce(node: exp.Expr, target: SqlType, context: CastContext) -> exp.Expr:
     if _is_same_value(source, target):
         return mark(node, target, nullable=nullable_of(node)) if has_value(node) or is_literal(node) else node
     needed = cast_context(source, target) if target.element is None or not is_text_list(node) else CastContext.IMPLICIT
+    if (target.element or target).name in OBJECT_NAMES and (source.element or source).is_text and source.is_array == target.is_array:
+        # PostgreSQL assigns a text only to REGCLASS.  Clients get all these types as text, so they must be able to store that.
+        needed = min(needed or CastContext.ASSIGNMENT, CastContext.ASSIGNMENT)
     if needed is None or needed > context:
         place = own_position(node)
         if context is CastContext.EXPLICIT:
@@ -219,13 +237,15 @@ def cast(node: exp.Expr, target: SqlType, *, explicit: bool) -> exp.Expr:
 def _cast_in_formats(node: exp.Expr, target: SqlType, explicit: bool) -> exp.Expr:
     source = type_of(node)
     target = _keeping_collation(source, target)
-    if source != source.shown and (target.element or target).is_text:
+    if source != source.shown and ((target.element or target).is_text or target == source.shown):
         return cast(_object_name(node), target, explicit=explicit)
-    if target != target.shown and (source.element or source).is_text:
+    if target != target.shown and ((source.element or source).is_text or source == target.shown):
         return _object_id(cast(node, target.shown, explicit=explicit), target)
     if (modifier := (target.element or target).modifier) is not None:
         plain = target.evaluated
         node = node if source == plain else _cast_in_formats(node, plain, explicit)
+        if target.effective == plain:
+            return mark(node, target, nullable=nullable_of(node))
         if is_literal(node) or is_constant(node):
             return _cast(node, target, explicit)
         return call_by_key("FITTED(each,int4)", [node, constant(modifier, INT)], target, nullable=nullable_of(node))
@@ -337,23 +357,21 @@ def _is_same_value(source: SqlType, target: SqlType) -> bool:
 
 
 def _object_name(node: exp.Expr) -> exp.Expr:
-    """Convert a node of one of OBJECT_NAMES, or an array, to the name of its object, or to theirs."""
+    """Convert a node of one of OBJECT_NAMES to the name of its object; an array or a row to the same with names."""
     type_ = type_of(node)
-    arguments = [constant(str(type_.element or type_), TEXT), node, session_number()]
-    if type_.element is not None:
-        return call_by_key("OBJECT_NAMES(text,oid[])", arguments, type_.shown, nullable=True)
-    return call_by_key("OBJECT_NAME(text,oid)", arguments, TEXT, nullable=True)
+    if type_.name not in OBJECT_NAMES:
+        return call_by_key("OBJECT_NAMES(each)", [node, session_number()], type_.shown, nullable=True)
+    return call_by_key("OBJECT_NAME(text,oid)", [constant(str(type_), TEXT), node, session_number()], TEXT, nullable=True)
 
 
 def _object_id(node: exp.Expr, target: SqlType) -> exp.Expr:
-    """Convert a name of an object, or an array of them, to its oid, as one of OBJECT_NAMES."""
+    """Undo `_object_name`."""
+    if target.name not in OBJECT_NAMES:
+        return call_by_key("OBJECT_IDS(each)", [node, session_number()], target, nullable=True)
     name = constant_of(node) if is_constant(node) else ""
     if name is None or (isinstance(name, str) and name.isdecimal()):
         return constant(None if name is None else parse_text(name, target), target)
-    arguments = [constant(str(target.element or target), TEXT), node, session_number()]
-    if target.element is not None:
-        return call_by_key("OBJECT_IDS(text,text[])", arguments, target, nullable=True)
-    return call_by_key("OBJECT_ID(text,text)", arguments, target, nullable=True)
+    return call_by_key("OBJECT_ID(text,text)", [constant(str(target), TEXT), node, session_number()], target, nullable=True)
 
 
 def _determine_type(node: exp.Expr, target: SqlType) -> exp.Expr:

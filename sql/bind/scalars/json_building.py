@@ -17,7 +17,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import case_of, constant, constant_of, is_constant, mark, type_of
 from dsdb.sql.bind.scalars.binder import Binder
-from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, refuse_equality, with_blanks
+from dsdb.sql.bind.scalars.coerce import as_shown, cast, coerce, is_unknown, refuse_equality, with_blanks
 from dsdb.sql.bind.scalars.overloads import make_call, without_longer_cast
 from dsdb.sql.bind.scalars.row_values import items_of_row, joined_row
 from dsdb.sql.bind.scalars.session_formats import define_formatted, formatted_call, in_iso_style, text_printer
@@ -60,7 +60,7 @@ def _piece_of_rows(value: exp.Expr) -> exp.Expr:
         return _row(list(zip(fields.names, map(piece_of, items))))
     if (outer := joined_row(value)) is not None:
         return case_of([(outer[1], constant(None, TEXT))], piece_of(outer[0]), TEXT)
-    return formatted_call("ROW_JSON", value, TEXT)
+    return formatted_call("ROW_JSON", as_shown(value), TEXT)
 
 
 def json_writer(type_: SqlType) -> Callable[[Any], str]:

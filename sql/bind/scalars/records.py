@@ -11,7 +11,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import call_by_key, column, conjunction, constant, null_test, type_of
 from dsdb.sql.bind.facts import FIELD_PLACE, SELECTION
 from dsdb.sql.bind.scalars.binder import Binder, ScopeColumn, rule
-from dsdb.sql.bind.scalars.coerce import as_shown, coerce_exactly
+from dsdb.sql.bind.scalars.coerce import coerce_exactly
 from dsdb.sql.bind.scalars.routines.arguments import call_in
 from dsdb.sql.bind.scalars.row_values import field_of, make_row, null_unless_joined
 from dsdb.sql.bind.stored.notes import current_notes
@@ -32,7 +32,7 @@ from dsdb.sql.types.sql_type import INT, SqlType, array_of, row_of
 
 @rule(exp.Tuple)
 def _bind_row(node: exp.Expr, binder: Binder) -> exp.Expr:
-    return make_row([as_shown(binder.bind(item)) for item in without_stars(node.expressions, binder.bind)])
+    return make_row([binder.bind(item) for item in without_stars(node.expressions, binder.bind)])
 
 
 def without_stars(nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr], exp.Expr]) -> list[exp.Expr]:
@@ -67,7 +67,7 @@ def whole_row(parts: tuple[str, ...], binder: Binder, position: int | None) -> e
     def bound(each: ScopeColumn) -> exp.Expr:
         return column(each.engine_name, each.type, nullable=each.nullable, position=position)
 
-    items = [as_shown(bound(each)) for each in found.columns]
+    items = list(map(bound, found.columns))
     row = make_row(items, found.type or row_of(found.names, map(type_of, items)))
     is_absent = conjunction([null_test(bound(each)) for each in found.presence])
     return row if is_absent is None else null_unless_joined(row, is_absent)

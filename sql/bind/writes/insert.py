@@ -15,7 +15,6 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import column
 from dsdb.sql.bind.facts import EXACT_COLUMNS
 from dsdb.sql.bind.queries.cell_shapes import CellColumn, parameter_table, parsed_rows
-from dsdb.sql.bind.queries.query import cast_query
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
 from dsdb.sql.bind.relational import Query, ValuesList, own_nodes
@@ -198,7 +197,6 @@ def _of_cells(listed: ColumnList, cells: ValuesCells, outer: Environment) -> _So
 def _of_query(listed: ColumnList, node: exp.Expr, outer: Environment) -> _Source:
     state = listed.write.state
     bound = state.bind_query(_typed(node, listed), outer)
-    bound = cast_query(state, bound, [found.type.shown for found in bound.columns])
     positions = listed.positions(len(bound.columns))
     given = {at: assigned(value, None, listed.given(at)) for at, value in zip(positions, bound.values())}
     return _Source(bound.tree, positions, listed.write.insertion(given))

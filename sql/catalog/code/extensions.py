@@ -1,8 +1,8 @@
 """The parts of dsdb that PostgreSQL has as extensions.  There are no others.
 
 Their types, functions and operators are built in, and every database can use them.  CREATE EXTENSION stores a descriptor, which says in
-which schema the catalogue shows them.  Schema `system` and its tables are members of the extension `dsdb`, so that pg_dump and tools that
-compare schemas leave them out.
+which schema the catalogue shows them.  Schema `system` and its tables are shown as members of `plpgsql`, so that pg_dump and tools that
+compare schemas leave them out.  An extension of their own would be written into the schema files of tools such as Rails.
 
 Invariants:
 - An extension that a stored object uses counts as installed, in pg_catalog if it has no descriptor.  So a dump loads into PostgreSQL.
@@ -57,10 +57,11 @@ def _language(oid: int, name: str, comment: str) -> Extension:
     return Extension(oid, name, "1.0", comment, is_trusted=oid < _OPTIONAL_FROM, is_relocatable=False)
 
 
-SYSTEM_EXTENSION = Extension(13_001, "dsdb", "1.0", "schema system, which describes the cluster", is_relocatable=False)
+SYSTEM_EXTENSION = _language(13_002, "plpgsql", "PL/pgSQL procedural language")
+FORMER_EXTENSION = "dsdb"
+"""Released versions listed it, so files of schemas may have CREATE EXTENSION IF NOT EXISTS for it."""
 _ALL = (
     SYSTEM_EXTENSION,
-    _language(13_002, "plpgsql", "PL/pgSQL procedural language"),
     _language(_OPTIONAL_FROM, "plpython3u", "PL/Python3U untrusted procedural language"),
     _language(_OPTIONAL_FROM + 1, "plpyarrow", "Python over Arrow arrays, an untrusted procedural language"),
     Extension(

@@ -20,6 +20,7 @@ class AccessMethod(NamedTuple):
 ACCESS_METHODS = {
     "btree": AccessMethod(403, is_ordered=True, can_include=True),
     "hash": AccessMethod(405, is_ordered=True, can_include=True),
+    "brin": AccessMethod(3580, is_ordered=True),
     "gist": AccessMethod(783, is_inverted=True, can_include=True),
     "gin": AccessMethod(2742, is_inverted=True),
     "spgist": AccessMethod(4000, is_inverted=True, can_include=True, has_one_column=True),

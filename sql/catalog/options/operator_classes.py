@@ -170,6 +170,25 @@ OPERATOR_CLASSES = {
     for oid, method, name, type_oid, is_default in map(str.split, _CLASSES.strip().splitlines())
 }
 """By access method and name."""
+_BRIN_OIDS_FROM = 13_500
+_BRIN_KINDS = {
+    "minmax": "bit varbit bpchar bytea char name text date float4 float8 inet int2 int4 int8 interval macaddr macaddr8 numeric oid time "
+    "timestamp timestamptz timetz uuid",
+    "minmax_multi": "date float4 float8 inet int2 int4 int8 interval macaddr macaddr8 numeric oid time timestamp timestamptz timetz uuid",
+    "bloom": "bpchar bytea char name text date float4 float8 inet int2 int4 int8 interval macaddr macaddr8 numeric oid time timestamp "
+    "timestamptz timetz uuid",
+    "inclusion": "inet range",
+}
+"""The types that have each kind of class for BRIN."""
+
+
+def _brin_default(word: str) -> str:
+    return f"{word}_{'inclusion' if word in _BRIN_KINDS['inclusion'].split() else 'minmax'}_ops"
+
+
+for _oid, (_kind, _word) in enumerate([(kind, word) for kind, words in _BRIN_KINDS.items() for word in words.split()], _BRIN_OIDS_FROM):
+    _name, _type_oid = f"{_word}_{_kind}_ops", OPERATOR_CLASSES["btree", f"{_word}_ops"].type_oid
+    OPERATOR_CLASSES["brin", _name] = OperatorClass(_oid, "brin", _name, _type_oid, _name == _brin_default(_word))
 _TEXTS = frozenset({"text", "varchar"})
 _NAMED_AFTER_METHOD = {
     (method, each.type_oid): name for (method, name), each in OPERATOR_CLASSES.items() if each.is_default and name.startswith(f"{method}_")
@@ -182,7 +201,8 @@ def _default_name(type_: SqlType, method: str) -> str:
         return own
     name = "array" if type_.element is not None else "enum" if type_.labels is not None else entry_of(type_).name
     name = "inet" if name == "cidr" else name if type_.subtype is None else "multirange" if type_.definition.is_multirange else "range"
-    return f"{'text' if name in _TEXTS else 'oid' if name.startswith('reg') else name}_ops"
+    name = "text" if name in _TEXTS else "oid" if name.startswith("reg") else name
+    return _brin_default(name) if method == "brin" else f"{name}_ops"
 
 
 def ordering_class(type_: SqlType) -> OperatorClass | None:
@@ -220,13 +240,20 @@ def checked_class(name: str, method: str, type_: SqlType) -> str:
     return "" if found is default else name
 
 
+def has_brin_class(type_: SqlType) -> bool:
+    """Tell whether PostgreSQL can index a type by BRIN."""
+    return ("brin", _default_name(type_, "brin")) in OPERATOR_CLASSES
+
+
 def method_of(index: IndexDescriptor) -> str:
     """Return the access method of an index."""
-    return index.method or ("hash" if index.buckets else "btree")
+    return index.method or ("hash" if index.buckets else "brin" if index.is_brin else "btree")
 
 
 def shown_method(table: TableDescriptor, index: IndexDescriptor) -> str:
     """Return the method of PostgreSQL's nearest index.  Its hash indexes have one ascending key, and no other features."""
+    if index.is_brin:
+        return "brin"
     if not index.buckets or index is table.primary or index.unique or index.stored or index.other_nulls or len(index.columns) > 1:
         return index.method or "btree"
     can_hash = ("hash", _default_name(key_types(table, index)[0], "hash")) in OPERATOR_CLASSES

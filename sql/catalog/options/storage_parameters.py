@@ -81,6 +81,18 @@ OF_INDEXES: Mapping[str, Known] = {
     "ivfflat": {"lists": _Values("integer", 1, 32_768)},
 }
 """By access method."""
+OF_CLASSES: Mapping[str, Known] = {
+    "minmax_multi_ops": {"values_per_range": _Values("integer", 8, 256)},
+    "bloom_ops": {
+        "n_distinct_per_range": _Values("floating point", -1, _INT_MAX),
+        "false_positive_rate": _Values("floating point", 0.0001, 0.25),
+    },
+    **{
+        name: {"siglen": _Values("integer", 1, 2_024)}
+        for name in ("gist_trgm_ops", "tsvector_ops", "gist_hstore_ops", "gist_ltree_ops", "gist__ltree_ops")
+    },
+}
+"""By the end of the name of an operator class."""
 _NUMBER = re.compile(r"\s*[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?\s*", re.ASCII)
 _CLEANUPS = frozenset({"auto", "on", "off", "true", "false", "yes", "no", "1", "0"})
 

@@ -28,7 +28,7 @@ from dsdb.sql.catalog.transition import decode_target
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage import formats
-from dsdb.storage.formats import FORMAT_OF_BYTE_KEYS, FORMAT_OF_TYPE_IDS
+from dsdb.storage.formats import FORMAT_OF_BYTE_KEYS, FORMAT_OF_DEFINITIONS, FORMAT_OF_TYPE_IDS
 
 FIRST_FORMAT = 1
 
@@ -84,6 +84,8 @@ def needed_format(changes: Mapping[tuple[str, int], tuple[Any, Any]], least: int
     tables = [each for each in descriptors if isinstance(each, TableDescriptor)]
     if any(type_ids_in(stored.text) for table in tables for stored in texts_of(table)):
         least = max(least, FORMAT_OF_TYPE_IDS)
+    if any(table.primary.stored for table in tables):
+        least = max(least, FORMAT_OF_DEFINITIONS)
     if any(map(has_byte_keys, tables)):
         least = max(least, FORMAT_OF_BYTE_KEYS)
     for format, fields in RELEASED_FIELDS.items():

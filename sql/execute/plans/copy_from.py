@@ -12,6 +12,10 @@ Invariants:
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from contextlib import aclosing
+from functools import cache, partial
+
+import msgspec
+import pyarrow as pa
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.type_changes import column_value
@@ -19,14 +23,18 @@ from dsdb.sql.bind.writes.loaded_upsert import upsert_statement
 from dsdb.sql.bind.writes.target_table import Target, check_default, check_write, find_written
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.catalog.stored.domain_defaults import with_domain_default
 from dsdb.sql.errors import (
     CardinalityViolationError,
     DuplicateColumnError,
+    FeatureNotSupportedError,
     InvalidColumnReferenceError,
     SerializationError,
     SqlSyntaxError,
 )
+from dsdb.sql.execute.catalog_views.pg_catalog.names import read_object
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
 from dsdb.sql.execute.connection.client_inputs import InputStream
 from dsdb.sql.execute.connection.result import Result
 from dsdb.sql.execute.context.services import Execution
@@ -40,8 +48,10 @@ from dsdb.sql.parse.transfer.loads import CopyStatement
 from dsdb.sql.ports.cluster import ImportJob
 from dsdb.sql.ports.counters import Command, Progress
 from dsdb.sql.rows.client_tables import Columns
-from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.text.plurals import counted
+from dsdb.sql.types.named_objects import object_conversion
+from dsdb.storage.encoding.row_arrow import array_to_datums, datums_to_arrow
 
 
 class _CopyFrom(ABC):
@@ -60,7 +70,11 @@ class _CopyFrom(ABC):
         positions = _sent_positions(target, statement.columns, stream.columns)
         self._bind(target, positions, binder)
         columns = [self._table.columns[position] for position in positions]
-        self._converter = BatchConverter([type_ for _, type_ in stream.columns], columns, is_exact=True)
+        self._columns = [ResultColumn(each.name, each.type) for each in columns]
+        shown = [msgspec.structs.replace(each, type=each.type.shown) for each in columns]
+        self._converter = BatchConverter([type_ for _, type_ in stream.columns], shown, is_exact=True)
+        if statement.values and shown != columns:
+            raise FeatureNotSupportedError("COPY with ON_ERROR or DEFAULT does not support columns of regclass and the like")
         self._lenient = statement.values and LenientConverter(statement.values, self._converter, target, positions, binder)
 
     @abstractmethod
@@ -91,7 +105,7 @@ class _CopyFrom(ABC):
         async with aclosing(stream.batches()) as batches:  # type: ignore[type-var]
             async for batch in batches:
                 kept = await (lenient.convert(batch, row, skipped, execution) if lenient else self._converter.convert(batch, row))
-                yield kept
+                yield _with_oids(kept, self._columns, execution)
                 row, skipped = row + batch.num_rows, skipped + batch.num_rows - kept.num_rows
                 progress.rows += kept.num_rows
                 job.note(kept.num_rows)
@@ -126,7 +140,7 @@ class UpsertPlan(_CopyFrom):
         self._plan = WritePlan(binder.bind_writing(upsert_statement(self._statement.table, target, positions)))
 
     async def _write(self, batches: Batches, execution: Execution) -> int:
-        with execution.services.engine.spool().part(self._converter.schema) as part:
+        with execution.services.engine.spool().part(arrow_schema(self._columns)) as part:
             async with aclosing(batches):
                 async for batch in batches:
                     await part.add(batch)
@@ -139,6 +153,18 @@ class UpsertPlan(_CopyFrom):
                 raise  # by the statement of a trigger
             message = f'cannot upsert into "{self._table.name}": several rows of the data have the primary key {error.key}'
             raise CardinalityViolationError(message, hint="Keep one row for each key.") from None
+
+
+def _with_oids(batch: pa.RecordBatch, columns: Sequence[ResultColumn], execution: Execution) -> pa.RecordBatch:
+    """Look up the objects that columns such as those of REGCLASS name.  Raises SqlErrors for unknown names."""
+    if all(each.type == each.type.shown for each in columns):
+        return batch
+    arrays, read = batch.columns, cache(partial(read_object, Shown(execution)))
+    for at, column in enumerate(columns):
+        if (convert := object_conversion(column.type, read)) is not None:
+            names = array_to_datums(layout_column(0, column.type.shown), arrays[at])
+            arrays[at] = datums_to_arrow(layout_column(0, column.type), [None if each is None else convert(each) for each in names])
+    return pa.RecordBatch.from_arrays(arrays, schema=arrow_schema(columns))
 
 
 def _unread_stream(execution: Execution, table: TableDescriptor) -> InputStream:
@@ -158,7 +184,7 @@ def copied_columns(statement: CopyStatement, binder: StatementBinder) -> tuple[R
     """Return the columns whose values a COPY reads, in order.  Raises SqlErrors about the statement."""
     target = Target(find_written(statement.table, binder, "copy to"), binder.database.name)
     columns = target.table.columns
-    return tuple([ResultColumn(columns[at].name, columns[at].type) for at in _named_positions(target, statement.columns)])
+    return tuple([ResultColumn(columns[at].name, columns[at].type.shown) for at in _named_positions(target, statement.columns)])
 
 
 def _named_positions(target: Target, names: Sequence[str]) -> list[int]:

@@ -22,9 +22,10 @@ from dsdb.sql.errors import (
     UndefinedParameterError,
     UndefinedPreparedStatementError,
 )
+from dsdb.sql.execute.catalog_views.pg_catalog.reader import StatementReader
 from dsdb.sql.execute.connection.result import Parameter, Result
 from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.context.services import Services
+from dsdb.sql.execute.context.services import Execution, Services
 from dsdb.sql.execute.statements.planning import parameter_converters
 from dsdb.sql.parse.parser import ExplainStatement, ParsedStatement
 from dsdb.sql.parse.session.calls import ExecuteStatement
@@ -125,4 +126,9 @@ async def _arguments(
     ]
     now = services.now()
     values += (now, now if transaction is None else transaction.now, session.caller.number)
-    return tuple(Parameter(type_, binder.compile(node, {})((), values)) for node, type_ in zip(bound, prepared.types))
+    # Arguments such as 't'::regclass read the catalogue.
+    reader, session.caller.reader = session.caller.reader, StatementReader(Execution(services, session, catalog, catalog, services.begin()))
+    try:
+        return tuple(Parameter(type_, binder.compile(node, {})((), values)) for node, type_ in zip(bound, prepared.types))
+    finally:
+        session.caller.reader = reader

@@ -90,7 +90,7 @@ class ColumnConverter:
             return pa.nulls(len(array), self._arrow_type)
         found = cast_unchanged(array, self._given, self._column.type.base)
         if found is None and self._is_parsed and len(array) >= BULK_TEXTS_MIN:
-            found = parse_column(array, self._column.type, self._zone, self._convert)
+            found = parse_column(array, self._column.type.effective, self._zone, self._convert)
         return self._one_by_one(array, first_row) if found is None else found
 
     def convert_valid(self, array: pa.Array) -> tuple[pa.Array, list[int]]:
@@ -125,6 +125,7 @@ class ColumnConverter:
 
 def cast_unchanged(array: pa.Array, given: SqlType, wanted: SqlType) -> pa.Array | None:
     """Cast an array whose values all fit the other type as they are; None if they may not."""
+    given, wanted = given.effective, wanted.effective
     is_text = (given.is_text and given.name is not TypeName.CHAR) or given.name is TypeName.UNKNOWN
     try:
         if is_text and wanted.name in (TypeName.TEXT, TypeName.VARCHAR):

@@ -12,11 +12,15 @@ Not here: what the functions return (`dsdb.sql.execute.objects`).
 
 import random
 from collections.abc import Callable, Iterator, Sequence
+from functools import lru_cache
 from typing import Any, Protocol
 from weakref import WeakValueDictionary
 
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.registry import Volatility, define
+from dsdb.sql.functions.rows.engine import Maker, engine_rule, strict_maker
+from dsdb.sql.types.named_objects import object_conversion
+from dsdb.sql.types.sql_type import Conversion, SqlType
 
 
 class CatalogReader(Protocol):
@@ -50,14 +54,28 @@ def _function(name: str) -> Callable[..., Any]:
     return evaluate
 
 
+def _of_objects(name: str) -> Maker:
+    """Return the maker of the function that applies OBJECT_NAME or OBJECT_ID within an array or a row."""
+    function = _function(name)
+
+    def make(types: Sequence[SqlType], result: SqlType) -> Callable[[Any, int], Any]:
+        type_ = types[0] if name == "OBJECT_NAME" else result
+
+        @lru_cache(1)
+        def conversion(number: int) -> Conversion | None:
+            return object_conversion(type_, lambda kind, value: function(kind, value, number))
+
+        return lambda value, number: value if (convert := conversion(number)) is None else convert(value)
+
+    return make
+
+
 SIGNATURES = """
     ACCESS_RIGHTS(text[]) -> text[]
     CONFIGURATION_SETTING(text) -> text
     LISTENING_CHANNELS() -> text[]
     OBJECT_ID(text, text) -> oid
-    OBJECT_IDS(text, text[]) -> oid[]
     OBJECT_NAME(text, oid) -> text
-    OBJECT_NAMES(text, oid[]) -> text[]
     acldefault(text, oid) -> text[]
     col_description(oid, int4) -> text
     current_query() -> text since=3
@@ -129,7 +147,10 @@ SIGNATURES = """
     shobj_description(oid, text) -> text
     system_timestamp() -> int8
     to_regclass(text) -> regclass
+    to_regcollation(text) -> regcollation
     to_regnamespace(text) -> regnamespace
+    to_regoper(text) -> regoper
+    to_regoperator(text) -> regoperator
     to_regproc(text) -> regproc
     to_regprocedure(text) -> regprocedure
     to_regrole(text) -> regrole
@@ -170,3 +191,9 @@ def define_reading(signature: str) -> None:
 
 for _signature in _signatures():
     define_reading(_signature)
+for _name in ("OBJECT_NAME", "OBJECT_ID"):
+    _make = _of_objects(_name)
+    _rule = engine_rule(f"{_name}S", strict_maker(_make))
+    define(
+        f"{_name}S(each) -> any", engine=_rule, evaluate=_make, any_shape=None, typed=True, volatility=Volatility.STABLE, reads_catalog=True
+    )

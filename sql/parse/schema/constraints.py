@@ -45,11 +45,12 @@ class Unique(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Check(msgspec.Struct, frozen=True, kw_only=True):
-    """CHECK (condition) [NOT VALID]."""
+    """CHECK (condition) [NO INHERIT] [NOT VALID]."""
 
     name: str | None
     condition: exp.Expr
     is_valid: bool
+    is_no_inherit: bool = False
 
 
 class ForeignKey(msgspec.Struct, frozen=True, kw_only=True):
@@ -98,9 +99,9 @@ def take_constraint(parser: Parser, name: str | None, column: ColumnName | None 
     if parser.take("CHECK"):
         condition = parser.wrapped(parser.scalar)
         if column is not None:
-            parser.take("NO", "INHERIT")
-        is_valid = column is not None or NOT_VALID not in take_marks(parser, "CHECK", NOT_VALID, NO_INHERIT)
-        return Check(name=name, condition=condition, is_valid=is_valid)
+            return Check(name=name, condition=condition, is_valid=True, is_no_inherit=parser.take("NO", "INHERIT"))
+        marks = take_marks(parser, "CHECK", NOT_VALID, NO_INHERIT)
+        return Check(name=name, condition=condition, is_valid=NOT_VALID not in marks, is_no_inherit=NO_INHERIT in marks)
     if parser.peek() in ("UNIQUE", "PRIMARY"):
         return _unique(parser, name, column)
     if column is None and parser.peek() == "EXCLUDE":

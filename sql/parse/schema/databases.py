@@ -60,6 +60,8 @@ class CreateDatabaseStatement(msgspec.Struct, frozen=True, kw_only=True):
     as_of: str | None = None
     """The time of the template's state; None for now."""
     flags: DatabaseFlags = DatabaseFlags()
+    locales: tuple[tuple[str, str], ...] = ()
+    """The values that LOCALE, LC_COLLATE and LC_CTYPE give, by the names of the descriptor's fields."""
 
 
 class AlterDatabaseStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -107,7 +109,13 @@ def parse_create_database(parser: Parser) -> CreateDatabaseStatement:
     if _AS_OF in given and template is None:
         raise SqlSyntaxError("AS OF SYSTEM TIME needs a database to copy", hint="Write CREATE DATABASE b TEMPLATE a AS OF SYSTEM TIME ...")
     return CreateDatabaseStatement(
-        name=name, if_not_exists=if_not_exists, owner=given.get("owner"), template=template, as_of=given.get(_AS_OF), flags=_flags(given)
+        name=name,
+        if_not_exists=if_not_exists,
+        owner=given.get("owner"),
+        template=template,
+        as_of=given.get(_AS_OF),
+        flags=_flags(given),
+        locales=tuple([(each, value) for each in ("lc_collate", "lc_ctype") if (value := given.get(each) or given.get("locale"))]),
     )
 
 

@@ -126,6 +126,9 @@ define_types(
     _Oid(TypeName.REGPROCEDURE, "regprocedure 2202 2207 4 N f i p 0 2212 2213 2446 2447"),
     _Oid(TypeName.REGNAMESPACE, "regnamespace 4089 4090 4 N f i p 0 4084 4085 4087 4088"),
     _Oid(TypeName.REGDICTIONARY, "regdictionary 3769 3770 4 N f i p 0 3771 3772 3773 3774"),
+    _Oid(TypeName.REGOPER, "regoper 2203 2208 4 N f i p 0 2214 2215 2448 2449"),
+    _Oid(TypeName.REGOPERATOR, "regoperator 2204 2209 4 N f i p 0 2216 2217 2450 2451"),
+    _Oid(TypeName.REGCOLLATION, "regcollation 4191 4192 4 N f i p 0 4193 4194 4196 4197"),
     _Oid(TypeName.REGROLE, "regrole 4096 4097 4 N f i p 0 4098 4092 4094 4095"),
 )
 for _name in INTEGERS:

@@ -99,20 +99,21 @@ class _Date(TypeDefinition):
 
 
 class _Clock(TypeDefinition):
-    """A type with seconds.  `SqlType.scale` limits their digits."""
+    """A type with seconds.  `SqlType.scale` limits their digits.  If all six are asked for, only `SqlType.modifier` says so."""
 
     def describe(self, type_: SqlType) -> str:
         first, *others = self.sql_name.split(" ", 1)
-        return self.sql_name if type_.scale is None else " ".join((f"{first}({type_.scale})", *others))
+        digits = type_.scale if type_.modifier is None else SECOND_DIGITS_MAX
+        return self.sql_name if digits is None else " ".join((f"{first}({digits})", *others))
 
     def with_arguments(self, arguments: Sequence[int]) -> SqlType:
-        return SqlType(self.name, None, arguments[0] if arguments and arguments[0] < SECOND_DIGITS_MAX else None)
+        return self.with_modifier(min(arguments[0], SECOND_DIGITS_MAX)) if arguments else SqlType(self.name)
 
     def modifier(self, type_: SqlType) -> int:
-        return -1 if type_.scale is None else type_.scale
+        return type_.modifier or (-1 if type_.scale is None else type_.scale)
 
     def with_modifier(self, modifier: int) -> SqlType:
-        return SqlType(self.name, None, modifier)
+        return SqlType(self.name, modifier=modifier) if modifier == SECOND_DIGITS_MAX else SqlType(self.name, None, modifier)
 
     def fitter(self, type_: SqlType, *, explicit: bool) -> Conversion | None:
         return None if type_.scale is None else lambda value: round_seconds(value, type_)
@@ -211,12 +212,12 @@ class _Interval(_Clock):
     is_key_order = False
 
     def describe(self, type_: SqlType) -> str:
-        return super().describe(type_) if type_.modifier is None else f"interval {fields_of(type_.modifier)}"
+        return f"interval {fields}" if (fields := _fields(type_)).first else super().describe(type_)
 
     def with_arguments(self, arguments: Sequence[int]) -> SqlType:
         # The parser writes fields as PostgreSQL's does: DAY TO SECOND(3) is their mask, and the digits.
         if len(arguments) < 2:
-            return super().with_arguments(arguments)
+            return self.with_modifier(ALL_FIELDS << 16 | min(arguments[0], SECOND_DIGITS_MAX)) if arguments else SqlType(self.name)
         mask, digits, *others = arguments
         if others or mask not in FIELD_MASKS.values():
             raise InvalidParameterError("invalid INTERVAL type modifier")
@@ -227,10 +228,15 @@ class _Interval(_Clock):
 
     def with_modifier(self, modifier: int) -> SqlType:
         fields = fields_of(modifier)
-        return SqlType(self.name, modifier=modifier) if fields.first else SqlType(self.name, None, fields.digits)
+        return (
+            SqlType(self.name, modifier=modifier)
+            if fields.first or fields.digits == SECOND_DIGITS_MAX
+            else SqlType(self.name, None, fields.digits)
+        )
 
     def fitter(self, type_: SqlType, *, explicit: bool) -> Conversion | None:
-        return None if self.modifier(type_) < 0 else _fields(type_).fit
+        fields = _fields(type_)
+        return fields.fit if fields.first or type_.scale is not None else None
 
     def sizes(self, type_: SqlType) -> TypeSizes:
         fields = _fields(type_)

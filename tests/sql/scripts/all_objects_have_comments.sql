@@ -67,8 +67,7 @@ pg_namespace | a schema
 pg_class | a sequence
 pg_type | a type
 pg_namespace | for all
-pg_extension | schema system, which describes the cluster
-SELECT 7
+SELECT 6
 
 COMMENT ON TYPE humour IS NULL;
 ---

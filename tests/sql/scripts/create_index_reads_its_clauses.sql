@@ -79,7 +79,7 @@ t | CREATE TABLE t (
     c character varying(10),
     CONSTRAINT t_pkey PRIMARY KEY (id)
 );
-CREATE INDEX t_a_b_lower_c_idx ON t (a varchar_pattern_ops, b DESC, (lower(c)) text_pattern_ops, c);
+CREATE INDEX t_a_b_lower_c_idx ON t (a varchar_pattern_ops, b DESC, (lower(c)) text_pattern_ops, c COLLATE "C");
 CREATE INDEX t_a_idx ON t (a COLLATE "de_DE");
 CREATE INDEX last ON t (b DESC NULLS LAST, a);
 CREATE UNIQUE INDEX one ON t (c) WHERE b > 0;

@@ -58,10 +58,9 @@ CREATE TABLE
 SELECT extname, extnamespace::regnamespace::text, extversion FROM pg_extension ORDER BY 1;
 ---
 extname | extnamespace | extversion
-dsdb | pg_catalog | 1.0
 plpgsql | pg_catalog | 1.0
 uuid-ossp | pg_catalog | 1.1
-SELECT 3
+SELECT 2
 
 DROP EXTENSION "uuid-ossp";
 ---
@@ -125,11 +124,10 @@ COMMENT ON EXTENSION unaccent IS 'for names'; SELECT extname, extnamespace::regn
 ---
 COMMENT
 extname | extnamespace | obj_description
-dsdb | pg_catalog | schema system, which describes the cluster
 plpgsql | pg_catalog | PL/pgSQL procedural language
 unaccent | public | for names
 uuid-ossp | extensions | generate universally unique identifiers (UUIDs)
-SELECT 4
+SELECT 3
 
 SHOW CREATE DATABASE;
 ---

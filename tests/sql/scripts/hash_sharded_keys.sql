@@ -149,9 +149,9 @@ CREATE TABLE wrong (id INT PRIMARY KEY USING HASH WITH (buckets = 1));
 ---
 22023 buckets must be a number from 2 to 256
 
-CREATE TABLE wrong (id INT, PRIMARY KEY (id) INCLUDE (id));
+CREATE TABLE wrong (id INT, PRIMARY KEY (id) INCLUDE (other));
 ---
-0A000 PRIMARY KEY takes no other options than USING HASH and WITH
+42703 column "other" named in key does not exist
 
 CREATE INDEX ON events USING HASH (at) WITH (fillfactor = 3);
 ---

@@ -39,10 +39,9 @@ SELECT extname FROM pg_extension ORDER BY 1;
 ---
 extname
 btree_gin
-dsdb
 pg_trgm
 plpgsql
-SELECT 4
+SELECT 3
 
 SHOW CREATE TABLE t;
 ---

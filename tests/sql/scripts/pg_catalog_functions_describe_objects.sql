@@ -148,9 +148,9 @@ CREATE TABLE q (a OID, b NAME, c "char"); SELECT column_name, data_type FROM inf
 ---
 CREATE TABLE
 column_name | data_type
-a | bigint
-b | text
-c | text
+a | oid
+b | name
+c | "char"
 SELECT 3
 
 SELECT pg_get_constraintdef(id::oid) FROM p;

@@ -17,7 +17,7 @@ SELECT 3
 SELECT extname, objid::regnamespace::text FROM pg_depend JOIN pg_extension e ON e.oid = refobjid WHERE classid = 'pg_namespace'::regclass;
 ---
 extname | objid
-dsdb | system
+plpgsql | system
 SELECT 1
 
 SELECT nspowner::regrole::text, nspacl, initprivs, obj_description(oid) FROM pg_namespace JOIN pg_init_privs ON objoid = oid WHERE nspname = 'public';

@@ -13,7 +13,7 @@ laps | CREATE TABLE laps (
     b time(0) without time zone,
     c timestamp(1) with time zone,
     d interval(2),
-    e timestamp without time zone,
+    e timestamp(6) without time zone,
     CONSTRAINT laps_pkey PRIMARY KEY (id)
 )
 SHOW

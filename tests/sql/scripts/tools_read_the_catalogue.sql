@@ -232,7 +232,7 @@ SELECT 3
 SELECT pg_has_role('pg_read_all_stats', 'USAGE'), count(*) FROM pg_extension e LEFT JOIN pg_available_extensions() ae(name, default_version, comment) ON ae.name = e.extname;
 ---
 pg_has_role | count
-t | 2
+t | 1
 SELECT 1
 
 # Vectors are written with blanks, and roles of policies without quotes of their own.

@@ -21,6 +21,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.named_types import named_type
 from dsdb.sql.catalog.descriptors import (
+    CheckDescriptor,
     ColumnDescriptor,
     ForeignKeyAction,
     ForeignKeyDescriptor,
@@ -30,6 +31,7 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
+from dsdb.sql.catalog.options.operator_classes import class_names, method_of
 from dsdb.sql.catalog.options.storage_parameters import parameter_texts, with_clause
 from dsdb.sql.catalog.search_path import BUILT_IN_TYPE_NAMES, PUBLIC_SCHEMA, Names, schema_name
 from dsdb.sql.catalog.sequence_owners import has_default_name, owning_column
@@ -173,7 +175,7 @@ def _column_text(table: TableDescriptor, column: ColumnDescriptor, catalog: Cata
 
 def create_index_text(table: TableDescriptor, index: IndexDescriptor, catalog: Catalog) -> str:
     """Return the CREATE INDEX statement for an equal index."""
-    using = f" USING {index.method}" if index.method else " USING HASH" if index.buckets else ""
+    using = f" USING {method_of(index)}" if index.method or index.is_brin else " USING HASH" if index.buckets else ""
     return index_text(table, index, relation_name(table, catalog) + using, display_for_dumps(catalog, table))
 
 
@@ -197,18 +199,27 @@ def _with_text(index: IndexDescriptor) -> str:
 def keys_text(table: TableDescriptor, index: IndexDescriptor, display: Display) -> str:
     """Return the key of an index as SQL, without its parentheses."""
     expressions = {found.column_id: display.key(found.text, table) for found in index.expressions}
-    classes = [display.operator_class(name) for name in index.operator_classes] or [""] * len(index.columns)
-    texts = [key_text(table, part, expressions, name) for part, name in zip(index.columns, classes)]
+    texts = [key_text(table, part, expressions, _key_clauses(table, index, at, display)) for at, part in enumerate(index.columns)]
     for at in index.other_nulls:
         texts[at] += " NULLS LAST" if index.columns[at].descending else " NULLS FIRST"
     return ", ".join(texts)
 
 
-def key_text(table: TableDescriptor, part: IndexColumn, expressions: Mapping[int, str], operator_class: str = "") -> str:
-    """Return a part of an index key as SQL.  expressions: those of the index as SQL, by column id."""
+def _key_clauses(table: TableDescriptor, index: IndexDescriptor, at: int, display: Display) -> str:
+    """Return the collation and the operator class of a part of an index key as SQL.  The default class is named only for its options."""
+    words = [f"COLLATE {quoted_name(index.collations[at])}"] if index.collations and index.collations[at] else []
+    if index.class_options and (options := index.class_options[at]):
+        words.append(f"{display.operator_class(class_names(table, index)[at])} ({', '.join(parameter_texts(options))})")
+    elif index.operator_classes and index.operator_classes[at]:
+        words.append(display.operator_class(index.operator_classes[at]))
+    return " ".join(words)
+
+
+def key_text(table: TableDescriptor, part: IndexColumn, expressions: Mapping[int, str], clauses: str = "") -> str:
+    """Return a part of an index key as SQL.  expressions: those of the index as SQL, by column id; clauses: as `_key_clauses` gives."""
     found = expressions.get(part.column_id)
     text = quoted_name(table.column_by_id(part.column_id).name) if found is None else found
-    text = f"{text} {operator_class}" if operator_class else text
+    text = f"{text} {clauses}" if clauses else text
     return f"{text} DESC" if part.descending else text
 
 
@@ -234,7 +245,7 @@ def constraints_of(table: TableDescriptor, catalog: Catalog) -> Iterator[Constra
             yield Constraint(name=index.name, kind=kind, definition=definition, storage=storage + timing_text(index))
     for check in table.checks:
         if check.not_null is None:
-            definition = f"CHECK ({display.expression(check.expression, table)})"
+            definition = check_text(table, check, display)
             yield Constraint(name=check.name, kind="CHECK", definition=definition, is_valid=check.is_valid)
     for key in table.foreign_keys:
         parent = table if key.parent_id == table.table_id else catalog.table_by_id(key.parent_id)
@@ -245,6 +256,11 @@ def constraints_of(table: TableDescriptor, catalog: Catalog) -> Iterator[Constra
                 definition=foreign_key_text(table, key, parent, relation_name(parent, catalog)),
                 is_valid=key.is_valid,
             )
+
+
+def check_text(table: TableDescriptor, check: CheckDescriptor, display: Display) -> str:
+    """Return the text that follows the name of a CHECK constraint."""
+    return f"CHECK ({display.expression(check.expression, table)}){' NO INHERIT' * check.is_no_inherit}"
 
 
 def key_constraint_text(table: TableDescriptor, index: IndexDescriptor, display: Display, *, is_primary: bool) -> str:

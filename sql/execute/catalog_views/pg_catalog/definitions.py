@@ -11,7 +11,7 @@ Not here: the statements that SHOW prints and dumps contain (`execute.objects`).
 
 from msgspec.structs import replace
 
-from dsdb.sql.bind.definitions.showing.table_text import foreign_key_text, index_text, key_constraint_text, key_text
+from dsdb.sql.bind.definitions.showing.table_text import check_text, foreign_key_text, index_text, key_constraint_text, key_text
 from dsdb.sql.bind.definitions.showing.trigger_text import timing_text
 from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.bind.stored.printer import expression_text, parse_query
@@ -57,7 +57,7 @@ def row_constraint(shown: Shown, table: TableDescriptor, found: CheckDescriptor 
     """Return the definition of a CHECK constraint or a foreign key."""
     ending = "" if found.is_valid else " NOT VALID"
     if isinstance(found, CheckDescriptor):
-        return f"CHECK ({shown.display(is_pretty=is_pretty).expression(found.expression, table)}){ending}"
+        return check_text(table, found, shown.display(is_pretty=is_pretty)) + ending
     parent = table if found.parent_id == table.table_id else shown.catalog.table_by_id(found.parent_id)
     assert parent is not None, "a parent table cannot be dropped alone"
     return foreign_key_text(table, found, parent, short_name(shown, parent)) + ending

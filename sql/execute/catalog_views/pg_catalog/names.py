@@ -7,19 +7,23 @@ Invariants:
 """
 
 from collections.abc import Callable
+from typing import cast
 
-from dsdb.sql.bind.type_names import built_in_type
-from dsdb.sql.catalog.object_ids import object_oid, role_oid, type_oid
+from dsdb.sql.catalog.code.collations import CollationDescriptor
+from dsdb.sql.catalog.object_ids import collation_oid, descriptor_id, object_oid, role_oid, type_oid
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS, virtual_table
-from dsdb.sql.errors import InvalidSchemaNameError, SqlError, UndefinedObjectError
+from dsdb.sql.errors import InvalidSchemaNameError, UndefinedObjectError
 from dsdb.sql.execute.catalog_views.pg_catalog.composite_rows import composites
 from dsdb.sql.execute.catalog_views.pg_catalog.definitions import short_name
+from dsdb.sql.execute.catalog_views.pg_catalog.operator_names import read_operands, read_operator, write_operands, write_operator
 from dsdb.sql.execute.catalog_views.pg_catalog.routine_names import read_function, read_signature, write_function, write_signature
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import USER_OID, Shown, relation_oid
+from dsdb.sql.execute.catalog_views.pg_catalog.type_names import read_type
 from dsdb.sql.functions.search.dictionaries import DICTIONARIES, dictionary_named
 from dsdb.sql.text.names import name_parts, quoted_name
-from dsdb.sql.types.sql_type import array_of
-from dsdb.sql.types.type_ids import EXTENSION_OF_TYPE, TYPE_ENTRIES, entry_of
+from dsdb.sql.types.collation import DEFAULT_NAME, DEFAULT_OID, built_in_collations, built_in_oid
+from dsdb.sql.types.sql_type import OID, TEXT
+from dsdb.sql.types.text_format import parse_text
 
 
 def relation_id(shown: Shown, text: str) -> int:
@@ -53,27 +57,6 @@ def _relation_name(shown: Shown, oid: int) -> str | None:
     return name if is_visible else f"{quoted_name(shown.names.schema_of(index.table))}.{name}"
 
 
-def _type_id(shown: Shown, text: str) -> int:
-    name = text.removeprefix("pg_catalog.").strip()
-    entry = next((entry for entry in TYPE_ENTRIES if name in (entry.name, f'"{entry.name}"')), None)
-    if entry is not None and name != "char":
-        return entry.oid
-    if name.endswith("[]"):
-        element = _type_id(shown, name.removesuffix("[]"))
-        if (own := shown.user_type(element)) is not None:
-            return type_oid(array_of(own))
-        return next(entry.array for entry in TYPE_ENTRIES if entry.oid == element)
-    parts = shown.parts_of(name)
-    if (found := shown.names.type(parts)) is not None:
-        return type_oid(found)
-    if len(parts) > 1 and any(entry.name == parts[-1] and entry.oid in EXTENSION_OF_TYPE for entry in TYPE_ENTRIES):
-        name = parts[-1]  # the type of an extension may have any schema
-    try:
-        return entry_of(built_in_type(name)).oid
-    except (SqlError, ValueError):
-        raise UndefinedObjectError(f'type "{text}" does not exist') from None
-
-
 def _schema_id(shown: Shown, text: str) -> int:
     [name] = name_parts(text)[-1:]
     found = next((oid for oid, known in shown.schemas() if known == name), None)
@@ -99,9 +82,24 @@ def _dictionary_name(shown: Shown, oid: int) -> str | None:
     return name and ".".join([*map(quoted_name, shown.names.extension_qualifiers(name)), name])
 
 
+def _collation_id(shown: Shown, text: str) -> int:
+    return collation_oid(TEXT.with_collation(shown.names.collation(shown.parts_of(text))))
+
+
+def _collation_name(shown: Shown, oid: int) -> str | None:
+    own = shown.catalog.member(descriptor_id(oid))
+    if isinstance(own, CollationDescriptor) and own.database_id == shown.database.database_id:
+        return ".".join(map(quoted_name, shown.names.collation_parts(own.collation)))
+    names = (each.name for each in built_in_collations() if built_in_oid(each.name) == oid)
+    return quoted_name(name) if (name := DEFAULT_NAME if oid == DEFAULT_OID else next(names, None)) else None
+
+
 _READERS: dict[str, Callable[[Shown, str], int]] = {
     "regclass": relation_id,
-    "regtype": _type_id,
+    "regtype": read_type,
+    "regoper": read_operator,
+    "regoperator": read_operands,
+    "regcollation": _collation_id,
     "regproc": read_function,
     "regprocedure": read_signature,
     "regnamespace": _schema_id,
@@ -111,20 +109,32 @@ _READERS: dict[str, Callable[[Shown, str], int]] = {
 _WRITERS: dict[str, Callable[[Shown, int], str | None]] = {
     "regclass": _relation_name,
     "regtype": lambda shown, oid: None if (name := shown.type_text(oid)) == "???" else name,
+    "regoper": write_operator,
+    "regoperator": write_operands,
+    "regcollation": _collation_name,
     "regproc": write_function,
     "regprocedure": write_signature,
     "regnamespace": _schema_name,
     "regdictionary": _dictionary_name,
     "regrole": lambda shown, oid: None if (name := shown.role_name(oid)) is None else quoted_name(name),
 }
+OBJECT_KINDS = tuple(_READERS)
+"""The names of the types."""
 
 
 def read_object(shown: Shown, kind: str, text: str) -> int:
     """Return the oid of a named object.  kind: the type, such as regclass.  Raises SqlErrors for unknown names."""
     word = text.strip()
-    return 0 if word == "-" else int(word) if word.isdecimal() else _READERS[kind](shown, word)
+    if word.isascii() and word.isdecimal():
+        return cast(int, parse_text(word, OID))
+    return 0 if word == _nothing(kind) else _READERS[kind](shown, word)
 
 
 def write_object(shown: Shown, kind: str, oid: int) -> str:
     """Return the name of an object."""
-    return "-" if not oid else _WRITERS[kind](shown, oid) or str(oid)
+    return _nothing(kind) if not oid else _WRITERS[kind](shown, oid) or str(oid)
+
+
+def _nothing(kind: str) -> str:
+    """Return the text of the oid 0.  A dash would be an operator."""
+    return "0" if kind.startswith("regoper") else "-"

@@ -25,7 +25,7 @@ def policy_rows(shown: Shown, wanted: Wanted) -> Rows:
             "polrelid": object_oid(table.table_id),
             "polcmd": _COMMANDS[policy.command],
             "polpermissive": policy.is_permissive,
-            "polroles": tuple(map(role_oid, policy.role_ids)),
+            "polroles": tuple(sorted(map(role_oid, policy.role_ids))),
             "polqual": shown.display().policy(table, policy, of_new_rows=False),
             "polwithcheck": shown.display().policy(table, policy, of_new_rows=True),
         }

@@ -19,7 +19,7 @@ from dsdb.sql.execute.catalog_views.pg_catalog.comment_rows import column_commen
 from dsdb.sql.execute.catalog_views.pg_catalog.composite_rows import composites
 from dsdb.sql.execute.catalog_views.pg_catalog.domain_rows import domain_check_definition
 from dsdb.sql.execute.catalog_views.pg_catalog.has_privilege import has_privilege, has_role
-from dsdb.sql.execute.catalog_views.pg_catalog.names import read_object, relation_id, write_object
+from dsdb.sql.execute.catalog_views.pg_catalog.names import OBJECT_KINDS, read_object, relation_id, write_object
 from dsdb.sql.execute.catalog_views.pg_catalog.object_functions import OBJECT_FUNCTIONS
 from dsdb.sql.execute.catalog_views.pg_catalog.routine_rows import ROUTINE_FUNCTIONS
 from dsdb.sql.execute.catalog_views.pg_catalog.search_rows import configuration_is_visible
@@ -33,7 +33,6 @@ from dsdb.sql.functions.sessions.catalog_functions import PRIVILEGES, VISIBLE
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.builtin.networks import INET
 from dsdb.sql.types.text_format import parse_text
-from dsdb.storage.arrays import map_items
 from dsdb.storage.datum import Datum
 
 FETCHING_FUNCTIONS = frozenset({*SIZE_FUNCTIONS, "pg_blocking_pids", "system_timestamp"})
@@ -76,10 +75,6 @@ class StatementReader:
         if key is not None and shown.moments == moments and len(self._results) < RESULTS_MAX:
             self._results[key] = result
         return result
-
-
-def _of_items(function: Callable[..., Any]) -> Callable[..., Any]:
-    return lambda shown, kind, items: map_items(lambda item: function(shown, kind, item), items)
 
 
 def _index(shown: Shown, oid: int, part: int = 0, is_pretty: bool = False) -> str | None:
@@ -191,10 +186,8 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "ACCESS_RIGHTS": listed_rights,
     "LISTENING_CHANNELS": lambda shown: tuple([channel.name for channel in list(shown.execution.session.listener.channels)]),
     "OBJECT_ID": read_object,
-    "OBJECT_IDS": _of_items(read_object),
     "OBJECT_NAME": write_object,
     "CONFIGURATION_SETTING": lambda shown, name: configuration_in(shown.names, shown.execution.session.setting(name)),
-    "OBJECT_NAMES": _of_items(write_object),
     "acldefault": default_list,
     "col_description": column_comment,
     "current_setting": _setting,
@@ -229,12 +222,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "pg_get_triggerdef": trigger_definition,
     "pg_trigger_depth": lambda shown: 0 if (nesting := shown.execution.root.nesting) is None else nesting.trigger_depth,
     "system_timestamp": _timestamp,
-    "to_regclass": _id_or_null("regclass"),
-    "to_regnamespace": _id_or_null("regnamespace"),
-    "to_regproc": _id_or_null("regproc"),
-    "to_regprocedure": _id_or_null("regprocedure"),
-    "to_regrole": _id_or_null("regrole"),
-    "to_regtype": _id_or_null("regtype"),
+    **{f"to_{kind}": _id_or_null(kind) for kind in OBJECT_KINDS},
     "current_query": lambda shown: shown.execution.session.query_text,
     "pg_client_encoding": lambda shown: shown.execution.session.setting("client_encoding"),
     **dict.fromkeys(("pg_postmaster_start_time", "pg_conf_load_time"), lambda shown: shown.execution.services.started_us),

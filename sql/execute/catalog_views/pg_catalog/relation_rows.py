@@ -1,6 +1,7 @@
 """Rows of the tables about relations: pg_class, pg_attribute, pg_index, pg_constraint and the like."""
 
 from collections.abc import Iterator
+from itertools import repeat
 from typing import TypeAlias
 
 from dsdb.sql.bind.definitions.showing.display import Display
@@ -38,6 +39,7 @@ from dsdb.sql.execute.catalog_views.pg_catalog.composite_rows import composite_c
 from dsdb.sql.execute.catalog_views.pg_catalog.domain_rows import domain_constraint_rows
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Index, Shown, Wanted, attribute_numbers, relation_oid
 from dsdb.sql.execute.catalog_views.show_sequences import type_of_sequence
+from dsdb.sql.types.collation import built_in_collation
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.type_ids import entry_of, type_modifier
 from dsdb.storage.datum import Datum
@@ -242,12 +244,16 @@ def _index(found: Index, display: Display) -> Fields:
         "indisready": True,
         "indislive": True,
         "indkey": tuple([numbers.get(column_id, 0) for column_id in (*keys, *index.stored)]),
-        "indcollation": tuple([collation_oid(types[column_id]) for column_id in keys]),
+        "indcollation": tuple([_key_collation(types[column_id], name) for column_id, name in zip(keys, index.collations or repeat(""))]),
         "indclass": class_oids(found.table, index),
         "indoption": tuple([part.descending + 2 * (part.descending != (at in index.other_nulls)) for at, part in enumerate(index.columns)]),
         "indexprs": ", ".join([display.expression(each.text, found.table) for each in index.expressions]) or None,
         "indpred": None if index.predicate is None else display.expression(index.predicate, found.table),
     }
+
+
+def _key_collation(type_: SqlType, name: str) -> int:
+    return collation_oid(type_.with_collation(built_in_collation(name)) if name else type_)
 
 
 def constraint_rows(shown: Shown, wanted: Wanted) -> Rows:
@@ -313,7 +319,7 @@ def _constrained(shown: Shown, wanted: Wanted) -> Iterator[TableDescriptor]:
 def _check(table: TableDescriptor, found: CheckDescriptor) -> Fields:
     numbers = {table.column_by_id(column_id).name: number for column_id, number in attribute_numbers(table).items()}
     key = tuple([numbers[name] for name in columns_in_order(found.expression) if name in numbers])
-    own: Fields = {"conname": found.name, "contype": "c", "convalidated": found.is_valid, "connoinherit": False}
+    own: Fields = {"conname": found.name, "contype": "c", "convalidated": found.is_valid, "connoinherit": found.is_no_inherit}
     return own | {"conbin": found.expression, "conkey": key or None}
 
 

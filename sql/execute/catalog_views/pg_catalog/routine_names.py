@@ -1,19 +1,47 @@
 """Converts between the names and oids of functions and procedures, for regproc and regprocedure."""
 
+import re
+from collections.abc import Iterator
+
 from dsdb.sql.bind.definitions.routines import signature_in
 from dsdb.sql.bind.definitions.showing import routine_text
 from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
-from dsdb.sql.catalog.object_ids import descriptor_id, object_oid, type_oid
+from dsdb.sql.catalog.object_ids import descriptor_id, object_oid
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.errors import AmbiguousFunctionError, UndefinedFunctionError
 from dsdb.sql.execute.catalog_views.pg_catalog.functions_table import FUNCTION_ENTRIES, FUNCTION_NAMES, FunctionEntry, function_oid
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
+from dsdb.sql.execute.catalog_views.pg_catalog.type_names import read_arguments
 from dsdb.sql.text.names import quoted_name
-from dsdb.sql.types.type_ids import type_text
+from dsdb.sql.types.type_ids import TYPE_ENTRIES, type_text
 
 BUILT_IN = {entry.oid: entry for entry in FUNCTION_ENTRIES}
 """By oid."""
+_CSTRING, _INTERNAL, _OID, _INT = 2_275, 2_281, 26, 23
+_WITH_MODIFIER = re.compile(
+    r"(anyrange|anymultirange|array|bit|bpchar|domain|halfvec|interval|multirange|numeric|range|record|time\w*?|var\w+?|vector)_?(in|recv)"
+)
+"""The functions that read a value for the oid of a type and a modifier."""
+
+
+def _type_functions() -> Iterator[tuple[int, tuple[int, ...]]]:
+    """Yield the oids of the functions for the text and binary forms of types, each with the types of its arguments."""
+    generic = {each.name.removeprefix("any"): each.oid for each in TYPE_ENTRIES if each.name.startswith("any")}
+    owners = {oid: each.oid for each in TYPE_ENTRIES if each.name != "refcursor" for oid in (each.writer, each.sender)}
+    for oid, name in FUNCTION_NAMES.items():
+        word = name.partition("_")[0]
+        if name.endswith(("in", "recv")):
+            more = (_OID, _INT) if _WITH_MODIFIER.fullmatch(name) else (_OID,) if word == "enum" else ()
+            yield oid, (_CSTRING if name.endswith("in") else _INTERNAL, *more)
+        elif word in generic or oid in owners:
+            yield oid, (generic.get(word) or owners[oid],)
+
+
+_SIGNATURES = {oid: (FUNCTION_NAMES[oid], arguments) for oid, arguments in _type_functions() if oid not in BUILT_IN}
+_SIGNATURES |= {entry.oid: (entry.name, entry.arguments) for entry in FUNCTION_ENTRIES}
+"""The names of all built-in functions and the types of their arguments, by oid."""
+_OF_SIGNATURES = {signature: oid for oid, signature in reversed(_SIGNATURES.items())}
 
 
 def routine_of(shown: Shown, oid: int) -> RoutineDescriptor | None:
@@ -38,15 +66,16 @@ def read_function(shown: Shown, text: str) -> int:
 
 def read_signature(shown: Shown, text: str) -> int:
     """Return the oid of a function with the types of its inputs, for regprocedure.  Raises UndefinedFunctionError, InvalidTextError."""
-    parts, types = signature_in(text, shown.names)
+    parts, oids = read_arguments(shown, text)
     shown.names.check_usage(parts, shown.access)
-    if parts[:-1] in ((), (PG_CATALOG,)):
-        for entry in FUNCTION_ENTRIES:
-            if entry.name == parts[-1] and entry.arguments == tuple(map(type_oid, types)):
-                return entry.oid
+    built_in = _OF_SIGNATURES.get((parts[-1], oids))
+    if built_in is not None and parts[:-1] in ((), (PG_CATALOG,)):
+        return built_in
     for routine in shown.names.routines(parts):
-        if routine.takes(types):
+        if routine.takes(signature_in(text, shown.names)[1]):
             return object_oid(routine.routine_id)
+    if built_in is not None and parts[-1] in EXTENSION_OF_FUNCTION:
+        return built_in
     raise UndefinedFunctionError(f'function "{text}" does not exist')
 
 
@@ -63,8 +92,8 @@ def write_signature(shown: Shown, oid: int) -> str | None:
     """Return the name of a function with the types of its inputs."""
     if (routine := routine_of(shown, oid)) is not None:
         return routine_text.routine_name(routine, shown.names)
-    entry = BUILT_IN.get(oid)
-    return None if entry is None else f"{quoted_name(entry.name)}({built_in_arguments(entry).replace(', ', ',')})"
+    name, arguments = _SIGNATURES.get(oid, ("", ()))
+    return f"{quoted_name(name)}({','.join(map(shown.type_text, arguments))})" if name else None
 
 
 def built_in_arguments(entry: FunctionEntry) -> str:

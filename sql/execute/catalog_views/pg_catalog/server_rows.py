@@ -12,7 +12,8 @@ from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA
 from dsdb.sql.execute.catalog_views.pg_catalog.access_lists import shown_list
-from dsdb.sql.execute.catalog_views.pg_catalog.functions_table import FUNCTION_ENTRIES, OPERATOR_ENTRIES
+from dsdb.sql.execute.catalog_views.pg_catalog.functions_table import FUNCTION_ENTRIES
+from dsdb.sql.execute.catalog_views.pg_catalog.operator_names import OPERATORS
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
 from dsdb.sql.functions import FunctionKind
@@ -26,9 +27,7 @@ from dsdb.sql.types.collation import (
     is_of_icu,
     order_of,
 )
-from dsdb.sql.types.sql_type import TypeName
 from dsdb.sql.types.times.calendar import SECOND_MICROSECONDS
-from dsdb.sql.types.type_ids import TYPE_ENTRIES, TYPE_IDS
 
 _DATABASE_GRANTS = DatabaseDescriptor(database_id=0, name="").grants
 _USAGE = (Grant(PUBLIC_ID, Right.USAGE),)
@@ -38,8 +37,6 @@ _UTF8 = 6
 TABLESPACE = "pg_default"
 _TABLESPACE_ID = 1_663
 _ACCESS_METHODS = (("heap", 2, "t"), *[(name, method.oid, "i") for name, method in ACCESS_METHODS.items()])
-
-_OPERATORS_FROM = 12_400
 
 
 def namespace_rows(shown: Shown, _: Wanted) -> Rows:
@@ -75,8 +72,8 @@ def database_rows(shown: Shown, _: Wanted) -> Rows:
             "datallowconn": database.allows_connections,
             "datconnlimit": database.connections_max,
             "dattablespace": _TABLESPACE_ID,
-            "datcollate": "C",
-            "datctype": "C.UTF-8",
+            "datcollate": database.lc_collate,
+            "datctype": database.lc_ctype,
         }
 
 
@@ -159,26 +156,11 @@ def aggregate_rows(_: Shown, __: Wanted) -> Rows:
             yield {"aggfnoid": entry.oid, "aggkind": "n", "aggfinalmodify": "r", "aggmfinalmodify": "r"}
 
 
-_COMPARISONS = ("=", "<>", "<", "<=", ">", ">=")
-_SIGNS = {"neg": "-", "pos": "+"}
-
-
 def operator_rows(_: Shown, __: Wanted) -> Rows:
     """Yield pg_operator."""
-    found: list[tuple[str, tuple[int, ...], int]]
-    found = [(symbol, (entry.oid, entry.oid), TYPE_IDS[TypeName.BOOL]) for entry in TYPE_ENTRIES for symbol in _COMPARISONS]
-    found += [(entry.name, entry.arguments, entry.result) for entry in OPERATOR_ENTRIES]
-    for oid, (symbol, operands, result) in enumerate(found, start=_OPERATORS_FROM):
-        yield {
-            "oid": oid,
-            "oprname": _SIGNS.get(symbol, symbol),
-            "oprnamespace": _CATALOG_ID,
-            "oprowner": ROOT_OID,
-            "oprkind": "b" if len(operands) == 2 else "l",
-            "oprleft": operands[0] if len(operands) == 2 else 0,
-            "oprright": operands[-1],
-            "oprresult": result,
-        }
+    for oid, each in OPERATORS.items():
+        place: Fields = {"oid": oid, "oprname": each.symbol, "oprnamespace": _CATALOG_ID, "oprowner": ROOT_OID}
+        yield place | {"oprkind": "b" if each.left else "l", "oprleft": each.left, "oprright": each.right, "oprresult": each.result}
 
 
 def time_zone_rows(shown: Shown, wanted: Wanted) -> Rows:

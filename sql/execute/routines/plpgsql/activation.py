@@ -15,7 +15,7 @@ from dsdb.sql.execute.calls.frame import Frame
 from dsdb.sql.execute.connection.nesting import RunningCall
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.resources.memory_budget import Holding
-from dsdb.sql.types.sql_type import OBJECT_NAMES, TEXT, SqlType
+from dsdb.sql.types.sql_type import TEXT, SqlType
 from dsdb.storage.arrays import ShapedArray
 
 FOUND_SLOT = 0
@@ -122,7 +122,7 @@ class Activation:
         """Return a value that is not NULL as clients see it."""
         if type_.is_text:
             return str(value)
-        if (type_.element or type_).name in OBJECT_NAMES:
+        if type_ != type_.shown:
             return str(await self.frame.convert(value, type_, TEXT))
         with in_formats(self.frame.execution.session.settings.formats):
             return text_printer(type_)(value)

@@ -198,9 +198,6 @@ class Expression(Query):
     async def text_value(self, run: Activation) -> str | None:
         """Return its value as clients see it."""
         type_, value = await self.value(run)
-        if type_.fields is not None:
-            shown = row_of(type_.fields.names, [field.shown for field in type_.fields.types])
-            type_, value = shown, await converted(run, value, type_, shown)
         return None if value is None else await run.text_of(type_, value)
 
 

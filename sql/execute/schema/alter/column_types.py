@@ -12,7 +12,7 @@ from dsdb.sql.bind.definitions.expressions import check_immutable, key_type
 from dsdb.sql.bind.definitions.sequences import column_sequence, retyped
 from dsdb.sql.bind.definitions.tables import check_storable
 from dsdb.sql.bind.definitions.type_changes import WIDER, bind_conversion, is_assignable, is_cast_of_column, is_readable_as
-from dsdb.sql.bind.definitions.used_columns import columns_in
+from dsdb.sql.bind.definitions.used_columns import columns_in, uses_column
 from dsdb.sql.bind.scalars.domains import bind_test
 from dsdb.sql.bind.stored.reading import policy_condition
 from dsdb.sql.bind.writes.target_table import RowRules, Target, bind_writer, compile_default
@@ -98,7 +98,9 @@ def _retype_index_expressions(column: ColumnDescriptor, new_type: SqlType, alter
         keys = [msgspec.structs.replace(key, column_id=column.column_id) if key.column_id in plain else key for key in index.columns]
         parts = [part for part in parts if part.column_id not in plain]
         alteration.is_rewritten |= bool(plain)
-        indexes.append(msgspec.structs.replace(index, columns=tuple(keys), expressions=tuple(parts)))
+        is_alike = new_type.is_collatable and compare_alike(column.type, new_type)
+        collations = index.collations if is_alike or not uses_column(table, index, column.column_id) else ()
+        indexes.append(msgspec.structs.replace(index, columns=tuple(keys), expressions=tuple(parts), collations=collations))
     alteration.table = msgspec.structs.replace(table, indexes=tuple(indexes))
     is_used = any(stored.use in _OF_INDEXES and column.name in columns_in(stored.text) for stored in texts_of(table))
     if is_used and (layout_column(0, column.type) != layout_column(0, new_type) or not compare_alike(column.type, new_type)):

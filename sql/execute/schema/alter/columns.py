@@ -79,7 +79,7 @@ def add_constraints(action: AddConstraint, alteration: Alteration) -> None:
 def _add_key(added: TableDefinition, alteration: Alteration) -> None:
     if added.key:
         name = added.key_name or primary_key_name(alteration.table, alteration.editor.catalog)
-        add_primary_key(alteration, name, added.key, added.buckets, added.key_parameters)
+        add_primary_key(alteration, name, added.key, added.buckets, added.key_parameters, added.key_included)
 
 
 def _not_validated(new: TableDescriptor, old: TableDescriptor) -> TableDescriptor:
@@ -173,7 +173,7 @@ def _drop_ttl(alteration: Alteration, column: ColumnDescriptor, *, cascade: bool
 
 async def _remove_column(column: ColumnDescriptor, alteration: Alteration, *, cascade: bool) -> None:
     table, column_id = alteration.table, column.column_id
-    is_in_key = any(part.column_id == column_id for part in table.primary.columns)
+    is_in_key = uses_column(table, table.primary, column_id)
     indexes = [index for index in table.indexes if uses_column(table, index, column_id)]
     dropped = [*([table.primary] if is_in_key else []), *indexes]
     for key in alteration.table.foreign_keys:

@@ -21,7 +21,9 @@ from dsdb.sql.types.sql_type import BIGINT
 _replace = msgspec.structs.replace
 
 
-def add_primary_key(alteration: Alteration, name: str, key: Sequence[tuple[str, bool]], buckets: int, parameters: tuple[str, ...]) -> None:
+def add_primary_key(
+    alteration: Alteration, name: str, key: Sequence[tuple[str, bool]], buckets: int, parameters: tuple[str, ...], included: Sequence[str]
+) -> None:
     """Give a table with a hidden key a primary key.  key: name of each column, and whether it is descending; buckets: of USING HASH."""
     table, editor = alteration.table, alteration.editor
     if name != table.primary.name and is_relation(table, name, editor.catalog):
@@ -36,10 +38,9 @@ def add_primary_key(alteration: Alteration, name: str, key: Sequence[tuple[str, 
     columns = [_replace(column, nullable=column.nullable and column.name not in names) for column in table.columns]
     columns = [column for column in columns if column.column_id not in hidden]
     parts = tuple([IndexColumn(alteration.column(column).column_id, descending) for column, descending in key])
-    alteration.table = with_columns(
-        _replace(table, primary=_replace(table.primary, name=name, columns=parts, buckets=buckets, comment=None, parameters=parameters)),
-        columns,
-    )
+    stored = tuple([alteration.column(column).column_id for column in included])
+    primary = _replace(table.primary, name=name, columns=parts, buckets=buckets, comment=None, parameters=parameters, stored=stored)
+    alteration.table = with_columns(_replace(table, primary=primary), columns)
     alteration.is_rewritten = True
 
 

@@ -60,10 +60,10 @@ def plan_range_type(statement: CreateRangeType, binder: StatementBinder) -> DdlP
 
 def _subtype(statement: CreateRangeType, binder: StatementBinder) -> SqlType:
     """Return the type of the bounds.  A range stores their texts, so it must be a type whose texts never change.  Raises SqlErrors."""
-    written = binder.type_named(statement.subtype)
+    written = plain_type(binder.type_named(statement.subtype))
     if written.is_pseudo:
         raise DatatypeMismatchError(f"range subtype cannot be {written}")
-    if id_of_type(written) or written.is_array or written.subtype or written.definition.is_padded or plain_type(written) != written:
+    if id_of_type(written) or written.is_array or written.subtype or written.definition.is_padded:
         raise FeatureNotSupportedError(f"a range of {written} is not supported", hint="Use a built-in type of single values.")
     if (ordering := ordering_class(written)) is None:
         raise UndefinedObjectError(f'data type {written} has no default operator class for access method "btree"')

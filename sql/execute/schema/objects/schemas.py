@@ -32,11 +32,12 @@ from dsdb.sql.parse.schema.databases import (
     DatabaseFlags,
     DropDatabaseStatement,
 )
+from dsdb.storage.formats import FORMAT_OF_DEFINITIONS
 
 
 def plan_create_database(statement: CreateDatabaseStatement) -> DdlPlan:
     """Plan CREATE DATABASE."""
-    return DdlPlan("CREATE DATABASE", lambda execution: partial(add_database, statement, execution.session))
+    return DdlPlan("CREATE DATABASE", lambda execution: partial(_create_database, statement, execution.session))
 
 
 async def add_database(statement: CreateDatabaseStatement, session: SessionState, editor: CatalogEditor) -> tuple[Notice, ...]:
@@ -48,11 +49,19 @@ async def add_database(statement: CreateDatabaseStatement, session: SessionState
         raise DuplicateDatabaseError(f'database "{name}" already exists')
     owner_id = new_owner_id(statement.owner, editor, session)
     database = _with_flags(DatabaseDescriptor(database_id=await editor.new_id(), name=name, owner_id=owner_id), statement.flags)
-    editor.add_database(database)
+    locales = dict(statement.locales)
+    editor.add_database(msgspec.structs.replace(database, **locales) if editor.catalog.format >= FORMAT_OF_DEFINITIONS else database)
     if statement.owner is not None and Access(editor.catalog, session.current_user).role.is_superuser:
         # Otherwise root would be taken for no owner, and replaced by the user.
         editor.excused.add(("database", database.database_id))
     return ()
+
+
+async def _create_database(statement: CreateDatabaseStatement, session: SessionState, editor: CatalogEditor) -> tuple[Notice, ...]:
+    skipped = await add_database(statement, session, editor)
+    if skipped or dict(statement.locales).get("lc_ctype", "").upper() not in ("C", "POSIX"):
+        return skipped
+    return (Notice("upper(), lower() and patterns know all letters of Unicode, whatever LC_CTYPE is"),)
 
 
 def plan_alter_database(statement: AlterDatabaseStatement) -> DdlPlan:

@@ -41,6 +41,7 @@ from dsdb.sql.execute.schema.ddl_plan import DdlPlan
 from dsdb.sql.execute.schema.objects.new_tables import fill_table
 from dsdb.sql.execute.schema.table_changes.rewrite import BlockNeededError, with_new_indexes
 from dsdb.sql.parse.schema.views import CreateViewStatement, RefreshStatement
+from dsdb.sql.types.sql_type import plain_type
 
 _replace = msgspec.structs.replace
 
@@ -111,7 +112,7 @@ def _check_columns(old: TableDescriptor, new: ViewDefinition) -> None:
                 f'cannot change name of view column "{before.name}" to "{after.name}"',
                 hint="Use ALTER VIEW ... RENAME COLUMN ... to change name of view column instead.",
             )
-        if before.type != after.type:
+        if before.type not in (after.type, plain_type(after.type)):
             raise InvalidTableDefinitionError(f'cannot change data type of view column "{before.name}" from {before.type} to {after.type}')
 
 
@@ -134,7 +135,7 @@ class CreateMaterializedPlan:
     def __init__(self, statement: CreateViewStatement, binder: StatementBinder) -> None:
         self._statement = statement
         self._binder = binder
-        self._query = QueryPlan(binder.bind_query(statement.query.copy())) if statement.has_data else None
+        self._query = QueryPlan(binder.bind_stored_rows(statement.query.copy())) if statement.has_data else None
 
     async def run(self, execution: Execution) -> Result:
         """Create the view, and store its rows."""

@@ -1,0 +1,75 @@
+"""The operators that pg_operator lists, and their names for regoper and regoperator."""
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
+from dsdb.sql.errors import AmbiguousFunctionError, UndefinedFunctionError, UndefinedParameterError
+from dsdb.sql.execute.catalog_views.pg_catalog.functions_table import OPERATOR_ENTRIES
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
+from dsdb.sql.execute.catalog_views.pg_catalog.type_names import read_arguments
+from dsdb.sql.text.names import name_parts
+from dsdb.sql.types.sql_type import BOOL
+from dsdb.sql.types.type_ids import TYPE_ENTRIES, entry_of
+
+_FIRST_OID = 12_400
+_COMPARISONS = ("=", "<>", "<", "<=", ">", ">=")
+_SIGNS = {"neg": "-", "pos": "+"}
+
+
+class Operator(NamedTuple):
+    """left, right, result: oids of types; `left` is 0 for a prefix operator."""
+
+    symbol: str
+    left: int
+    right: int
+    result: int
+
+
+def _operators() -> Iterator[Operator]:
+    for type_ in TYPE_ENTRIES:
+        yield from (Operator(symbol, type_.oid, type_.oid, entry_of(BOOL).oid) for symbol in _COMPARISONS)
+    for entry in OPERATOR_ENTRIES:
+        left = entry.arguments[0] if len(entry.arguments) == 2 else 0
+        yield Operator(_SIGNS.get(entry.name, entry.name), left, entry.arguments[-1], entry.result)
+
+
+OPERATORS = dict(enumerate(_operators(), start=_FIRST_OID))
+"""By oid."""
+
+
+def _named(parts: Sequence[str]) -> list[int]:
+    return [oid for oid, each in OPERATORS.items() if each.symbol == parts[-1] and parts[:-1] in ((), (PG_CATALOG,))]
+
+
+def read_operator(_: Shown, text: str) -> int:
+    """Return the oid of the only operator with a symbol, for regoper.  Raises UndefinedFunctionError, AmbiguousFunctionError."""
+    found = _named(name_parts(text))
+    if len(found) > 1:
+        raise AmbiguousFunctionError(f"more than one operator named {text}")
+    if not found:
+        raise UndefinedFunctionError(f"operator does not exist: {text}")
+    return found[0]
+
+
+def read_operands(shown: Shown, text: str) -> int:
+    """Return the oid of an operator such as `+(integer,integer)` or `-(NONE,integer)`, for regoperator.  Raises SqlErrors."""
+    parts, types = read_arguments(shown, text, takes_none=True)
+    if len(types) != 2:
+        raise UndefinedParameterError("an operator needs two types", hint="Write NONE for the left one of a prefix operator.")
+    found = next((oid for oid in _named(parts) if (OPERATORS[oid].left, OPERATORS[oid].right) == types), None)
+    if found is None:
+        raise UndefinedFunctionError(f"operator does not exist: {text}")
+    return found
+
+
+def write_operator(_: Shown, oid: int) -> str | None:
+    """Return the symbol of an operator, with its schema unless no other has it."""
+    found = OPERATORS.get(oid)
+    return None if found is None else found.symbol if _named((found.symbol,)) == [oid] else f"{PG_CATALOG}.{found.symbol}"
+
+
+def write_operands(shown: Shown, oid: int) -> str | None:
+    """Return the symbol of an operator with the types of its operands."""
+    found = OPERATORS.get(oid)
+    return found and f"{found.symbol}({shown.type_text(found.left) if found.left else 'NONE'},{shown.type_text(found.right)})"
