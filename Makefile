@@ -170,6 +170,7 @@ scripts: $(STAMP)
 # make differential [MINUTES=5] [SEED=1]
 differential: $(STAMP)
 	$(BIN)/python -m tests.differential.compare_calls $(if $(SEED),--seed $(SEED))
+	$(BIN)/python -m tests.differential.pg_dump $(if $(SEED),--first $(SEED))
 	$(BIN)/python -m tests.differential.compare_queries --minutes $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED))
 	$(BIN)/python -m tests.differential.pitfalls --minutes $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED))
 

@@ -4,7 +4,6 @@ _STORAGE = "describes PostgreSQL's files, pages or transaction ids"
 _C_FUNCTIONS = "names functions or operators inside PostgreSQL's server"
 _NOT_COUNTED = "NULL: dsdb does not keep this count or time"
 _OTHER_WORK = "counts the work of another server, or pages, which dsdb lacks"
-_TEXT = "the same expression, but without PostgreSQL's line breaks, parentheses and casts"
 _ROW_TYPES = r"\w+\._?(every_type|customers|orders|notes|owed|large|counted)\b"
 
 TABLES = {
@@ -36,8 +35,7 @@ COLUMNS = {
     r"pg_proc\.pro(argnames|nargdefaults|argdefaults)": "functions have overloads, not named or optional arguments",
     r"pg_proc\.pro(volatile|isstrict|rettype)": "true of dsdb's function, which gets the time zone as an argument, or has another type",
     r"pg_cast\.castcontext": "true of dsdb, which casts among types of text, and among types of oids, more readily",
-    r"pg_attrdef\.adbin|pg_constraint\.conbin|pg_index\.ind(pred|exprs)|pg_indexes\.indexdef|check_constraints\.check_clause": _TEXT,
-    r"columns\.(column_default|generation_expression)": _TEXT,
+    r"pg_attrdef\.adbin|pg_constraint\.conbin|pg_index\.ind(pred|exprs)": "SQL, where PostgreSQL has its internal form",
     r"pg_settings\.\w+": "describes dsdb's settings",
     r"pg_rewrite\.ev_(action|qual)": "PostgreSQL's internal form of a query",
     r"pg_stat(io|_xact)?_(all|user)_(tables|indexes|sequences)\.(?!.*(name|relid)$)\w+": _OTHER_WORK,
@@ -48,7 +46,6 @@ COLUMNS = {
     r"pg_stat_activity\.(pid|client_port|\w+_start|state_change)": "of another process and moment",
     r"pg_(cursors|prepared_statements)\.statement": "the query, without DECLARE or PREPARE",
     r"pg_authid\.rolpassword|pg_shadow\.passwd": "each verifier has its own salt",
-    r"pg_(mat)?views\.definition|views\.view_definition": _TEXT,
 }
 """Patterns of `table.column`."""
 

@@ -4,18 +4,31 @@
     PostgreSQL ── pg_dump ────────────────────▶ PostgreSQL ─▶ `entries`  ═╝
 
 The second way is needed because PostgreSQL itself prints some expressions otherwise after it has loaded them.
+
+    statements of a seed ─▶ PostgreSQL ── pg_dump --schema-only ─▶ `entries`  ═╗ must be equal (`compare`)
+                        └─▶ dsdb ──────── pg_dump --schema-only ─▶ `entries`  ═╝
+
+Run more seeds than the tests do by `python -m tests.differential.pg_dump [--first 1] [--seeds 20]`.
 """
 
+import argparse
+import contextlib
+import difflib
 import os
 import re
 import subprocess
+import sys
+import tempfile
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
 import psycopg
 from psycopg.conninfo import make_conninfo
 
-from tests.differential.postgres import find_programs
+from dsdb.cli.processes import ProcessCluster
+from tests.differential.definitions import ROLES, Definitions
+from tests.differential.postgres import find_programs, run_postgres
 
 OLDEST_VERSION = 15
 _ENTRY = re.compile(r"^--\n-- ((?:Data for )?Name: .*)\n--\n", re.MULTILINE)
@@ -79,3 +92,59 @@ def entries(dump: str) -> dict[str, str]:
         lines = [line for line in text.strip().split("\n") if (line or is_data) and not line.startswith("SET default_table")]
         found[heading] = found.get(heading, "") + "\n".join(sorted(lines) if is_data or "ACL; " in heading else lines)
     return found
+
+
+def compare(statements: Iterable[str], tools: Tools, postgres: str, node: str) -> Iterator[str]:
+    """Run statements in a new database of each server.  Yield those that only dsdb refuses, and the lines that differ in the dumps.
+
+    Then load the dump into both, and compare again.  Raises ToolError.
+    """
+    targets = [new_database(server, "defined") for server in (postgres, node)]
+    with psycopg.connect(targets[0], autocommit=True) as theirs, psycopg.connect(targets[1], autocommit=True) as ours:
+        for statement in statements:
+            with contextlib.suppress(psycopg.Error), theirs.transaction():
+                theirs.execute(statement)
+                try:
+                    ours.execute(statement)
+                except psycopg.Error as error:
+                    yield f"{statement}\n{error.sqlstate} {error}"
+                    raise
+    dumps = [tools.dump(target, "--schema-only") for target in targets]
+    yield from _differences(*map(entries, dumps))
+    targets = [new_database(server, "restored") for server in (postgres, node)]
+    for target in targets:
+        tools.load(target, dumps[0])
+    yield from (f"restored: {each}" for each in _differences(*[entries(tools.dump(target, "--schema-only")) for target in targets]))
+
+
+def _differences(expected: dict[str, str], found: dict[str, str]) -> Iterator[str]:
+    for heading in sorted(expected.keys() | found.keys()):
+        lines = difflib.ndiff(expected.get(heading, "").splitlines(), found.get(heading, "").splitlines())
+        if changed := [line for line in lines if line.startswith(("-", "+"))]:
+            yield "\n".join([heading, *changed])
+
+
+def main() -> int:
+    """Compare the schemas of some seeds, and print the differences: `-` for PostgreSQL's lines, `+` for dsdb's."""
+    parser = argparse.ArgumentParser(description=main.__doc__)
+    parser.add_argument("--first", type=int, default=1)
+    parser.add_argument("--seeds", type=int, default=20)
+    options, count = parser.parse_args(), 0
+    with contextlib.ExitStack() as exits:
+        postgres, tools = exits.enter_context(run_postgres()), installed_tools()[0]
+        cluster = ProcessCluster(Path(exits.enter_context(tempfile.TemporaryDirectory())), nodes=1)
+        exits.callback(cluster.kill)
+        node = f"postgresql://root@{cluster.nodes[0].address}/defaultdb?sslmode=disable&gssencmode=disable"
+        tools.load(postgres, "CREATE ROLE root SUPERUSER LOGIN")
+        for server in (postgres, node):
+            tools.load(server, "".join([f"CREATE ROLE {name};" for name in ROLES]))
+        for seed in range(options.first, options.first + options.seeds):
+            for difference in compare(Definitions(seed).make(), tools, make_conninfo(postgres, user="root"), node):
+                print(f"seed {seed}: {difference}\n", flush=True)
+                count += 1
+    print(f"{count} differences in {options.seeds} schemas")
+    return int(count > 0)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -12,12 +12,13 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from dsdb.cli.processes import ProcessCluster
-from tests.differential.pg_dump import Tools, entries, installed_tools, new_database
+from tests.differential import definitions
+from tests.differential.pg_dump import Tools, compare, entries, installed_tools, new_database
 from tests.differential.postgres import NoPostgresError, run_postgres
 
 pytestmark = pytest.mark.long
 SCHEMA = Path(__file__).with_name("pg_dump_schema.sql")
-ROLES = 'CREATE ROLE pgdump_ann; CREATE ROLE "pgdump Bob";'
+ROLES = "".join([f"CREATE ROLE {name};" for name in ("pgdump_ann", '"pgdump Bob"', *definitions.ROLES)])
 
 
 class Servers(NamedTuple):
@@ -63,6 +64,12 @@ def ours(servers: Servers) -> str:
     target = new_database(servers.nodes[1], "made")
     servers.versions[0].load(target, SCHEMA.read_text())
     return target
+
+
+@pytest.mark.parametrize("seed", [1, 2])
+def test_generated_schemas_have_the_same_dump_as_in_postgresql(servers: Servers, seed: int) -> None:
+    statements = definitions.Definitions(seed).make()
+    assert list(compare(statements, servers.versions[0], servers.postgres, servers.nodes[2])) == []
 
 
 def test_plain_dumps_go_in_and_out(servers: Servers) -> None:

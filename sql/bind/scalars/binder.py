@@ -13,7 +13,7 @@ from typing import Any, Protocol, TypeAlias
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import parameter
+from dsdb.sql.bind.bound import declared_type, parameter
 from dsdb.sql.bind.facts import TYPE
 from dsdb.sql.bind.relational import SubQuery
 from dsdb.sql.bind.scalars.coerce import PARAMETER_TYPES, ParameterTypes, coerce, coerce_condition
@@ -147,6 +147,7 @@ class Binder:
         bound = rule(node, self)
         if (sighting := sighting_of(node)) is not None:
             sighting.type = TYPE.get(bound) or sighting.type
+            sighting.declared = declared_type(bound) if TYPE.is_on(bound) else sighting.type
             sighting.engine_name = bound.name if isinstance(bound, exp.Column) else ""
         return bound
 

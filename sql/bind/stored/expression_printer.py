@@ -12,6 +12,7 @@ Not here: queries, and the check that a text is read back as its tree (`printer`
 
 import enum
 from collections.abc import Iterable, Sequence
+from decimal import Decimal
 from typing import NamedTuple
 
 from sqlglot import exp
@@ -35,6 +36,11 @@ from dsdb.sql.parse.dialect.operands import VALUE_WORDS
 from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.trees import walk
 from dsdb.sql.text.names import quoted_name, quoted_text
+from dsdb.sql.types.sql_type import BIT
+
+BREAK = "\0"
+"""Stands for a line break that replaces the blanks before it.  No text contains the character."""
+_CASE_BLANKS = 4
 
 
 class Style(enum.Enum):
@@ -79,11 +85,15 @@ _PATTERNS: dict[type[exp.Expr], tuple[str, str | None]] = {
     exp.ILike: ("ILIKE", "~~*"),
     exp.SimilarTo: ("SIMILAR TO", None),
 }
+_NEGATABLE = (exp.In, exp.Between, exp.Is, exp.RegexpLike, exp.RegexpILike)
 _WORDS = {class_: word for word, class_ in VALUE_WORDS.items()} | {exp.Null: "NULL", exp.Star: "*"}
 _KEYWORD_CALLS = frozenset(
     {"coalesce", "nullif", "greatest", "least", "row", "grouping", "current_time", "current_timestamp", "localtimestamp", "localtime"}
 )
 """Calls that are keywords, so that quotes would change their meaning."""
+_CALLS = (exp.Filter, exp.Window, exp.WithinGroup, exp.Extract, exp.Substring, exp.Trim, exp.StrPosition, exp.Overlay, exp.AtTimeZone)
+"""Other syntax that PostgreSQL takes for calls."""
+_CALLED_CASTS = frozenset({"bigint", "numeric", "double precision", "date"})
 _KEYWORD_VALUES = frozenset({"user", "current_role", "default"})
 """Keywords that the parser takes for columns."""
 
@@ -99,11 +109,23 @@ def _with_schema(symbol: str, node: exp.Expr) -> str:
     return f"OPERATOR({'.'.join([*map(quoted_name, qualifiers), symbol])})" if qualifiers else symbol
 
 
+def _number(text: str) -> Printed:
+    """Print a number as PostgreSQL does: in quotes and with its type, unless its digits alone give it that."""
+    value = Decimal(text)
+    is_whole, digits = text.removeprefix("-").isdigit(), f"{value if value else abs(value):f}"
+    name = "numeric" if not is_whole or not -(2**63) <= value < 2**63 else "integer" if -(2**31) <= value < 2**31 else "bigint"
+    return Printed(digits) if value >= 0 and (name == "integer" or "." in digits) else Printed(f"'{digits}'::{name}", Level.CAST)
+
+
 class ExpressionPrinter:
     """Prints the expressions of one tree."""
 
     def __init__(self, style: Style) -> None:
         self.style = style
+        self.has_lines = False
+        """Whether CASE takes several lines."""
+        self.indent = 0
+        """Of the lines that begin within an expression."""
 
     def query(self, node: exp.Expr) -> str:
         """Print a sub-query without its parentheses."""
@@ -135,7 +157,9 @@ class ExpressionPrinter:
         if node.this is exp.DType.ARRAY:
             return self.type_name(node.expressions[0]).removesuffix("[]") + "[]"
         try:
-            if not id_of_type(found := type_from(node)):
+            if (found := type_from(node)) == BIT:
+                return '"bit"'  # without quotes it would be BIT(1)
+            if not id_of_type(found):
                 return ".".join([*map(quoted_name, (QUALIFIERS.get(node) or ())), str(found)])
         except SqlError:
             if not isinstance(node.args.get("kind"), exp.Expr):
@@ -165,6 +189,8 @@ class ExpressionPrinter:
             is_chain = symbol_of(without_parentheses(node.this)) == symbol
             left = self.operand(node.this, Level.OPERATOR if is_chain else Level.CAST)
             return Printed(f"{left} {symbol} {self.operand(node.expression)}", Level.OPERATOR)
+        if kind is exp.NullSafeEQ and self.style is not Style.PLAIN:
+            return Printed(f"NOT {self._closed(self._infix(node.this, 'IS DISTINCT FROM', node.expression)).text}", Level.NOT)
         if kind in _UNCHAINED:
             return self._infix(node.this, _with_schema(symbol, node), node.expression)
         match node:
@@ -177,6 +203,8 @@ class ExpressionPrinter:
         return None
 
     def _infix(self, left: exp.Expr, symbol: str, right: exp.Expr) -> Printed:
+        if symbol == "=" and self.style is not Style.PLAIN and isinstance(right, exp.Any) and isinstance(right.this, exp.Query):
+            return Printed(f"{self.operand(left)} IN {self.text(right.this)}", Level.OPERATOR)
         level = self._level_of_any() if isinstance(right, exp.Any | exp.All) else Level.OPERATOR
         return Printed(f"{self.operand(left)} {symbol} {self.operand(right)}", level)
 
@@ -189,8 +217,7 @@ class ExpressionPrinter:
             digits = node.this.name
             if self.style is Style.PLAIN:
                 return Printed(f"-{digits}", Level.CAST)
-            name = "numeric" if not digits.isdigit() or int(digits) > 2**63 else "bigint" if int(digits) > 2**31 else "integer"
-            return Printed(f"'-{digits}'::{name}", Level.CAST)
+            return _number(f"-{digits}")
         return Printed(f"{_with_schema(symbol_of(node), node)} {self.operand(node.this, Level.ATOM)}", Level.OPERATOR)
 
     # ---- Conditions ----
@@ -202,9 +229,7 @@ class ExpressionPrinter:
             case exp.And() | exp.Or() if not is_negated:
                 return self._connected(node)
             case exp.Not() if not is_negated:
-                inner = without_parentheses(node.this)
-                negative = None if inner.args.get("negate") else self._condition(inner, is_negated=True)
-                return negative or Printed(f"NOT {self.operand(inner, Level.OPERATOR)}", Level.NOT)
+                return self._negation(node)
             case exp.RegexpLike() | exp.RegexpILike() if isinstance(node.expression, exp.Any | exp.All):
                 return None  # `!~` would negate each match, not the whole
             case exp.RegexpLike() | exp.RegexpILike() if is_negated and OF_EXTENSION.get(node) != "ltree":  # it has no `!~`
@@ -230,6 +255,15 @@ class ExpressionPrinter:
                 matched = self._infix(pattern.this, word + _PATTERNS[type(pattern)][0], pattern.expression)
                 return Printed(f"{matched.text} ESCAPE {self.text(node.expression)}", Level.OPERATOR)
         return None
+
+    def _negation(self, node: exp.Expr) -> Printed:
+        """Print NOT (a IN …) and a NOT IN … as they were written, because PostgreSQL shows them differently."""
+        inner = without_parentheses(node.this)
+        is_plain = self.style is Style.PLAIN
+        is_outside = inner is not node.this or (not is_plain and inner.args.get("query") is not None)
+        negative = None if inner.args.get("negate") or is_outside else self._condition(inner, is_negated=True)
+        level = Level.CAST if is_plain and is_outside and isinstance(inner, _NEGATABLE) else Level.OPERATOR
+        return negative or Printed(f"NOT {self.operand(inner, level)}", Level.NOT)
 
     def _connected(self, node: exp.Expr) -> Printed:
         level = Level.AND if isinstance(node, exp.And) else Level.OR
@@ -275,9 +309,12 @@ class ExpressionPrinter:
                 is_word = is_keyword_value(node) or IS_DOMAIN_VALUE.get(node)
                 return Printed(node.name.upper() if is_word else ".".join(map(self.name, node.parts)))
             case exp.Literal() if not node.is_string:
-                return Printed(node.name)
+                return Printed(node.name) if self.style is Style.PLAIN else _number(node.name)
             case exp.Literal():
                 return Printed(quoted_text(node.name))
+            case exp.BitString() | exp.HexString() if self.style is not Style.PLAIN:
+                bits = node.name if isinstance(node, exp.BitString) else "".join([f"{int(digit, 16):04b}" for digit in node.name])
+                return Printed(f"'{bits}'::\"bit\"", Level.CAST)
             case exp.BitString() | exp.HexString():
                 return Printed(f"{'B' if isinstance(node, exp.BitString) else 'X'}'{node.name}'")
             case exp.Boolean():
@@ -338,9 +375,7 @@ class ExpressionPrinter:
             case exp.Tuple():
                 return f"({self.listed(node.expressions)})"
             case exp.Case():
-                branches = [self._parts(WHEN=each.this, THEN=each.args["true"]) for each in args["ifs"]]
-                words = ["CASE", self._parts(_=node.this), *branches, self._parts(ELSE=args.get("default")), "END"]
-                return " ".join(filter(None, words))
+                return self._case(node)
             case exp.Extract():
                 field = node.this.name.lower()
                 return f"EXTRACT({field if field.isidentifier() else quoted_text(field)} FROM {self.operand(node.expression)})"
@@ -348,11 +383,33 @@ class ExpressionPrinter:
                 return f"SUBSTRING({self._parts(_=node.this, FROM=args.get('start'), FOR=args.get('length'))})"
             case exp.Trim():
                 return f"TRIM({str(args.get('position') or 'BOTH').upper()} {self._parts(_=node.expression, FROM=node.this)})"
+            case exp.StrPosition() if self.style is not Style.PLAIN:
+                return f"POSITION(({self.text(args['substr'])}) IN ({self.text(node.this)}))"
             case exp.StrPosition():
                 return f"POSITION({self.operand(args['substr'], Level.ATOM)} IN {self.operand(node.this, Level.ATOM)})"
             case exp.Overlay():
                 return f"OVERLAY({self._parts(_=node.this, PLACING=node.expression, FROM=args['from_'], FOR=args.get('for_'))})"
         return self._aggregation(node)
+
+    def _case(self, node: exp.Expr) -> str:
+        edge = BREAK + " " * self.indent if self.has_lines else ""
+        self.indent += _CASE_BLANKS
+        lines = [f"CASE {self._parts(_=node.this)}".rstrip(" ")]
+        lines += [self._parts(WHEN=each.this, THEN=each.args["true"]) for each in node.args["ifs"]]
+        lines += filter(None, [self._parts(ELSE=node.args.get("default"))])
+        self.indent -= _CASE_BLANKS
+        return f"{edge}{(edge + ' ' * _CASE_BLANKS if edge else ' ').join(lines)}{edge or ' '}END"
+
+    def sort_key(self, node: exp.Expr) -> str:
+        """Print a key of ORDER BY, GROUP BY, PARTITION BY or DISTINCT ON.  PostgreSQL puts calls into parentheses."""
+        inner = without_parentheses(node)
+        is_call = isinstance(inner, _CALLS) or (isinstance(inner, exp.Anonymous) and inner.name not in _KEYWORD_CALLS)
+        is_call |= isinstance(inner, exp.Dot) and isinstance(inner.expression, exp.Func)
+        # Casts from and to text are no calls there.
+        is_call |= isinstance(inner, exp.Cast) and not inner.this.is_string and self.type_name(inner.to) in _CALLED_CASTS
+        is_simple = isinstance(inner, exp.Column | exp.Literal | exp.Tuple | exp.Rollup | exp.Cube | exp.GroupingSets)
+        is_closed = is_call if self.style is Style.POSTGRES else self.style is Style.PRETTY and not is_simple
+        return f"({self.text(node)})" if is_closed else self.text(node)
 
     def _parts(self, **parts: exp.Expr | None) -> str:
         """Print expressions after their keywords, except absent ones.  `_` has no keyword."""
@@ -370,7 +427,7 @@ class ExpressionPrinter:
             case exp.Ordered():
                 descending, nulls_first = bool(node.args.get("desc")), bool(node.args.get("nulls_first"))
                 nulls = "" if descending == nulls_first else " NULLS FIRST" if nulls_first else " NULLS LAST"
-                return f"{self.text(node.this)}{' DESC' if descending else ''}{nulls}"
+                return f"{self.sort_key(node.this)}{' DESC' if descending else ''}{nulls}"
             case exp.Filter():
                 return f"{self.text(node.this)} FILTER (WHERE {self.text(node.expression.this)})"
             case exp.WithinGroup():
@@ -381,7 +438,8 @@ class ExpressionPrinter:
                 is_name = node.args.get("alias") and "partition_by" not in node.args
                 return f"{self.text(node.this)} OVER {self.name(node.args['alias']) if is_name else self.window(node)}"
             case exp.Rollup() | exp.Cube() | exp.GroupingSets():
-                return f"{'GROUPING SETS' if isinstance(node, exp.GroupingSets) else node.key.upper()} ({self.listed(node.expressions)})"
+                word = "GROUPING SETS " if isinstance(node, exp.GroupingSets) else node.key.upper() + " " * (self.style is Style.PLAIN)
+                return f"{word}({self.listed(node.expressions)})"
         # Syntax without a rule here.  `printer.exact_text` refuses it unless the parser reads it back.
         return sql_of(node)
 
@@ -389,7 +447,7 @@ class ExpressionPrinter:
         """Print the definition of a window, with its parentheses."""
         args = node.args
         parts = [self.name(args["alias"])] if args.get("alias") else []
-        parts += [f"PARTITION BY {self.listed(args['partition_by'])}"] if args.get("partition_by") else []
+        parts += [f"PARTITION BY {', '.join(map(self.sort_key, args['partition_by']))}"] if args.get("partition_by") else []
         parts += [self.text(args["order"])] if args.get("order") else []
         if (frame := args.get("spec")) is not None:
             start, end = self._frame_bound(frame, "start"), self._frame_bound(frame, "end")
@@ -404,7 +462,9 @@ class ExpressionPrinter:
 
 
 def are_typed_alike(items: Sequence[exp.Expr]) -> bool:
-    """Tell whether the items of IN make an array of the type that they are compared as: all are numbers, or all literals with a type."""
-    return all(item.is_number for item in items) or all(
-        isinstance(item, exp.Cast) and isinstance(item.this, exp.Literal) and item.to.this is not exp.DType.ARRAY for item in items
+    """Tell whether the items of IN make an array of the type that they are compared as: all are numbers or literals with a type."""
+    return all(
+        item.is_number
+        or (isinstance(item, exp.Cast) and (item.this.is_string or item.this.is_number) and item.to.this is not exp.DType.ARRAY)
+        for item in items
     )

@@ -36,6 +36,8 @@ class Sighting:
 
     def __init__(self, type_: SqlType) -> None:
         self.type = type_
+        self.declared = type_
+        """The same with its domain or modifier."""
         self.engine_name = ""
         """Of the column that the node names, if any."""
         self.using: Sequence[UsingPair] = ()
@@ -94,8 +96,7 @@ def note_type(position: int | None, type_: SqlType) -> None:
     """Note the type that the context gives to a literal."""
     if position is not None and (notes := _notes.get()) is not None:
         # The fields of an INTERVAL decide what its text means.
-        has_fields = type_.modifier is not None and type_.kind is Kind.INTERVAL
-        notes.types.setdefault(position, set()).add(type_.base if has_fields else type_.plain)
+        notes.types.setdefault(position, set()).add(type_.base if type_.kind is Kind.INTERVAL else type_.plain)
 
 
 def note_since(version: int) -> None:

@@ -9,15 +9,16 @@ Invariants:
 Not here: scalar expressions (`expression_printer`), and which names objects have in a text (`object_names`).
 """
 
+import re
 from collections.abc import Iterator
 
 from sqlglot import exp
 
-from dsdb.sql.bind.stored.expression_printer import ExpressionPrinter, Level, Style
+from dsdb.sql.bind.stored.expression_printer import BREAK, ExpressionPrinter, Level, Style
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.dialect.nodes import CYCLE, ROW_VERSIONS, OverridingInsert, without_parentheses
 from dsdb.sql.parse.parser import parse_expression, parse_stored
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.parse.trees import copy_of, find_all
 from dsdb.sql.parse.writes import target_of
 
 _QUANTIFIERS = {None: "", True: "ALL ", False: "DISTINCT "}
@@ -28,12 +29,23 @@ _NESTED_BLANKS = 8
 
 def expression_text(tree: exp.Expr, style: Style = Style.PLAIN, level: Level = Level.OR) -> str:
     """Print an expression, in parentheses unless it binds as tightly as `level`."""
-    return _Printer(style).operand(tree, level)
+    return _with_breaks(_Printer(style).operand(tree, level))
 
 
-def query_text(tree: exp.Expr, style: Style = Style.PLAIN) -> str:
+def line_text(tree: exp.Expr, style: Style) -> str:
+    """Print an expression without line breaks."""
+    return re.sub(f" *{BREAK} *", " ", _Printer(style).text(tree)).lstrip(" ")
+
+
+def query_text(tree: exp.Expr, style: Style = Style.PLAIN, indent: int = 0) -> str:
     """Print a query.  In PostgreSQL's styles it has several lines, and begins with a blank."""
-    return _Printer(style).body(tree)
+    printer = _Printer(style)
+    printer.indent = indent
+    return _with_breaks(printer.query(tree))
+
+
+def _with_breaks(text: str) -> str:
+    return re.sub(f" *{BREAK}", "\n", text) if BREAK in text else text
 
 
 def parse_query(text: str) -> exp.Expr:
@@ -88,13 +100,16 @@ class _Printer(ExpressionPrinter):
 
     def __init__(self, style: Style) -> None:
         super().__init__(style)
-        self._depth = 0
+        self.has_lines = style is not Style.PLAIN
+        self._margin = 0
+        """Indentation of the query that is being printed."""
 
     def query(self, node: exp.Expr) -> str:
         """Print a sub-query without its parentheses."""
-        self._depth += 1
+        outer, self._margin = self._margin, self.indent
+        self.indent += _NESTED_BLANKS
         text = self.body(node)
-        self._depth -= 1
+        self.indent, self._margin = self._margin, outer
         return text
 
     def body(self, node: exp.Expr) -> str:
@@ -105,7 +120,12 @@ class _Printer(ExpressionPrinter):
                 text += self._select(node)
             case exp.SetOperation():
                 word = node.key.upper() + ("" if node.args.get("distinct") else " ALL")
-                text += f"{self.body(node.this).lstrip()}{self._line(0)}{word}{self._line(1)}{self.body(node.expression).lstrip()}"
+                left, right = self._branch(node.this, node), self._branch(node.expression, node)
+                text = f"{text}{left.lstrip(' ')}" if left[0] != "(" or self.style is Style.PLAIN else text[:-1] + left
+                is_nested = left.endswith(f"{self._line(0)})") and self.style is not Style.PLAIN
+                text += (
+                    f"{' ' if is_nested else self._line(0)}{word}{self._line(0)}{right.lstrip() if self.style is Style.PLAIN else right}"
+                )
             case exp.Values():
                 text += f"VALUES {self._rows(node)}"
             case exp.Insert() | exp.Update() | exp.Delete() | exp.Merge():
@@ -114,11 +134,24 @@ class _Printer(ExpressionPrinter):
                 text += f"({self.query(node.this)})"
         return text + self._ending(node)
 
+    def _branch(self, node: exp.Expr, parent: exp.Expr) -> str:
+        """Print one side of a set operation.  PostgreSQL puts another one into parentheses, unless it is the same and on the left."""
+        if self.style is Style.PLAIN:
+            return self.body(node)
+        while isinstance(node, exp.Subquery) and not _has_clauses(node):
+            node = node.this
+        if _has_clauses(node):
+            return f"({self.body(node)})"
+        is_same = node is parent.this and type(node) is type(parent) and node.args.get("distinct") == parent.args.get("distinct")
+        if is_same or not isinstance(node, exp.SetOperation):
+            return self.body(node)
+        return f"({self._line(_NESTED_BLANKS)}{self.query(node)}{self._line(0)})"
+
     def _line(self, blanks: int | None) -> str:
         """Return what precedes a clause.  blanks: its indentation; None for the first clause."""
         if self.style is Style.PLAIN:
             return "" if blanks is None else " "
-        return " " if blanks is None else "\n" + " " * (self._depth * _NESTED_BLANKS + blanks)
+        return " " if blanks is None else BREAK + " " * (self._margin + blanks)
 
     def _recursion_clause(self, node: exp.Expr) -> str:
         names = f"{', '.join(map(self.name, node.this.expressions))} SET {self.name(node.expression)}"
@@ -141,26 +174,32 @@ class _Printer(ExpressionPrinter):
         args, text = node.args, "SELECT"
         if (distinct := args.get("distinct")) is not None:
             on = distinct.args.get("on")
-            text += " DISTINCT" if on is None else f" DISTINCT ON ({self.listed(on.expressions if isinstance(on, exp.Tuple) else [on])})"
+            text += " DISTINCT" if on is None else f" DISTINCT ON ({self._keys(on.expressions if isinstance(on, exp.Tuple) else [on])})"
         if node.expressions:
-            text += " " + f",{self._line(4)}".join(map(self._output, node.expressions))
+            first, *others = map(self._output, node.expressions)
+            text += f" {first}" + "".join([f",{each}" if each.startswith(BREAK) else f",{self._line(4)}{each}" for each in others])
         if args.get("from_"):
             text += f"{self._line(3)}FROM {self._joined(args['from_'].this, args.get('joins') or [])}"
         if args.get("where"):
             text += f"{self._line(2)}WHERE {self.text(args['where'].this)}"
         if args.get("group"):
-            text += f"{self._line(2)}GROUP BY {_QUANTIFIERS[args['group'].args.get('all')]}{self.listed(args['group'].expressions)}"
+            text += f"{self._line(2)}GROUP BY {_QUANTIFIERS[args['group'].args.get('all')]}{self._keys(args['group'].expressions)}"
         if args.get("having"):
             text += f"{self._line(1)}HAVING {self.text(args['having'].this)}"
         if args.get("windows"):
             text += f"{self._line(2)}WINDOW " + ", ".join([f"{self.name(each.this)} AS {self.window(each)}" for each in args["windows"]])
         return text
 
+    def _keys(self, nodes: list[exp.Expr]) -> str:
+        return ", ".join(map(self.sort_key, nodes))
+
     def _output(self, node: exp.Expr) -> str:
         return f"{self.text(node.this)} AS {self.name(node.args['alias'])}" if isinstance(node, exp.Alias) else self.text(node)
 
     def _rows(self, node: exp.Values) -> str:
-        return ", ".join([f"({self.listed(row.expressions if isinstance(row, exp.Tuple) else [row])})" for row in node.expressions])
+        comma = ", " if self.style is Style.PLAIN or isinstance(node.parent, exp.Insert) else ","
+        rows = [row.expressions if isinstance(row, exp.Tuple) else [row] for row in node.expressions]
+        return ", ".join([f"({comma.join(map(self.text, row))})" for row in rows])
 
     def _ending(self, node: exp.Expr) -> str:
         """Print ORDER BY, OFFSET, LIMIT and the locking clauses."""
@@ -182,6 +221,8 @@ class _Printer(ExpressionPrinter):
         if isinstance(limit, exp.Fetch):
             count, options = limit.args.get("count"), limit.args.get("limit_options")
             end = "WITH TIES" if options is not None and options.args.get("with_ties") else "ONLY"
+            if end == "ONLY" and self.style is not Style.PLAIN:
+                return f"{text}{skipped}{self._line(1)}LIMIT {1 if count is None else self.operand(count)}"
             return f"{text}{skipped}{self._line(1)}FETCH FIRST {'' if count is None else self.operand(count, Level.ATOM) + ' '}ROWS {end}"
         return text + skipped + ("" if limit is None else f"{self._line(1)}LIMIT {self.operand(limit.expression)}")
 
@@ -264,6 +305,8 @@ class _Printer(ExpressionPrinter):
             alone.set("joins", None)
             return self._joined(alone, node.args["joins"])
         text, alias = self._source(node), node.args.get("alias")
+        if self.style is not Style.PLAIN and _is_lateral_call(node):
+            text = f"LATERAL {text}"
         if node.args.get("ordinality"):
             text += " WITH ORDINALITY"
         if alias is not None:
@@ -297,6 +340,20 @@ class _Printer(ExpressionPrinter):
             for each in node.args.get("columns") or ()
         ]
         return (self.name(node.this) if node.name else "") + (f"({', '.join(columns)})" if columns else "")
+
+
+def _is_lateral_call(item: exp.Expr) -> bool:
+    """Tell whether an item of FROM calls a function with a column of an earlier item."""
+    joined = item.parent.parent if isinstance(item.parent, exp.Join) else None
+    if not isinstance(item, exp.Table) or not isinstance(item.this, exp.Anonymous) or not isinstance(joined, exp.Select):
+        return False
+    earlier = {each.this.alias_or_name for each in (joined.args["from_"], *joined.args["joins"])}
+    return any(column.table in earlier for column in find_all(item.this, exp.Column))
+
+
+def _has_clauses(query: exp.Expr) -> bool:
+    """Tell whether a query has clauses that need parentheses in a set operation."""
+    return any(query.args.get(name) for name in ("with_", "order", "limit", "offset", "locks"))
 
 
 def _has_joins(node: exp.Expr) -> bool:

@@ -48,6 +48,10 @@ class ScalarPrinter(ExpressionPrinter):
         for subplan in [subplan for node in scalars for subplan in subplans_in(node)]:
             self.name_subplan(subplan)
 
+    def sort_key(self, node: exp.Expr) -> str:
+        """Print a key of an order as any other scalar."""
+        return self.text(node)
+
     def _printed(self, node: exp.Expr) -> Printed:
         if is_constant(node):
             return _value(constant_of(node), type_of(node))

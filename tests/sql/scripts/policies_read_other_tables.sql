@@ -446,17 +446,17 @@ SELECT policyname, qual, with_check FROM pg_policies WHERE tablename = 'docs' OR
 ---
 policyname | qual | with_check
 added | NULL | ((tenant + 1) IN ( SELECT m.company AS tenant
-           FROM people m
-          WHERE (m.name = CURRENT_USER)))
+   FROM people m
+  WHERE (m.name = CURRENT_USER)))
 few | ((id < ( SELECT (100 + count(*))
-           FROM people)) OR (body = ANY ( SELECT people.name
-           FROM people))) | NULL
+   FROM people)) OR (body IN ( SELECT people.name
+   FROM people))) | NULL
 left_alone | (NOT COALESCE((tenant IN ( SELECT m.company AS tenant
-           FROM people m
-          WHERE ((m.name <> 'x'::text) AND (m.company IS NOT NULL)))), false)) | NULL
+   FROM people m
+  WHERE ((m.name <> 'x'::text) AND (m.company IS NOT NULL)))), false)) | NULL
 own | (tenant IN ( SELECT m.company AS tenant
-           FROM people m
-          WHERE (m.name = CURRENT_USER))) | NULL
+   FROM people m
+  WHERE (m.name = CURRENT_USER))) | NULL
 SELECT 4
 
 SET ROLE ann;

@@ -23,8 +23,8 @@ ALTER TABLE
 ALTER TABLE
 qual
 (id <= ( SELECT max(docs.level) AS max
-           FROM docs
-          WHERE ((docs.tenant = papers.owner) AND (docs.name = CURRENT_USER))))
+   FROM docs
+  WHERE ((docs.tenant = papers.owner) AND (docs.name = CURRENT_USER))))
 SELECT 1
 
 ALTER TABLE papers DROP owner;
@@ -58,8 +58,8 @@ CREATE POLICY
 ALTER TABLE
 qual
 (EXISTS ( SELECT 1
-           FROM x x_1
-          WHERE (x_1.id < x.id)))
+   FROM x x_1
+  WHERE (x_1.id < x.id)))
 SELECT 1
 
 CREATE POLICY s ON x USING (EXISTS (SELECT FROM docs WHERE name < x::text));

@@ -252,11 +252,15 @@ SELECT 1
 RESET
 pg_get_function_sqlbody
 BEGIN ATOMIC
- SELECT CASE WHEN true THEN 1 END AS "case";
+ SELECT
+         CASE
+             WHEN true THEN 1
+             ELSE NULL::integer
+         END AS "case";
  SELECT sum(gross(items.price)) AS sum,
-    nextval('numbers'::regclass) AS nextval
-   FROM items
-  WHERE (items.m = 'calm'::shop.feeling);
+     nextval('numbers'::regclass) AS nextval
+    FROM items
+   WHERE (items.m = 'calm'::shop.feeling);
 END
 SELECT 1
 
@@ -450,11 +454,15 @@ routine | public | total | CREATE FUNCTION public.total(OUT s bigint, OUT n bigi
  RETURNS record
  LANGUAGE sql
 BEGIN ATOMIC
- SELECT CASE WHEN true THEN 1 END AS "case";
+ SELECT
+         CASE
+             WHEN true THEN 1
+             ELSE NULL::integer
+         END AS "case";
  SELECT sum(public.gross(items.price)) AS sum,
-    nextval('public.numbers'::regclass) AS nextval
-   FROM public.items
-  WHERE (items.m = 'calm'::shop.feeling);
+     nextval('public.numbers'::regclass) AS nextval
+    FROM public.items
+   WHERE (items.m = 'calm'::shop.feeling);
 END
 routine | shop | of_mood | CREATE FUNCTION shop.of_mood(m shop.feeling, VARIADIC ids integer[] DEFAULT '{}'::integer[])
  RETURNS SETOF public.items

@@ -235,7 +235,7 @@ SELECT pg_get_viewdef('public.shown');
 pg_get_viewdef
  SELECT s.digit_sum,
     names.names,
-    gross(2) AS gross,
+    gross((2)::numeric) AS gross,
     abs('-2'::integer) AS abs
    FROM ( SELECT digit_sum(12) AS digit_sum) s,
     labels(1) names,

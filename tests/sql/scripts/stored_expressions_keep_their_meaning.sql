@@ -64,8 +64,8 @@ pg_get_viewdef
     t.unmatched,
     t.is_glad
    FROM t
-  WHERE t.m = 'calm'::mood AND t.at > '2020-01-01 08:00:00+09'::timestamp with time zone AND (EXISTS ( SELECT t.s
-           FROM t)) AND t.shop = current_setting('app.shop'::text)::integer;
+  WHERE t.m = 'calm'::mood AND t.at > '2020-01-01 08:00:00+09'::timestamp with time zone AND (EXISTS ( SELECT t_1.s
+           FROM t t_1)) AND t.shop = current_setting('app.shop'::text)::integer;
 SELECT 1
 
 RESET search_path; RESET TIME ZONE; SET app.shop = 2; INSERT INTO app.t (id) VALUES (1); SET app.shop = 3; INSERT INTO app.t (id) VALUES (2);

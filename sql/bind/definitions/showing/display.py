@@ -23,6 +23,7 @@ from dsdb.sql.bind.definitions.queries import bind_alone, row_scope
 from dsdb.sql.bind.definitions.showing.extension_members import mark_extension_members, write_out_operators
 from dsdb.sql.bind.definitions.showing.implicit_casts import put_implicit_casts
 from dsdb.sql.bind.definitions.showing.operand_types import watch
+from dsdb.sql.bind.definitions.showing.query_names import branches_of, put_item_names, put_output_names, put_sort_keys
 from dsdb.sql.bind.definitions.showing.written_tables import put_written_names
 from dsdb.sql.bind.definitions.standard_bodies import bind_body_statement
 from dsdb.sql.bind.definitions.stored_texts import identifier
@@ -38,7 +39,7 @@ from dsdb.sql.bind.stored.object_names import (
     put_type_names,
     type_of_name,
 )
-from dsdb.sql.bind.stored.printer import expression_text, query_text
+from dsdb.sql.bind.stored.printer import expression_text, line_text, query_text
 from dsdb.sql.bind.stored.reading import (
     body_statements,
     default_tree,
@@ -66,7 +67,7 @@ from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.times.time_zones import moment_in_zone, text_in_zone
-from dsdb.sql.parse.dialect.nodes import PrefixOperator, symbol_of
+from dsdb.sql.parse.dialect.nodes import PrefixOperator, symbol_of, without_parentheses
 from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.trees import copy_of, find, find_all, walk
@@ -77,6 +78,7 @@ from dsdb.sql.types.times.time_fields import clock_word
 
 _WITHOUT_OPERANDS = (exp.Column, exp.Identifier, exp.Literal, exp.Boolean, exp.Cast, exp.DataType)
 """Most defaults and keys have only these nodes, and need no binding."""
+_SPECIAL_CALLS = (exp.Extract, exp.Substring, exp.Trim, exp.StrPosition, exp.Overlay, exp.AtTimeZone)
 _EXTENSION_OF_NAME = {
     "regtype": {each.entry.name: each.extension for each in DEFINITIONS.values() if each.extension},
     "regproc": EXTENSION_OF_FUNCTION,
@@ -100,17 +102,18 @@ class Display(NamedTuple):
     zone: str = "UTC"
     session: Session | None = None
 
-    def expression(self, text: str, table: TableDescriptor, level: Level = Level.OR) -> str:
-        """Show an expression of a table, in parentheses unless it binds as tightly as `level`."""
-        return expression_text(self._named(stored_tree(text, Use.DEFAULT, table, self.names), _in_row_of(table)), self.style, level)
+    def expression(self, text: str, table: TableDescriptor, level: Level = Level.OR, assigned: SqlType | None = None) -> str:
+        """Show an expression of a table, in parentheses unless it binds as tightly as `level`.  assigned: the type that gets its value."""
+        tree = self._named(stored_tree(text, Use.DEFAULT, table, self.names), _in_row_of(table), assigned)
+        return expression_text(tree, self.style, level)
 
-    def free_expression(self, text: str) -> str:
-        """Show an expression that belongs to no table, such as the default of an argument."""
-        return expression_text(self._named(default_tree(text, self.names), _in_scope(QueryScope((), ()))), self.style)
+    def free_expression(self, text: str, assigned: SqlType) -> str:
+        """Show the default of an argument."""
+        return expression_text(self._named(default_tree(text, self.names), _in_scope(QueryScope((), ())), assigned), self.style)
 
     def of_domain(self, text: str, base: SqlType, level: Level = Level.OR) -> str:
         """Show the default or a constraint of a domain over a type."""
-        tree = self._named(stored_tree(text, Use.DEFAULT, None, self.names), _in_scope(value_scope(base)))
+        tree = self._named(stored_tree(text, Use.DEFAULT, None, self.names), _in_scope(value_scope(base)), base)
         for column in find_all(tree, exp.Column):
             IS_DOMAIN_VALUE.set(column, column.name == VALUE)
         return expression_text(tree, self.style, level)
@@ -120,7 +123,7 @@ class Display(NamedTuple):
         if column.identity is None:
             # After DEFAULT, PostgreSQL's grammar has no conditions.
             level = Level.SUM if self.style is Style.PLAIN else Level.OR
-            return None if column.default is None else self.expression(column.default, table, level)
+            return None if column.default is None else self.expression(column.default, table, level, column.type)
         sequence = self.names.catalog.sequence_by_id(column.identity.sequence_id)
         if sequence is None:
             return None
@@ -149,9 +152,13 @@ class Display(NamedTuple):
     def key(self, text: str, table: TableDescriptor) -> str:
         """Show an expression as a key of an index, where PostgreSQL puts all but calls into parentheses."""
         tree, shown = stored_tree(text, Use.DEFAULT, table, self.names), self.expression(text, table)
+        if isinstance(tree, exp.Collate) and self.style is not Style.PLAIN:
+            operand = without_parentheses(tree.this)
+            key = self.key(expression_text(parse_expression(text).this), table)
+            return f"{key[1:-1] if isinstance(operand, exp.Column) else key} COLLATE {shown.rpartition(' COLLATE ')[2].removesuffix(')')}"
         if isinstance(tree, exp.Collate) and isinstance(tree.this, exp.Column):
-            return shown.removeprefix("(").removesuffix(")")
-        is_call = call_in(tree) is not None
+            return shown
+        is_call = call_in(tree) is not None or isinstance(tree, _SPECIAL_CALLS)
         return shown if is_call and self.style is not Style.PLAIN else f"({shown})"
 
     def operator_class(self, name: str) -> str:
@@ -164,7 +171,7 @@ class Display(NamedTuple):
         if (policy.check if of_new_rows else policy.using) is None:
             return None
         tree = policy_condition(table, policy, self.names, of_new_rows=of_new_rows)
-        tree = self._named(tree, lambda copy, binder: bind_alone(copy, row_scope(table, binder), binder))
+        tree = self._named(tree, lambda copy, binder: bind_alone(copy, row_scope(table, binder), binder), outer=table.name)
         _put_row_name(tree, table.name)
         return expression_text(tree, self.style)
 
@@ -174,7 +181,7 @@ class Display(NamedTuple):
 
     def query(self, view: TableDescriptor) -> str:
         """Show the query of a view."""
-        tree = self._named(view_query(view, self.names), lambda copy, binder: bind_alone(copy, None, binder))
+        tree = self._named(view_query(view, self.names), lambda copy, binder: bind_alone(copy, None, binder), TEXT)
         return query_text(tree if self.style is Style.PLAIN else _with_output_names(tree, view), self.style)
 
     def body(self, routine: RoutineDescriptor) -> str:
@@ -186,8 +193,8 @@ class Display(NamedTuple):
             put_written_names(tree, self.names)
             trees[at] = _with_argument_names(self._named(tree, None), routine)
         if routine.is_return_body:
-            return f"RETURN {expression_text(trees[0].expressions[0].unalias(), self.style)}"
-        return "BEGIN ATOMIC\n" + "".join([f" {query_text(tree, self.style).lstrip()};\n" for tree in trees]) + "END"
+            return f"RETURN {line_text(trees[0].expressions[0].unalias(), self.style)}"
+        return "BEGIN ATOMIC\n" + "".join([f" {query_text(tree, self.style, 1).lstrip()};\n" for tree in trees]) + "END"
 
     def _watch(self, tree: exp.Expr, bind: _Bind, parameters: Sequence[SqlType] = ()) -> None:
         """Find the types of a tree's operands, if the style needs them."""
@@ -201,19 +208,19 @@ class Display(NamedTuple):
 
         watch(tree, bind_copy, parameters)
 
-    def _named(self, tree: exp.Expr, bind: _Bind | None) -> exp.Expr:
-        """Prepare a tree for the printer.  bind: None if the tree is watched already."""
+    def _named(self, tree: exp.Expr, bind: _Bind | None, assigned: SqlType | None = None, outer: str = "") -> exp.Expr:
+        """Prepare a tree for the printer.
+
+        bind: None if the tree is watched already; assigned: the type that gets its value; outer: the table that its sub-queries see.
+        """
         if bind is not None:
             self._watch(tree, bind)
         root = exp.Paren(this=tree)
         if self.style is not Style.PLAIN:
-            for item in [item for select in find_all(root, exp.Select) for item in select.expressions]:
-                if not isinstance(item, exp.Column | exp.Alias | exp.Star) and (name := output_name(item, None)) != UNNAMED:
-                    alias = item.replace(exp.Alias(alias=identifier(name)))
-                    alias.set("this", item)
+            put_output_names(root)
             mark_extension_members(root)
             write_out_operators(root, self.names)
-            put_implicit_casts(root)
+            put_implicit_casts(root, self.names, assigned)
         put_routine_names(root, self.names)
         tree = next(root.iter_expressions()).pop()
         for cast in find_all(tree, exp.Cast) if self.zone != "UTC" else ():
@@ -226,6 +233,8 @@ class Display(NamedTuple):
         if self.style is not Style.PLAIN:
             _cast_json_paths(tree)
             _qualify_extensions(tree, self.names)
+            put_item_names(tree, {outer})
+            put_sort_keys(tree)
         return tree
 
 
@@ -408,9 +417,7 @@ def _rename(column: exp.Column, table: str, name: str) -> None:
 
 def _with_output_names(tree: exp.Expr, view: TableDescriptor) -> exp.Expr:
     """Return a view's query whose columns have the view's names, as pg_dump expects."""
-    names, first = [column.name for column in view.columns if not column.hidden], tree
-    while isinstance(first, exp.SetOperation | exp.Subquery):
-        first = first.this
+    names, first = [column.name for column in view.columns if not column.hidden], next(branches_of(tree))
     items = first.expressions if isinstance(first, exp.Select) else []
     if len(items) != len(names) or any(item.is_star for item in items):
         is_same = isinstance(first, exp.Values) and names == [f"column{number}" for number in range(1, len(names) + 1)]
@@ -419,8 +426,14 @@ def _with_output_names(tree: exp.Expr, view: TableDescriptor) -> exp.Expr:
     changes = [(old, new) for item, new in zip(items, names) if (old := output_name(item, None)) not in (new, UNNAMED)]
     if any(bare.intersection(pair) for pair in changes):
         return _wrapped(tree, view, names)
-    first.set("expressions", [_aliased(item.unalias(), name) for item, name in zip(items, names)])
+    for branch in branches_of(tree):
+        if isinstance(branch, exp.Select) and (branch is first or not _sorts_by_name(branch)) and len(branch.expressions) == len(names):
+            branch.set("expressions", [_aliased(item.unalias(), name) for item, name in zip(branch.expressions, names)])
     return tree
+
+
+def _sorts_by_name(query: exp.Select) -> bool:
+    return any(not node.table and node.find_ancestor(exp.Order, exp.Group, exp.Distinct) for node in find_all(query, exp.Column))
 
 
 def _wrapped(tree: exp.Expr, view: TableDescriptor, names: list[str]) -> exp.Expr:

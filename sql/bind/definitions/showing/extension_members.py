@@ -108,6 +108,20 @@ def write_out_operators(root: exp.Expr, names: Names) -> None:
                 SIGHTING.set(written, sighting)
             node.replace(written)
     _put_join_conditions(root, needs_schema)
+    # PostgreSQL shows these in no other form.
+    for node in reversed(list(find_all(root, exp.Escape, exp.SimilarTo, exp.In, exp.EQ, exp.NEQ))):
+        if _is_always_written_out(node) and (written := _written_out(node)) is not None:
+            node.replace(written)
+
+
+def _is_always_written_out(node: exp.Expr) -> bool:
+    if isinstance(node, exp.In):
+        return not isinstance(node.parent, exp.Not) and all(isinstance(each, exp.Column) for each in node.iter_expressions())
+    if isinstance(node, exp.EQ | exp.NEQ):
+        return bool(_fields(node.expression)) and not any(
+            _fields(each) or each.is_star for each in _fields(node.this) + _fields(node.expression)
+        )
+    return quantified(node.expression) is None
 
 
 def _written_out(node: exp.Expr) -> exp.Expr | None:
@@ -155,7 +169,9 @@ def _written_pattern(pattern: exp.Expr, escapes: list[exp.Expr]) -> exp.Expr:
     kind, function = (exp.RegexpLike, "similar_to_escape") if isinstance(pattern, exp.SimilarTo) else (type(pattern), "like_escape")
     escaped = _typed(exp.Anonymous(this=function, expressions=[_copy_as(each, TEXT) for each in (pattern.expression, *escapes)]), TEXT)
     matches = _compared(kind, pattern.this, escaped)
-    return exp.Not(this=matches) if is_negated else matches
+    if is_negated and kind is not exp.RegexpLike:
+        matches.set("negate", True)
+    return exp.Not(this=matches) if is_negated and kind is exp.RegexpLike else matches
 
 
 def _compared(kind: type[exp.Expr], left: exp.Expr, right: exp.Expr) -> exp.Expr:

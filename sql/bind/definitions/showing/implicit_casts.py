@@ -1,74 +1,335 @@
-"""Writes out the most common casts that PostgreSQL adds to operands, and shows in its catalogue.
+"""Gives a tree the casts that PostgreSQL shows in its catalogue: adds those of operands, and removes those that do nothing.
 
-    price > 0          ─▶   price > (0)::numeric
-    lower(email)       ─▶   lower((email)::text)             for a VARCHAR
+    price > 0                ─▶   price > (0)::numeric
+    lower(email)             ─▶   lower((email)::text)             for a VARCHAR
+    ARRAY['a']::varchar[]    ─▶   ARRAY['a'::character varying]
 
 Invariants:
 - No value changes.  An operand whose type is not known here stays as it is.
 """
 
+import math
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+
 from sqlglot import exp
 
 from dsdb.sql.bind.definitions.showing.operand_types import is_query, quantified, type_seen
-from dsdb.sql.bind.facts import TAKES_JSON_PATH
+from dsdb.sql.bind.definitions.showing.query_names import branches_of, shows_names
+from dsdb.sql.bind.facts import KNOWN_TYPE, TAKES_JSON_PATH
+from dsdb.sql.bind.stored.notes import SIGHTING, Sighting, sighting_of
+from dsdb.sql.bind.stored.object_names import type_of_name
+from dsdb.sql.bind.stored.routine_names import routine_id_of
 from dsdb.sql.bind.type_names import type_node
-from dsdb.sql.functions import BY_NAME
+from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.errors import SqlError
+from dsdb.sql.functions import BY_NAME, FunctionKind, choose
+from dsdb.sql.parse.dialect.nodes import COMPARISONS, without_parentheses
 from dsdb.sql.parse.trees import walk
-from dsdb.sql.types.sql_type import DOUBLE, NUMERIC, TEXT, UNKNOWN, SqlType, TypeName, array_of
+from dsdb.sql.types.builtin.integers import NUMBERS
+from dsdb.sql.types.sql_type import (
+    BIT,
+    BOOL,
+    DOUBLE,
+    INT,
+    NUMERIC,
+    TEXT,
+    TIMESTAMPTZ,
+    UNKNOWN,
+    VARBIT,
+    VARCHAR,
+    SqlType,
+    TypeName,
+    array_of,
+)
 
-_OF_NUMBERS = (exp.EQ, exp.NEQ, exp.LT, exp.LTE, exp.GT, exp.GTE, exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Mod, exp.Between, exp.In)
-_OF_TEXTS = (*_OF_NUMBERS, exp.NullSafeEQ, exp.NullSafeNEQ, exp.DPipe, exp.Like, exp.ILike, exp.RegexpLike, exp.RegexpILike)
-_VARCHAR = SqlType(TypeName.VARCHAR)
-
-
-def put_implicit_casts(tree: exp.Expr) -> None:
-    """Add the casts to a tree that was watched (`operand_types`)."""
-    for node in reversed(list(walk(tree))):
-        if isinstance(node, exp.Operator) and node.args["operator"] == "@@":
-            # Else it is full-text search.
-            left, right = type_seen(node.this), type_seen(node.expression)
-            TAKES_JSON_PATH.set(node, left.is_json or (left == UNKNOWN and right.is_text))
-        elif not isinstance(node, _OF_TEXTS) and not _takes_text(node):
-            continue
-        operands = list(node.iter_expressions())
-        # A cast of ANY, or of the sub-query of IN, is no SQL.
-        types = [UNKNOWN if is_query(operand) or quantified(operand) else type_seen(operand) for operand in operands]
-        names = {type_.name for type_ in types}
-        if isinstance(node, exp.In) and len(node.expressions) > 1 and types[0].name is TypeName.VARCHAR:
-            _put_array_of_texts(node)
-        elif TypeName.VARCHAR in names and TypeName.CHAR not in names:
-            for operand, type_ in zip(operands, types):
-                if type_.name is TypeName.VARCHAR:
-                    _put_cast(operand, TEXT)
-        elif isinstance(node, _OF_NUMBERS) and all(type_.is_numeric for type_ in types) and TypeName.REAL not in names:
-            common = DOUBLE if TypeName.DOUBLE in names else NUMERIC if TypeName.DECIMAL in names else None
-            for operand, type_ in zip(operands, types):
-                if common is not None and type_.name is not common.name:
-                    _put_cast(operand, common)
+_ARITHMETIC = (exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Mod, exp.Pow)
+_PATTERNS = (exp.Like, exp.ILike, exp.RegexpLike, exp.RegexpILike)
+_OPERATORS = (*COMPARISONS, exp.Between, *_ARITHMETIC, *_PATTERNS, exp.DPipe)
+_STRINGS = (TypeName.TEXT, TypeName.VARCHAR, TypeName.CHAR)
+_MOMENTS = (TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ)
+_CHAR = SqlType(TypeName.CHAR)
+_NAME_BYTES = 63
+_OF_CODES = {"numeric": NUMERIC, "float8": DOUBLE, "text": TEXT, "timestamptz": TIMESTAMPTZ}
+"""The types of built-in functions' arguments that are shown as casts.  In others, such as the widths of integers, PostgreSQL may differ."""
+_BARE_CONSTANTS = {INT: re.compile("[0-9]+"), NUMERIC: re.compile(r"[0-9]+\.[0-9]+")}
+"""The constants that need no quotes to have their type."""
 
 
-def _takes_text(node: exp.Expr) -> bool:
-    """Tell whether a node calls a function that has TEXT for a VARCHAR, unlike those that take any type."""
-    return (
-        isinstance(node, exp.Anonymous)
-        and not node.name.startswith(("concat", "format"))
-        and any("text" in overload.arguments[:1] for overload in BY_NAME.get(node.name, ()))
-    )
+def put_implicit_casts(root: exp.Expr, names: Names, assigned: SqlType | None = None) -> None:
+    """Change the casts below a root that was watched (`operand_types`).  assigned: the type that gets its value; TEXT for a view."""
+    for node in reversed(list(walk(root))):
+        match node:
+            case exp.Cast():
+                _simplify_cast(node)
+            case exp.Operator() if node.args["operator"] == "@@":
+                # Else it is full-text search.
+                left, right = type_seen(node.this), type_seen(node.expression)
+                TAKES_JSON_PATH.set(node, left.is_json or (left == UNKNOWN and right.is_text))
+            case exp.Operator() if _type(node.expression) == VARCHAR and quantified(node.expression) is None:
+                _convert(node.expression, TEXT)
+            case exp.WithinGroup() if node.this.name == "percentile_cont":
+                for value in [each for each in (*node.this.expressions, node.expression.expressions[0].this) if _type(each).is_numeric]:
+                    _convert(value, DOUBLE)
+            case exp.In() if node.expressions and not any(map(is_query, node.expressions)):
+                _of_list(node)
+            case exp.Case():
+                _of_case(node)
+            case exp.Array() if not any(map(is_query, node.expressions)):
+                _unify(node.expressions)
+            case exp.Anonymous():
+                _of_call(node, names)
+            case exp.Select() | exp.SetOperation() | exp.Values() if shows_names(node) or (node.parent is root and assigned == TEXT):
+                _of_outputs(node)
+            case _ if isinstance(node, _OPERATORS):
+                _of_operator(type(node), list(node.iter_expressions()))
+    if assigned is not None and _is_untyped(root.this):
+        _convert(root.this, assigned.base.plain)
 
 
-def _put_cast(node: exp.Expr, type_: SqlType) -> None:
-    cast = exp.Cast(to=type_node(type_))
+def _type(node: exp.Expr) -> SqlType:
+    """Return the type of a node without its modifiers."""
+    node = without_parentheses(node)
+    if isinstance(node, exp.Cast):
+        return (type_of_name(node.to) or UNKNOWN).base.plain
+    return type_seen(node).plain
+
+
+def _is_untyped(node: exp.Expr) -> bool:
+    return isinstance(node := without_parentheses(node), exp.Null) or node.is_string
+
+
+def _has_domain(node: exp.Expr) -> bool:
+    if isinstance(node := without_parentheses(node), exp.Cast):
+        return (type_of_name(node.to) or UNKNOWN).domain is not None
+    return (sighting := sighting_of(node)) is not None and sighting.declared.domain is not None
+
+
+def _convert(node: exp.Expr, type_: SqlType) -> None:
+    """Cast a node, unless it has the type."""
+    if type_.is_pseudo or type_.is_unknown or (not _is_untyped(node) and _type(node) in (type_, UNKNOWN) and not _has_domain(node)):
+        return
+    cast = exp.Cast(to=_type_node(type_))
     node.replace(cast)
-    cast.set("this", node)
+    cast.set("this", exp.Paren(this=node) if isinstance(node, exp.Array) else node)
+    SIGHTING.set(cast, Sighting(type_))
+
+
+def _type_node(type_: SqlType) -> exp.DataType:
+    node = type_node(type_)
+    if type_ == BIT:
+        KNOWN_TYPE.set(node, BIT)  # its name alone would be VARBIT
+    return node
+
+
+def _simplify_cast(cast: exp.Cast) -> None:
+    value, target = without_parentheses(cast.this), type_of_name(cast.to)
+    if target is None:
+        return
+    if value.is_string and target in _BARE_CONSTANTS and _BARE_CONSTANTS[target].fullmatch(value.name):
+        value = exp.Literal.number(value.name)
+    elif value.is_string and target == BOOL and value.name in ("t", "f"):
+        value = exp.Boolean(this=value.name == "t")
+    elif isinstance(value, exp.Array) and _can_cast_items(value, target):
+        for item in list(value.expressions):
+            _convert(_without_text_type(item), target.element or target)
+    elif not _is_idle(value, target):
+        return
+    SIGHTING.set(cast.replace(value), Sighting(target))
+
+
+def _without_text_type(node: exp.Expr) -> exp.Expr:
+    """Take the type from a literal that the binder has read as a text on its way to another type."""
+    return node.replace(node.this) if isinstance(node, exp.Cast) and node.this.is_string and _type(node) in (TEXT, VARBIT) else node
+
+
+def _can_cast_items(array: exp.Array, target: SqlType) -> bool:
+    types = [_type(item) for item in array.expressions]
+    is_flat = bool(types) and not any(map(is_query, array.expressions)) and not any(each.is_array or each.is_unknown for each in types)
+    return is_flat and target.is_array and target == target.plain and not target.has_domain
+
+
+def _is_idle(value: exp.Expr, target: SqlType) -> bool:
+    """Tell whether a value has a type, with its modifiers, in PostgreSQL too."""
+    sighting = sighting_of(value)
+    if isinstance(value, exp.Literal) and not value.is_string:
+        return target in _BARE_CONSTANTS and bool(_BARE_CONSTANTS[target].fullmatch(value.name)) and len(value.name) < 10
+    if isinstance(value, exp.Cast):
+        return type_of_name(value.to) == target
+    is_sure = isinstance(value, exp.Column) or (target in (TEXT, INT, BOOL) and not _is_untyped(value))
+    return is_sure and sighting is not None and sighting.declared.with_collation(None) == target and not target.is_row
+
+
+def _of_operator(kind: type[exp.Expr], operands: Sequence[exp.Expr]) -> None:
+    """Cast operands to the types of PostgreSQL's operator for them."""
+    if kind in COMPARISONS and len(operands) == 2:
+        if _is_of_narrow_type(*operands):
+            operands = [operands[0], _without_text_type(operands[1])]
+        for row in [each for each in operands if all(isinstance(one, exp.Tuple) for one in operands)]:
+            row.replace(exp.Anonymous(this="row", expressions=row.expressions))
+    types = list(map(_type, operands))
+    for operand, wanted in zip(operands, _operand_types(kind, types)):
+        if (values := quantified(operand)) is None:
+            # Only CHAR and BIT give their literals no type in a stored text.
+            known = next((each for each in types if not each.is_unknown), UNKNOWN)
+            if _is_untyped(operand) and wanted.is_unknown and kind in (*COMPARISONS, exp.Between) and not known.is_row:
+                wanted = known
+            if not is_query(operand) or isinstance(operand, exp.Subquery):
+                _convert_operand(operand, wanted)
+        elif not is_query(values) and wanted == TEXT:
+            _convert(values, array_of(TEXT))
+            _retype_literal(operands[0])
+
+
+def _is_of_narrow_type(value: exp.Expr, literal: exp.Expr) -> bool:
+    """Tell whether a literal fits the type of the value that it is compared with, whose comparisons the binder makes in a wider type."""
+    longest = {TypeName.INTERNAL_CHAR: 1, TypeName.NAME: _NAME_BYTES, TypeName.BIT: math.inf}.get(_type(value).name, -1)
+    return isinstance(literal, exp.Cast) and len(literal.this.name.encode()) <= longest
+
+
+def _convert_operand(operand: exp.Expr, wanted: SqlType) -> None:
+    """Cast an operand to a type.  Operators for all enums, arrays, ranges or rows take their domains as they are."""
+    if _is_untyped(operand) or not (wanted.definition.is_generic or wanted.is_row or wanted.subtype):
+        _convert(operand, wanted)
+
+
+def _retype_literal(node: exp.Expr) -> None:
+    """Make a TEXT of a literal that the binder has made a VARCHAR, and that has just been cast to TEXT."""
+    if isinstance(node.parent, exp.Cast) and isinstance(node, exp.Cast) and node.this.is_string and _type(node.parent) == TEXT:
+        node.replace(node.this)
+
+
+def _operand_types(kind: type[exp.Expr], types: Sequence[SqlType]) -> list[SqlType]:
+    names = {type_.name for type_ in types}
+    if names <= set(NUMBERS):
+        widest = SqlType(max(names, key=NUMBERS.index))
+        if widest.is_float or (kind is exp.Pow and widest.is_integer):
+            return [each if each.is_float and kind is not exp.Pow else DOUBLE for each in types]
+        return [widest] * len(types) if widest == NUMERIC or kind is exp.Mod else list(types)
+    if kind in (exp.Mul, exp.Div) and TypeName.INTERVAL in names:
+        return [DOUBLE if each.is_numeric else each for each in types]
+    if kind is exp.Sub and names <= set(_MOMENTS):
+        return [SqlType(max(names, key=_MOMENTS.index))] * len(types)
+    if kind in _PATTERNS:
+        return [TEXT if each == VARCHAR or (at and each == _CHAR) else each for at, each in enumerate(types)]
+    if kind is exp.DPipe and any(each.is_array or each.is_unknown for each in types):
+        return list(types)
+    is_padded = TypeName.CHAR in names and TypeName.TEXT not in names and kind is not exp.DPipe
+    return [(_CHAR if is_padded else TEXT) if each.name in _STRINGS else each for each in types]
+
+
+def _common_type(nodes: Sequence[exp.Expr]) -> SqlType:
+    """Return the type that PostgreSQL converts some values to; UNKNOWN if that is not known here."""
+    types = [_type(node) for node in nodes if not _is_untyped(node)]
+    names = {type_.name for type_ in types}
+    for family in (NUMBERS, _MOMENTS):
+        if names and names <= set(family):
+            return SqlType(max(names, key=family.index))
+    # TEXT and VARCHAR convert to each other, so the first one decides.
+    return types[0] if len(set(types)) == 1 or names == {TypeName.TEXT, TypeName.VARCHAR} else UNKNOWN
+
+
+def _unify(nodes: Sequence[exp.Expr], result: exp.Expr | None = None) -> None:
+    """Cast values to their common type.  result: the node that has it."""
+    common = _common_type(nodes)
+    if common.is_row or (any(map(_has_domain, nodes)) and all(_has_domain(each) or _is_untyped(each) for each in nodes)):
+        return
+    for node in list(nodes):
+        _convert(node, common)
+    if result is not None and common.name in _STRINGS:
+        SIGHTING.set(result, Sighting(common))
+
+
+def _of_outputs(query: exp.Expr) -> None:
+    """Give each literal and NULL among the outputs of a query the type of its column.  Other casts of outputs are not shown."""
+    if isinstance(query.parent, exp.SetOperation) or isinstance(query.parent and query.parent.parent, exp.SetOperation):
+        return
+    rows = [row for each in branches_of(query) for row in (each.expressions if isinstance(each, exp.Values) else [each])]
+    for column in zip(*[[item.unalias() for item in row.expressions] for row in rows]):
+        untyped = list(filter(_is_untyped, column))
+        common = TEXT if len(untyped) == len(column) else _common_type(column)
+        for item in untyped:
+            _convert(item, common)
+
+
+def _of_case(node: exp.Case) -> None:
+    if node.args.get("default") is None and not _type(node).is_row:
+        node.set("default", exp.Null())
+    results = [node.args.get("default"), *[branch.args["true"] for branch in node.args["ifs"]]]
+    _unify([each for each in results if each is not None], node)
+
+
+def _of_list(node: exp.In) -> None:
+    """Cast the operands of IN, whose items PostgreSQL makes an array of."""
+    items = list(node.expressions)
+    if len(items) == 1:
+        _of_operator(exp.EQ, [node.this, *items])
+        return
+    are_literals = all(isinstance(item, exp.Cast) and item.this.is_string and item.to.is_type("text") for item in items)
+    if _type(node.this) == VARCHAR and are_literals:
+        _put_array_of_texts(node)
+        return
+    common = _common_type([node.this, *items])
+    if not common.is_row and not common.is_array:
+        for item in items:
+            _convert(item, common)
+        _convert_operand(node.this, _operand_types(exp.EQ, [_type(node.this), common])[0])
 
 
 def _put_array_of_texts(node: exp.In) -> None:
     """Turn a VARCHAR IN some literals into the comparison with an array that PostgreSQL makes of it."""
-    if not all(isinstance(item, exp.Cast) and item.this.is_string and item.to.is_type("text") for item in node.expressions):
-        return
-    items = exp.Paren(this=exp.Array(expressions=[exp.Cast(this=item.this, to=type_node(_VARCHAR)) for item in node.expressions]))
+    items = exp.Paren(this=exp.Array(expressions=[exp.Cast(this=item.this, to=type_node(VARCHAR)) for item in node.expressions]))
     left, array = exp.Cast(this=node.this, to=type_node(TEXT)), exp.Cast(this=items, to=type_node(array_of(TEXT)))
     if isinstance(node.parent, exp.Not):
         node.parent.replace(exp.NEQ(this=left, expression=exp.All(this=array)))
     else:
         node.replace(exp.EQ(this=left, expression=exp.Any(this=array)))
+
+
+def _of_call(call: exp.Anonymous, names: Names) -> None:
+    arguments, number = _arguments(call), routine_id_of(call)
+    types = tuple(map(_type, arguments))
+    if any(isinstance(each, exp.Kwarg | exp.Variadic) for each in arguments):
+        return
+    if number is not None:
+        routine = names.catalog.routine_by_id(number)
+        for argument, given, own in zip(arguments, types, () if routine is None else routine.inputs):
+            if (given.is_numeric and own.type.is_numeric) or (given == VARCHAR and own.type == TEXT):
+                _convert(argument, own.type)
+    elif call.name in ("coalesce", "greatest", "least"):
+        _unify(arguments, call)
+    elif call.name == "nullif" and len(arguments) == 2:
+        _of_operator(exp.EQ, arguments)
+        _retype_literal(arguments[1])
+        SIGHTING.set(call, Sighting(_type(call.expressions[0])))
+    elif call.name == "mod":
+        _of_operator(exp.Mod, arguments)
+    elif call.name in ("lag", "lead"):
+        _unify(arguments[::2])
+    elif call.name.endswith("length") and types == (_CHAR,):
+        return
+    elif call.name in BY_NAME and not call.name.startswith(("concat", "format")):
+        for argument, wanted in zip(arguments, _argument_types(call.name, types)):
+            _convert_operand(argument, wanted)
+
+
+def _arguments(call: exp.Anonymous) -> list[exp.Expr]:
+    """Return the arguments of a call, without the DISTINCT and ORDER BY of an aggregate."""
+    listed = [each.this if isinstance(each, exp.Order) else each for each in call.expressions]
+    return [part for each in listed if each is not None for part in (each.expressions if isinstance(each, exp.Distinct) else [each])]
+
+
+def _argument_types(name: str, types: tuple[SqlType, ...]) -> list[SqlType]:
+    """Return the types to which a built-in function casts its arguments; UNKNOWN for those that stay as they are."""
+    overload = None
+    with suppress(SqlError):
+        overload = choose(name, types)
+    if overload is None:
+        return []
+    wanted = []
+    for at, given in enumerate(types):
+        type_ = TEXT if name in ("min", "max") and given == VARCHAR else _OF_CODES.get(overload.argument(at), UNKNOWN)
+        is_number = given.name in NUMBERS and type_.is_numeric and overload.kind is FunctionKind.SCALAR
+        wanted.append(type_ if is_number or (given.name in _STRINGS and type_ == TEXT) or (given.has_date and type_.has_date) else UNKNOWN)
+    return wanted

@@ -42,7 +42,7 @@ def qualified_name(routine: RoutineDescriptor, names: Names) -> str:
 
 def default_text(argument: RoutineArgument, display: Display) -> str | None:
     """Return the default of an argument; None if it has none."""
-    return None if argument.default is None else display.free_expression(argument.default)
+    return None if argument.default is None else display.free_expression(argument.default, argument.type)
 
 
 def arguments_text(routine: RoutineDescriptor, display: Display, *, has_defaults: bool) -> str:

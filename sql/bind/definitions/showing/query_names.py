@@ -1,0 +1,162 @@
+"""Gives the outputs, sort keys and items of FROM in a query the names that PostgreSQL shows.
+
+    SELECT a + 1 FROM t GROUP BY 1                ─▶   SELECT a + 1 AS "?column?" FROM t GROUP BY a + 1
+    SELECT FROM t WHERE EXISTS (SELECT FROM t)    ─▶   SELECT FROM t WHERE EXISTS (SELECT FROM t t_1)
+
+Invariants:
+- Each name stands for the same column or table as before.
+"""
+
+from collections.abc import Iterator, Mapping, Set
+from itertools import count
+
+from sqlglot import exp
+
+from dsdb.sql.bind.definitions.stored_texts import identifier
+from dsdb.sql.bind.facts import VARIABLE
+from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
+from dsdb.sql.bind.stored.notes import sighting_of
+from dsdb.sql.parse.trees import copy_of, find, find_all, walk
+from dsdb.sql.parse.writes import WRITES
+
+_OF_ONE_COLUMN = frozenset({"generate_series", "generate_subscripts", "regexp_split_to_table", "string_to_table", "unnest"})
+"""Functions in FROM whose column has the name of their alias, unless they return rows."""
+_COLUMNS = {"json_each": ("key", "value"), "json_array_elements": ("value",)}
+"""The columns of other functions, which are also those of their forms for JSONB and for text."""
+
+
+def put_output_names(root: exp.Expr) -> None:
+    """Give each computed output an alias.  One without a name gets it only where the names of the columns are seen."""
+    for select in list(find_all(root, exp.Select)):
+        for item in list(select.expressions):
+            name = output_name(item, None)
+            is_needed = name != UNNAMED or shows_names(select)
+            if isinstance(item, exp.Alias) and not is_needed:
+                item.replace(item.this)
+            elif is_needed and not isinstance(item, exp.Column | exp.Alias | exp.Star):
+                item.replace(exp.Alias(alias=identifier(name))).set("this", item)
+
+
+def shows_names(query: exp.Expr) -> bool:
+    """Tell whether a query is in WITH or FROM, or is the first branch of one that is."""
+    while query.arg_key == "this" and isinstance(query.parent, exp.SetOperation | exp.Subquery):
+        query = query.parent
+    return isinstance(query.parent, exp.CTE | exp.From | exp.Lateral) or (isinstance(query.parent, exp.Join) and query.arg_key == "this")
+
+
+def branches_of(query: exp.Expr) -> Iterator[exp.Expr]:
+    """Yield the queries that set operations combine."""
+    if isinstance(query, exp.SetOperation | exp.Subquery):
+        yield from branches_of(query.this)
+        yield from branches_of(query.expression) if isinstance(query, exp.SetOperation) else ()
+    else:
+        yield query
+
+
+def put_sort_keys(root: exp.Expr) -> None:
+    """Put expressions in the place of the positions and names of outputs in GROUP BY and ORDER BY; positions after a set operation."""
+    for query in reversed(list(find_all(root, exp.Select, exp.SetOperation))):
+        outputs, args = next(branches_of(query)).expressions, query.args
+        keys = [each.this for each in args["order"].expressions] if args.get("order") else []
+        keys += args["group"].expressions if args.get("group") else []
+        on = args["distinct"].args.get("on") if isinstance(args.get("distinct"), exp.Distinct) else None
+        for key in [*keys, *(on.expressions if isinstance(on, exp.Tuple) else [])] if not any(each.is_star for each in outputs) else ():
+            place = _place_of(key, outputs)
+            if place is not None and isinstance(query, exp.SetOperation):
+                key.replace(exp.Literal.number(place + 1))
+            elif place is not None and _can_repeat(value := outputs[place].unalias()):
+                key.replace(copy_of(value))
+
+
+def _place_of(key: exp.Expr, outputs: list[exp.Expr]) -> int | None:
+    if isinstance(key, exp.Literal) and key.is_int:
+        return int(key.name) - 1
+    # Stored texts qualify the columns of FROM, except those of USING.  In GROUP BY these come before the outputs.
+    is_open = isinstance(key.parent, exp.Group) and any(join.args.get("using") or join.method for join in find_all(key.root(), exp.Join))
+    if not isinstance(key, exp.Column) or key.table or is_open:
+        return None
+    return next((at for at, each in enumerate(outputs) if each.alias_or_name == key.name), None)
+
+
+def _can_repeat(value: exp.Expr) -> bool:
+    """Tell whether a copy of an output stands for it.  A constant would be a position, and a bare name perhaps another output."""
+    columns = list(find_all(value, exp.Column))
+    return find(value, exp.Select) is None and all(each.table for each in columns) and bool(columns or find(value, exp.Anonymous))
+
+
+def put_item_names(root: exp.Expr, outer: Set[str]) -> None:
+    """Give each item of FROM a name that no outer one has, and write out what the items imply.  outer: names from outside the tree."""
+    if find(root, exp.Select) is None or any(isinstance(node, (*WRITES, exp.Lock)) for node in walk(root)):
+        return
+    for join in find_all(root, exp.Join):
+        if join.method and (sighting := sighting_of(join)) is not None and sighting.using:
+            join.set("method", None)
+            join.set("using", [identifier(pair.left.parts[-1]) for pair in sighting.using])
+    for column in [each for each in find_all(root, exp.Column) if _is_row_argument(each)]:
+        column.replace(exp.Column(this=exp.Star(), table=column.this))
+    _rename(root, {}, outer, {each.name for each in find_all(root, exp.Column) if not each.table})
+
+
+def _is_row_argument(column: exp.Column) -> bool:
+    """Tell whether a name stands for the whole row of a table, in a call."""
+    sighting, call = sighting_of(column), column.parent
+    is_row = sighting is not None and sighting.type.is_row and not sighting.engine_name and not column.table
+    return is_row and isinstance(call, exp.Anonymous) and call.name != "row" and not VARIABLE.is_on(column)
+
+
+def _rename(node: exp.Expr, visible: Mapping[str, str], taken: Set[str], bare: Set[str]) -> None:
+    """visible: the new names of the items that columns can name; bare: names without a table, which may stand for whole rows."""
+    if isinstance(node, exp.Column) and visible.get(node.table, node.table) != node.table:
+        node.set("table", identifier(visible[node.table]))
+        node.set("db", None)
+    if not isinstance(node, exp.Select):
+        for child in node.iter_expressions():
+            _rename(child, visible, taken, bare)
+        return
+    own, taken, hidden = dict(visible), set(taken), [each.this for each in node.ctes]
+    items = list(_items(node))
+    for item in items:
+        name = _name_of(item)
+        free = (f"{name}_{number}" for number in count(1))
+        used = {*taken, *map(_name_of, items), *bare}
+        # The column of a function may be named after its alias.
+        is_fixed = not name or name in bare or isinstance(item.this, exp.Func)
+        own[name] = next(each for each in free if each not in used) if name in taken and not is_fixed else name
+        taken.add(own[name])
+        _put_alias(item, name, own[name], node)
+        hidden += [item.this] if isinstance(item, exp.Subquery) else []
+    for query in hidden:
+        _rename(query, visible, taken, bare)
+    for part in node.walk(prune=lambda each: each is not node and (isinstance(each, exp.Select) or any(each is one for one in hidden))):
+        if part is not node and isinstance(part, exp.Select | exp.Column) and not any(part is one for one in hidden):
+            _rename(part, own, taken, bare)
+
+
+def _items(node: exp.Expr) -> Iterator[exp.Expr]:
+    """Yield the items in the FROM of a query, also those in nested joins."""
+    if isinstance(node, exp.Select):
+        yield from _items(node.args["from_"].this) if node.args.get("from_") else ()
+    elif isinstance(node, exp.Subquery) and not node.alias and not isinstance(node.unnest(), exp.Select | exp.SetOperation):
+        yield from _items(node.this)
+    else:
+        yield node
+    for join in node.args.get("joins") or ():
+        yield from _items(join.this)
+
+
+def _name_of(item: exp.Expr) -> str:
+    if item.alias or not isinstance(item, exp.Table | exp.Lateral):
+        return item.alias
+    return item.this.name if isinstance(item.this, exp.Identifier | exp.Anonymous) else "" if item.this is None else item.this.alias
+
+
+def _put_alias(item: exp.Expr, old: str, new: str, select: exp.Select) -> None:
+    holder = item.this if isinstance(item, exp.Lateral) and not item.alias and item.this.alias else item
+    columns = holder.args["alias"].columns if holder.args.get("alias") else []
+    is_call = isinstance(holder.this, exp.Anonymous)
+    if is_call and not columns and holder.this.name in _OF_ONE_COLUMN and not holder.args.get("ordinality"):
+        columns = [identifier(old)] if any((each.table, each.name) == (old, old) for each in find_all(select, exp.Column)) else []
+    if is_call and not columns and not holder.args.get("ordinality"):
+        columns = list(map(identifier, _COLUMNS.get(holder.this.name.replace("jsonb", "json").removesuffix("_text"), ())))
+    if new != old or (is_call and columns and old):
+        holder.set("alias", exp.TableAlias(this=identifier(new), columns=columns))
