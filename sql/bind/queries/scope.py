@@ -332,7 +332,7 @@ class QueryScope:
             for relation, table in tables:
                 key = [relation.columns[at].scope_column() for at in rows_of(table).key_positions]
                 is_returned = relation.is_written and scope.clause_without_aggregates == "RETURNING"
-                action = relation.action and relation.action.scope_column()
+                action = None if relation.action is None else relation.action.scope_column()
                 return TableRow(table_id=table.table_id, key=key, is_returned=is_returned, action=action)
             if qualifiers and named:
                 break
