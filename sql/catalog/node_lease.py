@@ -131,7 +131,7 @@ class NodeLease:
         self._users: dict[int, int] = {}
         """Edition → number of running statements that use it."""
         self._expirations: dict[int, Timestamp] = {}
-        """Edition → end of its lease, of the editions before the current one whose leases may not have expired."""
+        """Edition → end of its lease, of the earlier editions that may be in use under an unexpired lease."""
         self._row: LeaseRow | None = None
         """The lease row as last written."""
         self._renewed_at = -math.inf
@@ -284,7 +284,7 @@ class NodeLease:
 
     def _forget_expired(self, now: Timestamp) -> None:
         # Statements can neither commit nor read after the end of their edition's lease, so changes need not wait for them any longer.
-        self._expirations = {edition: end for edition, end in self._expirations.items() if end >= now}
+        self._expirations = {edition: end for edition, end in self._expirations.items() if end >= now and edition in self._users}
 
     def _oldest_edition(self) -> int:
         assert self._current is not None, "it has a lease"
