@@ -22,6 +22,7 @@ from dsdb.node import parts
 from dsdb.sql.execute.engine import query_engine
 from dsdb.sql.execute.engine_queries import local_semi_joins
 from dsdb.sql.execute.operators import bulk_limits, scans
+from dsdb.sql.execute.schema.table_changes import table_change
 from dsdb.sql.plan.engine.select import BroadcastPlans, SelectPlan
 from dsdb.sql.plan.runs import distributed_joins, late_materialisation, semi_joins, strategy, text_codes
 from dsdb.sql.ports.table_scan import TableScan
@@ -95,6 +96,7 @@ def small_sizes() -> Iterator[None]:
         for module, name, value in (
             *SMALL_LIMITS,
             (parts, "StoreConfig", _FOLDS_SOON),
+            (table_change, "SMALL_ROWS_MAX", 2 * BLOCK_ROWS),
             (fragment, "FIRST_QUERY_ROWS", 3),
             (fragment, "QUERY_ROWS", 12),
             (scanning, "BATCH_ROWS", 5),
