@@ -206,7 +206,10 @@ SELECT grantee, role_name, is_grantable FROM information_schema.applicable_roles
 ---
 grantee | role_name | is_grantable
 bob | Ann B | NO
-SELECT 1
+pg_monitor | pg_read_all_settings | NO
+pg_monitor | pg_read_all_stats | NO
+pg_monitor | pg_stat_scan_tables | NO
+SELECT 4
 
 SET ROLE bob;
 ---
