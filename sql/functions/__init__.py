@@ -15,7 +15,7 @@ _MODULES = """
     extensions.ltree extensions.uuids network.inet network.macaddr ranges.operations sessions.catalog_functions sessions.effects
     sessions.log_positions sessions.routines
     numbers.degrees sessions.object_functions row_ids
-    arrays.ordering draws numbers.special uuid_versions
+    arrays.ordering draws numbers.special uuid_versions sessions.counter_functions
 """
 """The modules that define overloads.  Add a new one at the end, because the first of two equally good overloads wins."""
 for _module in _MODULES.split():

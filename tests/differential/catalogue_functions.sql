@@ -36,6 +36,13 @@ CREATE VIEW addresses (c, o, s) AS
 SELECT pg_describe_object(c, o, s) FROM addresses;
 SELECT i.* FROM addresses, pg_identify_object(c, o, s) i;
 SELECT (pg_identify_object_as_address(c, o, s)).* FROM addresses;
+SELECT a.*, (found.classid, found.objid, found.objsubid) = (c, o, s) AS is_same FROM addresses, pg_identify_object_as_address(c, o, s) a,
+    pg_get_object_address(a.type, a.object_names, a.object_args) found WHERE o <> 999 AND c <> 2617 AND a.type NOT LIKE 'composite%';
+SELECT objid = 'keyed'::regclass, objsubid FROM pg_get_object_address('table column', '{keyed,c}', '{}');
+SELECT pg_get_object_address('schema', '{none}', '{}');
+SELECT pg_get_object_address('none', '{keyed}', '{}');
+SELECT pg_stat_get_live_tuples('keyed'::regclass), pg_stat_get_numscans('hashed'::regclass), pg_stat_get_last_vacuum_time('keyed'::regclass),
+    pg_stat_get_db_deadlocks(oid) FROM pg_database WHERE datname = current_database();
 SELECT count(*) FROM addresses WHERE (pg_identify_object(c, o, s)).type = 'trigger';
 SELECT pg_describe_object(0, 0, 0), pg_describe_object(1259, NULL, 0);
 SELECT pg_identify_object(1259);

@@ -33,7 +33,7 @@ OF_EXTENSIONS = "functions of extensions"
 """The kind that PostgreSQL's catalogue does not list.  A name leaves it when dsdb gets the function."""
 KINDS = ("relations", "types", "functions", "calls", OF_EXTENSIONS, "settings", "roles")
 _LINE_LENGTH = 140
-_SPECIAL_CALLS = frozenset({"overlaps", "session_user", "json_to_record", "json_to_recordset", "jsonb_to_record", "jsonb_to_recordset"})
+_SPECIAL_CALLS = frozenset({"session_user", "json_to_record", "json_to_recordset", "jsonb_to_record", "jsonb_to_recordset"})
 """Functions that have a syntax of their own, or stand only in FROM."""
 
 _RELATIONS = """
@@ -107,6 +107,13 @@ def column_faults(ours: Connection, postgres: Connection) -> Iterator[str]:
                 yield f"{name}.{column}: dsdb has the type {our_type}, PostgreSQL {type_}"
 
 
+def unlisted_functions(ours: Connection, postgres: Connection) -> Iterator[str]:
+    """Yield a fault for each of PostgreSQL's functions that dsdb has, but not in pg_proc."""
+    for name in sorted({name for name, *_ in postgres.execute(_FUNCTIONS)} - _names(ours, "SELECT proname FROM pg_proc")):
+        if has_function(name):
+            yield f"pg_proc lacks {name}: add it to written_functions.py"
+
+
 def renewed(listed: Sequence[Absent], lacked: Mapping[str, set[str]]) -> list[Absent]:
     """Return a list that has exactly the lacking names, each once."""
     left = {kind: set(names) for kind, names in lacked.items()}
@@ -150,13 +157,13 @@ def page(listed: Sequence[Absent]) -> str:
 
 
 def compare() -> tuple[list[Absent], list[str]]:
-    """Start both servers.  Return the list as it should be, and the faults of columns.  Raises NoPostgresError."""
+    """Start both servers.  Return the list as it should be, and the faults of columns and of pg_proc.  Raises NoPostgresError."""
     with run_postgres() as target:
         node = open_embedded(None)
         try:
             own = f"host=127.0.0.1 port={node.address[1]} dbname=defaultdb user=root"
             with psycopg.connect(own, autocommit=True) as ours, psycopg.connect(target, autocommit=True) as postgres:
-                return renewed(absent(), lacking(ours, postgres)), list(column_faults(ours, postgres))
+                return renewed(absent(), lacking(ours, postgres)), [*column_faults(ours, postgres), *unlisted_functions(ours, postgres)]
         finally:
             node.close()
 

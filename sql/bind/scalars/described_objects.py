@@ -24,6 +24,7 @@ from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, OID, TEXT, SqlType, array_of, row_of
 
 _ROWS: dict[str, tuple[str, dict[str, SqlType]]] = {
+    "pg_get_object_address": ("ADDRESS_OF", {"classid": OID, "objid": OID, "objsubid": INT}),
     "pg_identify_object": ("OBJECT_IDENTITY", dict.fromkeys(("type", "schema", "name", "identity"), TEXT)),
     "pg_identify_object_as_address": ("OBJECT_ADDRESS", {"type": TEXT, "object_names": array_of(TEXT), "object_args": array_of(TEXT)}),
     "pg_sequence_parameters": (

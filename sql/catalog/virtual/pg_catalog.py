@@ -289,6 +289,7 @@ CALLABLE_TABLES = {
     "pg_show_all_file_settings": "pg_file_settings",
     "pg_show_all_settings": "pg_settings",
     "pg_show_replication_origin_status": "pg_replication_origin_status",
+    **{f"pg_stat_get_{name}": f"pg_stat_{name}" for name in ("archiver", "recovery_prefetch", "slru", "wal", "wal_receiver")},
 }
 """These, and the tables that can also be written so, by the name of the function."""
 CATALOG_TABLES = {table.name: table for table in _tables()}

@@ -7,7 +7,7 @@ from typing import Any
 
 import trio
 
-from dsdb.sql.errors import NullNotAllowedError
+from dsdb.sql.errors import NullNotAllowedError, NumericOutOfRangeError
 from dsdb.sql.execute.catalog_views.pg_catalog.sequence_functions import next_value, set_value, stored_value
 from dsdb.sql.execute.context.administration import cancel_session, reset_counts, reset_statements
 from dsdb.sql.execute.context.advisory_locks import ADVISORY_FUNCTIONS
@@ -18,6 +18,9 @@ from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.context.setting_changes import change_setting
 from dsdb.sql.functions.sessions.seeded_random import seeded_values
 from dsdb.storage.datum import Datum
+
+_END_POLL_S = 0.05
+"""Time between two questions whether a session has ended."""
 
 
 async def _set_config(execution: Execution, name: str | None, value: str | None, is_local: bool | None) -> str:
@@ -32,6 +35,21 @@ async def _set_config(execution: Execution, name: str | None, value: str | None,
 async def _sleep(execution: Execution, seconds: float) -> str:
     await trio.sleep(seconds if seconds > 0 else 0)
     return ""
+
+
+async def _terminate(execution: Execution, pid: int, timeout_ms: int = 0) -> bool:
+    """End a session.  With a timeout, wait until it is gone, and return whether it is."""
+    if timeout_ms < 0:
+        raise NumericOutOfRangeError('"timeout" must not be negative')
+    if not (is_found := await cancel_session(execution, pid, is_ended=True)) or not timeout_ms:
+        return is_found
+    with trio.move_on_after(timeout_ms / 1_000):
+        while True:
+            sessions, missing = await execution.services.cluster.sessions()
+            if not missing and all(each.pid != pid for each in sessions):
+                return True
+            await trio.sleep(_END_POLL_S)
+    return False
 
 
 async def _set_seed(execution: Execution, seed: float) -> str:
@@ -63,7 +81,7 @@ EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
     "pg_notify": notify,
     "pg_export_snapshot": export_snapshot,
     "pg_cancel_backend": partial(cancel_session, is_ended=False),
-    "pg_terminate_backend": partial(cancel_session, is_ended=True),
+    "pg_terminate_backend": _terminate,
     "pg_stat_statements_reset": reset_statements,
     "pg_stat_reset": reset_counts,
     "pg_stat_reset_single_table_counters": reset_counts,

@@ -139,7 +139,6 @@ SIGNATURES = """
     pg_relation_is_publishable(regclass) -> bool
     pg_relation_size(regclass) -> int8
     pg_relation_size(regclass, text) -> int8
-    pg_stat_get_numscans(oid) -> int8
     pg_table_size(regclass) -> int8
     pg_tablespace_location(oid) -> text
     pg_tablespace_size(oid) -> int8

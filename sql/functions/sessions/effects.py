@@ -27,6 +27,7 @@ _SIGNATURES = """
     SEEDED_RANDOM() -> float8
     pg_cancel_backend(int8) -> bool since=2
     pg_terminate_backend(int8) -> bool since=2
+    pg_terminate_backend(int8, int8) -> bool since=4
     pg_advisory_unlock_all() -> void
     pg_export_snapshot() -> text since=3
     pg_stat_statements_reset() -> void

@@ -9,6 +9,7 @@ from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.sessions.catalog_functions import define_reading
 
 _SIGNATURES = """
+    ADDRESS_OF(text, text[], text[]) -> text[]
     INDEX_POSITION(oid, int4) -> int4
     INTERVAL_FIELDS(oid, int4) -> text
     OBJECT_ADDRESS(oid, oid, int4) -> text[]

@@ -1,17 +1,19 @@
-"""dsdb's functions as rows of pg_proc, and their oids.
+"""dsdb's built-in functions as pg_proc lists them, and their oids.
 
 Invariants:
-- Functions that read and write the text of a type, which clients compare by name, have PostgreSQL's oids.
-- The others are numbered in the order in which they are defined, so their oids differ between versions of dsdb.
+- The functions for the text and binary forms of types, which clients compare by name, have PostgreSQL's oids.  They cannot be called.
+- The others are numbered by the version that has brought them, then by signature.  So a released one keeps its oid, which rows may store.
 """
 
+import re
 from collections.abc import Iterator
 
 import msgspec
 
-from dsdb.sql.functions import BY_NAME, FunctionKind, Overload
-from dsdb.sql.functions.registry import TYPE_CODES
-from dsdb.sql.types.type_ids import ARRAY_READER, ARRAY_RECEIVER, ARRAY_SENDER, ARRAY_WRITER, ENUM_FUNCTIONS, TYPE_ENTRIES, TYPE_IDS
+from dsdb.sql.catalog.code.triggers import BUILT_IN_FUNCTIONS
+from dsdb.sql.execute.catalog_views.pg_catalog.written_functions import written_functions
+from dsdb.sql.functions import BY_NAME, OVERLOADS, FunctionKind, Overload, Volatility
+from dsdb.sql.types.type_ids import ARRAY_READER, ARRAY_RECEIVER, ARRAY_SENDER, ARRAY_WRITER, ENUM_FUNCTIONS, TYPE_ENTRIES
 
 _FIRST_OID = 8_000
 _WITH_UNDERSCORE = (
@@ -19,8 +21,11 @@ _WITH_UNDERSCORE = (
     "hstore", "ltree", "lquery",
 )  # fmt: skip
 """Types whose functions are named like `date_in`, as are those of all pseudo-types and network addresses."""
-_POLYMORPHIC = {"any": 2_283, "subtype": 2_283, "anyrange": 3_831, "anymultirange": 4_537}
-_ANY = 2_276
+_WITH_MODIFIER = re.compile(r"any\w*range|array|bit|bpchar|domain|halfvec|interval|(multi)?range|numeric|record|time\w*|var\w+|vector")
+"""The types whose values are read for the oid of a type and a modifier."""
+_TYPE_OIDS = {each.name: each.oid for each in TYPE_ENTRIES} | {f"{each.name}[]": each.array for each in TYPE_ENTRIES}
+_TYPE_OIDS |= {"any": _TYPE_OIDS["anyelement"], "subtype": _TYPE_OIDS["anyelement"], "each": _TYPE_OIDS["any"]}
+"""By the code in a signature."""
 
 
 class FunctionEntry(msgspec.Struct, frozen=True):
@@ -33,38 +38,54 @@ class FunctionEntry(msgspec.Struct, frozen=True):
     overload: Overload
 
 
-def _type_id(code: str) -> int:
-    return TYPE_IDS[TYPE_CODES[code]] if code in TYPE_CODES else _POLYMORPHIC.get(code, _ANY)
+def _entry(oid: int, overload: Overload) -> FunctionEntry:
+    *arguments, result = [_TYPE_OIDS.get(code) or _TYPE_OIDS["anyarray"] for code in (*overload.arguments, overload.result)]
+    return FunctionEntry(oid, overload.name, tuple(arguments), result, overload)
+
+
+def _forms_of(name: str, code: str, oids: tuple[int, ...], between: str = "_") -> Iterator[FunctionEntry]:
+    """Yield the functions that read and write the text and binary forms of a type.  name: the beginning of theirs."""
+    more = ("oid", "int4") if _WITH_MODIFIER.fullmatch(name) else ("oid",) if name == "enum" else ()
+    signatures = {"in": ("cstring", *more, code), "out": (code, "cstring"), "recv": ("internal", *more, code), "send": (code, "bytea")}
+    for oid, (verb, (*arguments, result)) in zip(oids, signatures.items()):
+        if oid:
+            yield _entry(oid, Overload(name=name + between + verb, arguments=tuple(arguments), result=result, volatility=Volatility.STABLE))
+
+
+def _of_types() -> Iterator[FunctionEntry]:
+    for each in [each for each in TYPE_ENTRIES if each.name != "refcursor"]:  # it has those of text
+        name = each.name if each.category != "R" else "multirange" if "multirange" in each.name else "range"
+        code = f"any{name}" if each.category == "R" else "each" if name == "any" else name
+        between = "_" if name.removesuffix("8") in _WITH_UNDERSCORE or each.category in "PIR" else ""
+        yield from _forms_of(name, code, (each.reader, each.writer, each.receiver, each.sender), between)
+    yield from _forms_of("array", "anyarray", (ARRAY_READER, ARRAY_WRITER, ARRAY_RECEIVER, ARRAY_SENDER))
+    yield from _forms_of("domain", "each", (2_597, 0, 2_598, 0))
+    yield from _forms_of("enum", "anyenum", ENUM_FUNCTIONS)
 
 
 def _entries() -> Iterator[FunctionEntry]:
-    for oid, overload in enumerate([each for overloads in BY_NAME.values() for each in overloads], start=_FIRST_OID):
-        arguments = tuple(map(_type_id, overload.arguments))
-        yield FunctionEntry(oid, overload.name, arguments, _type_id(overload.result), overload)
+    of_types = {entry.oid: entry for entry in _of_types()}
+    taken = {entry.name for entry in of_types.values()}
+    overloads = [each for each in OVERLOADS.values() if not each.name.isupper()]
+    overloads += [each for each in written_functions() if each.name not in BY_NAME]
+    for oid, overload in enumerate(sorted(overloads, key=lambda each: (each.since, each.key)), start=_FIRST_OID):
+        if overload.name not in taken:
+            yield _entry(BUILT_IN_FUNCTIONS.get(overload.name, oid), overload)
+    yield from of_types.values()
 
 
-_ENTRIES = [entry for entry in _entries() if not entry.name.isupper()]
-OPERATOR_ENTRIES = tuple([entry for entry in _ENTRIES if entry.name in ("neg", "pos") or not entry.name[0].isalpha()])
+def _is_operator(entry: FunctionEntry) -> bool:
+    return entry.name in ("neg", "pos") or not entry.name.isidentifier()
+
+
+_ENTRIES = list(_entries())
+OPERATOR_ENTRIES = tuple(filter(_is_operator, _ENTRIES))
 """Operators, except comparisons.  The signs of numbers are `neg` and `pos`."""
-FUNCTION_ENTRIES = tuple([entry for entry in _ENTRIES if entry not in OPERATOR_ENTRIES])
-
-
-def _names() -> Iterator[tuple[int, str]]:
-    yield from ((entry.oid, entry.name) for entry in FUNCTION_ENTRIES)
-    for entry in [each for each in TYPE_ENTRIES if each.name != "refcursor"]:  # it has those of text
-        name = entry.name if entry.category != "R" else "multirange" if "multirange" in entry.name else "range"
-        between = "_" if name.removesuffix("8") in _WITH_UNDERSCORE or entry.category in "PIR" else ""
-        functions = (entry.reader, entry.writer, entry.receiver, entry.sender)
-        yield from zip(functions, [f"{name}{between}{verb}" for verb in ("in", "out", "recv", "send")])
-    yield from ((ARRAY_RECEIVER, "array_recv"), (ARRAY_SENDER, "array_send"))
-    yield from ((ARRAY_READER, "array_in"), (ARRAY_WRITER, "array_out"), (2_597, "domain_in"), (2_598, "domain_recv"))
-    yield from zip(ENUM_FUNCTIONS, ("enum_in", "enum_out", "enum_recv", "enum_send"))
-
-
-FUNCTION_NAMES = {oid: name for oid, name in _names() if oid}
+FUNCTION_ENTRIES = tuple([entry for entry in _ENTRIES if not _is_operator(entry)])
+FUNCTION_NAMES = {entry.oid: entry.name for entry in FUNCTION_ENTRIES}
 """By oid."""
 _OIDS = {name: oid for oid, name in reversed(FUNCTION_NAMES.items())}
-KINDS = {FunctionKind.SCALAR: "f", FunctionKind.AGGREGATE: "a", FunctionKind.WINDOW: "w"}
+KINDS = {FunctionKind.SCALAR: "f", FunctionKind.SET: "f", FunctionKind.AGGREGATE: "a", FunctionKind.WINDOW: "w"}
 
 
 def function_oid(name: str) -> int | None:

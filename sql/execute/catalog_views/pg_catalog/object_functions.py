@@ -22,7 +22,13 @@ from dsdb.sql.errors import InvalidParameterError, UndefinedObjectError, WrongOb
 from dsdb.sql.execute.catalog_views.pg_catalog.access_lists import list_item
 from dsdb.sql.execute.catalog_views.pg_catalog.has_privilege import has_parameter_privilege
 from dsdb.sql.execute.catalog_views.pg_catalog.names import read_object
-from dsdb.sql.execute.catalog_views.pg_catalog.object_identities import describe_object, identify_object, object_address, row_with
+from dsdb.sql.execute.catalog_views.pg_catalog.object_identities import (
+    address_of,
+    describe_object,
+    identify_object,
+    object_address,
+    row_with,
+)
 from dsdb.sql.execute.catalog_views.pg_catalog.sequence_functions import usable_sequence
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, attribute_numbers
 from dsdb.sql.execute.catalog_views.show_sequences import type_of_sequence
@@ -183,6 +189,7 @@ def _log_file(_: Shown, log_format: str = "stderr") -> None:
 
 
 OBJECT_FUNCTIONS: dict[str, Callable[..., Any]] = {
+    "ADDRESS_OF": address_of,
     "INDEX_POSITION": _index_position,
     "INTERVAL_FIELDS": lambda _, oid, modifier: _sizes(oid, modifier).interval_fields,
     "OBJECT_ADDRESS": object_address,

@@ -1,4 +1,4 @@
-"""Names the object at an address of pg_depend, for pg_describe_object(), pg_identify_object() and pg_identify_object_as_address().
+"""Names the object at an address of pg_depend for pg_describe_object() and pg_identify_object(), and finds the address of a name.
 
     (pg_constraint, 2147492352, 0) ─▶ its row ─▶ the row of its table ─▶ "constraint t_pkey on table t"
 
@@ -10,9 +10,9 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
-from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, PG_CATALOG
-from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.execute.catalog_views.pg_catalog.names import write_object
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, PG_CATALOG, TABLE_OID
+from dsdb.sql.errors import InvalidParameterError, UndefinedObjectError
+from dsdb.sql.execute.catalog_views.pg_catalog.names import read_object, write_object
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
 from dsdb.sql.execute.catalog_views.virtual_tables import rows_with
 from dsdb.sql.text.names import quoted_name
@@ -204,6 +204,13 @@ _KINDS: dict[str, tuple[str, Callable[[Shown, _Row], Identity]]] = {
 }
 """By the table that lists them: the kind of an object that does not exist, and the function that names one that does."""
 _TABLE_NAMES = {CATALOG_TABLES[name].table_id: name for name in _KINDS}
+_TABLES_OF_KINDS = {
+    **{kind: table for table, (kind, _) in _KINDS.items()},
+    **dict.fromkeys(_RELATIONS.values(), "pg_class"),
+    **dict.fromkeys(("function", *_ROUTINES.values()), "pg_proc"),
+    **dict.fromkeys(("table constraint", "domain constraint"), "pg_constraint"),
+}
+_NAME_COLUMNS = {"pg_authid": "rolname", "pg_class": "relname", "pg_collation": "collname", "pg_operator": "oprname", "pg_proc": "proname"}
 
 
 def identity_of(shown: Shown, table_oid: int, oid: int, column: int) -> Identity | None:
@@ -237,3 +244,34 @@ def object_address(shown: Shown, table_oid: int, oid: int, column: int) -> tuple
     if found is None:
         return _KINDS[_TABLE_NAMES[table_oid]][0], None, None
     return found.kind, *[format_text(tuple(texts), array_of(TEXT)) for texts in (found.parts, found.arguments)]
+
+
+def address_of(shown: Shown, kind: str, parts: Sequence[str], arguments: Sequence[str]) -> tuple[str, ...]:
+    """Return the fields of pg_get_object_address() as texts.  Raises InvalidParameterError, UndefinedObjectError."""
+    if not parts or None in (*parts, *arguments):
+        raise InvalidParameterError("an address needs at least one name, and has no NULL")
+    table = _TABLES_OF_KINDS.get(kind.removesuffix(" column"))
+    if table is None:
+        raise InvalidParameterError(f'unrecognized object type "{kind}"')
+
+    def type_names(texts: Sequence[str]) -> list[str]:
+        return [_type_name(shown, read_object(shown, "regtype", text)) for text in texts]
+
+    table_oid = CATALOG_TABLES[table].table_id
+    if table == "pg_type":
+        return str(table_oid), str(read_object(shown, "regtype", parts[0])), "0"
+    is_column, names = kind.endswith(" column"), type_names(parts) if kind in ("cast", "domain constraint") else list(parts)
+    given = type_names(arguments) if table in ("pg_cast", "pg_operator", "pg_proc") else list(arguments)
+    # Naming a row takes several look-ups, so the long tables are searched by name first.
+    name = (_NAME_COLUMNS[table], names[-2 if is_column and names[1:] else -1]) if table in _NAME_COLUMNS else (TABLE_OID, table_oid)
+    rows: list[_Row] = rows_with(shown, CATALOG_TABLES["pg_roles" if table == "pg_authid" else table], *name)
+    attributes = CATALOG_TABLES["pg_attribute"]
+    places: list[tuple[int, Any]] = [(row["oid"], 0) for row in rows]
+    if is_column:
+        places = [(oid, each["attnum"]) for oid, _ in places for each in rows_with(shown, attributes, "attrelid", oid)]
+    found = [(identity, *place) for place in places if (identity := identity_of(shown, table_oid, *place)) is not None]
+    for wanted in (names, *[[schema, *names] for schema in (PG_CATALOG, *shown.names.current_schemas())]):
+        for identity, oid, column in found:
+            if (identity.kind, list(identity.parts), list(identity.arguments)) == (kind, wanted, given):
+                return str(table_oid), str(oid), str(column)
+    raise UndefinedObjectError(f'{kind} "{".".join(parts)}" does not exist')

@@ -11,6 +11,7 @@ from typing import Any
 from dsdb.sql.bind.scalars.routines.configured_calls import configuration_in
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import descriptor_id, object_oid, rule_oid
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError, SqlError, UndefinedObjectError
 from dsdb.sql.execute.catalog_views.pg_catalog import definitions
 from dsdb.sql.execute.catalog_views.pg_catalog.access_lists import default_list, listed_rights
@@ -26,16 +27,18 @@ from dsdb.sql.execute.catalog_views.pg_catalog.search_rows import configuration_
 from dsdb.sql.execute.catalog_views.pg_catalog.sequence_functions import current_value, last_value
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, relation_oid
 from dsdb.sql.execute.catalog_views.pg_catalog.sizes import SIZE_FUNCTIONS, range_sizes
+from dsdb.sql.execute.catalog_views.pg_catalog.tables import fetched_rows
 from dsdb.sql.execute.catalog_views.pg_catalog.trigger_rows import constraint_definition, trigger_definition
 from dsdb.sql.execute.context.notifications import queue_usage
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.functions.sessions.catalog_functions import PRIVILEGES, VISIBLE
+from dsdb.sql.functions.sessions.counter_functions import COUNTER_FUNCTIONS
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.builtin.networks import INET
 from dsdb.sql.types.text_format import parse_text
 from dsdb.storage.datum import Datum
 
-FETCHING_FUNCTIONS = frozenset({*SIZE_FUNCTIONS, "pg_blocking_pids", "system_timestamp"})
+FETCHING_FUNCTIONS = frozenset({*SIZE_FUNCTIONS, *COUNTER_FUNCTIONS, "pg_blocking_pids", "system_timestamp"})
 """The functions whose results need other nodes."""
 RESULTS_MAX = 1_024
 """Results that a statement keeps.  Most calls repeat, such as 'pg_class'::regclass or format_type()."""
@@ -49,6 +52,8 @@ class StatementReader:
         self._execution = execution
         self._results: dict[object, Any] = {}
         """Cache of the calls that do not show the moment."""
+        self._counters: dict[str, dict[Datum, dict[str, Datum]]] = {}
+        """The rows of the pg_stat views that the statement's functions read, by view and oid."""
 
     async def fetch(self, functions: Collection[str]) -> None:
         """Ask the nodes for what some of the FETCHING_FUNCTIONS need, because functions cannot wait."""
@@ -57,6 +62,10 @@ class StatementReader:
             self._shown.range_sizes = await range_sizes(self._execution)
         if "pg_blocking_pids" in functions:
             self._shown.blockers = (await open_transactions(self._shown)).blockers()
+        for view, key in sorted({each[:2] for name in functions for each in COUNTER_FUNCTIONS.get(name, ())}):
+            names = [column.name for column in CATALOG_TABLES[view].columns]
+            rows = [dict(zip(names, row)) for row in await fetched_rows(self._shown, CATALOG_TABLES[view], {})]
+            self._counters[view] = {row[key]: row for row in rows}
         if "system_timestamp" in functions:
             await self._execution.txn.read_timestamp()
 
@@ -66,6 +75,8 @@ class StatementReader:
 
     def call(self, name: str, arguments: Sequence[Any]) -> Any:
         """Return the result of a function."""
+        if name in COUNTER_FUNCTIONS:
+            return self._counter(name, arguments[0])
         shown, types = self._shown, tuple(map(type, arguments))
         key = (name, types, *arguments) if _PLAIN.issuperset(types) else None
         if key in self._results:
@@ -75,6 +86,14 @@ class StatementReader:
         if key is not None and shown.moments == moments and len(self._results) < RESULTS_MAX:
             self._results[key] = result
         return result
+
+    def _counter(self, name: str, oid: int) -> Datum:
+        for view, _, column in COUNTER_FUNCTIONS[name]:
+            if view not in self._counters:
+                raise FeatureNotSupportedError(f"{name}() is not supported in this statement", hint=f"Read {view}.")
+            if oid in self._counters[view]:
+                return self._counters[view][oid][column]
+        return None
 
 
 def _index(shown: Shown, oid: int, part: int = 0, is_pretty: bool = False) -> str | None:
@@ -240,7 +259,6 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
         ("pg_get_partkeydef", "pg_get_statisticsobjdef_columns"),
         lambda *_: None,
     ),
-    "pg_stat_get_numscans": lambda *_: None,
     "shobj_description": shared_comment,
     # Users create relations, types and routines.  All other objects are in schema pg_catalog.
     **{f"pg_{kind}_is_visible": lambda *_: True for kind in VISIBLE},

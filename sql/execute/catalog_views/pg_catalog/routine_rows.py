@@ -10,6 +10,7 @@ from dsdb.sql.bind.definitions.showing import routine_text
 from dsdb.sql.bind.definitions.showing.display import Display
 from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS, ArgumentMode, RoutineDescriptor
 from dsdb.sql.catalog.object_ids import ROOT_OID, object_oid, role_oid, schema_oid, type_oid
+from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.catalog_views.pg_catalog.access_lists import object_list
@@ -18,12 +19,15 @@ from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.routine_names import BUILT_IN, built_in_arguments, routine_of
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
 from dsdb.sql.execute.objects.members import Routine
-from dsdb.sql.functions import Volatility
+from dsdb.sql.functions import FunctionKind, Volatility
 from dsdb.sql.types.sql_type import SqlType, TypeName
-from dsdb.sql.types.type_ids import type_text
+from dsdb.sql.types.type_ids import TYPE_ENTRIES, type_text
 
 _INTERNAL = 12
 """Oid of the language of built-in functions."""
+_SET_ROWS = 1_000.0
+"""The default of ROWS."""
+_ITEM_OIDS = {each.array: each.oid for each in TYPE_ENTRIES if each.array}
 _VOLATILITIES = {Volatility.IMMUTABLE: "i", Volatility.STABLE: "s", Volatility.VOLATILE: "v"}
 _ITEM_TYPES = {TypeName.ANYARRAY: TypeName.ANYELEMENT, TypeName.ANYCOMPATIBLEARRAY: TypeName.ANYCOMPATIBLE}
 
@@ -45,13 +49,15 @@ def _built_in_row(entry: FunctionEntry) -> Fields:
     return {
         "oid": entry.oid,
         "proname": entry.name,
-        "pronamespace": SCHEMA_OIDS[PG_CATALOG],
+        "pronamespace": SCHEMA_OIDS[INFORMATION_SCHEMA if entry.name.startswith("_pg_") else PG_CATALOG],
         "proowner": ROOT_OID,
         "prolang": _INTERNAL,
         "procost": 1.0,
-        "provariadic": entry.arguments[-1] if entry.overload.variadic else 0,
+        "provariadic": _ITEM_OIDS.get(entry.arguments[-1], entry.arguments[-1]) if entry.overload.variadic else 0,
         "prokind": KINDS[entry.overload.kind],
         "proisstrict": entry.overload.strict,
+        "proretset": entry.overload.kind is FunctionKind.SET,
+        "prorows": _SET_ROWS if entry.overload.kind is FunctionKind.SET else 0.0,
         "provolatile": _VOLATILITIES[entry.overload.volatility],
         "proparallel": "s",
         "pronargs": len(entry.arguments),
@@ -116,6 +122,10 @@ def language_rows(shown: Shown, _: Wanted) -> Rows:
         yield kind | {"oid": LANGUAGE_OIDS[name], "lanname": name, "lanowner": ROOT_OID}
 
 
+def _built_in_result(entry: FunctionEntry) -> str:
+    return "SETOF " * (entry.overload.kind is FunctionKind.SET) + type_text(entry.result, None)
+
+
 def _no_definition(entry: FunctionEntry) -> None:
     raise FeatureNotSupportedError(f"{entry.name} is a function of dsdb: it has no definition in SQL")
 
@@ -142,7 +152,7 @@ ROUTINE_FUNCTIONS: Mapping[str, Callable[..., object]] = {
     "pg_get_function_arg_default": _argument_default,
     "pg_get_function_arguments": _by_oid(partial(routine_text.arguments_text, has_defaults=True), built_in_arguments),
     "pg_get_function_identity_arguments": _by_oid(partial(routine_text.arguments_text, has_defaults=False), built_in_arguments),
-    "pg_get_function_result": _by_oid(routine_text.result_text, lambda entry: type_text(entry.result, None)),
+    "pg_get_function_result": _by_oid(routine_text.result_text, _built_in_result),
     "pg_get_function_sqlbody": _by_oid(routine_text.standard_body_text, lambda _: None),
     "pg_get_functiondef": _by_oid(routine_text.create_routine_text, _no_definition),
 }
