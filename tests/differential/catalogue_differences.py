@@ -1,5 +1,9 @@
 """Where dsdb's catalogue differs from PostgreSQL's on purpose, each with its reason.  Everything else must be equal."""
 
+from dsdb.sql.execute.catalog_views.pg_catalog.written_functions import written_functions
+from dsdb.sql.functions import FunctionKind
+
+_OF_ROWS = "|".join([each.name for each in written_functions() if each.kind is FunctionKind.SET or each.result == "record"])
 _STORAGE = "describes PostgreSQL's files, pages or transaction ids"
 _C_FUNCTIONS = "names functions or operators inside PostgreSQL's server"
 _NOT_COUNTED = "NULL: dsdb does not keep this count or time"
@@ -26,7 +30,7 @@ COLUMNS = {
     r"pg_database\.(datfrozenxid|datminmxid)": _STORAGE,
     r"pg_class\.reltuples|pg_stat_\w+_tables\.n_live_tup": "an estimate, which dsdb collects at other moments",
     r"pg_aggregate\.\w+|pg_am\.amhandler|pg_language\.lan(validator|plcallfoid|inline)|pg_cast\.(castfunc|castmethod)": _C_FUNCTIONS,
-    r"pg_type\.(typsubscript|typanalyze|typmodin|typmodout)|pg_opclass\.(opcfamily|opckeytype)": _C_FUNCTIONS,
+    r"pg_type\.(typsubscript|typanalyze|typmodin|typmodout)|pg_opclass\.opckeytype": _C_FUNCTIONS,
     r"pg_range\.rng(canonical|subdiff)|pg_ts_parser\.prs(start|token|end|headline|lextype)": _C_FUNCTIONS,
     r"pg_ts_template\.tmpl(init|lexize)": _C_FUNCTIONS,
     r"pg_collation\.collversion": "the version of dsdb's ICU library",
@@ -51,12 +55,14 @@ COLUMNS = {
 
 ROWS = {
     ("pg_proc", r"^pg_stat_reset"): "the function itself checks that its caller is a superuser",
+    ("pg_proc", rf"^({_OF_ROWS})\."): "built-in functions list neither their OUT parameters nor an estimate of their rows",
     ("*", "pg_toast"): _STORAGE,
     ("pg_attribute", r" -\d$"): "system columns such as ctid are computed, and not listed",
     ("pg_attribute", r"^(pg_catalog|information_schema)\."): "columns of the catalogue have the nearest type that dsdb has",
     ("pg_class", r"^(pg_catalog|information_schema)\."): "the catalogue's tables are views",
     ("pg_collation", r"^(C\.utf8|ucs_basic)$"): "they order as C does, and dsdb has only one encoding",
     ("pg_proc", r"^pg_current_logfile"): "everybody may call it: it shows no file",
+    ("pg_type", r"^(pg_catalog\.pg_|information_schema\.)"): "the catalogue's own types have no arrays and no defaults",
     ("pg_type", r"\.macaddr8$"): "typbyval says how PostgreSQL's server passes a value",
     ("pg_depend", r"^pg_catalog\.pg_trigger"): "PostgreSQL checks foreign keys by internal triggers",
     ("pg_depend", rf"^pg_catalog\.pg_type {_ROW_TYPES}"): "the row type of a table is a part of it",

@@ -37,9 +37,9 @@ SELECT pg_describe_object(c, o, s) FROM addresses;
 SELECT i.* FROM addresses, pg_identify_object(c, o, s) i;
 SELECT (pg_identify_object_as_address(c, o, s)).* FROM addresses;
 SELECT a.*, (found.classid, found.objid, found.objsubid) = (c, o, s) AS is_same FROM addresses, pg_identify_object_as_address(c, o, s) a,
-    pg_get_object_address(a.type, a.object_names, a.object_args) found WHERE o <> 999 AND c <> 2617 AND a.type NOT LIKE 'composite%';
+    pg_get_object_address(a.type, a.object_names, a.object_args) found WHERE o <> 999 AND c <> 2617 AND a.type !~ 'composite|view column';
 SELECT objid = 'keyed'::regclass, objsubid FROM pg_get_object_address('table column', '{keyed,c}', '{}');
-SELECT pg_get_object_address('schema', '{none}', '{}');
+SELECT pg_get_object_address('role', '{nobody}', '{}');
 SELECT pg_get_object_address('none', '{keyed}', '{}');
 SELECT pg_stat_get_live_tuples('keyed'::regclass), pg_stat_get_numscans('hashed'::regclass), pg_stat_get_last_vacuum_time('keyed'::regclass),
     pg_stat_get_db_deadlocks(oid) FROM pg_database WHERE datname = current_database();
@@ -86,6 +86,13 @@ SELECT * FROM information_schema.usage_privileges WHERE object_type = 'DOMAIN' A
 SELECT column_name, ordinal_position, data_type FROM information_schema.columns WHERE table_schema = 'pg_catalog' AND table_name = 'pg_roles';
 SELECT table_schema, table_type FROM information_schema.tables WHERE table_name IN ('pg_roles', 'columns');
 SELECT makeaclitem(0, 10, 'select', true)::text, nameconcatoid(repeat('ä', 40)::name, 123), pg_encoding_max_length(6), pg_column_compression(1);
+SELECT 'information_schema.yes_or_no'::regtype::text, 'pg_class'::regtype::text, 'now()'::regprocedure::text, relname FROM pg_class WHERE reltype = 'pg_am'::regtype;
+SELECT typname, format_type(typbasetype, typtypmod) FROM pg_type WHERE typtype = 'd' AND typnamespace = 'information_schema'::regnamespace;
+SELECT amopstrategy, o.oprname, c.oprname AS commuted, n.oprname AS negated FROM pg_opclass JOIN pg_amop ON amopfamily = opcfamily
+    JOIN pg_operator o ON o.oid = amopopr JOIN pg_operator c ON c.oid = o.oprcom JOIN pg_operator n ON n.oid = o.oprnegate
+    WHERE opcname = 'int4_ops' AND opcmethod IN (403, 405) AND amoplefttype = opcintype AND amoprighttype = opcintype;
+SELECT count(*) FROM pg_operator WHERE oprname = '=' AND oprleft IN ('json'::regtype, 'void'::regtype);
+SELECT typname, proname FROM pg_type JOIN pg_proc p ON p.oid = typreceive WHERE typname IN ('int4', '_text', 'mood', 'daterange', 'short');
 SELECT oidvectortypes(proargtypes) FROM pg_proc WHERE proname = 'of_mood';
 SELECT pg_last_wal_replay_lsn(), pg_last_xact_replay_timestamp(), pg_current_logfile(), pg_safe_snapshot_blocking_pids(1);
 SELECT pg_collation_actual_version(950), pg_tablespace_size('pg_default') >= 0, count(*) > 0 FROM pg_tablespace_databases(1663);

@@ -48,6 +48,7 @@ _FUNCTIONS = r"""
     FROM pg_proc p
     WHERE oid IN (SELECT (regexp_matches(ev_action::text, ':funcid (\d+) [^:]*:funcresulttype \d+ :funcretset \w+ :funcvariadic \w+'
                                          || ' :funcformat 0', 'g'))[1]::oid FROM pg_rewrite)
+       OR proname IN ('array_cat', 'bound_box', 'inet_merge', 'inet_same_family', 'path', 'starts_with')  -- documented, and used below
        OR NOT (proargtypes::oid[] || prorettype) && '{internal, cstring, language_handler}'::regtype[]::oid[]
           AND coalesce(obj_description(oid, 'pg_proc'), '') !~ '^(implementation of|I/O|deprecated|aggregate .*function)'
           AND proname !~ '^(RI_FKey|binary_upgrade)_|_(validator|canonical|subdiff)$'

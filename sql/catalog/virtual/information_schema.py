@@ -203,4 +203,4 @@ INFORMATION_DOMAINS = {
         InformationDomain("yes_or_no", 13_409, SqlType(TypeName.VARCHAR, length=3), "yes_or_no_check"),
     )
 }
-"""By name.  The oid before that of each belongs to its arrays."""
+"""By name."""

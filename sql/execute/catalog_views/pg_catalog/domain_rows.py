@@ -6,6 +6,7 @@ from dsdb.sql.bind.definitions.domains import check_text
 from dsdb.sql.catalog.code.domains import DomainCheck, DomainDescriptor
 from dsdb.sql.catalog.object_ids import collation_oid, domain_check_oids, schema_oid, table_ids_of_part, type_oid
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
+from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.type_ids import type_modifier
 from dsdb.storage.datum import Datum
 
@@ -22,6 +23,12 @@ def domain_fields(shown: Shown, domain: DomainDescriptor) -> dict[str, Datum]:
     """Return the columns of pg_type in which a domain differs from its base."""
     base = domain.base
     default = None if domain.default is None else shown.display().of_domain(domain.default, base)
+    own: dict[str, Datum] = {"typnotnull": domain.is_required, "typdefault": default, "typdefaultbin": default}
+    return base_fields(base) | own
+
+
+def base_fields(base: SqlType) -> dict[str, Datum]:
+    """Return those of them that follow from the base."""
     return {
         "typtype": "d",
         "typispreferred": False,
@@ -31,9 +38,6 @@ def domain_fields(shown: Shown, domain: DomainDescriptor) -> dict[str, Datum]:
         "typtypmod": type_modifier(base),
         "typndims": int(base.is_array and base.domain is None),
         "typcollation": collation_oid(base),
-        "typnotnull": domain.is_required,
-        "typdefault": default,
-        "typdefaultbin": default,
     }
 
 

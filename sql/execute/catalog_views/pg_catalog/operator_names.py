@@ -9,11 +9,13 @@ from dsdb.sql.execute.catalog_views.pg_catalog.functions_table import OPERATOR_E
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
 from dsdb.sql.execute.catalog_views.pg_catalog.type_names import read_arguments
 from dsdb.sql.text.names import name_parts
-from dsdb.sql.types.sql_type import BOOL
-from dsdb.sql.types.type_ids import TYPE_ENTRIES, entry_of
+from dsdb.sql.types.sql_type import BOOL, DEFINITIONS
+from dsdb.sql.types.type_ids import entry_of
 
 _FIRST_OID = 12_400
-_COMPARISONS = ("=", "<>", "<", "<=", ">", ">=")
+COMPARISONS = {"=": ("=", "<>"), "<>": ("<>", "="), "<": (">", ">="), "<=": (">=", ">"), ">": ("<", "<="), ">=": ("<=", "<")}
+"""For each, the one that takes its operands the other way round, and its negation."""
+_COMPARED_PSEUDO_TYPES = ("anyarray", "anyenum", "anymultirange", "anyrange", "record")
 _SIGNS = {"neg": "-", "pos": "+"}
 
 
@@ -27,8 +29,12 @@ class Operator(NamedTuple):
 
 
 def _operators() -> Iterator[Operator]:
-    for type_ in TYPE_ENTRIES:
-        yield from (Operator(symbol, type_.oid, type_.oid, entry_of(BOOL).oid) for symbol in _COMPARISONS)
+    # New types come last, so that comparisons keep their oids.
+    for type_ in {each.entry.oid: each for _, each in sorted(DEFINITIONS.items())}.values():
+        oid = type_.entry.oid
+        if type_.has_equality and (type_.entry.category not in "PX" or type_.entry.name in _COMPARED_PSEUDO_TYPES):
+            symbols = COMPARISONS if type_.has_order_operators else ("=", "<>")
+            yield from (Operator(symbol, oid, oid, entry_of(BOOL).oid) for symbol in symbols)
     for entry in OPERATOR_ENTRIES:
         left = entry.arguments[0] if len(entry.arguments) == 2 else 0
         yield Operator(_SIGNS.get(entry.name, entry.name), left, entry.arguments[-1], entry.result)

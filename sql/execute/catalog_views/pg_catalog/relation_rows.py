@@ -32,6 +32,7 @@ from dsdb.sql.catalog.object_ids import (
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.catalog.options.operator_classes import class_oids, shown_method
 from dsdb.sql.catalog.options.storage_parameters import TOAST_PREFIX
+from dsdb.sql.catalog.virtual.own_types import ROW_TYPE_OIDS
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, sequence_table
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.execute.catalog_views.pg_catalog.access_lists import shown_list
@@ -115,7 +116,7 @@ def _table_class(shown: Shown, table: TableDescriptor) -> Fields:
     parameters = [each for each in table.parameters if not each.startswith(TOAST_PREFIX)]
     return {
         "relkind": "m" if table.is_materialized else "v" if is_view else "r",
-        "reltype": 0 if is_virtual(table) else row_type_oid(table.table_id),
+        "reltype": ROW_TYPE_OIDS.get(table.table_id, 0) if is_virtual(table) else row_type_oid(table.table_id),
         "relam": 0 if is_view else _HEAP,
         "relnatts": sum(not column.hidden for column in table.columns),
         "relhasindex": bool(shown.indexes_of(table)),

@@ -1,8 +1,5 @@
 """Converts between the names and oids of functions and procedures, for regproc and regprocedure."""
 
-import re
-from collections.abc import Iterator
-
 from dsdb.sql.bind.definitions.routines import signature_in
 from dsdb.sql.bind.definitions.showing import routine_text
 from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION
@@ -14,34 +11,11 @@ from dsdb.sql.execute.catalog_views.pg_catalog.functions_table import FUNCTION_E
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
 from dsdb.sql.execute.catalog_views.pg_catalog.type_names import read_arguments
 from dsdb.sql.text.names import quoted_name
-from dsdb.sql.types.type_ids import TYPE_ENTRIES, type_text
+from dsdb.sql.types.type_ids import type_text
 
 BUILT_IN = {entry.oid: entry for entry in FUNCTION_ENTRIES}
 """By oid."""
-_CSTRING, _INTERNAL, _OID, _INT = 2_275, 2_281, 26, 23
-_WITH_MODIFIER = re.compile(
-    r"(anyrange|anymultirange|array|bit|bpchar|domain|halfvec|interval|multirange|numeric|range|record|time\w*?|var\w+?|vector)_?(in|recv)"
-)
-"""The functions that read a value for the oid of a type and a modifier."""
-
-
-def _type_functions() -> Iterator[tuple[int, tuple[int, ...]]]:
-    """Yield the oids of the functions for the text and binary forms of types, each with the types of its arguments."""
-    generic = {each.name.removeprefix("any"): each.oid for each in TYPE_ENTRIES if each.name.startswith("any")}
-    owners = {oid: each.oid for each in TYPE_ENTRIES if each.name != "refcursor" for oid in (each.writer, each.sender)}
-    for oid, name in FUNCTION_NAMES.items():
-        word = name.partition("_")[0]
-        if name.endswith(("in", "recv")):
-            more = (_OID, _INT) if _WITH_MODIFIER.fullmatch(name) else (_OID,) if word == "enum" else ()
-            yield oid, (_CSTRING if name.endswith("in") else _INTERNAL, *more)
-        elif word in generic or oid in owners:
-            yield oid, (generic.get(word) or owners[oid],)
-
-
-_SIGNATURES = {oid: (FUNCTION_NAMES[oid], arguments) for oid, arguments in _type_functions() if oid not in BUILT_IN}
-_SIGNATURES |= {entry.oid: (entry.name, entry.arguments) for entry in FUNCTION_ENTRIES}
-"""The names of all built-in functions and the types of their arguments, by oid."""
-_OF_SIGNATURES = {signature: oid for oid, signature in reversed(_SIGNATURES.items())}
+_OF_SIGNATURES = {(entry.name, entry.arguments): entry.oid for entry in reversed(FUNCTION_ENTRIES)}
 
 
 def routine_of(shown: Shown, oid: int) -> RoutineDescriptor | None:
@@ -92,8 +66,8 @@ def write_signature(shown: Shown, oid: int) -> str | None:
     """Return the name of a function with the types of its inputs."""
     if (routine := routine_of(shown, oid)) is not None:
         return routine_text.routine_name(routine, shown.names)
-    name, arguments = _SIGNATURES.get(oid, ("", ()))
-    return f"{quoted_name(name)}({','.join(map(shown.type_text, arguments))})" if name else None
+    entry = BUILT_IN.get(oid)
+    return None if entry is None else f"{quoted_name(entry.name)}({','.join(map(shown.type_text, entry.arguments))})"
 
 
 def built_in_arguments(entry: FunctionEntry) -> str:

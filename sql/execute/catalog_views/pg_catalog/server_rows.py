@@ -13,10 +13,11 @@ from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA
 from dsdb.sql.execute.catalog_views.pg_catalog.access_lists import shown_list
 from dsdb.sql.execute.catalog_views.pg_catalog.functions_table import FUNCTION_ENTRIES
-from dsdb.sql.execute.catalog_views.pg_catalog.operator_names import OPERATORS
+from dsdb.sql.execute.catalog_views.pg_catalog.operator_names import COMPARISONS, OPERATORS
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
 from dsdb.sql.functions import FunctionKind
+from dsdb.sql.functions.aggregates.general import ORDERED_SETS
 from dsdb.sql.types.collation import (
     DEFAULT_NAME,
     DEFAULT_OID,
@@ -153,13 +154,17 @@ def aggregate_rows(_: Shown, __: Wanted) -> Rows:
     """Yield pg_aggregate."""
     for entry in FUNCTION_ENTRIES:
         if entry.overload.kind is FunctionKind.AGGREGATE:
-            yield {"aggfnoid": entry.oid, "aggkind": "n", "aggfinalmodify": "r", "aggmfinalmodify": "r"}
+            own: Fields = {"aggkind": "o", "aggnumdirectargs": len(entry.arguments) - 1} if entry.name in ORDERED_SETS else {"aggkind": "n"}
+            yield own | {"aggfnoid": entry.oid, "aggfinalmodify": "r", "aggmfinalmodify": "r"}
 
 
 def operator_rows(_: Shown, __: Wanted) -> Rows:
     """Yield pg_operator."""
+    oids = {each[:3]: oid for oid, each in OPERATORS.items()}
     for oid, each in OPERATORS.items():
         place: Fields = {"oid": oid, "oprname": each.symbol, "oprnamespace": _CATALOG_ID, "oprowner": ROOT_OID}
+        for column, symbol in zip(("oprcom", "oprnegate"), COMPARISONS.get(each.symbol, ())):
+            place[column] = oids.get((symbol, each.left, each.right), 0) if each.left == each.right else 0
         yield place | {"oprkind": "b" if each.left else "l", "oprleft": each.left, "oprright": each.right, "oprresult": each.result}
 
 

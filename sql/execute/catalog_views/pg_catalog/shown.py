@@ -43,6 +43,7 @@ from dsdb.sql.catalog.rights import Access, Owned
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT, ROOT_ID, RoleDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, schema_name
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
+from dsdb.sql.catalog.virtual.own_types import OWN_TYPE_NAMES, ROW_TYPES
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, FUNCTION_TABLES, PG_CATALOG
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES, is_virtual, virtual_schema
 from dsdb.sql.execute.context.services import Execution
@@ -277,6 +278,8 @@ class Shown:
 
     def type_text(self, oid: int, modifier: int | None = None) -> str:
         """Return the SQL name of a type, with its schema if search_path lacks that."""
+        if oid in OWN_TYPE_NAMES:
+            return ".".join(OWN_TYPE_NAMES[oid]).removeprefix(f"{PG_CATALOG}.")
         found = self.user_type(oid)
         if found is None:
             return ".".join([*map(quoted_name, self.names.extension_qualifiers(EXTENSION_OF_TYPE.get(oid))), type_text(oid, modifier)])
@@ -301,8 +304,8 @@ class Shown:
     def holders(self, value: Datum) -> list[Relation] | None:
         """Return the relations that an object with an oid or a name may be or belong to; None if it may be any."""
         if isinstance(value, int):
-            if value in _VIRTUAL:
-                return [_VIRTUAL[value]]
+            if (virtual := _VIRTUAL.get(value) or ROW_TYPES.get(value)) is not None:
+                return [virtual]
             if (ids := relation_ids_of(value)) is None:
                 return None
             # As in `index`, the first of tables whose ids give the same oids has them.

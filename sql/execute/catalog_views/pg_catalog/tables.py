@@ -20,6 +20,7 @@ from dsdb.sql.execute.catalog_views.pg_catalog import (
     dependency_rows,
     extension_rows,
     listed_rows,
+    operator_families,
     policy_rows,
     relation_rows,
     role_rows,
@@ -41,6 +42,7 @@ from dsdb.storage.datum import Datum
 _TABLES: Mapping[str, Callable[[Shown, Wanted], Rows]] = {
     "pg_aggregate": server_rows.aggregate_rows,
     "pg_am": server_rows.access_method_rows,
+    "pg_amop": operator_families.member_rows,
     "pg_attrdef": relation_rows.default_rows,
     "pg_attribute": relation_rows.attribute_rows,
     "pg_auth_members": role_rows.group_rows,
@@ -70,6 +72,7 @@ _TABLES: Mapping[str, Callable[[Shown, Wanted], Rows]] = {
     "pg_namespace": server_rows.namespace_rows,
     "pg_opclass": type_rows.operator_class_rows,
     "pg_operator": server_rows.operator_rows,
+    "pg_opfamily": operator_families.family_rows,
     "pg_policies": policy_rows.listed_policy_rows,
     "pg_policy": policy_rows.policy_rows,
     "pg_prepared_statements": session_rows.prepared_statement_rows,

@@ -4,6 +4,7 @@ import re
 
 from dsdb.sql.bind.type_names import type_from
 from dsdb.sql.catalog.object_ids import type_oid
+from dsdb.sql.catalog.virtual.own_types import OWN_TYPE_OIDS
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError, SqlError, UndefinedObjectError
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
@@ -24,6 +25,9 @@ def read_type(shown: Shown, text: str) -> int:
     entry = _ENTRIES.get(name) if schemas in ([], [PG_CATALOG]) else None
     if entry is not None and (oid := entry.array if text.endswith("[]") else entry.oid):
         return oid
+    own = OWN_TYPE_OIDS.get((schemas[-1] if schemas else PG_CATALOG, name))
+    if own is not None and not text.endswith("[]") and (schemas or shown.names.type((name,)) is None):
+        return own
     try:
         return type_oid(type_from(parse_type(text), shown.names.type))
     except (UndefinedObjectError, FeatureNotSupportedError):

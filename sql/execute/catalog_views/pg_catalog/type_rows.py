@@ -7,17 +7,20 @@ from dsdb.sql.catalog.object_ids import ROOT_OID, label_oid, object_oid, role_oi
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.catalog.options.operator_classes import OPERATOR_CLASSES, ordering_class
 from dsdb.sql.catalog.stored.row_types import row_type_of
+from dsdb.sql.catalog.virtual.information_schema import INFORMATION_DOMAINS, INFORMATION_SCHEMA
+from dsdb.sql.catalog.virtual.own_types import OWN_TYPE_NAMES, ROW_TYPES
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.execute.catalog_views.pg_catalog.access_lists import object_list
 from dsdb.sql.execute.catalog_views.pg_catalog.composite_rows import composites
-from dsdb.sql.execute.catalog_views.pg_catalog.domain_rows import domain_fields, domains
+from dsdb.sql.execute.catalog_views.pg_catalog.domain_rows import base_fields, domain_fields, domains
+from dsdb.sql.execute.catalog_views.pg_catalog.operator_families import FAMILY_OIDS, family_name
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
 from dsdb.sql.execute.objects.composites import Composite
 from dsdb.sql.execute.objects.domains import Domain
 from dsdb.sql.execute.objects.range_types import RangeType
 from dsdb.sql.execute.objects.user_types import Enum
-from dsdb.sql.functions.casts import CastContext, cast_context
+from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
 from dsdb.sql.types.builtin.ranges import MULTIRANGE_READER, RANGE_FAMILIES, family_of
 from dsdb.sql.types.sql_type import DEFINITIONS, RECORD, SqlType, TypeName, array_of
 from dsdb.sql.types.type_ids import ENTRIES, ENUM_FUNCTIONS, EXTENSION_OF_TYPE, TYPE_ENTRIES, TYPE_IDS, TypeEntry, array_entry, entry_of
@@ -48,6 +51,7 @@ def type_rows(shown: Shown, wanted: Wanted) -> Rows:
         yield _type(array_entry(ENTRIES[TypeName.ENUM])) | place | own
     yield from _domain_types(shown)
     yield from _range_types(shown)
+    yield from _own_types()
     for entry in TYPE_ENTRIES:
         place = {"typnamespace": shown.extension_schema_oid(EXTENSION_OF_TYPE.get(entry.oid))}
         yield _type(entry) | place | {"typelem": TYPE_IDS[_ELEMENTS[entry.name]] if entry.name in _ELEMENTS else 0}
@@ -72,6 +76,16 @@ def _row_types(shown: Shown, wanted: Wanted) -> Rows:
         rights: Fields = {} if isinstance(held, TableDescriptor) else {"typacl": object_list(shown, "T", Composite(shown.place, held))}
         yield row | place | rights | {"oid": oid, "typname": held.name, "typarray": array, "typrelid": object_oid(type_.row_type_id)}
         yield rows | place | {"oid": array, "typname": f"_{held.name}", "typelem": oid}
+
+
+def _own_types() -> Rows:
+    """Yield the types of the catalogue itself.  They have no arrays."""
+    for domain in INFORMATION_DOMAINS.values():
+        own: Fields = {"oid": domain.oid, "typname": domain.name, "typnamespace": SCHEMA_OIDS[INFORMATION_SCHEMA], "typarray": 0}
+        yield _type(entry_of(domain.base)) | base_fields(domain.base) | own
+    row: Fields = _type(entry_of(RECORD)) | {"typtype": "c", "typcategory": "C", "typarray": 0}
+    for oid, table in ROW_TYPES.items():
+        yield row | {"oid": oid, "typname": table.name, "typnamespace": SCHEMA_OIDS[OWN_TYPE_NAMES[oid][0]], "typrelid": table.table_id}
 
 
 def _domain_types(shown: Shown) -> Rows:
@@ -154,13 +168,15 @@ def cast_rows(_: Shown, __: Wanted) -> Rows:
     """Yield pg_cast.  As in PostgreSQL, it leaves out the casts from and to text, which all types have."""
     types = [SqlType(name) for name, each in sorted(DEFINITIONS.items()) if each.entry.category not in "APX"]
     pairs = [(source, target) for source in types for target in types if source != target and source.is_text == target.is_text]
-    for oid, (source, target) in enumerate(pairs, start=_CASTS_FROM):
-        if (context := cast_context(source, target)) is not None:
-            yield {"oid": oid, "castsource": type_oid(source), "casttarget": type_oid(target), "castcontext": _CONTEXTS[context]}
+    casts = [(source, target, context) for source, target in pairs if (context := cast_context(source, target)) is not None]
+    for oid, (source, target, context) in enumerate(casts, start=_CASTS_FROM):
+        how: Fields = {"castcontext": _CONTEXTS[context], "castmethod": "b" if cast_function(source, target) is None else "f"}
+        yield how | {"oid": oid, "castsource": type_oid(source), "casttarget": type_oid(target)}
 
 
 def operator_class_rows(_: Shown, __: Wanted) -> Rows:
     """Yield pg_opclass."""
     for found in OPERATOR_CLASSES.values():
         place: Fields = {"opcmethod": ACCESS_METHODS[found.method].oid, "opcnamespace": _CATALOG_ID, "opcowner": ROOT_OID}
+        place["opcfamily"] = FAMILY_OIDS[found.method, family_name(found)]
         yield place | {"oid": found.oid, "opcname": found.name, "opcintype": found.type_oid, "opcdefault": found.is_default}

@@ -27,9 +27,9 @@ _SIGNATURES = {
         jsonb_extract_path(jsonb,text[]...):jsonb jsonb_extract_path_text(jsonb,text[]...):text jsonb_object_keys(jsonb):*text
         jsonb_path_query(jsonb,text,jsonb,bool):*jsonb populate_record(anyelement,hstore):anyelement regexp_matches(text,text):*text[]
         regexp_matches(text,text,text):*text[] regexp_split_to_table(text,text):*text regexp_split_to_table(text,text,text):*text
-        skeys(hstore):*text string_to_table(text,text):*text string_to_table(text,text,text):*text svals(hstore):*text
-        ts_parse(oid,text):*record ts_token_type(oid):*record unnest(anyarray):*anyelement unnest(anymultirange):*anyrange
-        unnest(tsvector):*record""",
+        skeys(hstore):*text string_to_table(text,text):*text string_to_table(text,text,text):*text svals(hstore):*text text(bool):text
+        timestamp(date,time):timestamp ts_parse(oid,text):*record ts_token_type(oid):*record unnest(anyarray):*anyelement
+        unnest(anymultirange):*anyrange unnest(tsvector):*record""",
     Volatility.STABLE: """
         _pg_index_position(oid,int2):int4 aclexplode(text[]):*record array_to_json(anyarray):json array_to_json(anyarray,bool):json
         current_database():name current_schema():name current_schemas(bool):name[] current_user():name
@@ -37,15 +37,15 @@ _SIGNATURES = {
         json_build_object():json json_build_object(each...):json json_populate_record(anyelement,json,bool):anyelement
         json_populate_recordset(anyelement,json,bool):*anyelement json_to_record(json):record json_to_recordset(json):*record
         jsonb_build_array():jsonb jsonb_build_array(each...):jsonb jsonb_build_object():jsonb jsonb_build_object(each...):jsonb
-        jsonb_populate_record(anyelement,jsonb):anyelement jsonb_populate_recordset(anyelement,jsonb):*anyelement
-        jsonb_to_record(jsonb):record jsonb_to_recordset(jsonb):*record now():timestamptz pg_collation_for(each):text
-        pg_column_size(each):int4 pg_extension_update_paths(name):*record pg_identify_object(oid,oid,int4):record
-        pg_get_object_address(text,text[],text[]):record
+        jsonb_path_query_tz(jsonb,text,jsonb,bool):*jsonb jsonb_populate_record(anyelement,jsonb):anyelement
+        jsonb_populate_recordset(anyelement,jsonb):*anyelement jsonb_to_record(jsonb):record jsonb_to_recordset(jsonb):*record
+        now():timestamptz pg_collation_for(each):text pg_column_size(each):int4 pg_extension_update_paths(name):*record
+        pg_get_object_address(text,text[],text[]):record pg_identify_object(oid,oid,int4):record
         pg_identify_object_as_address(oid,oid,int4):record pg_listening_channels():*text pg_options_to_table(text[]):*record
         pg_sequence_parameters(oid):record pg_tablespace_databases(oid):*oid row_to_json(record):json row_to_json(record,bool):json
-        session_user():name show_limit():float4 statement_timestamp():timestamptz to_json(anyelement):json to_jsonb(anyelement):jsonb
-        transaction_timestamp():timestamptz ts_debug(regconfig,text):*record ts_debug(text):*record ts_parse(text,text):*record
-        ts_token_type(text):*record version():text""",
+        session_user():name show_limit():float4 statement_timestamp():timestamptz timestamptz(date,time):timestamptz
+        to_json(anyelement):json to_jsonb(anyelement):jsonb transaction_timestamp():timestamptz ts_debug(regconfig,text):*record
+        ts_debug(text):*record ts_parse(text,text):*record ts_token_type(text):*record version():text""",
     Volatility.VOLATILE: """
         pg_partition_ancestors(regclass):*regclass pg_partition_tree(regclass):*record pg_sleep_for(interval):void
         pg_sleep_until(timestamptz):void set_limit(float4):float4 timeofday():text""",
