@@ -75,10 +75,10 @@ SELECT 1
 
 # What dsdb lacks is refused with the reason.
 
-SELECT pg_current_wal_lsn();
+SELECT lo_create(1);
 ---
-0A000 the function pg_current_wal_lsn is not supported
-detail: dsdb replicates by Raft, and has no single write-ahead log, standbys or slots. Use backups and changefeeds.
+0A000 the function lo_create is not supported
+detail: dsdb has no large objects. Use bytea.
 
 SELECT * FROM information_schema.sql_features;
 ---

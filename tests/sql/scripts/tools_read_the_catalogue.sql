@@ -89,11 +89,12 @@ pid
 100005
 SELECT 1
 
-SELECT aggkind, count(*) > 10 AS many FROM pg_aggregate a JOIN pg_proc p ON p.oid = a.aggfnoid GROUP BY 1;
+SELECT aggkind, count(*) > 10 AS many FROM pg_aggregate a JOIN pg_proc p ON p.oid = a.aggfnoid GROUP BY 1 ORDER BY 1;
 ---
 aggkind | many
 n | t
-SELECT 1
+o | f
+SELECT 2
 
 SELECT relname, idx_blks_hit FROM pg_statio_all_tables;
 ---
