@@ -76,6 +76,8 @@ class Flag(Fact[bool]):
         return self.set(node, True)
 
 
+HAS_COMMAS = Flag("has commas")
+"""A SUBSTRING is written as a call, without keywords."""
 START = Fact[int]("start")
 """The offset of a node's token in its text, from 0."""
 END = Fact[int]("end")

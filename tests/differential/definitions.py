@@ -76,7 +76,8 @@ FORMS = {
     " | CASE WHEN <bool> THEN <num> ELSE 0 END | <int>::numeric(8,2) | nullif(<num>, 0)",
     "float": "<float> * 2 | <float> + <num> | sqrt(<int>) | date_part('year', <stamp>)",
     "text": "lower(<text>) | upper(<var>) | <text> || <var> | <var> || ' ' || <var> | trim(<var>) | substring(<text> FROM 1 FOR 2)"
-    " | substr(<var>, 2) | <doc> ->> 'a' | <doc> #>> '{a,b}' | <int>::text | coalesce(<text>, '') | left(<char>, 1) | md5(<text>)"
+    " | substr(<var>, 2) | substring(<var>, 1, 2) | substring(<text> FROM '.')"
+    " | <doc> ->> 'a' | <doc> #>> '{a,b}' | <int>::text | coalesce(<text>, '') | left(<char>, 1) | md5(<text>)"
     " | CASE WHEN <bool> THEN 'a' ELSE <text> END | CASE <int> WHEN 1 THEN 'one' END | replace(<var>, 'a', 'b') | nullif(<text>, '')",
     "var": "coalesce(<var>, '') | coalesce(<var>, <text>) | CAST(<text> AS varchar(5))",
     "date": "<date> + 1 | <stamp>::date | date(<stamp>)",

@@ -84,9 +84,7 @@ def _without_modifiers(type_: SqlType) -> SqlType:
         return type_
     if type_.element is not None:
         return _replace(type_, element=_without_modifiers(type_.element))
-    # CHAR and BIT without a length would have the length 1.
-    name = {TypeName.CHAR: TypeName.TEXT, TypeName.BIT: TypeName.VARBIT}.get(type_.name, type_.name)
-    return _replace(type_, name=name, precision=None, scale=None, length=None, modifier=None)
+    return _replace(type_, precision=None, scale=None, length=None, modifier=None)
 
 
 def find_routine(name: ObjectName, names: Names) -> RoutineDescriptor:

@@ -368,7 +368,7 @@ def _object_id(node: exp.Expr, target: SqlType) -> exp.Expr:
     """Undo `_object_name`."""
     if target.name not in OBJECT_NAMES:
         return call_by_key("OBJECT_IDS(each)", [node, session_number()], target, nullable=True)
-    name = constant_of(node) if is_constant(node) else ""
+    name = constant_of(node) if not is_literal(node) and is_constant(node) else ""
     if name is None or (isinstance(name, str) and name.isdecimal()):
         return constant(None if name is None else parse_text(name, target), target)
     return call_by_key("OBJECT_ID(text,text)", [constant(str(target), TEXT), node, session_number()], target, nullable=True)

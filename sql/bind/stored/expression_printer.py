@@ -34,7 +34,7 @@ from dsdb.sql.parse.dialect.nodes import (
 )
 from dsdb.sql.parse.dialect.operands import VALUE_WORDS
 from dsdb.sql.parse.dialect.printing import sql_of
-from dsdb.sql.parse.trees import walk
+from dsdb.sql.parse.trees import HAS_COMMAS, walk
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import BIT
 
@@ -379,6 +379,8 @@ class ExpressionPrinter:
             case exp.Extract():
                 field = node.this.name.lower()
                 return f"EXTRACT({field if field.isidentifier() else quoted_text(field)} FROM {self.operand(node.expression)})"
+            case exp.Substring() if HAS_COMMAS.is_on(node):
+                return f"SUBSTRING({self.listed(node.iter_expressions())})"
             case exp.Substring():
                 return f"SUBSTRING({self._parts(_=node.this, FROM=args.get('start'), FOR=args.get('length'))})"
             case exp.Trim():

@@ -12,10 +12,10 @@ from typing import ClassVar, Self
 import msgspec
 
 from dsdb.sql.catalog.code.member import Member
-from dsdb.sql.catalog.code.named_types import id_of_type
+from dsdb.sql.catalog.code.named_types import id_of_type, with_each_type
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.sql_type import TEXT, VARBIT, SqlType
 
 LANGUAGE_OIDS = {"sql": 14, "plpgsql": 13_563, "plpython3u": 13_600, "plpyarrow": 13_610}
 """The languages in which routines can be written."""
@@ -113,7 +113,7 @@ class RoutineDescriptor(Member, frozen=True, kw_only=True):
     @property
     def signature(self) -> str:
         """Its name and the types of its inputs, as error messages show them."""
-        return f"{self.name}({','.join(str(argument.type) for argument in self.inputs)})"
+        return f"{self.name}({','.join(signature_name(argument.type) for argument in self.inputs)})"
 
     def with_texts(self, changed: Callable[[str], str]) -> Self:
         """Return it with each default, and a standard body, replaced by the result of a function."""
@@ -130,11 +130,26 @@ class RoutineDescriptor(Member, frozen=True, kw_only=True):
         return isinstance(other, RoutineDescriptor) and self.takes([argument.type for argument in other.inputs])
 
 
+def signature_name(type_: SqlType) -> str:
+    """Return the name of a type in a signature, where `character` has no length."""
+    return type_.general_name if not id_of_type(type_) else str(type_)
+
+
 def type_key(type_: SqlType) -> object:
-    """Return what tells a type from others in a signature: not its length, nor its present labels or fields."""
+    """Return what tells a type from others in a signature: not its length, nor its present labels or fields.  CHAR counts as TEXT."""
     if type_.element is not None and type_.domain is None:
         return (type_key(type_.element),)
-    return id_of_type(type_) or type_.name.name
+    return id_of_type(type_) or without_fixed_types(type_).name.name
+
+
+def without_fixed_types(type_: SqlType) -> SqlType:
+    """Return TEXT for CHAR and VARBIT for BIT, also in arrays and rows.  Released versions stored signatures so."""
+    if type_.domain is not None or type_.row_type_id:
+        return type_
+    if type_.element is not None or type_.fields is not None:
+        parts = with_each_type((type_.element, type_.fields), without_fixed_types)
+        return msgspec.structs.replace(type_, element=parts[0], fields=parts[1])
+    return msgspec.structs.replace(type_, name=VARBIT.name if type_.is_bits else TEXT.name if type_.definition.is_padded else type_.name)
 
 
 class RoutineCall(msgspec.Struct, frozen=True):

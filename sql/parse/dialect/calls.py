@@ -12,6 +12,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, WrongObjectTypeError
 from dsdb.sql.parse.dialect.cursor import NO_FUNCTION, NO_NAME
 from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.dialect.types import TypeGrammar
+from dsdb.sql.parse.trees import HAS_COMMAS
 
 NORMAL_FORMS = ("NFC", "NFD", "NFKC", "NFKD")
 _FRAME_UNITS = ("ROWS", "RANGE", "GROUPS")
@@ -139,7 +140,8 @@ class CallGrammar(TypeGrammar):
             self.expect("ESCAPE")
             return exp.Substring(this=text, start=start, length=self.scalar())
         has_length = self.take("FOR" if word == "FROM" else ",") or (self.is_stored and self.take_one("FOR", ","))
-        return exp.Substring(this=text, start=start, length=self.scalar() if has_length else None)
+        node = exp.Substring(this=text, start=start, length=self.scalar() if has_length else None)
+        return HAS_COMMAS.put(node) if word == "," else node
 
     def _trim(self) -> exp.Expr:
         side = self.take_one("BOTH", "LEADING", "TRAILING") or None

@@ -65,3 +65,26 @@ SELECT extname FROM pg_extension;
 extname
 plpgsql
 SELECT 1
+
+CREATE FUNCTION pad(a char(3), b bit(2) DEFAULT '10') RETURNS char LANGUAGE plpgsql AS $$ BEGIN RETURN a || b::text; END $$;
+SELECT pad('abcd'), pad('x '::char(2), B'101'), pad('y'::text), 'pad(text, varbit)'::regprocedure, pg_get_function_result('pad'::regproc);
+SHOW CREATE FUNCTION pad;
+---
+CREATE FUNCTION
+pad | pad | pad | regprocedure | pg_get_function_result
+abcd10 | x101 | y10 | pad(character,bit) | character
+SELECT 1
+object_name | create_statement
+pad | CREATE FUNCTION public.pad(a character, b bit DEFAULT '10'::"bit")
+ RETURNS character
+ LANGUAGE plpgsql
+AS $function$ BEGIN RETURN a || b::text; END $function$
+SHOW
+
+CREATE FUNCTION same(a char) RETURNS char LANGUAGE sql AS 'SELECT a'; SELECT same('ab  ') = 'ab', same('abc'); DROP FUNCTION same(character);
+---
+CREATE FUNCTION
+?column? | same
+t | abc
+SELECT 1
+DROP FUNCTION

@@ -26,7 +26,7 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import BY_NAME, FunctionKind, choose
 from dsdb.sql.parse.dialect.nodes import COMPARISONS, without_parentheses
-from dsdb.sql.parse.trees import walk
+from dsdb.sql.parse.trees import HAS_COMMAS, copy_of, walk
 from dsdb.sql.types.builtin.integers import NUMBERS
 from dsdb.sql.types.sql_type import (
     BIT,
@@ -72,6 +72,9 @@ def put_implicit_casts(root: exp.Expr, names: Names, assigned: SqlType | None = 
             case exp.WithinGroup() if node.this.name == "percentile_cont":
                 for value in [each for each in (*node.this.expressions, node.expression.expressions[0].this) if _type(each).is_numeric]:
                     _convert(value, DOUBLE)
+            case exp.Substring() if HAS_COMMAS.is_on(node) or (_type(node.args["start"]).is_text and not node.args.get("length")):
+                call = exp.Anonymous(this="substring", expressions=list(copy_of(node).iter_expressions()))
+                _of_call(SIGHTING.set(node.replace(call), Sighting(_type(node))), names)
             case exp.In() if node.expressions and not any(map(is_query, node.expressions)):
                 _of_list(node)
             case exp.Case():
@@ -236,7 +239,7 @@ def _unify(nodes: Sequence[exp.Expr], result: exp.Expr | None = None) -> None:
     if common.is_row or (any(map(_has_domain, nodes)) and all(_has_domain(each) or _is_untyped(each) for each in nodes)):
         return
     for node in list(nodes):
-        _convert(node, common)
+        _convert(_without_text_type(node) if common == VARCHAR and _type(node) == TEXT else node, common)
     if result is not None and common.name in _STRINGS:
         SIGHTING.set(result, Sighting(common))
 
@@ -303,6 +306,8 @@ def _of_call(call: exp.Anonymous, names: Names) -> None:
         _of_operator(exp.EQ, arguments)
         _retype_literal(arguments[1])
         SIGHTING.set(call, Sighting(_type(call.expressions[0])))
+    elif call.name == "age" and len(arguments) == 1 and types[0].name is TypeName.DATE:
+        _convert(arguments[0], TIMESTAMPTZ)
     elif call.name == "mod":
         _of_operator(exp.Mod, arguments)
     elif call.name in ("lag", "lead"):

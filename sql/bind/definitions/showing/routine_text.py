@@ -25,7 +25,7 @@ def type_text(type_: SqlType, names: Names) -> str:
         return f"{type_text(type_.element, names)}[]"
     if id_of_type(type_):
         return ".".join(map(quoted_name, names.type_parts(type_)))
-    return ".".join([*map(quoted_name, names.extension_qualifiers(type_.definition.extension)), str(type_)])
+    return ".".join([*map(quoted_name, names.extension_qualifiers(type_.definition.extension)), type_.general_name])
 
 
 def routine_name(routine: RoutineDescriptor, names: Names) -> str:

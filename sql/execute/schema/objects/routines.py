@@ -15,7 +15,8 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.routines import bind_signature, find_routine, named_type
 from dsdb.sql.bind.definitions.standard_bodies import with_stored_body
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.code.routines import DEFAULT_ROWS, LANGUAGE_OIDS, RoutineDescriptor, type_key
+from dsdb.sql.catalog.code.named_types import with_each_type
+from dsdb.sql.catalog.code.routines import DEFAULT_ROWS, LANGUAGE_OIDS, RoutineDescriptor, type_key, without_fixed_types
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
@@ -36,6 +37,7 @@ from dsdb.sql.execute.schema.ddl_plan import DdlPlan, Edit
 from dsdb.sql.parse.object_names import TypeOfColumn
 from dsdb.sql.parse.schema.routines import AlterRoutineStatement, CreateRoutineStatement, RoutineOptions
 from dsdb.sql.parse.session.settings import SetStatement
+from dsdb.storage.formats import FORMAT_OF_DEFINITIONS
 
 _replace = msgspec.structs.replace
 
@@ -84,8 +86,10 @@ class CreateRoutinePlan(DdlPlan):
         )
         assert isinstance(session, SessionState), "statements run in sessions"
         new = _with_options(new, statement.options, session, binder.access)
-        new = with_stored_body(new, binder) if new.is_standard_body else new
         old = next(filter(new.clashes_with, editor.catalog.routines(new.database_id, new.schema_id, new.name)), None)
+        if editor.catalog.format < FORMAT_OF_DEFINITIONS or (old is not None and old == with_each_type(old, without_fixed_types)):
+            new = with_each_type(new, without_fixed_types)
+        new = with_stored_body(new, binder) if new.is_standard_body else new
         if old is None:
             new = _replace(new, routine_id=await editor.new_id())
         elif not statement.or_replace:
