@@ -1,6 +1,7 @@
 """The layout of stored rows that follows from a table's columns."""
 
 from collections.abc import Iterable
+from functools import lru_cache
 
 import msgspec
 
@@ -15,6 +16,11 @@ from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout
 
 def layout_column(column_id: int, sql_type: SqlType) -> LayoutColumn:
     """Return the storage layout of a column."""
+    is_built_in = sql_type.element is sql_type.fields is sql_type.labels is sql_type.domain is sql_type.ranges is None
+    return (_kept_layout if is_built_in else _new_layout)(column_id, sql_type)
+
+
+def _new_layout(column_id: int, sql_type: SqlType) -> LayoutColumn:
     return LayoutColumn(
         column_id=column_id,
         kind=sql_type.kind,
@@ -25,6 +31,10 @@ def layout_column(column_id: int, sql_type: SqlType) -> LayoutColumn:
         element=None if sql_type.element is None else layout_column(0, sql_type.element),
         shape=shape_of(sql_type) if sql_type.is_row else None,
     )
+
+
+_kept_layout = lru_cache(maxsize=4_096)(_new_layout)
+"""Each step of a schema change compares the layouts of all columns."""
 
 
 def layout_of(layout_id: int, columns: Iterable[ColumnDescriptor]) -> RowLayout:

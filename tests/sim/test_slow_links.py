@@ -39,9 +39,9 @@ MOST = {
     "SELECT FOR UPDATE": ((0, 1, 2, 3), (0, 0, 2, 2)),
     "TPC-B": ((1, 2, 5, 6), (1, 2, 5, 6)),
     "NOTIFY": ((1, 3, 3, 3),),
-    "CREATE TABLE": ((8, 14, 14, 14),),
-    "ADD COLUMN": ((24, 39, 39, 39),),
-    "CREATE INDEX": ((33, 64, 64, 64),),
+    "CREATE TABLE": ((3, 8, 8, 8),),
+    "ADD COLUMN": ((4, 10, 10, 10),),
+    "CREATE INDEX": ((4, 13, 13, 13),),
 }
 """Round trips in each of LAYOUTS: under SERIALIZABLE, then under READ COMMITTED."""
 
@@ -136,8 +136,7 @@ def test_round_trips_of_each_kind_of_statement() -> None:
                 session, mode = cluster.session(layout.gateway), "strict" if kind.level == SERIALIZABLE else "postgres"
                 await session.execute(f"SET search_path = {layout.schema}", f"SET isolation_mode = '{mode}'")
                 runs = []
-                # A run that lasts seconds often has to wait for a renewal of a catalogue lease.
-                for number in islice(numbers, 6 if max(MOST[kind.name][0]) > 50 else 3):
+                for number in islice(numbers, 3):
                     await session.execute(*filled(kind.before, number))
                     runs.append(await round_trips(session, *filled(kind.steps, number)))
                     await session.execute(*filled(kind.after, number))

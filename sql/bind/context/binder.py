@@ -8,6 +8,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from copy import copy
+from functools import partial
 from typing import TypeAlias
 
 from sqlglot import exp
@@ -33,6 +34,7 @@ from dsdb.sql.catalog.code.domains import VALUE
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import ROOT, Right
+from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedTableError
@@ -68,39 +70,19 @@ class StatementBinder:
         self.parameter_types = ParameterTypes(declared)
         self.parameter_count = parameter_count
         self._fixed_formats: Formats | None = None
+        # It must not refer to the binder: such a cycle would keep this version of the catalogue until the next garbage collection.
         self.context = BindContext(
             parameters=self.parameter_types,
             parameter_count=parameter_count,
             given=by_key(session.given_tables),
             search_path=self.names.path,
-            has_schema=lambda name: name in VIRTUAL_SCHEMAS or self.names.schema_id(name) is not None,
-            settings=self._session_values,
-            find_type=self._find_type,
+            has_schema=partial(_has_schema, self.names),
+            settings=partial(_session_values, session, self.names),
+            find_type=partial(_find_type, self.names, self.access),
             access=self.access,
             is_seeded=session.random_values is not None,
             names=self.names,
         )
-
-    def _find_type(self, parts: Sequence[str]) -> SqlType | None:
-        """Find a type that the statement names.  Stored texts have ids instead.  Raises InsufficientPrivilegeError."""
-        self.names.check_usage(parts, self.access)
-        return self.names.type(parts)
-
-    def _session_values(self) -> Mapping[str, str | None]:
-        """Return the values of current_database, current_user and the like."""
-        session, schemas = self.session, self.names.current_schemas()
-        return {
-            "current_database": session.database,
-            "current_catalog": session.database,
-            "current_schema": self.names.current_schema(),
-            "current_schemas": array_text(schemas),
-            "all_schemas": array_text([*self.names.implicit_schemas(), *schemas]),
-            "current_user": session.current_user,
-            "session_user": session.user,
-            "user": session.current_user,
-            "row_security": session.settings["row_security"],
-            "version": f"PostgreSQL {session.settings['server_version']} dialect, {session.product}",
-        }
 
     @property
     def is_replica(self) -> bool:
@@ -113,9 +95,9 @@ class StatementBinder:
         binder.catalog = catalog
         binder.names = names_of(catalog, self.session)
         binder.context = copy(self.context)
-        binder.context.settings = binder._session_values
-        binder.context.find_type, binder.context.names = binder._find_type, binder.names
         binder.access = binder.context.access = Access(catalog, self.session.current_user)
+        binder.context.settings = partial(_session_values, self.session, binder.names)
+        binder.context.find_type, binder.context.names = partial(_find_type, binder.names, binder.access), binder.names
         return binder
 
     def for_session(self, session: Session, catalog: Catalog) -> "StatementBinder":
@@ -294,3 +276,30 @@ def _as_expiry(bound: exp.Expr) -> exp.Expr:
     if (type_ := type_of(bound).base).name not in (TIMESTAMPTZ.name, TIMESTAMP.name, DATE.name):
         raise DatatypeMismatchError(f"{Use.TTL.value} must be of type timestamp with time zone, timestamp or date, not {type_}")
     return bound
+
+
+def _has_schema(names: Names, name: str) -> bool:
+    return name in VIRTUAL_SCHEMAS or names.schema_id(name) is not None
+
+
+def _find_type(names: Names, access: Access, parts: Sequence[str]) -> SqlType | None:
+    """Find a type that the statement names.  Stored texts have ids instead.  Raises InsufficientPrivilegeError."""
+    names.check_usage(parts, access)
+    return names.type(parts)
+
+
+def _session_values(session: Session, names: Names) -> Mapping[str, str | None]:
+    """Return the values of current_database, current_user and the like."""
+    schemas = names.current_schemas()
+    return {
+        "current_database": session.database,
+        "current_catalog": session.database,
+        "current_schema": names.current_schema(),
+        "current_schemas": array_text(schemas),
+        "all_schemas": array_text([*names.implicit_schemas(), *schemas]),
+        "current_user": session.current_user,
+        "session_user": session.user,
+        "user": session.current_user,
+        "row_security": session.settings["row_security"],
+        "version": f"PostgreSQL {session.settings['server_version']} dialect, {session.product}",
+    }

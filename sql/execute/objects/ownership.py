@@ -34,7 +34,8 @@ def checked(edit: Callable[[CatalogEditor], Awaitable[T]], session: SessionState
     async def run(editor: CatalogEditor) -> T:
         result = await edit(editor)
         check_changes(editor, session)
-        editor.before_commit = lambda _: session.locks.deadline_under(editor.catalog)
+        catalog = editor.catalog
+        editor.before_commit = lambda _: session.locks.deadline_under(catalog)
         return result
 
     return run
