@@ -108,11 +108,6 @@ def toast_oid(table: TableDescriptor) -> int:
     return _TOASTS_FROM + table.table_id
 
 
-def table_oid_of_toast(oid: int) -> int:
-    """Return the oid of the table that a TOAST table with an oid would belong to."""
-    return object_oid(oid - _TOASTS_FROM) if oid >= _TOASTS_FROM else 0
-
-
 def policy_oid(table: TableDescriptor, policy: PolicyDescriptor) -> int:
     """Return the oid of a policy.  It changes if an earlier policy of the table is dropped."""
     return _POLICIES_FROM + (table.table_id * _POLICIES_OF_TABLE + table.policies.index(policy)) % _KIND_OIDS

@@ -19,7 +19,7 @@ _OF_EVERY_VIEW = {"tables": ("VIEW", None, None, None, None, None, "NO", "NO", N
 
 def own_rows(shown: Shown, table: str) -> Iterator[Row]:
     """Yield the rows of a table for those of these relations that are shown; none unless it is `tables`, `views` or `columns`."""
-    for relation in shown.tables({}) if table == "columns" or table in _OF_EVERY_VIEW else ():
+    for relation in shown.tables() if table == "columns" or table in _OF_EVERY_VIEW else ():
         if is_virtual(relation) and (schema := shown.schema_name(relation)) != SYSTEM_SCHEMA:
             place = (shown.database.name, schema, relation.name)
             yield from _columns(place, relation) if table == "columns" else [(*place, *_OF_EVERY_VIEW[table])]

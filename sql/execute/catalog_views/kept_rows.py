@@ -132,7 +132,7 @@ class KeptTable:
             return (yield from self._part(None))
         if self._whole is None:
             rows: list[Row] = []
-            for number, relation in enumerate([*self._shown.relations({}), None], start=1):
+            for number, relation in enumerate([*self._shown.relations(), None], start=1):
                 rows += (yield from self._part(relation)).rows
                 if number % PARTS_OF_STEP == 0:
                     yield

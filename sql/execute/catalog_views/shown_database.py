@@ -40,7 +40,7 @@ class ShownDatabase:
     @cached_property
     def tables(self) -> list[TableDescriptor]:
         """The listed tables and views that the user may see."""
-        return [found for found in self.shown.tables({}) if not is_virtual(found) and self._may_see(found)]
+        return [found for found in self.shown.tables() if not is_virtual(found) and self._may_see(found)]
 
     @cached_property
     def sequences(self) -> list[SequenceDescriptor]:

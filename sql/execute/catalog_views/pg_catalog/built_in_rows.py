@@ -4,7 +4,7 @@ import datetime
 import zoneinfo
 
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Rows
-from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, Wanted
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
 from dsdb.sql.text.keywords import COLUMN_NAMES, FUNCTION_NAMES, LABELS_AFTER_AS, RESERVED, UNRESERVED
 from dsdb.sql.types.times.calendar import SECOND_MICROSECONDS
 from dsdb.sql.types.times.time_zone import abbreviated_zone
@@ -18,7 +18,7 @@ _CATEGORIES = (
 )
 
 
-def keyword_rows(_: Shown, __: Wanted) -> Rows:
+def keyword_rows(_: Shown) -> Rows:
     """Yield pg_get_keywords()."""
     for name, code, category in sorted([(word.lower(), code, text) for words, code, text in _CATEGORIES for word in sorted(words)]):
         is_bare = name.upper() not in LABELS_AFTER_AS
@@ -26,12 +26,12 @@ def keyword_rows(_: Shown, __: Wanted) -> Rows:
         yield {"word": name, "catcode": code, "barelabel": is_bare, "catdesc": category, "baredesc": label}
 
 
-def build_rows(shown: Shown, _: Wanted) -> Rows:
+def build_rows(shown: Shown) -> Rows:
     """Yield pg_config.  Its other rows name the folders and compilers of PostgreSQL's build."""
     yield {"name": "VERSION", "setting": f"PostgreSQL {shown.execution.session.setting('server_version')}"}
 
 
-def zone_abbreviation_rows(shown: Shown, _: Wanted) -> Rows:
+def zone_abbreviation_rows(shown: Shown) -> Rows:
     """Yield pg_timezone_abbrevs, with the offsets of this moment."""
     now = shown.execution.services.now()
     moment = datetime.datetime.fromtimestamp(now / SECOND_MICROSECONDS, datetime.UTC)

@@ -7,9 +7,9 @@ from dsdb.sql.catalog.code.extensions import EXTENSIONS
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import object_oid, role_oid, row_constraint_oids, schema_oid
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
-from dsdb.sql.execute.catalog_views.pg_catalog.composite_rows import composites
+from dsdb.sql.execute.catalog_views.pg_catalog.composite_rows import composites, find_composite
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import PG_CLASS, PG_CONSTRAINT, Rows
-from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, Wanted, relation_oid
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, relation_oid
 
 _Comments: TypeAlias = Mapping[str, Callable[[Shown], Iterable[tuple[int, str | None]]]]
 """Oids and comments of objects, by the table that lists them."""
@@ -29,7 +29,7 @@ def _built_in(shown: Shown) -> dict[str, dict[int, str]]:
     return {"pg_extension": extensions, "pg_namespace": public}
 
 
-def description_rows(shown: Shown, wanted: Wanted) -> Rows:
+def description_rows(shown: Shown) -> Rows:
     """Yield pg_description: the comments."""
 
     def row(oid: int, catalog_id: int, part: int, text: str | None) -> Rows:
@@ -39,29 +39,25 @@ def description_rows(shown: Shown, wanted: Wanted) -> Rows:
     for catalog, comments in (*(_built_in(shown).items() if shown.has_others else ()), *shown.comments.items()):
         for oid, text in comments.items():
             yield from row(oid, CATALOG_TABLES[catalog].table_id, 0, text)
-    for table in shown.relations(wanted, "objoid", ""):
+    for table in shown.relations():
         oid = relation_oid(table)
         yield from row(oid, PG_CLASS, 0, table.comment)
         if not isinstance(table, TableDescriptor):
             continue
         for number, column in enumerate((column for column in table.columns if not column.hidden), start=1):
             yield from row(oid, PG_CLASS, number, column.comment)
-        if "objoid" not in wanted:
-            for part, each in row_constraint_oids(table):
-                yield from row(part, PG_CONSTRAINT, 0, each.comment)
-    for composite in composites(shown, wanted, "objoid"):
+        for part, each in row_constraint_oids(table):
+            yield from row(part, PG_CONSTRAINT, 0, each.comment)
+    for composite in composites(shown):
         for name, text in composite.comments:
             yield from row(object_oid(composite.type_id), PG_CLASS, composite.names.index(name) + 1, text)
-    for found in shown.indexes(wanted, "objoid", ""):
+    for found in shown.indexes():
         yield from row(found.oid, PG_CLASS, 0, found.comment)
         if found.is_constraint:
             yield from row(found.oid, PG_CONSTRAINT, 0, found.index.comment)
-    for wish in wanted.get("objoid", ()):
-        if isinstance(wish, int) and (constraint := shown.row_constraint(wish)) is not None:
-            yield from row(wish, PG_CONSTRAINT, 0, constraint[1].comment)
 
 
-def shared_description_rows(shown: Shown, _: Wanted) -> Rows:
+def shared_description_rows(shown: Shown) -> Rows:
     """Yield pg_shdescription: the comments on databases and roles."""
     for catalog, comments in _OF_SHARED_OBJECTS.items():
         for oid, text in comments(shown):
@@ -92,7 +88,7 @@ def column_comment(shown: Shown, oid: int, number: int) -> str | None:
     """Return col_description().  Number 0 stands for the relation."""
     if number == 0:
         return object_comment(shown, oid, "pg_class")
-    for composite in composites(shown, {"oid": (oid,)}, "oid"):
+    if (composite := find_composite(shown, oid)) is not None:
         return dict(composite.comments).get(composite.names[number - 1]) if 0 < number <= len(composite.names) else None
     found = shown.relation(oid)
     columns = [column for column in found.columns if not column.hidden] if isinstance(found, TableDescriptor) else []

@@ -1,23 +1,20 @@
 """Describes composite types as relations, which they are in PostgreSQL."""
 
-from collections.abc import Iterator
-
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.object_ids import descriptor_id, object_oid, role_oid, schema_oid, type_oid
-from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, Wanted
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
 from dsdb.storage.datum import Datum
 
 
-def composites(shown: Shown, wanted: Wanted, ids: str) -> Iterator[CompositeDescriptor]:
-    """Yield composite types.  ids: the column of `wanted` that restricts their oids in pg_class."""
-    database_id = shown.database_id
-    if not shown.has_others:
-        return
-    if ids in wanted:
-        found = [shown.catalog.member(descriptor_id(oid)) for oid in wanted[ids] if isinstance(oid, int)]
-    else:
-        found = list(shown.catalog.members(database_id))
-    yield from (each for each in found if isinstance(each, CompositeDescriptor) and each.database_id == database_id)
+def composites(shown: Shown) -> list[CompositeDescriptor]:
+    """List the composite types."""
+    return [each for each in shown.catalog.members(shown.database_id) if isinstance(each, CompositeDescriptor)] if shown.has_others else []
+
+
+def find_composite(shown: Shown, oid: int) -> CompositeDescriptor | None:
+    """Find a composite type by its oid in pg_class."""
+    found = shown.catalog.member(descriptor_id(oid))
+    return found if isinstance(found, CompositeDescriptor) and found.database_id == shown.database_id else None
 
 
 def composite_class(composite: CompositeDescriptor) -> dict[str, Datum]:

@@ -84,7 +84,8 @@ async def _conflict_rows(shown: Shown, _: Wanted) -> list[Fields]:
 
 
 def _tables(shown: Shown, wanted: Wanted) -> Iterator[TableDescriptor]:
-    return (table for table in shown.tables(wanted, "relid", "relname") if not is_virtual(table) and not table.is_view)
+    found = shown.wanted_relations(wanted, "relid", "relname")
+    return (table for table in found if isinstance(table, TableDescriptor) and not is_virtual(table) and not table.is_view)
 
 
 def _names(shown: Shown, relation: TableDescriptor | SequenceDescriptor) -> Fields:
@@ -171,7 +172,7 @@ async def _index_page_rows(shown: Shown, wanted: Wanted) -> list[Fields]:
 
 
 async def _sequence_page_rows(shown: Shown, wanted: Wanted) -> list[Fields]:
-    return [_names(shown, found) for found in shown.relations(wanted, "relid", "relname") if isinstance(found, SequenceDescriptor)]
+    return [_names(shown, found) for found in shown.wanted_relations(wanted, "relid", "relname") if isinstance(found, SequenceDescriptor)]
 
 
 # ---- Progress ----

@@ -20,7 +20,7 @@ from dsdb.sql.catalog.roles import ROOT_ID
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.execute.catalog_views.pg_catalog.extension_rows import members_of
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows, parent_index
-from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, Wanted, relation_oid
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, relation_oid
 from dsdb.sql.execute.objects.catalog_object import AUTOMATIC, INTERNAL, NORMAL, Address, CatalogObject
 from dsdb.sql.execute.objects.containers import Database, PublicSchema
 from dsdb.sql.execute.objects.members import Routine
@@ -44,7 +44,7 @@ def _shown_objects(shown: Shown) -> Iterator[tuple[CatalogObject, Address]]:
             yield each, address
 
 
-def dependency_rows(shown: Shown, _: Wanted) -> Rows:
+def dependency_rows(shown: Shown) -> Rows:
     """Yield pg_depend."""
     extensions = shown.extensions if shown.has_others else []
     found = [(Address(*member), each.address, "e") for each in extensions for member in members_of(each.extension)]
@@ -99,15 +99,15 @@ def _of_postgres(shown: Shown, each: CatalogObject, own: Address) -> Iterator[De
                 yield own, Address("pg_constraint", index_oid(keyed, keyed.primary)), NORMAL
 
 
-def rule_rows(shown: Shown, wanted: Wanted) -> Rows:
+def rule_rows(shown: Shown) -> Rows:
     """Yield pg_rewrite: each view has the one rule that PostgreSQL would run for it."""
-    for view in shown.tables(wanted, "ev_class", ""):
+    for view in shown.tables():
         if view.query is not None:
             names: Fields = {"oid": rule_oid(view), "rulename": "_RETURN", "ev_class": relation_oid(view)}
             yield {**names, "ev_type": "1", "ev_enabled": "O", "is_instead": True}
 
 
-def role_dependency_rows(shown: Shown, _: Wanted) -> Rows:
+def role_dependency_rows(shown: Shown) -> Rows:
     """Yield pg_shdepend for this database: the objects that a role owns (o), has rights on (a), or has policies for (r)."""
     databases = [(each, each.address) for each in Database.every(shown.place)] if shown.has_others else []
     for each, own in (*databases, *_shown_objects(shown)):

@@ -8,7 +8,7 @@ from dsdb.sql.catalog.object_ids import role_oid
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
-from dsdb.sql.execute.catalog_views.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import SCHEMA_OIDS, Shown
 from dsdb.sql.types.sql_type import DEFINITIONS
 
 
@@ -24,7 +24,7 @@ def members_of(extension: Extension) -> Iterator[tuple[str, int]]:
             yield from (("pg_type", type_.entry.oid), ("pg_type", type_.entry.array))
 
 
-def extension_rows(shown: Shown, _: Wanted) -> Rows:
+def extension_rows(shown: Shown) -> Rows:
     """Yield pg_extension."""
     for each in shown.extensions:
         names: Fields = {"oid": each.extension.oid, "extname": each.name, "extversion": each.extension.version}
@@ -32,7 +32,7 @@ def extension_rows(shown: Shown, _: Wanted) -> Rows:
         yield names | place | {"extrelocatable": each.extension.is_relocatable}
 
 
-def available_extension_rows(shown: Shown, _: Wanted) -> Rows:
+def available_extension_rows(shown: Shown) -> Rows:
     """Yield pg_available_extensions, and pg_available_extension_versions."""
     installed = {each.name for each in shown.extensions}
     for each in EXTENSIONS.values():

@@ -19,14 +19,14 @@ from dsdb.sql.types.text_format import format_text
 from dsdb.storage.datum import Datum
 
 
-def _own(shown: Shown, wanted: Wanted, names: str) -> Iterator[TableDescriptor]:
+def _own(shown: Shown) -> Iterator[TableDescriptor]:
     """Yield the tables and views that users have created."""
-    yield from (table for table in shown.tables(wanted, "relid", names) if not is_virtual(table))
+    yield from (table for table in shown.tables() if not is_virtual(table))
 
 
-def table_rows(shown: Shown, wanted: Wanted) -> Rows:
+def table_rows(shown: Shown) -> Rows:
     """Yield pg_tables."""
-    for table in _own(shown, wanted, "tablename"):
+    for table in _own(shown):
         if table.query is None:
             yield {
                 "schemaname": shown.schema_name(table),
@@ -39,16 +39,16 @@ def table_rows(shown: Shown, wanted: Wanted) -> Rows:
             }
 
 
-def view_rows(shown: Shown, wanted: Wanted) -> Rows:
+def view_rows(shown: Shown) -> Rows:
     """Yield pg_views."""
-    for view in _own(shown, wanted, "viewname"):
+    for view in _own(shown):
         if view.is_view:
             yield _view(shown, view) | {"viewname": view.name, "viewowner": shown.owner(view)}
 
 
-def materialized_view_rows(shown: Shown, wanted: Wanted) -> Rows:
+def materialized_view_rows(shown: Shown) -> Rows:
     """Yield pg_matviews."""
-    for view in _own(shown, wanted, "matviewname"):
+    for view in _own(shown):
         if view.is_materialized:
             own: Fields = {"matviewname": view.name, "matviewowner": shown.owner(view), "ispopulated": view.is_populated}
             yield _view(shown, view) | own | {"hasindexes": bool(shown.indexes_of(view))}
@@ -58,9 +58,9 @@ def _view(shown: Shown, view: TableDescriptor) -> Fields:
     return {"schemaname": shown.schema_name(view), "definition": f"{shown.display().query(view)};"}
 
 
-def index_rows(shown: Shown, wanted: Wanted) -> Rows:
+def index_rows(shown: Shown) -> Rows:
     """Yield pg_indexes."""
-    for table in _own(shown, wanted, "tablename"):
+    for table in _own(shown):
         for found in shown.indexes_of(table):
             yield {
                 "schemaname": shown.schema_name(table),
@@ -73,7 +73,7 @@ def index_rows(shown: Shown, wanted: Wanted) -> Rows:
 async def sequence_rows(shown: Shown, wanted: Wanted) -> list[Fields]:
     """Return pg_sequences.  last_value is NULL before the first value, and for users without a right to read it.  Raises PortError."""
     rows: list[Fields] = []
-    for found in shown.relations(wanted, "", "sequencename"):
+    for found in shown.wanted_relations(wanted, "sequencename"):
         if isinstance(found, SequenceDescriptor):
             may_read = bool(shown.access.rights(found) & (Right.SELECT | Right.USAGE))
             last_value, is_called = await shown.execution.sequence_position(found) if may_read else (None, False)
@@ -95,9 +95,9 @@ async def sequence_rows(shown: Shown, wanted: Wanted) -> list[Fields]:
     return rows
 
 
-def column_statistics_rows(shown: Shown, wanted: Wanted) -> Rows:
+def column_statistics_rows(shown: Shown) -> Rows:
     """Yield pg_stats: what this node's planner knows of the columns that the user may read, unless their reads are audited."""
-    for table in _own(shown, wanted, "tablename"):
+    for table in _own(shown):
         statistics = None if table.is_view or "read" in table.audited else shown.execution.services.statistics.of(table)
         for column in () if statistics is None else table.columns:
             known = statistics and statistics.column(column.column_id)

@@ -13,7 +13,7 @@ from dsdb.sql.catalog.code.collations import CollationDescriptor
 from dsdb.sql.catalog.object_ids import collation_oid, descriptor_id, object_oid, role_oid, type_oid
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS, virtual_table
 from dsdb.sql.errors import InvalidSchemaNameError, UndefinedObjectError
-from dsdb.sql.execute.catalog_views.pg_catalog.composite_rows import composites
+from dsdb.sql.execute.catalog_views.pg_catalog.composite_rows import find_composite
 from dsdb.sql.execute.catalog_views.pg_catalog.definitions import short_name
 from dsdb.sql.execute.catalog_views.pg_catalog.operator_names import read_operands, read_operator, write_operands, write_operator
 from dsdb.sql.execute.catalog_views.pg_catalog.routine_names import read_function, read_signature, write_function, write_signature
@@ -47,7 +47,7 @@ def _relation_name(shown: Shown, oid: int) -> str | None:
     found = shown.relation(oid)
     if found is not None:
         return short_name(shown, found)
-    for composite in composites(shown, {"oid": (oid,)}, "oid"):
+    if (composite := find_composite(shown, oid)) is not None:
         return shown.type_text(type_oid(composite.defined_type))
     index = shown.index(oid)
     if index is None:

@@ -10,7 +10,7 @@ from dsdb.sql.catalog.options.operator_classes import OPERATOR_CLASSES, Operator
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.execute.catalog_views.pg_catalog.operator_names import OPERATORS
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
-from dsdb.sql.execute.catalog_views.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import SCHEMA_OIDS, Shown
 
 _SHARED = {"float": "float4 float8", "integer": "int2 int4 int8", "network": "cidr inet", "text": "name varchar"}
 _FAMILIES = {name: family for family, names in _SHARED.items() for name in names.split()}
@@ -33,14 +33,14 @@ FAMILY_OIDS = {(each.method, family_name(each)): each.oid for each in sorted(OPE
 """By access method and name."""
 
 
-def family_rows(_: Shown, __: Wanted) -> Rows:
+def family_rows(_: Shown) -> Rows:
     """Yield pg_opfamily."""
     place: Fields = {"opfnamespace": SCHEMA_OIDS[PG_CATALOG], "opfowner": ROOT_OID}
     for (method, name), oid in FAMILY_OIDS.items():
         yield place | {"oid": oid, "opfmethod": ACCESS_METHODS[method].oid, "opfname": name}
 
 
-def member_rows(_: Shown, __: Wanted) -> Rows:
+def member_rows(_: Shown) -> Rows:
     """Yield pg_amop, for the default classes of B-trees and hashes."""
     operators = {(each.symbol, each.left): oid for oid, each in OPERATORS.items() if each.left == each.right}
     classes = [each for each in OPERATOR_CLASSES.values() if each.is_default]

@@ -6,19 +6,19 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import object_oid, policy_oid, role_oid
 from dsdb.sql.catalog.policies import ALL, DELETE, INSERT, SELECT, UPDATE, PolicyDescriptor
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Rows
-from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, Wanted
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
 
 _COMMANDS = {ALL: "*", SELECT: "r", INSERT: "a", UPDATE: "w", DELETE: "d"}
 
 
-def _policies(shown: Shown, wanted: Wanted, ids: str, names: str) -> Iterator[tuple[TableDescriptor, PolicyDescriptor]]:
-    for table in shown.tables(wanted, ids, names):
+def _policies(shown: Shown) -> Iterator[tuple[TableDescriptor, PolicyDescriptor]]:
+    for table in shown.tables():
         yield from ((table, policy) for policy in table.policies)
 
 
-def policy_rows(shown: Shown, wanted: Wanted) -> Rows:
+def policy_rows(shown: Shown) -> Rows:
     """Yield pg_policy."""
-    for table, policy in _policies(shown, wanted, "polrelid", ""):
+    for table, policy in _policies(shown):
         yield {
             "oid": policy_oid(table, policy),
             "polname": policy.name,
@@ -31,9 +31,9 @@ def policy_rows(shown: Shown, wanted: Wanted) -> Rows:
         }
 
 
-def listed_policy_rows(shown: Shown, wanted: Wanted) -> Rows:
+def listed_policy_rows(shown: Shown) -> Rows:
     """Yield pg_policies."""
-    for table, policy in _policies(shown, wanted, "", "tablename"):
+    for table, policy in _policies(shown):
         yield {
             "schemaname": shown.schema_name(table),
             "tablename": table.name,

@@ -17,7 +17,7 @@ from dsdb.sql.execute.catalog_views.pg_catalog import definitions
 from dsdb.sql.execute.catalog_views.pg_catalog.access_lists import default_list, listed_rights
 from dsdb.sql.execute.catalog_views.pg_catalog.activity_rows import open_transactions
 from dsdb.sql.execute.catalog_views.pg_catalog.comment_rows import column_comment, object_comment, shared_comment
-from dsdb.sql.execute.catalog_views.pg_catalog.composite_rows import composites
+from dsdb.sql.execute.catalog_views.pg_catalog.composite_rows import find_composite
 from dsdb.sql.execute.catalog_views.pg_catalog.domain_rows import domain_check_definition
 from dsdb.sql.execute.catalog_views.pg_catalog.has_privilege import has_privilege, has_role
 from dsdb.sql.execute.catalog_views.pg_catalog.names import OBJECT_KINDS, read_object, relation_id, write_object
@@ -119,7 +119,7 @@ def _view(shown: Shown, view: int | str, pretty: bool | int = False) -> str | No
 
 
 def _rule(shown: Shown, oid: int, is_pretty: bool = False) -> str | None:
-    view = next((table for table in shown.tables({}) if table.query is not None and rule_oid(table) == oid), None)
+    view = next((table for table in shown.tables() if table.query is not None and rule_oid(table) == oid), None)
     if view is None:
         return None
     name = write_object(shown, "regclass", relation_oid(view))
@@ -132,7 +132,7 @@ def _is_visible(shown: Shown, oid: int) -> bool | None:
     found = shown.relation(oid)
     if found is not None:
         return shown.is_visible(found)
-    for composite in composites(shown, {"oid": (oid,)}, "oid"):
+    if (composite := find_composite(shown, oid)) is not None:
         return len(shown.names.type_parts(composite.defined_type)) == 1
     index = shown.index(oid)
     if index is None:

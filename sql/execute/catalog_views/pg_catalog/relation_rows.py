@@ -23,8 +23,6 @@ from dsdb.sql.catalog.object_ids import (
     role_oid,
     row_constraint_oids,
     row_type_oid,
-    table_ids_of_trigger,
-    table_oid_of_toast,
     toast_oid,
     trigger_oid,
     type_oid,
@@ -38,7 +36,7 @@ from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.execute.catalog_views.pg_catalog.access_lists import shown_list
 from dsdb.sql.execute.catalog_views.pg_catalog.composite_rows import composite_class, composites
 from dsdb.sql.execute.catalog_views.pg_catalog.domain_rows import domain_constraint_rows
-from dsdb.sql.execute.catalog_views.pg_catalog.shown import Index, Shown, Wanted, attribute_numbers, relation_oid
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import Index, Shown, attribute_numbers, relation_oid
 from dsdb.sql.execute.catalog_views.show_sequences import type_of_sequence
 from dsdb.sql.types.collation import built_in_collation
 from dsdb.sql.types.sql_type import SqlType
@@ -59,13 +57,11 @@ _ACTIONS = {
     ForeignKeyAction.SET_NULL: "n",
     ForeignKeyAction.SET_DEFAULT: "d",
 }
-_CONSTRAINT_KINDS = "cfptu"
-"""Values of pg_constraint.contype."""
 
 
-def class_rows(shown: Shown, wanted: Wanted) -> Rows:
+def class_rows(shown: Shown) -> Rows:
     """Yield pg_class: tables, views, sequences and indexes."""
-    for relation in shown.relations(wanted):
+    for relation in shown.relations():
         common: Fields = {
             "oid": relation_oid(relation),
             "relname": relation.name,
@@ -81,10 +77,9 @@ def class_rows(shown: Shown, wanted: Wanted) -> Rows:
             yield common | _table_class(shown, relation)
         else:
             yield common | {"relkind": "S", "relnatts": len(sequence_table(relation).columns), "reltuples": 1.0}
-    yield from map(composite_class, composites(shown, wanted, "oid") if "c" in wanted.get("relkind", "c") else ())
-    if "t" in wanted.get("relkind", "t") and "relname" not in wanted:
-        yield from _toast_rows(shown, wanted)
-    for found in shown.indexes(wanted) if "i" in wanted.get("relkind", "i") else ():
+    yield from map(composite_class, composites(shown))
+    yield from _toast_rows(shown)
+    for found in shown.indexes():
         yield {
             "oid": found.oid,
             "relname": found.index.name,
@@ -102,10 +97,9 @@ def class_rows(shown: Shown, wanted: Wanted) -> Rows:
         }
 
 
-def _toast_rows(shown: Shown, wanted: Wanted) -> Rows:
+def _toast_rows(shown: Shown) -> Rows:
     """Yield a TOAST table for each table with `toast.` parameters, because clients look for these there."""
-    ids: Wanted = {"oid": [table_oid_of_toast(oid) for oid in wanted["oid"] if isinstance(oid, int)]} if "oid" in wanted else {}
-    for table in shown.tables(ids):
+    for table in shown.tables():
         if options := tuple([each.removeprefix(TOAST_PREFIX) for each in table.parameters if each.startswith(TOAST_PREFIX)]):
             names: Fields = {"oid": toast_oid(table), "relname": f"pg_toast_{relation_oid(table)}", "relnamespace": _TOAST_SCHEMA}
             yield names | {"relkind": "t", "relowner": role_oid(table.owner_id), "relpersistence": "p", "reloptions": options}
@@ -145,24 +139,25 @@ def persistence(shown: Shown, relation: TableDescriptor | SequenceDescriptor) ->
 def estimated_rows(shown: Shown, oid: int) -> float | None:
     """Return pg_class.reltuples of a table or an index; None if there are no statistics."""
     table = shown.relation(oid) if (index := shown.index(oid)) is None else index.table
-    is_stored = isinstance(table, TableDescriptor) and not table.is_view and not is_virtual(table)
-    statistics = shown.execution.services.statistics.of(table) if is_stored and isinstance(table, TableDescriptor) else None
+    if not isinstance(table, TableDescriptor) or table.is_view or is_virtual(table):
+        return None
+    statistics = shown.execution.services.statistics.of(table)
     return None if statistics is None else float(statistics.rows)
 
 
-def attribute_rows(shown: Shown, wanted: Wanted) -> Rows:
+def attribute_rows(shown: Shown) -> Rows:
     """Yield pg_attribute: the columns of tables, views and sequences, and the keys of indexes."""
-    for relation in shown.relations(wanted, "attrelid", ""):
+    for relation in shown.relations():
         table = relation if isinstance(relation, TableDescriptor) else sequence_table(relation)
         for number, column in enumerate((column for column in table.columns if not column.hidden), start=1):
             own: Fields = {"attrelid": relation_oid(relation), "attnum": number}
             own["attacl"] = shown_list(shown, "r", table.owner_id, table.grants, column.column_id)
             own["attnotnull"] = not column.nullable or table is not relation
             yield _type_columns(column.type) | _attribute(column) | own
-    for composite in composites(shown, wanted, "attrelid"):
+    for composite in composites(shown):
         for number, (name, type_) in enumerate(zip(composite.names, composite.types), start=1):
             yield _type_columns(type_) | {"attrelid": object_oid(composite.type_id), "attname": name, "attnum": number}
-    for found in shown.indexes(wanted, "attrelid", ""):
+    for found in shown.indexes():
         types = {column.column_id: (column.name, column.type) for column in found.table.columns}
         types |= {part.column_id: (part.word, part.type) for part in found.index.expressions}
         for number, column_id in enumerate([*(part.column_id for part in found.index.columns), *found.index.stored], start=1):
@@ -204,10 +199,10 @@ def _type_columns(type_: SqlType) -> Fields:
     }
 
 
-def default_rows(shown: Shown, wanted: Wanted) -> Rows:
+def default_rows(shown: Shown) -> Rows:
     """Yield pg_attrdef: the expressions of DEFAULT and GENERATED."""
     display = shown.display()
-    for table in shown.tables(wanted, "adrelid", ""):
+    for table in shown.tables():
         for number, column in enumerate((column for column in table.columns if not column.hidden), start=1):
             text = display.default(column, table) if column.identity is None or column.identity.is_default else None
             if column.generated is not None:
@@ -216,13 +211,9 @@ def default_rows(shown: Shown, wanted: Wanted) -> Rows:
                 yield {"oid": default_oid(table, number), "adrelid": relation_oid(table), "adnum": number, "adbin": text}
 
 
-def index_rows(shown: Shown, wanted: Wanted) -> Rows:
+def index_rows(shown: Shown) -> Rows:
     """Yield pg_index."""
-    if "indrelid" in wanted and "indexrelid" not in wanted:
-        found: Iterator[Index] = (index for table in shown.tables(wanted, "indrelid", "") for index in shown.indexes_of(table))
-    else:
-        found = shown.indexes(wanted, "indexrelid", "")
-    for each in found:
+    for each in shown.indexes():
         yield _index(each, shown.display())
 
 
@@ -257,12 +248,11 @@ def _key_collation(type_: SqlType, name: str) -> int:
     return collation_oid(type_.with_collation(built_in_collation(name)) if name else type_)
 
 
-def constraint_rows(shown: Shown, wanted: Wanted) -> Rows:
+def constraint_rows(shown: Shown) -> Rows:
     """Yield pg_constraint."""
-    kinds = wanted.get("contype", _CONSTRAINT_KINDS)
     if shown.has_others:
         yield from domain_constraint_rows(shown)
-    for table in _constrained(shown, wanted):
+    for table in (table for table in shown.tables() if not is_virtual(table)):
         common: Fields = {
             "connamespace": shown.schema_oid(table),
             "conrelid": relation_oid(table),
@@ -274,7 +264,7 @@ def constraint_rows(shown: Shown, wanted: Wanted) -> Rows:
             "confmatchtype": " ",
         }
         numbers = attribute_numbers(table)
-        for found in shown.indexes_of(table) if "p" in kinds or "u" in kinds else ():
+        for found in shown.indexes_of(table):
             if found.is_constraint:
                 key = [numbers[part.column_id] for part in found.index.columns]
                 kind = "p" if found.is_primary or found.index.is_key else "u"
@@ -286,11 +276,11 @@ def constraint_rows(shown: Shown, wanted: Wanted) -> Rows:
                     "conkey": tuple(key),
                 }
                 yield common | own | _timing(found.index)
-        for trigger in table.triggers if "t" in kinds else ():
+        for trigger in table.triggers:
             if trigger.is_constraint:
                 own = {"oid": trigger_oid(table, trigger), "conname": trigger.name, "contype": "t"}
                 yield common | own | _timing(trigger)
-        for oid, constraint in row_constraint_oids(table) if "c" in kinds or "f" in kinds else ():
+        for oid, constraint in row_constraint_oids(table):
             if isinstance(constraint, ForeignKeyDescriptor):
                 yield common | {"oid": oid} | _foreign_key(shown, table, constraint)
             elif constraint.not_null is None:
@@ -299,22 +289,6 @@ def constraint_rows(shown: Shown, wanted: Wanted) -> Rows:
 
 def _timing(found: IndexDescriptor | TriggerDescriptor) -> Fields:
     return {"condeferrable": found.is_deferrable, "condeferred": found.is_deferred}
-
-
-def _constrained(shown: Shown, wanted: Wanted) -> Iterator[TableDescriptor]:
-    """Yield the tables whose constraints a query may want."""
-    if "oid" in wanted and "conrelid" not in wanted:
-        parts = [shown.index(oid) or shown.row_constraint(oid) for oid in wanted["oid"] if isinstance(oid, int)]
-        tables = [part.table if isinstance(part, Index) else part[0] for part in parts if part is not None]
-        ids = [table_id for oid in wanted["oid"] if isinstance(oid, int) for table_id in table_ids_of_trigger(oid)]
-        tables += [table for table in filter(None, map(shown.catalog.table_by_id, ids)) if table.database_id == shown.database.database_id]
-        yield from {table.table_id: table for table in tables}.values()
-    elif "confrelid" in wanted and "conrelid" not in wanted:
-        parents = list(shown.tables(wanted, "confrelid", ""))
-        children = {child for parent in parents for child in (parent.table_id, *parent.referenced_by) if not is_virtual(parent)}
-        yield from (table for table_id in sorted(children) if (table := shown.catalog.table_by_id(table_id)) is not None)
-    else:
-        yield from (table for table in shown.tables(wanted, "conrelid", "") if not is_virtual(table))
 
 
 def _check(table: TableDescriptor, found: CheckDescriptor) -> Fields:
@@ -352,9 +326,9 @@ def _foreign_key(shown: Shown, table: TableDescriptor, found: ForeignKeyDescript
     }
 
 
-def sequence_rows(shown: Shown, wanted: Wanted) -> Rows:
+def sequence_rows(shown: Shown) -> Rows:
     """Yield pg_sequence."""
-    for found in shown.relations(wanted, "seqrelid", ""):
+    for found in shown.relations():
         if isinstance(found, SequenceDescriptor):
             yield {
                 "seqrelid": relation_oid(found),

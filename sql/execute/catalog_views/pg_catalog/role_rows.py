@@ -9,7 +9,7 @@ from dsdb.sql.catalog.rights import all_roles
 from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.setting_rows import setting_texts
-from dsdb.sql.execute.catalog_views.pg_catalog.shown import USER_OID, Shown, Wanted
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import USER_OID, Shown
 
 _HIDDEN_PASSWORD = "********"
 
@@ -22,7 +22,7 @@ def _roles(shown: Shown) -> Iterator[tuple[int, RoleDescriptor]]:
         yield USER_OID, msgspec.structs.replace(ROOT, name=shown.user)
 
 
-def identity_rows(shown: Shown, _: Wanted) -> Rows:
+def identity_rows(shown: Shown) -> Rows:
     """Yield pg_authid, with the verifiers of passwords.  The binder lets only superusers read it."""
     for oid, role in _roles(shown):
         yield {
@@ -42,13 +42,13 @@ def identity_rows(shown: Shown, _: Wanted) -> Rows:
         }
 
 
-def role_rows(shown: Shown, wanted: Wanted) -> Rows:
+def role_rows(shown: Shown) -> Rows:
     """Yield pg_roles, which everybody may read."""
-    for row in identity_rows(shown, wanted):
+    for row in identity_rows(shown):
         yield row | {"rolpassword": _HIDDEN_PASSWORD}
 
 
-def shadow_rows(shown: Shown, _: Wanted) -> Rows:
+def shadow_rows(shown: Shown) -> Rows:
     """Yield pg_shadow, with the verifiers of passwords.  The binder lets only superusers read it."""
     for oid, role in _roles(shown):
         if role.can_login:
@@ -65,13 +65,13 @@ def shadow_rows(shown: Shown, _: Wanted) -> Rows:
             }
 
 
-def user_rows(shown: Shown, wanted: Wanted) -> Rows:
+def user_rows(shown: Shown) -> Rows:
     """Yield pg_user, which everybody may read."""
-    for row in shadow_rows(shown, wanted):
+    for row in shadow_rows(shown):
         yield row | {"passwd": _HIDDEN_PASSWORD}
 
 
-def group_rows(shown: Shown, _: Wanted) -> Rows:
+def group_rows(shown: Shown) -> Rows:
     """Yield pg_auth_members."""
     for role in all_roles(shown.catalog):
         for membership in role.member_of:
@@ -83,7 +83,7 @@ def group_rows(shown: Shown, _: Wanted) -> Rows:
             }
 
 
-def group_list_rows(shown: Shown, _: Wanted) -> Rows:
+def group_list_rows(shown: Shown) -> Rows:
     """Yield pg_group: the roles that cannot log in, with their members."""
     roles = all_roles(shown.catalog)
     for group in roles:

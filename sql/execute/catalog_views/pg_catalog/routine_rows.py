@@ -3,7 +3,7 @@
 Not here: the oids of built-in functions (`functions_table`), and the texts of definitions (`bind.definitions.showing.routine_text`).
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 
 from dsdb.sql.bind.definitions.showing import routine_text
@@ -17,7 +17,7 @@ from dsdb.sql.execute.catalog_views.pg_catalog.access_lists import object_list
 from dsdb.sql.execute.catalog_views.pg_catalog.functions_table import FUNCTION_ENTRIES, KINDS, FunctionEntry
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.routine_names import BUILT_IN, built_in_arguments, routine_of
-from dsdb.sql.execute.catalog_views.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import SCHEMA_OIDS, Shown
 from dsdb.sql.execute.objects.members import Routine
 from dsdb.sql.functions import FunctionKind, Volatility
 from dsdb.sql.types.sql_type import SqlType, TypeName
@@ -32,16 +32,11 @@ _VOLATILITIES = {Volatility.IMMUTABLE: "i", Volatility.STABLE: "s", Volatility.V
 _ITEM_TYPES = {TypeName.ANYARRAY: TypeName.ANYELEMENT, TypeName.ANYCOMPATIBLEARRAY: TypeName.ANYCOMPATIBLE}
 
 
-def function_rows(shown: Shown, wanted: Wanted) -> Rows:
+def function_rows(shown: Shown) -> Rows:
     """Yield pg_proc."""
-    entries: Iterable[FunctionEntry] = FUNCTION_ENTRIES
-    routines: Iterable[object] = shown.catalog.members(shown.database.database_id)
-    if "oid" in wanted:
-        oids = sorted({oid for oid in wanted["oid"] if isinstance(oid, int)})
-        entries, routines = [BUILT_IN[oid] for oid in oids if oid in BUILT_IN], [routine_of(shown, oid) for oid in oids]
-    yield from map(_built_in_row, entries)
-    for routine in routines:
-        if isinstance(routine, RoutineDescriptor) and routine.name in wanted.get("proname", (routine.name,)):
+    yield from map(_built_in_row, FUNCTION_ENTRIES)
+    for routine in shown.catalog.members(shown.database_id):
+        if isinstance(routine, RoutineDescriptor):
             yield _routine_row(shown, routine) | _argument_fields(shown, routine)
 
 
@@ -114,7 +109,7 @@ def _item_type(array: SqlType) -> SqlType:
     return array.element or SqlType(_ITEM_TYPES[array.name])
 
 
-def language_rows(shown: Shown, _: Wanted) -> Rows:
+def language_rows(shown: Shown) -> Rows:
     """Yield pg_language.  Other languages than SQL are there with their extensions."""
     yield {"oid": _INTERNAL, "lanname": "internal", "lanowner": ROOT_OID}
     for name in ("sql", *[each.name for each in shown.extensions if each.name in LANGUAGE_OIDS]):

@@ -18,6 +18,7 @@ from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
 from dsdb.sql.functions import FunctionKind
 from dsdb.sql.functions.aggregates.general import ORDERED_SETS
+from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.types.collation import (
     DEFAULT_NAME,
     DEFAULT_OID,
@@ -35,12 +36,14 @@ _USAGE = (Grant(PUBLIC_ID, Right.USAGE),)
 _DEFAULT_COLLATION: Fields = {"collprovider": "d", "collisdeterministic": True, "collencoding": -1}
 _CATALOG_ID = SCHEMA_OIDS["pg_catalog"]
 _UTF8 = 6
+_ZONE_VALUES = 20
+"""Reading a time zone takes as long as so many values."""
 TABLESPACE = "pg_default"
 _TABLESPACE_ID = 1_663
 _ACCESS_METHODS = (("heap", 2, "t"), *[(name, method.oid, "i") for name, method in ACCESS_METHODS.items()])
 
 
-def namespace_rows(shown: Shown, _: Wanted) -> Rows:
+def namespace_rows(shown: Shown) -> Rows:
     """Yield pg_namespace."""
     owned = {object_oid(schema.schema_id): (schema.owner_id, schema.grants) for schema in shown.catalog.schemas(shown.database.database_id)}
     owned[PUBLIC_OID] = (DATABASE_OWNER.role_id, shown.database.public_grants)
@@ -49,14 +52,14 @@ def namespace_rows(shown: Shown, _: Wanted) -> Rows:
         yield {"oid": oid, "nspname": name, "nspowner": role_oid(owner_id), "nspacl": shown_list(shown, "n", owner_id, grants)}
 
 
-def initial_privilege_rows(shown: Shown, _: Wanted) -> Rows:
+def initial_privilege_rows(shown: Shown) -> Rows:
     """Yield pg_init_privs: the rights on the schemas of a new database.  pg_dump writes only those that differ."""
     for oid, owner_id in (dict.fromkeys(SCHEMA_OIDS.values(), ROOT_ID) | {PUBLIC_OID: DATABASE_OWNER.role_id}).items():
         place: Fields = {"objoid": oid, "classoid": CATALOG_TABLES["pg_namespace"].table_id}
         yield place | {"privtype": "e" if oid == SCHEMA_OIDS[SYSTEM_SCHEMA] else "i", "initprivs": shown_list(shown, "n", owner_id, _USAGE)}
 
 
-def database_rows(shown: Shown, _: Wanted) -> Rows:
+def database_rows(shown: Shown) -> Rows:
     """Yield pg_database.  Only its own sessions see the implicit database."""
     stored = shown.catalog.databases()
     for database in stored if shown.database in stored else (*stored, shown.database):
@@ -82,7 +85,7 @@ _KINDS = {"table": "r", "sequence": "S", "schema": "n", "routine": "f", "type": 
 _OF_EVERYONE = {"routine": Right.EXECUTE, "type": Right.USAGE}
 
 
-def default_acl_rows(shown: Shown, _: Wanted) -> Rows:
+def default_acl_rows(shown: Shown) -> Rows:
     """Yield pg_default_acl: rights on objects that will be created."""
     places: dict[tuple[int, str, int | None], list[Grant]] = {}
     for found in shown.database.default_grants:
@@ -104,23 +107,20 @@ def default_acl_rows(shown: Shown, _: Wanted) -> Rows:
         }
 
 
-def tablespace_rows(_: Shown, __: Wanted) -> Rows:
+def tablespace_rows(_: Shown) -> Rows:
     """Yield pg_tablespace."""
     yield {"oid": _TABLESPACE_ID, "spcname": TABLESPACE, "spcowner": ROOT_OID}
 
 
-def access_method_rows(_: Shown, __: Wanted) -> Rows:
+def access_method_rows(_: Shown) -> Rows:
     """Yield pg_am."""
     for name, oid, kind in _ACCESS_METHODS:
         yield {"oid": oid, "amname": name, "amtype": kind}
 
 
-def collation_rows(shown: Shown, wanted: Wanted) -> Rows:
+def collation_rows(shown: Shown) -> Rows:
     """Yield pg_collation."""
-    names, oids = wanted.get("collname"), wanted.get("oid")
-    yield from (
-        row for row in _built_in_collations() if (names is None or row["collname"] in names) and (oids is None or row["oid"] in oids)
-    )
+    yield from _built_in_collations()
     for each in shown.catalog.members(shown.database.database_id):
         if isinstance(each, CollationDescriptor):
             place: Fields = {"collnamespace": schema_oid(each.schema_id), "collowner": role_oid(each.owner_id)}
@@ -150,7 +150,7 @@ def _collation(collation: Collation, libc_locale: str | None) -> Fields:
     }
 
 
-def aggregate_rows(_: Shown, __: Wanted) -> Rows:
+def aggregate_rows(_: Shown) -> Rows:
     """Yield pg_aggregate."""
     for entry in FUNCTION_ENTRIES:
         if entry.overload.kind is FunctionKind.AGGREGATE:
@@ -158,7 +158,7 @@ def aggregate_rows(_: Shown, __: Wanted) -> Rows:
             yield own | {"aggfnoid": entry.oid, "aggfinalmodify": "r", "aggmfinalmodify": "r"}
 
 
-def operator_rows(_: Shown, __: Wanted) -> Rows:
+def operator_rows(_: Shown) -> Rows:
     """Yield pg_operator."""
     oids = {each[:3]: oid for oid, each in OPERATORS.items()}
     for oid, each in OPERATORS.items():
@@ -168,14 +168,17 @@ def operator_rows(_: Shown, __: Wanted) -> Rows:
         yield place | {"oprkind": "b" if each.left else "l", "oprleft": each.left, "oprright": each.right, "oprresult": each.result}
 
 
-def time_zone_rows(shown: Shown, wanted: Wanted) -> Rows:
-    """Yield pg_timezone_names, with the offsets of this moment."""
+async def time_zone_rows(shown: Shown, wanted: Wanted) -> list[Fields]:
+    """Return pg_timezone_names, with the offsets of this moment.  Each zone is read from its file."""
     now = datetime.datetime.fromtimestamp(shown.execution.services.now() / SECOND_MICROSECONDS, datetime.UTC)
-    for name in _zone_names():
-        if name in wanted.get("name", (name,)):
+    rows: list[Fields] = []
+    for part in slices([name for name in _zone_names() if name in wanted.get("name", (name,))], _ZONE_VALUES):
+        for name in part:
             local = now.astimezone(zoneinfo.ZoneInfo(name))
             offset = (local.utcoffset() or datetime.timedelta()) // datetime.timedelta(microseconds=1)
-            yield {"name": name, "abbrev": local.tzname(), "utc_offset": (0, 0, offset), "is_dst": bool(local.dst())}
+            rows.append({"name": name, "abbrev": local.tzname(), "utc_offset": (0, 0, offset), "is_dst": bool(local.dst())})
+        await pause(part)
+    return rows
 
 
 @functools.cache
@@ -183,6 +186,6 @@ def _zone_names() -> list[str]:
     return sorted(zoneinfo.available_timezones())
 
 
-def no_rows(_: Shown, __: Wanted) -> Rows:
+def no_rows(_: Shown) -> Rows:
     """Yield nothing: dsdb has no objects of this kind."""
     return iter(())

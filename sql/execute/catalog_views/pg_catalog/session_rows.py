@@ -2,17 +2,17 @@
 
 from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Rows
-from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, Wanted
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
 
 
-def cursor_rows(shown: Shown, _: Wanted) -> Rows:
+def cursor_rows(shown: Shown) -> Rows:
     """Yield pg_cursors."""
     for name, cursor in shown.execution.session.cursors.named():
         kind = {"is_holdable": cursor.is_held, "is_binary": cursor.is_binary, "is_scrollable": cursor.is_scrollable is not False}
         yield {"name": name, "statement": cursor.statement, **kind}
 
 
-def prepared_statement_rows(shown: Shown, _: Wanted) -> Rows:
+def prepared_statement_rows(shown: Shown) -> Rows:
     """Yield pg_prepared_statements: those of PREPARE, and the named ones of the protocol."""
     for name, prepared in shown.execution.session.prepared.items():
         yield {"name": name, "statement": prepared.statement.text, "parameter_types": tuple(map(type_oid, prepared.types))}

@@ -4,13 +4,13 @@ from collections.abc import Iterable
 
 from dsdb.sql.catalog.object_ids import object_oid, role_oid
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
-from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, Wanted
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
 from dsdb.sql.execute.connection.session_state import IDENTITY_SETTINGS
 from dsdb.sql.execute.connection.setting_kinds import CONSTANTS, SETTINGS, SPELLINGS
 from dsdb.sql.execute.connection.setting_values import SUPERUSER_SETTINGS, Settings
 
 
-def setting_rows(shown: Shown, _: Wanted) -> Rows:
+def setting_rows(shown: Shown) -> Rows:
     """Yield pg_settings.  As in PostgreSQL, it lacks the session's role and the users' own settings."""
     session = shown.execution.session
     for name, kind in sorted(SETTINGS.items()):
@@ -40,7 +40,7 @@ def setting_rows(shown: Shown, _: Wanted) -> Rows:
         }
 
 
-def stored_setting_rows(shown: Shown, _: Wanted) -> Rows:
+def stored_setting_rows(shown: Shown) -> Rows:
     """Yield pg_db_role_setting.  The oid 0 stands for all databases, or all roles."""
     databases, roles = shown.catalog.databases(), shown.catalog.roles()
     found = [(object_oid(database.database_id), 0, database.settings) for database in databases]

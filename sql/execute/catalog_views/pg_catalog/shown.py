@@ -80,7 +80,7 @@ _extension_users = SizedCache[tuple[TableDescriptor, bool]](bytes_max=64 << 20, 
 
 Relation: TypeAlias = TableDescriptor | SequenceDescriptor
 Wanted: TypeAlias = Mapping[str, Collection[Datum]]
-"""The only values of some columns, by column name, that a query asks a table for."""
+"""The only values of some columns, by column name, that a query asks a fetched table for."""
 
 
 class Index:
@@ -164,7 +164,7 @@ class Shown:
         """Yield the listed objects of some kinds."""
         for kind in _OTHER_KINDS if self.has_others else ():
             yield from kind.every(self.place) if kind in kinds else ()
-        for relation in self.relations({}):
+        for relation in self.relations():
             if isinstance(relation, SequenceDescriptor) or not is_virtual(relation):
                 yield from [each for each in (relation_object(self.place, relation), *self._parts(relation, kinds)) if type(each) in kinds]
 
@@ -287,19 +287,21 @@ class Shown:
 
     # Relations.
 
-    def relations(self, wanted: Wanted, ids: str = "oid", names: str = "relname") -> Iterator[Relation]:
-        """Yield tables, views and sequences.  ids, names: the columns of `wanted` that restrict them."""
-        if self._only is not None:
-            yield from (each for each in self._only if not isinstance(each, SequenceDescriptor) or not self.is_hidden(each))
-        elif ids in wanted:
-            found = (self.relation(oid) for oid in wanted[ids] if isinstance(oid, int))
-            yield from (relation for relation in found if relation is not None)
-        elif names in wanted:
-            yield from self._named(sorted({str(name) for name in wanted[names]}))
-        else:
-            every = self.catalog.relations(self.database_id)
-            yield from (each for each in every if not isinstance(each, SequenceDescriptor) or not self.is_hidden(each))
-            yield from _VIRTUAL.values()
+    def relations(self) -> Iterator[Relation]:
+        """Yield the listed tables, views and sequences."""
+        listed = (*self.catalog.relations(self.database_id), *_VIRTUAL.values()) if self._only is None else self._only
+        return (each for each in listed if not isinstance(each, SequenceDescriptor) or not self.is_hidden(each))
+
+    def tables(self) -> Iterator[TableDescriptor]:
+        """Do the same, without sequences."""
+        return (found for found in self.relations() if isinstance(found, TableDescriptor))
+
+    def wanted_relations(self, wanted: Wanted, *columns: str) -> Iterator[Relation]:
+        """Yield at least the relations that a query asks for.  columns: those that have a relation's oid or name."""
+        values = next((wanted[name] for name in columns if name in wanted), None)
+        found = [None] if values is None else list(map(self.holders, values))
+        only = None if None in found else {relation_oid(each): each for some in found for each in some or ()}
+        return Shown(self._execution, self.catalog, None if only is None else [only[oid] for oid in sorted(only)]).relations()
 
     def holders(self, value: Datum) -> list[Relation] | None:
         """Return the relations that an object with an oid or a name may be or belong to; None if it may be any."""
@@ -333,10 +335,6 @@ class Shown:
         table = self.catalog.table_by_id(sequence.owner_table_id) if sequence.owner_table_id is not None else None
         columns = () if table is None else table.columns
         return any(found.hidden and found.identity is not None and found.identity.sequence_id == sequence.sequence_id for found in columns)
-
-    def tables(self, wanted: Wanted, ids: str = "oid", names: str = "relname") -> Iterator[TableDescriptor]:
-        """Do the same, without sequences."""
-        yield from (found for found in self.relations(wanted, ids, names) if isinstance(found, TableDescriptor))
 
     def _named(self, names: Collection[str]) -> Iterator[Relation]:
         for name in names:
@@ -375,9 +373,9 @@ class Shown:
         found += [index for index in table.indexes if index.state is IndexState.PUBLIC]
         return [Index(oids[index.index_id], table, index) for index in found]
 
-    def indexes(self, wanted: Wanted, ids: str = "oid", names: str = "relname") -> Iterator[Index]:
+    def indexes(self) -> Iterator[Index]:
         """Yield the indexes of the listed tables."""
-        yield from (found for table in self.tables({}) for found in self.indexes_of(table))
+        yield from (found for table in self.tables() for found in self.indexes_of(table))
 
     def index(self, oid: int) -> Index | None:
         """Find an index by oid."""

@@ -4,7 +4,7 @@ A producer of `_TABLES` yields the rows of the objects that a `Shown` lists, and
 relation (`dsdb.sql.catalog.virtual.indexes`), it yields rows that belong to no relation only if `Shown.has_others`.
 
 Invariants:
-- A producer may give more rows than are wanted, never fewer.
+- A producer of `_FETCHED_TABLES` may give more rows than are wanted, never fewer.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -39,7 +39,7 @@ from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BOOL, SqlType
 from dsdb.storage.datum import Datum
 
-_TABLES: Mapping[str, Callable[[Shown, Wanted], Rows]] = {
+_TABLES: Mapping[str, Callable[[Shown], Rows]] = {
     "pg_aggregate": server_rows.aggregate_rows,
     "pg_am": server_rows.access_method_rows,
     "pg_amop": operator_families.member_rows,
@@ -90,7 +90,6 @@ _TABLES: Mapping[str, Callable[[Shown, Wanted], Rows]] = {
     "pg_tables": listed_rows.table_rows,
     "pg_tablespace": server_rows.tablespace_rows,
     "pg_timezone_abbrevs": built_in_rows.zone_abbreviation_rows,
-    "pg_timezone_names": server_rows.time_zone_rows,
     "pg_trigger": trigger_rows.trigger_rows,
     "pg_ts_config": search_rows.configuration_rows,
     "pg_ts_config_map": search_rows.mapping_rows,
@@ -109,9 +108,10 @@ _FETCHED_TABLES: Mapping[str, Callable[[Shown, Wanted], Awaitable[list[Fields]]]
     "pg_stat_gssapi": activity_rows.kerberos_rows,
     "pg_stat_ssl": activity_rows.encryption_rows,
     "pg_stat_statements": activity_rows.statement_rows,
+    "pg_timezone_names": server_rows.time_zone_rows,
     **counter_rows.COUNTER_VIEWS,
 }
-"""The tables whose rows need other nodes.  Tables in neither list are empty."""
+"""The tables whose rows need other nodes or files.  Tables in neither list are empty."""
 _LIVE_COLUMNS: Mapping[str, Mapping[str, Callable[[Shown, int], Datum]]] = {"pg_class": {"reltuples": relation_rows.estimated_rows}}
 """The columns of kept rows that show the moment.  Each function gets the oid of a row, and returns None to leave the kept value."""
 _VIEWS_FROM = 12_000
@@ -119,7 +119,7 @@ _VIEWS_FROM = 12_000
 
 
 def is_fetched(table: TableDescriptor) -> bool:
-    """Tell whether the rows of a table need other nodes."""
+    """Tell whether the rows of a table need other nodes or files."""
     return table.name in _FETCHED_TABLES
 
 
@@ -144,7 +144,7 @@ def with_live_columns(shown: Shown, table: TableDescriptor, rows: Sequence[Row],
 
 
 def _produced(name: str, shown: Shown) -> Iterator[Row]:
-    return _as_rows(name, _TABLES.get(name, server_rows.no_rows)(shown, {}))
+    return _as_rows(name, _TABLES.get(name, server_rows.no_rows)(shown))
 
 
 def _as_rows(name: str, rows: Iterable[Fields]) -> Iterator[Row]:

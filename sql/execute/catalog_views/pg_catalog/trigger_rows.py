@@ -6,15 +6,15 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import object_oid, table_ids_of_trigger, trigger_oid
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Rows
-from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, Wanted, attribute_numbers
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, attribute_numbers
 
 _TYPE_BITS = {BEFORE: 2, INSERT: 4, DELETE: 8, UPDATE: 16, TRUNCATE: 32, INSTEAD_OF: 64}
 """As in pg_trigger.tgtype, where 1 means FOR EACH ROW."""
 
 
-def trigger_rows(shown: Shown, wanted: Wanted) -> Rows:
+def trigger_rows(shown: Shown) -> Rows:
     """Yield pg_trigger."""
-    for table in shown.tables(wanted, "tgrelid", ""):
+    for table in shown.tables():
         for trigger in table.triggers:
             oid, numbers = trigger_oid(table, trigger), attribute_numbers(table)
             yield {

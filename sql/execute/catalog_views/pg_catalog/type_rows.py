@@ -3,7 +3,7 @@
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.range_types import RangeTypeDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.object_ids import ROOT_OID, label_oid, object_oid, role_oid, schema_oid, type_id_of, type_oid
+from dsdb.sql.catalog.object_ids import ROOT_OID, label_oid, object_oid, role_oid, schema_oid, type_oid
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.catalog.options.operator_classes import OPERATOR_CLASSES, ordering_class
 from dsdb.sql.catalog.stored.row_types import row_type_of
@@ -15,7 +15,7 @@ from dsdb.sql.execute.catalog_views.pg_catalog.composite_rows import composites
 from dsdb.sql.execute.catalog_views.pg_catalog.domain_rows import base_fields, domain_fields, domains
 from dsdb.sql.execute.catalog_views.pg_catalog.operator_families import FAMILY_OIDS, family_name
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
-from dsdb.sql.execute.catalog_views.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
+from dsdb.sql.execute.catalog_views.pg_catalog.shown import SCHEMA_OIDS, Shown
 from dsdb.sql.execute.objects.composites import Composite
 from dsdb.sql.execute.objects.domains import Domain
 from dsdb.sql.execute.objects.range_types import RangeType
@@ -34,9 +34,9 @@ _ENUM: Fields = {"typtype": "e", "typcategory": "E", **dict(zip(("typinput", "ty
 _CONTEXTS = {CastContext.IMPLICIT: "i", CastContext.ASSIGNMENT: "a", CastContext.EXPLICIT: "e"}
 
 
-def type_rows(shown: Shown, wanted: Wanted) -> Rows:
+def type_rows(shown: Shown) -> Rows:
     """Yield pg_type."""
-    yield from _row_types(shown, wanted)
+    yield from _row_types(shown)
     if not shown.has_others:
         return
     for labels in shown.database.types:
@@ -59,17 +59,12 @@ def type_rows(shown: Shown, wanted: Wanted) -> Rows:
             yield _type(array_entry(entry)) | place | {"typelem": entry.oid}
 
 
-def _row_types(shown: Shown, wanted: Wanted) -> Rows:
+def _row_types(shown: Shown) -> Rows:
     """Yield the composite types and the row types of tables and views, with their arrays."""
-    relations: Wanted = {}
-    if "oid" in wanted:
-        relations = {"oid": sorted({object_oid(type_id_of(oid)) for oid in wanted["oid"] if isinstance(oid, int)})}
-    elif "typname" in wanted:
-        relations = {"relname": [each for name in map(str, wanted["typname"]) for each in (name, name.removeprefix("_"))]}
-    holders: list[TableDescriptor | CompositeDescriptor] = [table for table in shown.tables(relations) if not is_virtual(table)]
+    holders: list[TableDescriptor | CompositeDescriptor] = [table for table in shown.tables() if not is_virtual(table)]
     row: Fields = _type(entry_of(RECORD)) | {"typtype": "c", "typcategory": "C"}
     rows: Fields = _type(entry_of(array_of(RECORD))) | {"typtype": "b", "typcategory": "A"}
-    for held in (*holders, *composites(shown, relations, "oid")):
+    for held in (*holders, *composites(shown)):
         type_ = row_type_of(held) if isinstance(held, TableDescriptor) else held.defined_type
         oid, array = type_oid(type_), type_oid(array_of(type_))
         place: Fields = {"typnamespace": schema_oid(held.schema_id), "typowner": role_oid(held.owner_id)}
@@ -143,7 +138,7 @@ def _type(entry: TypeEntry) -> Fields:
     }
 
 
-def enum_rows(shown: Shown, _: Wanted) -> Rows:
+def enum_rows(shown: Shown) -> Rows:
     """Yield pg_enum: the labels of enum types."""
     for labels in shown.database.types:
         for place, label in enumerate(labels.labels, start=1):
@@ -151,7 +146,7 @@ def enum_rows(shown: Shown, _: Wanted) -> Rows:
             yield {**oids, "enumsortorder": float(place), "enumlabel": label}
 
 
-def range_rows(shown: Shown, _: Wanted) -> Rows:
+def range_rows(shown: Shown) -> Rows:
     """Yield pg_range.  No range has functions of its own."""
     for family in (*RANGE_FAMILIES, *[family_of(each.defined_type) for each in _user_ranges(shown) if not each.is_multirange]):
         ordering = ordering_class(family.subtype)
@@ -164,7 +159,7 @@ def range_rows(shown: Shown, _: Wanted) -> Rows:
         }
 
 
-def cast_rows(_: Shown, __: Wanted) -> Rows:
+def cast_rows(_: Shown) -> Rows:
     """Yield pg_cast.  As in PostgreSQL, it leaves out the casts from and to text, which all types have."""
     types = [SqlType(name) for name, each in sorted(DEFINITIONS.items()) if each.entry.category not in "APX"]
     pairs = [(source, target) for source in types for target in types if source != target and source.is_text == target.is_text]
@@ -174,7 +169,7 @@ def cast_rows(_: Shown, __: Wanted) -> Rows:
         yield how | {"oid": oid, "castsource": type_oid(source), "casttarget": type_oid(target)}
 
 
-def operator_class_rows(_: Shown, __: Wanted) -> Rows:
+def operator_class_rows(_: Shown) -> Rows:
     """Yield pg_opclass."""
     for found in OPERATOR_CLASSES.values():
         place: Fields = {"opcmethod": ACCESS_METHODS[found.method].oid, "opcnamespace": _CATALOG_ID, "opcowner": ROOT_OID}
