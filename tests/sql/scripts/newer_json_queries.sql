@@ -489,7 +489,7 @@ view | index
     j.n,
     j.x
    FROM t,
-    JSON_TABLE(t.doc, '$' AS top PASSING t.id AS "Id" COLUMNS (m temper PATH '$.s' DEFAULT 'calm'::temper ON ERROR, "S" text FORMAT JSON PATH '$.s' OMIT QUOTES NULL ON EMPTY, e boolean EXISTS PATH '$.b' FALSE ON ERROR, NESTED PATH '$.l[*]' AS items COLUMNS (n FOR ORDINALITY, x integer PATH '$ * $Id')) ERROR ON ERROR) j; | CREATE UNIQUE INDEX by_name ON public.docs USING btree (json_value(d, '$.name')) WHERE JSON_EXISTS(d, '$.n ? (@ > $x)' PASSING 0 AS x)
+    LATERAL JSON_TABLE(t.doc, '$' AS top PASSING t.id AS "Id" COLUMNS (m temper PATH '$.s' DEFAULT 'calm'::temper ON ERROR, "S" text FORMAT JSON PATH '$.s' OMIT QUOTES NULL ON EMPTY, e boolean EXISTS PATH '$.b' FALSE ON ERROR, NESTED PATH '$.l[*]' AS items COLUMNS (n FOR ORDINALITY, x integer PATH '$ * $Id')) ERROR ON ERROR) j; | CREATE UNIQUE INDEX by_name ON public.docs USING btree (json_value(d, '$.name')) WHERE JSON_EXISTS(d, '$.n ? (@ > $x)' PASSING 0 AS x)
 SELECT 1
 
 # PostgreSQL differs: it needs quotes around this name.  Programs that have defined such a function keep calling it.

@@ -209,8 +209,8 @@ SELECT pg_get_function_sqlbody('bump'::regproc);
 pg_get_function_sqlbody
 BEGIN ATOMIC
  UPDATE t SET v = 50
-  WHERE (t.id = bump.key)
-  RETURNING WITH (NEW AS n) (n.double - old.double);
+   WHERE (t.id = bump.key)
+   RETURNING WITH (NEW AS n) (n.double - old.double);
 END
 SELECT 1
 
