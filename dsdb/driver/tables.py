@@ -10,6 +10,7 @@ Invariants:
 - A column without an SQL type, and a value that does not fit, raise an error that names the column (`dsdb.sql.rows.arrow_input`).
 """
 
+import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
@@ -126,7 +127,7 @@ def time_zones(schema: "pa.Schema") -> "dict[str, str]":
 
 def check_zone(name: str, zone: str | None, column_type: str) -> None:
     """Raise DataError if times with a time zone would be stored in a column without one, where they would become times of UTC."""
-    if zone is not None and column_type in _WITHOUT_ZONE:
+    if zone is not None and re.sub(r"\(\d\)", "", column_type) in _WITHOUT_ZONE:
         raise DataError(
             f'column "{name}" has times of the zone {zone}, and the type {column_type} has no zone: they would become times of UTC',
             sqlstate="22008",

@@ -19,7 +19,7 @@ TYPES = (
     *("int", "int", "int", "bigint", "smallint", "numeric(8,2)", "numeric", "double precision", "text", "text", "varchar(3)"),
     *("varchar(20)", "bool", "date", "timestamp", "timestamptz", "timestamptz", "uuid", "bytea", "jsonb", "int[]", "timestamptz[]"),
     *("macaddr", "inet", "int4range", "tstzrange", "tsvector"),
-    *("timetz", "interval day to second(1)", "numeric(50,2)"),
+    *("timestamptz(6)", "timetz", "interval day to second(1)", "numeric(50,2)"),
 )
 TEXTS = ("", "a", "b", "ab", "Ab", "7", "12", "longer text", "it's", "(", "ß€", "a,b", '"', "--", "overriding", "value", "$1 ?", "\\")
 _TIMES = ("2020-03-01 00:00", "2020-02-29 20:30", "2020-03-08 12:00:00.5", "1999-12-31 23:59:59", "2090-07-01 06:00")

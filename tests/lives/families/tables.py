@@ -82,7 +82,7 @@ def create_table(draw: Draw) -> Iterator[Steps]:
     if draw.chance(0.08):
         parts.append("n serial")
     if not has_id and keyable(columns) and draw.chance(0.6):
-        parts.append(f"PRIMARY KEY ({listed(draw.some(keyable(columns)))})")
+        parts.append(f"PRIMARY KEY ({listed(draw.some(keyable(columns)))}){draw.maybe(f' INCLUDE ({draw.pick(columns)})')}")
     if draw.schema.of_kind("r") and draw.chance(0.15):
         parts.append(foreign_key(draw, columns))
     before = draw.schema.relations
