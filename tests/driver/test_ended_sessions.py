@@ -16,6 +16,13 @@ def test_the_rest_of_the_result_fails_with_a_reason() -> None:
             rows.fetchall()
 
 
+def test_with_a_timeout_the_operator_waits_until_the_session_is_gone() -> None:
+    with dsdb.connect(autocommit=True) as operator, operator.clone() as other:
+        pid = other.execute("SELECT pg_backend_pid()").fetchall()[0][0]
+        assert operator.execute("SELECT pg_terminate_backend(?, 60000)", [pid]).fetchall() == [(True,)]
+        assert operator.execute("SELECT count(*) FROM system.sessions").fetchall() == [(1,)]
+
+
 def test_a_forced_drop_ends_the_sessions_of_its_database_only() -> None:
     with dsdb.connect(autocommit=True) as operator, operator.clone() as bystander:
         for statement in ("CREATE ROLE ann", "CREATE ROLE bob", "CREATE DATABASE shop OWNER ann"):
