@@ -1,6 +1,8 @@
 """Columns of a result, and conversions of its rows between datums and Arrow record batches."""
 
+import itertools
 from collections.abc import Sequence
+from typing import NamedTuple
 
 import msgspec
 import pyarrow as pa
@@ -18,7 +20,7 @@ from dsdb.storage.encoding import row_arrow
 class ResultColumn(msgspec.Struct, frozen=True, array_like=True):
     """A column of a result, with the name that PostgreSQL would use.
 
-    relation, attribute: oid and number of the table's column that it is, as pg_attribute has them; 0 if it is computed.
+    relation, attribute: oid and number of the column of a table or view that it is, as pg_attribute has them; 0 if it is computed.
     is_generated: that column is GENERATED ALWAYS AS (…).
     """
 
@@ -29,14 +31,20 @@ class ResultColumn(msgspec.Struct, frozen=True, array_like=True):
     is_generated: bool = False
 
 
-def with_origin(column: ResultColumn, table: TableDescriptor, position: int) -> ResultColumn:
-    """Return a result column that names the column of a table that it is.  position: in `table.columns`."""
-    if table.columns[position].hidden:
-        return column
+class Origin(NamedTuple):
+    """The column of a table or view that a column of a query passes on, with the fields that `ResultColumn` has for it."""
+
+    relation: int
+    attribute: int
+    is_generated: bool
+
+
+def origins_of(table: TableDescriptor) -> list[Origin | None]:
+    """Return the origin for each column of a table or view; None for a hidden one."""
     # A sequence, read as a table, has the negative of its id.
     oid = table.table_id if is_virtual(table) and table.table_id > 0 else object_oid(abs(table.table_id))
-    attribute = sum(not before.hidden for before in table.columns[: position + 1])
-    return ResultColumn(column.name, column.type, oid, attribute, table.columns[position].generated is not None)
+    numbers = itertools.count(1)
+    return [None if each.hidden else Origin(oid, next(numbers), each.generated is not None) for each in table.columns]
 
 
 def arrow_type(sql_type: SqlType) -> pa.DataType:

@@ -21,7 +21,7 @@ from dsdb.sql.bind.bound import call_by_key, conjunction, conjuncts_of, constant
 from dsdb.sql.bind.bound import column as column_node
 from dsdb.sql.bind.facts import EXACT_COLUMNS, SHOWS_HIDDEN
 from dsdb.sql.bind.queries.change_functions import bind_changes, is_change_function
-from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn, check_aliases
+from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn, check_aliases, columns_of
 from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState, refuse_clauses
 from dsdb.sql.bind.queries.table_functions import bind_table_function, named_table
 from dsdb.sql.bind.queries.views import as_referenced, bind_view
@@ -290,7 +290,7 @@ def _named_relation(
     """Return the relation for a table or view of the catalogue, under its alias or name."""
     alias = node.args.get("alias")
     name = "" if isinstance(node.this, exp.Parameter) else node.name
-    columns = tuple([each if each.hidden else msgspec.structs.replace(each, row_name=each.name) for each in columns])
+    columns = columns_of(table, columns)
     # An outer join reads the hidden key to tell whether a whole row is NULL.  That needs no right, and no view depends on it.
     ids = {found.engine_name: column.column_id for found, column in zip(columns, table.columns) if not found.hidden}
     _check_catalog_table(table, state.row_access)

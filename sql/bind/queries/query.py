@@ -151,7 +151,7 @@ def cast_query(state: QueryState, bound: BoundQuery, types: Sequence[SqlType]) -
 def _of_both(ours: RelationColumn, theirs: RelationColumn) -> RelationColumn:
     """Return the column of a set operation.  It has a domain or a modifier only if both sides have."""
     declared = ours.declared if ours.declared_type == theirs.declared_type else None
-    return msgspec.structs.replace(ours, nullable=ours.nullable or theirs.nullable, declared=declared)
+    return msgspec.structs.replace(ours, nullable=ours.nullable or theirs.nullable, declared=declared, origin=None)
 
 
 def _plain(state: QueryState, bound: BoundQuery) -> tuple[Select, tuple[RelationColumn, ...]]:

@@ -38,6 +38,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.parse.trees import copy_of, find_all
 from dsdb.sql.rows.client_tables import is_given
+from dsdb.sql.rows.result_columns import Origin, origins_of
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.names import hint_of_like
 from dsdb.sql.types.sql_type import SqlType
@@ -60,6 +61,8 @@ class RelationColumn(msgspec.Struct, frozen=True, kw_only=True):
     """Its name in a whole row of a table or view, which has the present columns whatever an alias or a stored query calls them."""
     declared: SqlType | None = None
     """The type that it was made with, if that has a domain or a modifier.  `type` then lacks these."""
+    origin: Origin | None = None
+    """The column of a table or view whose values it has.  Clients look up its comment and NOT NULL, and update rows by it."""
 
     def __post_init__(self) -> None:
         if (base := self.type.evaluated) is not self.type:
@@ -74,6 +77,13 @@ class RelationColumn(msgspec.Struct, frozen=True, kw_only=True):
     def scope_column(self) -> ScopeColumn:
         """Return the column in the form that the scalar binder uses."""
         return ScopeColumn(engine_name=self.engine_name, type=self.declared_type, nullable=self.nullable)
+
+
+def columns_of(table: TableDescriptor, columns: Sequence[RelationColumn]) -> tuple[RelationColumn, ...]:
+    """Return some columns as those of a table or view that the statement names: with their origins, and their names in a whole row."""
+    origins = [None] * len(columns) if is_given(table) else origins_of(table)
+    pairs = zip(columns, origins, strict=True)
+    return tuple([each if each.hidden else msgspec.structs.replace(each, row_name=each.name, origin=origin) for each, origin in pairs])
 
 
 def outputs_for(columns: Iterable[RelationColumn], values: Iterable[exp.Expr]) -> tuple[Output, ...]:

@@ -41,6 +41,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, find
+from dsdb.sql.rows.result_columns import Origin
 from dsdb.sql.types.sql_type import INT
 
 _CLAUSES = (
@@ -156,6 +157,7 @@ def bind_outputs(state: QueryState, nodes: Sequence[exp.Expr], scope: QueryScope
 
 def _items(state: QueryState, nodes: Sequence[exp.Expr], scope: QueryScope, clause: Clause) -> list[_Item]:
     items: list[_Item] = []
+    origins = {found.engine_name: found.origin for relation in scope.relations for found in relation.columns}
     for raw in [field for element in nodes for field in _fields(state, element, scope, clause)]:
         star = _star(raw)
         if star is not None:
@@ -163,15 +165,18 @@ def _items(state: QueryState, nodes: Sequence[exp.Expr], scope: QueryScope, clau
                 raise SqlSyntaxError("SELECT * with no tables specified is not valid", position=position_of(raw))
             for found in scope.expand_star(star, position_of(raw)):
                 node = column(found.engine_name, found.declared_type, nullable=found.nullable, position=position_of(raw))
-                items.append(_item(state, None, node, found.name))
+                items.append(_item(state, None, node, found.name, found.origin))
             continue
         bound = state.scalar(raw.this if isinstance(raw, exp.Alias) else raw, scope, clause)
-        items.append(_item(state, raw, bound, output_name(raw, type_of(bound).name)))
+        origin = origins.get(bound.name) if isinstance(bound, exp.Column) else None
+        items.append(_item(state, raw, bound, output_name(raw, type_of(bound).name), origin))
     return items
 
 
-def _item(state: QueryState, raw: exp.Expr | None, bound: exp.Expr, name: str) -> _Item:
-    output = RelationColumn(name=name, engine_name=state.engine_name(), type=declared_type(bound), nullable=nullable_of(bound))
+def _item(state: QueryState, raw: exp.Expr | None, bound: exp.Expr, name: str, origin: Origin | None) -> _Item:
+    output = RelationColumn(
+        name=name, engine_name=state.engine_name(), type=declared_type(bound), nullable=nullable_of(bound), origin=origin
+    )
     return _Item(raw=raw, bound=bound, column=output)
 
 

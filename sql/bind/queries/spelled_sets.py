@@ -38,7 +38,8 @@ def spelled_set_operation(state: QueryState, node: exp.SetOperation, left: Bound
     if node.args.get("distinct"):
         conditions.append(compare(exp.EQ, place, constant(1, INT)))
     tree, outputs = _selected(state, values, numbered)
-    columns = [msgspec.structs.replace(found, engine_name=output.name, nullable=True) for found, output in zip(left.columns, outputs)]
+    pairs = zip(left.columns, outputs)
+    columns = [msgspec.structs.replace(found, engine_name=output.name, nullable=True, origin=None) for found, output in pairs]
     return BoundQuery(tree=replace(tree, where=conjunction(conditions)), columns=tuple(columns))
 
 

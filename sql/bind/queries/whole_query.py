@@ -27,7 +27,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.functions import OVERLOADS, Volatility
-from dsdb.sql.rows.result_columns import ResultColumn, with_origin
+from dsdb.sql.rows.result_columns import Origin, ResultColumn
 from dsdb.sql.types.sql_type import BIGINT, SqlType
 
 
@@ -138,7 +138,7 @@ def whole_query(state: QueryState, bound: BoundQuery) -> WholeQuery:
     outputs = bound.tree.values if isinstance(bound.tree, Select) else []
     is_plain = len(outputs) == len(bound.columns)
     columns = tuple(
-        _with_origin(state, result_column(found.name, outputs[place]), outputs[place]) if is_plain else ResultColumn(found.name, found.type)
+        _with_origin(result_column(found.name, outputs[place]) if is_plain else ResultColumn(found.name, found.type), found.origin)
         for place, found in enumerate(bound.columns)
     )
     limited = {at: type_ for at, found in enumerate(bound.columns) if (type_ := found.declared_type.base) != found.type}
@@ -171,6 +171,5 @@ def _effects(state: QueryState, bound: BoundQuery) -> Effects:
     )
 
 
-def _with_origin(state: QueryState, column: ResultColumn, output: exp.Expr) -> ResultColumn:
-    source = next((source for source in state.sources if output.name in source.positions), None) if isinstance(output, exp.Column) else None
-    return column if source is None else with_origin(column, source.table, source.positions[output.name])
+def _with_origin(column: ResultColumn, origin: Origin | None) -> ResultColumn:
+    return column if origin is None else ResultColumn(column.name, column.type, *origin)

@@ -20,7 +20,7 @@ from dsdb.sql.bind.bound import conjunction, conjuncts_of, type_of
 from dsdb.sql.bind.facts import SHOWS_HIDDEN
 from dsdb.sql.bind.queries.from_clause import base_source, rename_columns, with_hidden
 from dsdb.sql.bind.queries.row_security import guarded
-from dsdb.sql.bind.queries.scope import BaseSource, FromItem, PassedSource, QueryScope, Relation, RelationColumn
+from dsdb.sql.bind.queries.scope import BaseSource, FromItem, PassedSource, QueryScope, Relation, RelationColumn, columns_of
 from dsdb.sql.bind.queries.select import bind_outputs
 from dsdb.sql.bind.queries.state import Clause, NamedTable, QueryState, refuse_clauses
 from dsdb.sql.bind.queries.views import as_referenced, bind_view, enter_view
@@ -104,7 +104,7 @@ class WrittenRelation:
         else:
             self.source = base_source(self._state, table)
             columns = self.source.columns
-        columns = tuple([each if each.hidden else msgspec.structs.replace(each, row_name=each.name) for each in columns])
+        columns = columns_of(table, columns)
         self._layers.append(_Layer(table, self._state.row_access, columns, condition))
         return columns
 
