@@ -285,7 +285,9 @@ class Names:
             raise UndefinedColumnError(f'column "{name}" of relation "{table.name}" does not exist')
         if column.identity is not None:
             return self.catalog.sequence_by_id(column.identity.sequence_id)
-        return next((found for found in self.catalog.owned_sequences(table.table_id) if found.owner_column_id == column.column_id), None)
+        # A virtual table may have the id of a stored one.
+        owned = [found for found in self.catalog.owned_sequences(table.table_id) if found.database_id == table.database_id]
+        return next((found for found in owned if found.owner_column_id == column.column_id), None)
 
     def index(self, parts: Sequence[str]) -> tuple[TableDescriptor, IndexDescriptor] | None:
         """Find an index, with its table; None if there is none.  Raises FeatureNotSupportedError for another database."""

@@ -23,7 +23,7 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, find_all
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.collation import DEFAULT_NAME, INDETERMINATE
-from dsdb.sql.types.sql_type import BOOL, BYTEA, DATE, INT, INTERVAL, REAL, TEXT, TIMESTAMP, TIMESTAMPTZ
+from dsdb.sql.types.sql_type import BIGINT, BOOL, BYTEA, DATE, INT, INTERVAL, REAL, TEXT, TIMESTAMP, TIMESTAMPTZ
 from dsdb.sql.types.type_ids import entry_of
 
 MERGE_ACTION = "merge action"
@@ -35,7 +35,7 @@ _SHORT_BYTES_MAX = 126
 
 def _bind_age(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
     bound = [binder.bind(argument) for argument in arguments]
-    if len(bound) == 1:
+    if len(bound) == 1 and type_of(bound[0]).plain != BIGINT:  # A bigint is the id of a transaction.
         today = cast(binder.statement_value("now"), DATE, explicit=True)
         bound.insert(0, cast(today, TIMESTAMP if type_of(bound[0]).plain == TIMESTAMP else TIMESTAMPTZ, explicit=True))
     return make_call("age", bound, position_of(node))

@@ -13,12 +13,13 @@ from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS
 from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA, parse_search_path
 from dsdb.sql.catalog.temporary import NO_OBJECTS
-from dsdb.sql.errors import UnchangeableSettingError, UndefinedObjectError
+from dsdb.sql.errors import InsufficientPrivilegeError, UnchangeableSettingError, UndefinedObjectError
 from dsdb.sql.execute.connection.client_inputs import NO_INPUTS, StatementInputs
 from dsdb.sql.execute.connection.listeners import Listener
 from dsdb.sql.execute.connection.memory_limits import check_within
 from dsdb.sql.execute.connection.open_cursors import OpenCursors
 from dsdb.sql.execute.connection.open_transaction import OpenTransaction
+from dsdb.sql.execute.connection.setting_constants import PATHS
 from dsdb.sql.execute.connection.setting_kinds import CONSTANTS, DEFAULT_SETTINGS, OWN_SETTING, SETTINGS, SEVERITIES, Setting
 from dsdb.sql.execute.connection.setting_values import RoleIds, Settings
 from dsdb.sql.execute.connection.trigger_queue import Constraint
@@ -248,6 +249,8 @@ class SessionState:
             value = self.own_constants.get(key, CONSTANTS[key].default)
             return CONSTANTS[key].shown(value) if has_unit else value
         if key not in self.settings:
+            if key in PATHS:
+                raise InsufficientPrivilegeError(f'permission denied to examine "{key}"', detail="Nodes show their paths to no role.")
             raise _unknown(name)
         if key == "transaction_read_only":
             return "on" if (self.transaction.read_only if self.transaction is not None else self.read_only) else "off"

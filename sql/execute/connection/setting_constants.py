@@ -95,6 +95,9 @@ OF_SESSIONS = {
 }
 """Constants that a session may set to the value that they have."""
 
+PATHS = frozenset({"config_file", "data_directory", "external_pid_file", "hba_file", "ident_file", "log_directory", "log_filename"})
+"""Settings that PostgreSQL shows only to privileged roles, so tools expect to be refused.  An empty path would mean the root to them."""
+
 HINTS = """
     backend_flush_after:integer:8kB=0/0,256 client_connection_check_interval:integer:ms=0/0,2147483647 commit_delay:integer=0/0,100000
     commit_siblings:integer=5/0,1000 constraint_exclusion:enum=partition/partition,on,off default_toast_compression:enum=pglz/pglz,lz4

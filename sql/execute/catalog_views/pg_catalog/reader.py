@@ -155,7 +155,10 @@ def _id_or_null(kind: str) -> Callable[[Shown, str], int | None]:
 
 def _serial_sequence(shown: Shown, table: str, column: str) -> str | None:
     """Return the name of the sequence that belongs to a column."""
-    found = shown.names.serial_sequence(shown.names.table(shown.parts_of(table)), column)
+    relation = shown.relation(relation_id(shown, table))
+    if not isinstance(relation, TableDescriptor):
+        relation = shown.names.table(shown.parts_of(table))  # which says what else it is
+    found = shown.names.serial_sequence(relation, column)
     return None if found is None else definitions.full_name(shown, found)
 
 
