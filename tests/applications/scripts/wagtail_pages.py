@@ -85,7 +85,7 @@ def tree():
         child.save_revision(user=editor, log_action=True).publish(user=editor)
     page("fruit").move(page("archive"), "last-child")
     page("p1").copy(update_attrs={"slug": "twin"})
-    assert page("twin").url_path == "/home/archive/fruit/twin/"
+    assert page("twin").url_path.split("/") == ["", "home", "archive", "fruit", "twin", ""]
     assert page("archive").get_descendants().live().count() == 8
 
 
