@@ -204,6 +204,11 @@ class NodeLease:
         if self.is_old:
             await self.renew()
 
+    async def renew_after(self, catalog: Catalog) -> None:
+        """Get a newer catalogue or lease for a statement that has failed with one.  Raises what `renew` raises."""
+        if self.is_current(catalog) or self.is_old:
+            await self.renew()
+
     async def renew(self, spent_s: float = 0.0) -> None:
         """Read the newest catalogue and lease it.  Raises CannotConnectNowError, SerializationError.
 

@@ -61,16 +61,29 @@ def count_calls(monkeypatch: pytest.MonkeyPatch, owner: type, name: str, note) -
     monkeypatch.setattr(owner, name, counted)
 
 
+def count_traffic(monkeypatch: pytest.MonkeyPatch, gateway: Host) -> Counter[str]:
+    """Count the Raft commands of commits as `commands`, and a node's requests by their methods."""
+    counts = Counter[str]()
+
+    def note_command(_: Replica, command: object, *__: object) -> None:
+        counts["commands"] += type(command).__name__ in ("CommitCommand", "PrewriteCommand", "StageCommand")
+
+    def note_request(peers: Peers, _: int, method, *__: object) -> None:
+        counts[method.name] += peers is gateway.parts.peers
+
+    count_calls(monkeypatch, Replica, "propose", note_command)
+    for name in ("call", "begin_call"):
+        count_calls(monkeypatch, Peers, name, note_request)
+    return counts
+
+
 @pytest.mark.parametrize("mode", ["postgres", "strict"])
 def test_a_change_of_a_small_table_is_one_commit(mode: str, monkeypatch: pytest.MonkeyPatch) -> None:
     async def body(hosts: Hosts) -> None:
         nodes, (a, _, c) = await three_nodes(hosts, mode)
         await c.all("CREATE TABLE ids (a SERIAL, b SERIAL, c SERIAL)")
         await trio.sleep(20)  # the ranges get their replicas
-        counts, gateway = Counter[str](), nodes[2].parts.peers
-        count_calls(monkeypatch, Replica, "propose", lambda _, command, *__: counts.update(["commands"] * is_commit(command)))
-        for name in ("call", "begin_call"):
-            count_calls(monkeypatch, Peers, name, lambda peers, _, method, *__: counts.update([method.name] * (peers is gateway)))
+        counts = count_traffic(monkeypatch, nodes[2])
         for text in CHANGES:
             for node in nodes:
                 await node.parts.leases.renew()
@@ -85,18 +98,17 @@ def test_a_change_of_a_small_table_is_one_commit(mode: str, monkeypatch: pytest.
         assert await a.run("SELECT * FROM t ORDER BY id") == [(1, 1, "7"), (2, 2, "7")]
         assert await a.run("SHOW CONSISTENCY FROM INDEXES") == []
 
-    def is_commit(command: object) -> bool:
-        return any(word in type(command).__name__ for word in ("Commit", "Prewrite", "Stage"))
-
     simulate(body)
 
 
-def test_a_migration_takes_one_version_for_its_locks_and_one_for_its_changes() -> None:
+def test_a_migration_commits_only_its_watch_its_lock_its_changes_and_the_release(monkeypatch: pytest.MonkeyPatch) -> None:
     async def body(hosts: Hosts) -> None:
         nodes, (_, _, c) = await three_nodes(hosts, "postgres")
-        before = version_at(nodes[2])
-        await c.all(f"BEGIN; {'; '.join(CHANGES[3:-2])}; COMMIT")
+        await c.run("DELETE FROM t")
+        before, counts = version_at(nodes[2]), count_traffic(monkeypatch, nodes[2])
+        await c.all(f"BEGIN; {'; '.join(CHANGES[3:-3])}; COMMIT")
         assert [version_at(node) for node in nodes] == [before + 2] * 3
+        assert counts["commands"] == 4
 
     simulate(body)
 

@@ -59,6 +59,9 @@ class CatalogSource(Protocol):
     async def renew_if_old(self) -> None:
         """Renew the lease if it expires soon."""
 
+    async def renew_after(self, catalog: Catalog) -> None:
+        """Renew the lease for a statement that has failed with a catalogue, unless the node has a newer one already."""
+
     async def renew(self, spent_s: float = 0.0) -> None:
         """Fetch the latest catalogue under a new lease."""
 

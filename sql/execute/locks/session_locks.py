@@ -22,11 +22,13 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.locks.keeper import LockKeeper
 from dsdb.sql.execute.locks.lock_rows import Lock, TargetKind
 from dsdb.sql.execute.locks.own_claims import OwnClaim
-from dsdb.sql.ports.transactions import PortError, TransactionRetryError
-from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
+from dsdb.sql.ports.transactions import PortError, Transaction, TransactionRetryError
+from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, from_milliseconds
 
 RELEASE_S = 2.0
 """How long the end of a statement waits until its releases are stored.  After that they are stored in the background."""
+DRAFT_MS = 9_000
+"""Time limit of a small commit of schema changes.  The lease on locks lasts as long between its usual renewals."""
 
 
 class LockLostError(SqlError):
@@ -224,6 +226,11 @@ class SessionLocks:
         if catalog.watches and self.missing(catalog.watches):
             raise TransactionRetryError("another transaction has begun to lock a table")
         return await self.deadline(wanted)
+
+    async def deadline_of_draft(self, txn: Transaction, catalog: Catalog) -> Timestamp:
+        """Do as `deadline_under` for the commit of schema changes.  A small one needs no renewal of the node's lease on its locks."""
+        recent = None if txn.has_flushed or not self.claims else txn.recent_timestamp()
+        return await self.deadline_under(catalog, MAX_TIMESTAMP if recent is None else Timestamp(recent + from_milliseconds(DRAFT_MS)))
 
     async def deadline(self, wanted: Timestamp = MAX_TIMESTAMP) -> Timestamp:
         """Do as `deadline_under` for a commit that writes to no table."""

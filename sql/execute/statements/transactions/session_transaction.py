@@ -18,6 +18,7 @@ Not here: CREATE and DROP DATABASE, and splits of ranges, which cannot be part o
 """
 
 from collections.abc import Sequence
+from functools import partial
 
 import trio
 
@@ -259,7 +260,7 @@ class SessionTransactions:
                 is_first = transaction.catalog is None and not session.inputs.is_spent
                 if isinstance(error, DeadlineExceededError) and is_first and (renewals := renewals + 1) < ALONE_ATTEMPTS_MAX:
                     # No earlier statement has used rows, so the attempt can go on under a new lease.
-                    await self._services.catalogs.renew()
+                    await self._services.catalogs.renew_after(catalog)
                     continue
                 transaction.fail()
                 if isinstance(error, OutdatedTableError):
@@ -547,7 +548,7 @@ class SessionTransactions:
             txn.begin_statement()
         for sequence in filter(None, map(draft.catalog.sequence_by_id, draft.own_sequences)):
             transaction.own_sequences.store(sequence, txn)
-        is_alone, deadline = not transaction.has_rows, session.locks.deadline_under
+        is_alone, deadline = not transaction.has_rows, partial(session.locks.deadline_of_draft, txn)
         await services.catalogs.commit_draft(
             txn, draft, check, is_alone=is_alone, exclusion=transaction.exclusion, committed=committed, deadline=deadline
         )

@@ -64,7 +64,7 @@ async def run_at_own_snapshot(
                 if isinstance(error, FencedTableError):
                     await catalogs.wait_unfenced(error.table_id)
                 elif isinstance(error, DeadlineExceededError):
-                    await catalogs.renew()
+                    await catalogs.renew_after(catalog)
     finally:
         txn.release(mark)
         transaction.statement_mark = None
