@@ -67,7 +67,7 @@ BODIES_MAX = 1_024
 BODIES_BYTES_MAX = 64 << 20
 CATALOG_PARTS_MAX = 500_000
 CATALOG_BYTES_MAX = 256 << 20
-"""Limits for the kept rows of pg_catalog and information_schema.  A dump of 1,000 tables takes a tenth."""
+"""Limits for the kept rows of pg_catalog and information_schema."""
 REPLAY_WAIT_S = 5.0
 """Longest wait of a replay for a lock.  The client has not asked for it, and may itself be what the holder waits for."""
 
@@ -116,6 +116,8 @@ class Services:
 
     is_stopping = False
     """Whether the node is about to end, so that others should continue its schema changes."""
+    catalog_rows_made = 0
+    """Counts the rows of pg_catalog and information_schema that have been made."""
 
     def __init__(
         self,
@@ -185,10 +187,12 @@ class Services:
         """`routines.invoke.call_routine`, for the operators, which its languages import.  The executor sets it."""
         self.bodies = SizedCache[Any](bytes_max=BODIES_BYTES_MAX, entries_max=BODIES_MAX)
         """Compiled routines (`routines.invoke`)."""
-        self.catalog_rows = SizedCache[Any](bytes_max=CATALOG_BYTES_MAX, entries_max=CATALOG_PARTS_MAX)
-        self.catalog_rows_made = 0
-        """The kept rows of pg_catalog and information_schema (`catalog_views.kept_rows`), and how many have been made."""
         self.temporary_schemas = LiveSchemas()
+
+    @cached_property
+    def catalog_rows(self) -> SizedCache[Any]:
+        """The kept rows of pg_catalog and information_schema (`catalog_views.kept_rows`)."""
+        return SizedCache(bytes_max=CATALOG_BYTES_MAX, entries_max=CATALOG_PARTS_MAX)
 
     @cached_property
     def python(self) -> WorkerPool:
