@@ -117,8 +117,9 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
 
     def onto(self, catalog: Catalog) -> "CatalogDraft":
         """Apply the changes to another catalogue.  Raises SerializationError if other transactions have changed the same descriptors."""
-        if catalog.version == self.base_version >= 0:
-            return msgspec.structs.replace(self, catalog=catalog.changed(self.changes))
+        others = catalog.changed_since(self.base_version)
+        if others is not None and all(kind in ("fence", "watch") for kind, _ in others):
+            return msgspec.structs.replace(self, catalog=catalog.changed(self.changes), base_version=catalog.version)
         # Tables first: a table of the same name has brought sequences of the same names, and the error should name the table.
         self.check_unchanged(sorted(self.changes, key=lambda key: key[0] != "table"), catalog)
         applied = catalog.changed(self.changes)
@@ -126,7 +127,7 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
             if isinstance(old, SchemaDescriptor) and new is None:
                 _check_empty(old, catalog.changed({key: change for key, change in self.changes.items() if key[0] != "schema"}))
         _check_views(self.changes, applied)
-        _check_needs(self.changes, self.catalog, applied)
+        _check_needs(self.changes, self.catalog, applied, others)
         check_indexed_routines(catalog, applied, changed_code(self.changes))
         indexed = {new.database_id for _, new in self.changes.values() if isinstance(new, TableDescriptor) and has_indexed_routines(new)}
         try:
@@ -229,7 +230,8 @@ def _check_views(changes: Changes, applied: Catalog) -> None:
     held = [each for change in changes.values() for each in change if isinstance(each, TableDescriptor | Member)]
     changed = {key_of(each)[1] for each in held}
     for database_id in sorted({each.database_id for each in held}):
-        readers: list[TableDescriptor | Member] = [*applied.views(database_id), *applied.members(database_id)]
+        views = [each for each in applied.unordered_relations(database_id) if isinstance(each, TableDescriptor) and each.references]
+        readers: list[TableDescriptor | Member] = [*views, *applied.members(database_id)]
         for reader in readers:
             for reference in reader.table_references if isinstance(reader, Member) else reader.references:
                 if key_of(reader)[1] in changed or reference.table_id in changed:
@@ -244,14 +246,17 @@ def _check_reference(reference: ViewReference, reader: TableDescriptor | Member,
         raise SerializationError(f"could not serialize access: {what} were changed at the same time", hint=_AGAIN)
 
 
-def _check_needs(changes: Changes, seen: Catalog, applied: Catalog) -> None:
+def _check_needs(changes: Changes, seen: Catalog, applied: Catalog, others: Iterable[tuple[str, int]] | None) -> None:
     """Check that tables and members still find what they need: others may have used an object that this draft drops, or the reverse.
 
-    seen: the catalogue of the draft.  A constant may have been written as a number that no object has.
+    seen: the catalogue of the draft.  A constant may have been written as a number that no object has.  others: what has
+    changed beside the draft, if that is known.  Its statements have checked the rest.
     """
     holders = [new for _, new in changes.values() if isinstance(new, TableDescriptor | Member)]
     drops = [old for old, new in changes.values() if old is not None and (new is None or isinstance(old, DatabaseDescriptor))]
-    for database_id in sorted({old.database_id for old in drops if not isinstance(old, RoleDescriptor)}):
+    changed = [applied.table_by_id(number) or applied.member(number) for _, number in others or ()] if drops else []
+    holders += filter(None, changed)
+    for database_id in sorted({old.database_id for old in drops if not isinstance(old, RoleDescriptor)}) if others is None else ():
         holders += [*[each for each in applied.relations(database_id) if isinstance(each, TableDescriptor)], *applied.members(database_id)]
     before = {number for (kind, number), (old, _) in changes.items() if old is not None and kind != "role"}
     before.update([labels.type_id for old in drops if isinstance(old, DatabaseDescriptor) for labels in old.types])
