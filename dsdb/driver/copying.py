@@ -56,7 +56,10 @@ _COPY = re.compile(
 _COPY_WORD = re.compile(r"copy\b", re.IGNORECASE)
 _IMPORT = re.compile(rf"import\s+into\b\s*{_TABLE}\s*\bfrom\b", re.IGNORECASE)
 _TOKEN = re.compile(rf"\s*(?:(?P<text>{MASKED_STRING})|(?P<comma>,)|(?P<word>=|[^\s,()'=]+))\s*")
-_POSTGRES_OPTION = re.compile(r"\bforce[\s_]+(?:not[\s_]+null|null|quote)\b|\bheader\s+match\b", re.IGNORECASE)
+_POSTGRES_OPTION = re.compile(
+    r"\bforce[\s_]+(?:not[\s_]+null|null|quote)\b|\bheader\s+match\b|[(,]\s*(?:on_error|reject_limit|log_verbosity|default)\b",
+    re.IGNORECASE,
+)
 _CSV_ALONE = frozenset({"quote", "escape", "delimiter"})
 _FORMAT_WORDS = frozenset({"csv", "text", "binary"})
 _TRUTH_WORDS = frozenset({"true", "on", "1", "false", "off", "0"})
@@ -265,7 +268,7 @@ def _copy_as_postgres(
             file, is_text = stack.enter_context(_spooled(pipe))
             files, form = [file], msgspec.structs.replace(form, encoding="utf-8") if is_text else form
         names = copy.columns or _without_generated(connection, copy.table) or [each.name for each in _columns_of(connection, copy.table)]
-        return _copied(connection, copy_text(copy.table, names), PostgresRows(files, form, names), progress)
+        return _copied(connection, f"{copy_text(copy.table, names)}{form.values}", PostgresRows(files, form, names), progress)
 
 
 def _detected_options(connection: CopyConnection, sql: str, copy: CopyText, file: Location) -> dict[str, str]:

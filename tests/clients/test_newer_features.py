@@ -26,7 +26,8 @@ SCHEMA = """
 
 
 def test_the_options_of_copy(clients: tuple[Connection, psycopg.Connection]) -> None:
-    assert [outcome(clients[1], statement, data) for statement, data, _ in CASES] == [wanted for _, _, wanted in CASES]
+    for client in clients:
+        assert [outcome(client, statement, data) for statement, data, _ in CASES] == [wanted for _, _, wanted in CASES]
 
 
 def test_parameters_literals_and_copies(clients: tuple[Connection, psycopg.Connection], tmp_path: Path) -> None:

@@ -1,6 +1,11 @@
 """Cases of COPY with ON_ERROR, REJECT_LIMIT, LOG_VERBOSITY and DEFAULT.  `tests.differential.newer_postgres` gives them to PostgreSQL."""
 
+import io
+
 import psycopg
+
+import dsdb
+from dsdb.driver.connection import Connection
 
 SCHEMA = """
     CREATE DOMAIN positive AS int CHECK (VALUE > 0);
@@ -24,6 +29,7 @@ CASES = (
         '3 rows, 0 notices: (f,7,"\\\\D",) (f,,,) (t,2,d,)',
     ),
     (f"{_INTO} (FORMAT csv, DEFAULT '?', ON_ERROR ignore)", '?,"?",\nx,?,\n2,?,\n', "2 rows, 1 notices: (f,7,?,) (f,2,d,)"),
+    ("COPY loaded (s) FROM STDIN (DEFAULT '?')", "\x01\n?\n\x01\x01a\n", "3 rows, 0 notices: (f,7,\x01,) (f,7,d,) (f,7,\x01\x01a,)"),
     ("COPY loaded (s) FROM STDIN (FORMAT csv, FORCE_NOT_NULL *)", "\n", '1 rows, 0 notices: (f,7,"",)'),
     (f"{_INTO} (FORMAT csv, DEFAULT '?')", "1,a,?\n", "22P04"),
     (f"{_INTO} (ON_ERROR skip)", "", "22023"),
@@ -41,20 +47,34 @@ CASES = (
 """A statement, its data, and its `outcome`."""
 
 
-def outcome(connection: psycopg.Connection, statement: str, data: str) -> str:
+def outcome(connection: psycopg.Connection | Connection, statement: str, data: str) -> str:
     """Run a COPY into an empty table.  Return its SQLSTATE, or the numbers of its rows and notices with the rows."""
     if connection.execute("SELECT to_regclass('loaded')").fetchone() == (None,):
         connection.execute(SCHEMA)
     connection.execute("DELETE FROM loaded; SELECT setval('loaded_id_seq', 1, false)")
+    try:
+        count, notices = (
+            _by_driver(connection, statement, data) if isinstance(connection, Connection) else _by_psycopg(connection, statement, data)
+        )
+    except (psycopg.Error, dsdb.Error) as error:
+        return str(error.sqlstate)
+    # The rows that PostgreSQL skips use up ids.
+    [(rows,)] = connection.execute("SELECT string_agg(ROW(id = 9, n, s, day)::text, ' ' ORDER BY id) FROM loaded").fetchall()
+    return f"{count} rows, {notices} notices: {rows}"
+
+
+def _by_driver(connection: Connection, statement: str, data: str) -> tuple[int, int]:
+    connection.notices.clear()
+    (cursor := connection.cursor()).copy(statement, io.StringIO(data))
+    return cursor.rowcount, len(connection.notices)
+
+
+def _by_psycopg(connection: psycopg.Connection, statement: str, data: str) -> tuple[int, int]:
     notices: list[object] = []
     connection.add_notice_handler(notices.append)
     try:
         with (cursor := connection.cursor()).copy(statement.encode()) as copy:
             copy.write(data)
-    except psycopg.Error as error:
-        return str(error.sqlstate)
     finally:
         connection.remove_notice_handler(notices.append)
-    # The rows that PostgreSQL skips use up ids.
-    [(rows,)] = connection.execute("SELECT string_agg(ROW(id = 9, n, s, day)::text, ' ' ORDER BY id) FROM loaded").fetchall()
-    return f"{cursor.rowcount} rows, {len(notices)} notices: {rows}"
+    return cursor.rowcount, len(notices)

@@ -1,4 +1,4 @@
-"""COPY with options that only PostgreSQL has: FORCE_NULL, FORCE_NOT_NULL, FORCE_QUOTE and HEADER MATCH.
+"""COPY with options that only PostgreSQL has, such as FORCE_NULL, HEADER MATCH, ON_ERROR and DEFAULT.
 
 The reader and the writer are those that a node uses for PostgreSQL's clients, so nothing is detected, and columns count by their order.
 """
@@ -34,8 +34,6 @@ def format_of(options: str, *, is_from: bool) -> CopyFormat:
         raise _for_client(error) from None
     if form.is_binary:
         raise NotSupportedError("COPY does not know PostgreSQL's format binary here", sqlstate="0A000", hint="Use csv.")
-    if str(form.values):
-        raise NotSupportedError("ON_ERROR and DEFAULT need PostgreSQL's protocol", sqlstate="0A000", hint="Use REJECT 'file'.")
     return form
 
 

@@ -40,6 +40,8 @@ _ESCAPE = re.compile(rb"\\(?:x([0-9a-fA-F]{1,2})|([0-7]{1,3})|(.))", re.DOTALL)
 _LINE_END = r"(?:\r?\n|\r(?=[^\n]))"
 _END = b"\\."
 _END_LINE = re.compile(rb"^\\\.\r?$", re.MULTILINE)
+_DEFAULT = "\0"
+"""A field that asks for its column's default.  No value has this character."""
 
 
 def _sign(character: str) -> str:
@@ -91,7 +93,7 @@ class _CsvGrammar:
             is_quoted = form.quote in field
             value = self._quoted.sub(lambda part: self._pair.sub(r"\1", part[1]), field) if is_quoted else field
             if_quoted, if_unquoted = (False, True) if is_header or at >= len(self._nulls) else self._nulls[at]
-            value = DEFAULT_MARK if field == form.default and not is_header else value
+            value = _DEFAULT if field == form.default and not is_header else value
             found.append(None if value == form.null and (if_quoted if is_quoted else if_unquoted) else value)
         return found
 
@@ -134,7 +136,7 @@ class _TextGrammar:
         """Return the values of a line.  Raises CharacterError."""
         found = self._field.findall(line) if "\\" in line else line.split(self._form.delimiter)
         if self._form.default is not None and not is_header:
-            found = [DEFAULT_MARK if field == self._form.default else field for field in found]
+            found = [_DEFAULT if field == self._form.default else field for field in found]
         return [
             None if field == self._form.null else decode_value(_ESCAPE.sub(_unescape, field.encode())) if "\\" in field else field
             for field in found
@@ -164,6 +166,13 @@ def _unescape(match: re.Match[bytes]) -> bytes:
         return bytes([int(match[1], 16) if match[1] else int(match[2], 8) & 0xFF])
     letter = match[3].decode("latin-1")
     return _ESCAPED.get(letter, letter).encode("latin-1")
+
+
+def _marked(value: str | None) -> str | None:
+    """Return a field as a COPY with DEFAULT sends it."""
+    if value == _DEFAULT:
+        return DEFAULT_MARK
+    return DEFAULT_MARK + value if value is not None and value.startswith(DEFAULT_MARK) else value
 
 
 def _named(option: str, names: Sequence[str], columns: Sequence[str]) -> list[bool]:
@@ -295,6 +304,8 @@ class RowReader:
             return None
         if not wanted:
             return pa.record_batch({"": pa.nulls(len(rows))}).select([])
+        if self._format.default is not None:
+            rows = [list(map(_marked, row)) for row in rows]
         return pa.RecordBatch.from_arrays([pa.array(column, pa.string()) for column in zip(*rows)], schema=self._schema)
 
     def _read_plain(self, data: bytes) -> pa.RecordBatch | None:

@@ -77,10 +77,11 @@ class LenientConverter:
 
     async def convert(self, batch: pa.RecordBatch, first_row: int, skipped: int, execution: Execution) -> pa.RecordBatch:
         """Return the rows that are loaded.  skipped: the number of earlier rows that were left out.  Raises SqlErrors."""
-        marks = [self._marks(array) for array in batch.columns]
-        for at, marked in enumerate(marks):
-            if marked.any():
-                batch = batch.set_column(at, batch.schema.field(at), pc.if_else(marked, None, batch.column(at)))
+        marks = [np.zeros(batch.num_rows, np.bool_)] * batch.num_columns
+        for at, texts in enumerate(batch.columns):
+            if self._options.has_defaults and pa.types.is_string(texts.type):
+                marks[at] = np.asarray(pc.equal(texts, DEFAULT_MARK).fill_null(False))
+                batch = batch.set_column(at, batch.schema.field(at), pc.if_else(marks[at], None, _unescaped(texts)))
         if self._options.skips_rows and (refused := await self._refused(batch, marks, execution)):
             self._report(batch, refused, first_row, skipped, execution)
             is_kept = np.ones(batch.num_rows, np.bool_)
@@ -93,11 +94,6 @@ class LenientConverter:
                 places = np.where(marked, batch.num_rows + marked.cumsum() - 1, np.arange(batch.num_rows))
                 batch = batch.set_column(at, batch.schema.field(at), pa.concat_arrays([batch.column(at), defaults]).take(places))
         return batch
-
-    def _marks(self, array: pa.Array) -> npt.NDArray[np.bool_]:
-        if not self._options.has_defaults or not pa.types.is_string(array.type):
-            return np.zeros(len(array), np.bool_)
-        return np.asarray(pc.equal(array, DEFAULT_MARK).fill_null(False))
 
     async def _refused(self, batch: pa.RecordBatch, marks: Sequence[npt.NDArray[np.bool_]], execution: Execution) -> dict[int, int]:
         """Return the number of the first wrong column for each row that has one."""
@@ -127,6 +123,10 @@ class LenientConverter:
         """Tell the client how many rows were left out."""
         if skipped and self._options.verbosity != "silent":
             execution.notices.append(Notice(f"{counted(skipped, 'row')} {'was' if skipped == 1 else 'were'} skipped {_REASON}"))
+
+
+def _unescaped(texts: pa.Array) -> pa.Array:
+    return pc.if_else(pc.starts_with(texts, DEFAULT_MARK), pc.utf8_slice_codeunits(texts, 1), texts)
 
 
 def _passes(column: _Column, row: Sequence[object], execution: Execution) -> bool:

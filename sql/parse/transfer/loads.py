@@ -27,8 +27,8 @@ _CLIENT_HINT = "Use dsdb sql, dsdb import, dsdb export or cursor.copy, which rea
 
 
 VERBOSITIES = ("DEFAULT", "VERBOSE", "SILENT")
-DEFAULT_MARK = "\0"
-"""The text that stands for a column's default.  No value has this character."""
+DEFAULT_MARK = "\x01"
+"""With DEFAULT, the text that stands for a column's default.  A value that begins with this character is sent with one more."""
 
 
 class ValueOptions(msgspec.Struct, frozen=True, kw_only=True):
