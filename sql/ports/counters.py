@@ -17,8 +17,8 @@ import msgspec
 
 PRIMARY = 0
 """Stands for the id of the primary index, which changes with TRUNCATE."""
-TABLES_MIN = 4_096
-"""With fewer tables, the counts of dropped ones are kept."""
+OBJECTS_MIN = 4_096
+"""With fewer tables and databases, the counts of dropped ones are kept."""
 SESSION_PID: ContextVar[int | None] = ContextVar("process id of the session", default=None)
 """Of the session that the task serves, or that has started its job."""
 
@@ -154,7 +154,7 @@ class Counters:
         self._databases: dict[int, DatabaseCounts] = {}
         """By database id, without the counts in `tables`."""
         self._running: dict[Progress, None] = {}
-        self._tables_max = TABLES_MIN
+        self._objects_max = OBJECTS_MIN
 
     def of_database(self, database_id: int) -> DatabaseCounts:
         """Return the counts of a database, for the caller to raise at once."""
@@ -169,15 +169,15 @@ class Counters:
 
     @property
     def is_crowded(self) -> bool:
-        """Whether so many tables have come that `forget_dropped` is due."""
-        return len(self.tables) > self._tables_max
+        """Whether it counts so many tables and databases that `forget_dropped` is due."""
+        return len(self.tables) + len(self._databases) > self._objects_max
 
     def forget_dropped(self, has_table: Callable[[int], object], has_database: Callable[[int], object]) -> None:
         """Move the counts of tables that no longer exist into those of their databases, and drop those of such databases."""
         for counts in [counts for counts in self.tables.values() if not has_table(counts.table_id)]:
             self.of_database(counts.database_id).add_table(self.tables.pop(counts.table_id))
         self._databases = {number: counts for number, counts in self._databases.items() if has_database(number)}
-        self._tables_max = max(TABLES_MIN, 2 * len(self.tables))
+        self._objects_max = max(OBJECTS_MIN, 2 * (len(self.tables) + len(self._databases)))
 
     @contextmanager
     def showing(self, progress: Progress) -> Iterator[Progress]:

@@ -1,4 +1,4 @@
-"""Hides what a user may not see in the tables about the cluster: statements of others, and rows of tables that he may not read.
+"""Hides what a user may not see in the tables about the cluster: statements of others, and rows of tables that the user may not read.
 
 Superusers see everything.  As in PostgreSQL, others see that a session exists, but not what it does.
 """
