@@ -14,7 +14,7 @@ from collections.abc import Sequence
 
 from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.types.sql_type import TypeName
-from tests.differential.edges import is_left_out
+from tests.differential.edges import is_left_out, is_newer_number
 from tests.differential.evaluators import REFUSED, STATEMENT_EXPRESSIONS, Answer, ByKey, Cell, Constants, InPostgres, OverRows, Tables
 from tests.differential.every_call import Case, calls, casts, comparisons, edge_rows, text_rows
 from tests.differential.peers import EXECUTORS, Dsdb, Postgres
@@ -88,10 +88,12 @@ class Comparison:
         for key, cell in theirs.cells.items():
             mine = ours.cells[key]
             outcome = self._outcome(way, case, mine, cell, ours.type)
+            values = [self.texts[case.table][key][name] for name in case.columns] if outcome == "different" else []
+            if way == "PostgreSQL" and is_newer_number(values, ours.type, cell.sqlstate):
+                outcome = "left out"
             self.counts[f"{way}: {outcome}"] += 1
             if outcome == "different" and not shown:
                 shown = True
-                values = [self.texts[case.table][key][name] for name in case.columns]
                 self.found.append(f"{way}: {case.sql} of {values}: {cell}, by key {mine}"[:600])
 
     def _outcome(self, way: str, case: Case, mine: Cell, theirs: Cell, type_: TypeName | None) -> str:

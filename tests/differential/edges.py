@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import pathlib
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from dsdb.sql.functions.newer_names import NEWER_FUNCTIONS
+from dsdb.sql.types.sql_type import TypeName
 from tests.differential.queries import Query
 
 LEFT_OUT = {
@@ -30,6 +31,7 @@ LEFT_OUT_CALLS: tuple[tuple[str, str], ...] = (
     (r"PostgreSQL: @[?@].* for 42883", "a path is a text in dsdb, and has a type of its own in PostgreSQL"),
     (r"PostgreSQL: (cast .* to|text input of) name: value for value", "a name of more than 63 bytes is kept whole"),
     (rf"PostgreSQL: ({'|'.join(sorted(NEWER_FUNCTIONS))}|jsonb?_strip_nulls)\(.* for 42883", "only PostgreSQL 16 to 18 have them"),
+    (r"PostgreSQL: reverse\(bytea.* for 42883", "only PostgreSQL 18 has it"),
     (r"PostgreSQL: div\(int", "dsdb also has div for integers, which gives one"),
     (r"PostgreSQL: (bit_count\(int8|log\(float8,float8)", "PostgreSQL has them for other types only"),
     (r"PostgreSQL: (\^|power|pow)\(numeric", "digits behind those that a quotient or a power is rounded to"),
@@ -48,6 +50,12 @@ def is_left_out(name: str, way: str, mine: str = "", theirs: str = "") -> bool:
     """Return whether a difference is known, by expression, evaluator and SQLSTATEs."""
     shown = f"{way}: {name}: {mine or 'value'} for {theirs or 'value'}"
     return any(re.search(pattern, shown) for pattern, _ in LEFT_OUT_CALLS)
+
+
+def is_newer_number(texts: Sequence[object], type_: TypeName | None, sqlstate: str) -> bool:
+    """Tell whether PostgreSQL 15 refuses a number only for its spelling.  `newer_postgres` compares these spellings with version 18."""
+    is_exact = type_ in (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT, TypeName.DECIMAL)
+    return is_exact and sqlstate == "22P02" and any(text in ("1_000", "0x1F", "0o17", "0b11") for text in texts)
 
 
 _VALUES = {

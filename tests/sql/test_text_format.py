@@ -92,7 +92,7 @@ def test_text_is_read_and_printed_as_in_postgres(type_: SqlType, text: str, show
         (INT, "abc", InvalidTextError),
         (INT, "1.5", InvalidTextError),
         (INT, "", InvalidTextError),
-        (INT, "1_000", InvalidTextError),
+        (INT, "1__000", InvalidTextError),
         (INT, "2147483648", NumericOutOfRangeError),
         (SMALLINT, "-32769", NumericOutOfRangeError),
         (BIGINT, "9" * 100_000, NumericOutOfRangeError),

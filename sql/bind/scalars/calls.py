@@ -41,7 +41,7 @@ from dsdb.sql.bind.scalars.json_constructors import (
     standard_aggregate,
 )
 from dsdb.sql.bind.scalars.json_queries import QUERY_CALLS
-from dsdb.sql.bind.scalars.json_records import RECORD_FUNCTIONS, populated
+from dsdb.sql.bind.scalars.json_records import RECORD_FUNCTIONS, RECORD_TEST, populated
 from dsdb.sql.bind.scalars.overloads import make_call, without_longer_cast
 from dsdb.sql.bind.scalars.ranges import constructed
 from dsdb.sql.bind.scalars.records import bind_with_field, place_of_field
@@ -309,7 +309,8 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
     **QUERY_CALLS,
     **dict.fromkeys(JSON_AGGREGATE_CALLS, _bind_json_aggregate),
     **dict.fromkeys(
-        RECORD_FUNCTIONS, lambda node, arguments, binder: populated(node.name, list(map(binder.bind, arguments)), position_of(node))
+        (*RECORD_FUNCTIONS, RECORD_TEST),
+        lambda node, arguments, binder: populated(node.name, list(map(binder.bind, arguments)), position_of(node)),
     ),
     **dict.fromkeys(SET_FUNCTIONS, bind_set_call),
 }
@@ -345,9 +346,11 @@ def _bind_aggregate(node: exp.Expr, name: str, arguments: list[exp.Expr], binder
     elif not arguments and name == "count":
         raise WrongObjectTypeError("count(*) must be used to call a parameterless aggregate function", position=position)
     if distinct and name in JSON_AGGREGATES:
-        return distinct_aggregate(name, arguments, order, inner)
+        return distinct_aggregate(name, arguments, order, aggregate_pieces(name, arguments, inner), inner)
+    if distinct and name in GATHERING_AGGREGATES:
+        return distinct_aggregate(name, arguments, order, [*gathered_pieces(name, arguments, inner), constant("", TEXT)], inner)
     with largest_common_scale() if name in ("sum", "avg") else nullcontext():
-        name, bound = _aggregated_values(node, name, arguments, inner, is_distinct=distinct)
+        name, bound = _aggregated_values(node, name, arguments, inner)
     within = node.parent
     if isinstance(within, exp.WithinGroup):
         if name not in ORDERED_SETS:
@@ -371,15 +374,11 @@ def _bind_aggregate(node: exp.Expr, name: str, arguments: list[exp.Expr], binder
     return _distinct(call, windowed, position) if distinct else call
 
 
-def _aggregated_values(
-    node: exp.Expr, name: str, arguments: list[exp.Expr], binder: Binder, *, is_distinct: bool
-) -> tuple[str, list[exp.Expr]]:
+def _aggregated_values(node: exp.Expr, name: str, arguments: list[exp.Expr], binder: Binder) -> tuple[str, list[exp.Expr]]:
     """Bind the arguments of an aggregate.  Return them with the name of the overloads that take them."""
     if name in JSON_AGGREGATE_CALLS:
         return standard_aggregate(node, arguments, binder)
     if name in GATHERING_AGGREGATES:
-        if is_distinct:
-            raise FeatureNotSupportedError(f"{name}(DISTINCT ...) is not supported", hint="Use a sub-query with SELECT DISTINCT.")
         return name, gathered_pieces(name, arguments, binder)
     return name, aggregate_pieces(name, arguments, binder) if name in JSON_AGGREGATES else list(map(binder.bind, arguments))
 

@@ -6,7 +6,7 @@ The name of a user's type must be a constant, because only the binder has the ca
 """
 
 from collections.abc import Callable, Sequence
-from functools import cache
+from functools import lru_cache
 from typing import Any
 
 from sqlglot import exp
@@ -34,6 +34,8 @@ _FIELDS = ("message", "detail", "hint", "sql_error_code")
 _JSON_PATH = "jsonpath"
 """Another name of TEXT, whose texts would all be valid."""
 _ERROR = row_of(_FIELDS, [TEXT] * len(_FIELDS))
+_PARSERS_MAX = 64
+"""Each row may name another type."""
 
 
 def _readable(type_: SqlType) -> SqlType:
@@ -49,7 +51,7 @@ def _checking(given: SqlType, _: SqlType) -> Callable[[Any], Any]:
     assert given.fields is not None, given
     known = given.fields.types[2]
 
-    @cache
+    @lru_cache(_PARSERS_MAX)
     def parser(name: str) -> Callable[[str], object]:
         if name == _JSON_PATH:
             return parse_path

@@ -187,15 +187,17 @@ JSON_CALLS: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = 
 JSON_AGGREGATES = frozenset({"json_agg", "jsonb_agg", "json_object_agg", "jsonb_object_agg"})
 
 
-def distinct_aggregate(name: str, arguments: Sequence[exp.Expr], order: exp.Expr | None, binder: Binder) -> exp.Expr:
-    """Bind json_agg(DISTINCT value [ORDER BY value]), whose values are sorted."""
+def distinct_aggregate(
+    name: str, arguments: Sequence[exp.Expr], order: exp.Expr | None, pieces: Sequence[exp.Expr], binder: Binder
+) -> exp.Expr:
+    """Bind json_agg(DISTINCT value [ORDER BY value]), whose values are sorted.  pieces: that of a value, and the separator."""
     items = [] if order is None else order.expressions
     if "object" in name or len(arguments) != 1 or any(item.this != arguments[0] for item in items):
         raise FeatureNotSupportedError(f"this form of {name}(DISTINCT ...) is not supported", hint="Use a sub-query with SELECT DISTINCT.")
     direction = "DESC" if items and items[0].args.get("desc") else "ASC"
     value = refuse_equality(binder.bind(arguments[0]))
     value = coerce(value, TEXT) if is_unknown(value) else value
-    return make_call(name, [*aggregate_pieces(name, arguments, binder), value, _text(direction)], None)
+    return make_call(name, [*pieces, value, _text(direction)], None)
 
 
 def aggregate_pieces(name: str, arguments: Sequence[exp.Expr], binder: Binder, key_place: int | None = 0) -> list[exp.Expr]:

@@ -6,22 +6,25 @@ json_to_record and json_to_recordset in FROM are the same, for a NULL of the row
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from dsdb.sql.bind.bound import Scalar, constant, declared_type, mark, type_of
+from dsdb.sql.bind.bound import Scalar, case_of, conjunction, constant, declared_type, mark, null_test, type_of
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
-from dsdb.sql.bind.scalars.domains import checked
-from dsdb.sql.bind.scalars.row_values import make_row
+from dsdb.sql.bind.scalars.domains import checked, rules_for
+from dsdb.sql.bind.scalars.row_values import field_of, make_row
 from dsdb.sql.bind.scalars.session_formats import define_formatted, formatted_call, text_parser
-from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidParameterError, UndefinedFunctionError
+from dsdb.sql.bind.stored.notes import note_since
+from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidParameterError, SqlError, UndefinedFunctionError
 from dsdb.sql.functions.json.access import elements, members
 from dsdb.sql.functions.json.to_rows import json_reader, object_members
-from dsdb.sql.types.sql_type import JSON, JSONB, TEXT, SqlType, array_of
+from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.types.sql_type import BOOL, JSON, JSONB, TEXT, SqlType, array_of
 
 RECORD_FUNCTIONS = ("json_populate_record", "jsonb_populate_record")
 RECORD_SET_FUNCTIONS = ("json_populate_recordset", "jsonb_populate_recordset")
+RECORD_TEST = "jsonb_populate_record_valid"
 
 
 def populated(name: str, arguments: Sequence[Scalar], position: int | None) -> Scalar:
-    """Make the row of such a call, or the array of its rows, from its bound arguments.  Raises SqlErrors."""
+    """Make the row of such a call, the array of its rows, or the result of RECORD_TEST, from its bound arguments.  Raises SqlErrors."""
     document = JSONB if name.startswith("jsonb") else JSON
     if len(arguments) != 2 or not (is_unknown(arguments[1]) or type_of(arguments[1]) == document):
         types = ", ".join([str(type_of(argument)) for argument in arguments])
@@ -36,7 +39,19 @@ def populated(name: str, arguments: Sequence[Scalar], position: int | None) -> S
     given = make_row([arguments[0], coerce(arguments[1], document), constant(name, TEXT)])
     rows = mark(formatted_call("ROWS_OF_JSON", given, result), result)
     declared = array_of(declared_type(arguments[0])) if result.is_array else declared_type(arguments[0])
+    if name == RECORD_TEST:
+        return _is_valid(rows, declared, coerce(copy_of(arguments[1]), document))
     return checked(rows, declared) if declared.has_domain else rows
+
+
+def _is_valid(row: Scalar, type_: SqlType, document: Scalar) -> Scalar:
+    """Test a row, which is NULL if its document does not fit, against the domains of its type.  Raises FeatureNotSupportedError."""
+    note_since(4)
+    fields = () if type_.domain is not None or type_.fields is None else type_.fields.types
+    rules = rules_for(type_, row) if type_.domain is not None else []
+    rules += [rule for at, field in enumerate(fields) if field.has_domain for rule in rules_for(field, field_of(copy_of(row), at))]
+    holds = conjunction([test for test, _ in rules]) or constant(True, BOOL)
+    return case_of([(null_test(document), constant(None, BOOL)), (null_test(row), constant(False, BOOL))], holds, BOOL)
 
 
 def _populating(_: SqlType, result: SqlType) -> Callable[[Any], Any]:
@@ -44,11 +59,16 @@ def _populating(_: SqlType, result: SqlType) -> Callable[[Any], Any]:
     read = json_reader(result.element or result, text_parser)
 
     def one(given: Any) -> Any:
-        base, text, _ = given
+        base, text, name = given
         if text is None:
             return base
-        object_members(text, "populate_composite")
-        return read(text, base)
+        try:
+            object_members(text, "populate_composite")
+            return read(text, base)
+        except SqlError as error:
+            if name != RECORD_TEST or not error.sqlstate.startswith(("22", "42601")):
+                raise
+            return None
 
     def several(given: Any) -> Any:
         base, text, name = given

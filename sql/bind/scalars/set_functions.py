@@ -23,6 +23,7 @@ from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.ranges import as_array_of_ranges
 from dsdb.sql.bind.scalars.row_values import make_row
 from dsdb.sql.bind.scalars.session_formats import session_zone, to_local, to_moment
+from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import (
     AmbiguousFunctionError,
     DatatypeMismatchError,
@@ -60,7 +61,6 @@ from dsdb.sql.types.sql_type import (
     array_of,
     row_of,
 )
-from dsdb.sql.types.times.time_zone import TimeZone
 from dsdb.sql.types.type_ids import short_name
 
 UNNEST, PAIRS, _RIGHTS = "unnest", "_pg_expandarray", "aclexplode"
@@ -143,36 +143,32 @@ def _series(name: str, arguments: list[exp.Expr], position: int | None) -> Colum
         bounds = [coerce_exactly(argument, NUMERIC) for argument in [*arguments, constant(1, INT)][:3]]
         return [("", _set_call(SERIES, bounds, NUMERIC))]
     names = {type_.name for type_ in types[:2]}
-    if len(arguments) != 3 or not names <= {TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, TypeName.UNKNOWN}:
+    has_zone = len(arguments) == 4 and (types[3].is_text or types[3].is_unknown)
+    if len(arguments) != 3 + has_zone or not names <= {TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, TypeName.UNKNOWN}:
         raise _no_such_function(name, arguments, position)
+    if has_zone:
+        note_since(4)
+        return [("", _series_in_zone(arguments))]
     # Dates become TIMESTAMPTZ, PostgreSQL's preferred type of times.
     element = TIMESTAMP if TypeName.TIMESTAMP in names and TypeName.TIMESTAMPTZ not in names else TIMESTAMPTZ
     start, stop, step = map(coerce, arguments, (element, element, INTERVAL))
-    zone = None if element == TIMESTAMP else _series_zone(step, position, is_local=TypeName.TIMESTAMPTZ not in names)
-    if zone is None:
+    zone, span = session_zone(), constant_of(step) if is_constant(step) else (1, 1, 1)
+    # Only months and days have other lengths in the session's zone.
+    if element == TIMESTAMP or zone is None or not isinstance(span, tuple) or not any(span[:2]):
         return [("", _set_call(SERIES, [start, stop, step], element))]
+    if span[2] and TypeName.TIMESTAMPTZ in names:
+        return [("", _series_in_zone([start, stop, step, constant(f":{zone.name}", TEXT)]))]
     return [("", to_moment(_set_call(SERIES, [to_local(start, zone), to_local(stop, zone), step], TIMESTAMP), zone))]
+
+
+def _series_in_zone(arguments: Sequence[exp.Expr]) -> exp.Expr:
+    return _set_call("SERIES_IN_ZONE", list(map(coerce, arguments, (TIMESTAMPTZ, TIMESTAMPTZ, INTERVAL, TEXT))), TIMESTAMPTZ)
 
 
 def _integers(arguments: Sequence[exp.Expr], type_: SqlType) -> exp.Expr:
     """Make a series of integers from its start, its stop and perhaps its step."""
     bounds = [coerce(argument, BIGINT, CastContext.ASSIGNMENT) for argument in arguments]
     return _set_call(SERIES, [*bounds, constant(1, BIGINT)][:3], type_)
-
-
-def _series_zone(step: exp.Expr, position: int | None, *, is_local: bool) -> TimeZone | None:
-    """Return the session's time zone if the step counts months and days, which are not equally long there; else None.
-
-    is_local: the bounds are dates or texts, so a step that may also have hours is counted on the zone's clocks instead of refused.
-    """
-    zone = session_zone()
-    span = constant_of(step) if zone is not None and is_constant(step) else (1, 1, 1)
-    if zone is None or not isinstance(span, tuple) or not any(span[:2]):
-        return None
-    if span[2] and not is_local:
-        message = f"in time zone {zone.name}, the step of a series is a literal of either months and days, or hours and less"
-        raise FeatureNotSupportedError(message, position=position)
-    return zone
 
 
 def _partition_ancestors(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:

@@ -99,12 +99,16 @@ def _key(text: str | None, place: int) -> str:
 _ARRAY_AGGREGATE = "('[' || string_agg({d}{0}, {1}{o}){c} || ']')"
 
 
-def _distinct_aggregate(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
-    """Print an aggregate over distinct values.  arguments: a piece, the separator, the value, and 'ASC' or 'DESC'."""
+def distinct_pieces(arguments: Sequence[str], types: Sequence[SqlType]) -> str:
+    """Print the joined pieces of distinct values.  arguments: a piece, the separator, the value, and 'ASC' or 'DESC'."""
     piece, separator, value, direction = arguments
     found = f"list(DISTINCT {{{{'k': {engine_sort_key(value, types[2])}, 'v': {piece}}}}}){{c}}"
     ordered = f"{'list_sort' if direction == _ASCENDING else 'list_reverse_sort'}({found})"
-    return _of_type(f"('[' || array_to_string({engine_first_of_keys(ordered)}, {separator}) || ']')", result)
+    return f"array_to_string({engine_first_of_keys(ordered)}, {separator})"
+
+
+def _distinct_aggregate(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
+    return _of_type(f"('[' || {distinct_pieces(arguments, types)} || ']')", result)
 
 
 def _of_type(text: str, result: SqlType) -> str:

@@ -14,10 +14,11 @@ from typing import Any
 from dsdb.sql.errors import InvalidTextError
 from dsdb.sql.errors.values import DuplicateJsonKeyError
 from dsdb.sql.functions import folds
+from dsdb.sql.functions.json.building import distinct_pieces
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import FunctionKind, define, type_of_code
 from dsdb.sql.types.json_text import normalised, parse_json
-from dsdb.sql.types.sql_type import TEXT
+from dsdb.sql.types.sql_type import TEXT, SqlType
 
 ITEM, VALUE = "\x01", "\x02"
 _KINDS = {"[": "ARRAY", "{": "OBJECT"}
@@ -67,8 +68,15 @@ def _define_aggregate(name: str, code: str, enclose: Callable[[str], str]) -> No
     def fold(rows: Sequence[Sequence[Any]]) -> str | None:
         return finish("".join([row[0] for row in rows])) if rows else None
 
-    engine = define_udf(name, [TEXT], type_of_code(code), finish) + "(string_agg({0}, ''{o}){c})"
+    udf = define_udf(name, [TEXT], type_of_code(code), finish)
+    engine = udf + "(string_agg({0}, ''{o}){c})"
     define(f"{name}(text) -> {code} since=4", engine=engine, fold=folds.plain(fold), kind=FunctionKind.AGGREGATE, strict=False)
+
+    def of_distinct(arguments: Sequence[str], types: Sequence[SqlType], _: SqlType) -> str:
+        return f"{udf}({distinct_pieces(arguments, types)})"
+
+    if "object" not in name:
+        define(f"{name}(text, text, each, text) -> {code} since=4", engine=of_distinct, kind=FunctionKind.AGGREGATE, strict=False)
 
 
 def _gathered_array(text: str) -> str:

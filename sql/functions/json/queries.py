@@ -24,6 +24,7 @@ from dsdb.sql.functions.json.path_parser import parse_path
 from dsdb.sql.functions.json.path_times import Moment, moment_of
 from dsdb.sql.functions.json.to_rows import json_reader
 from dsdb.sql.functions.registry import define
+from dsdb.sql.functions.result_length import check_length
 from dsdb.sql.types.json_text import jsonb_text, value_of
 from dsdb.sql.types.sql_type import INT, SqlType
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
@@ -89,6 +90,7 @@ class Plan(msgspec.Struct, frozen=True, array_like=True):
 _CONSTANTS: dict[str, Any] = {"EMPTY ARRAY": [], "EMPTY OBJECT": {}, "TRUE": True, "FALSE": False}
 _PLANS_MAX = 1_024
 """Size of the cache of compiled plans."""
+_PUNCTUATION_CHARS = len('"",')
 
 
 class _Column:
@@ -222,13 +224,19 @@ def _evaluating(compute: Callable[[_Rows, Any, str, Run, Sequence[Any]], str | N
     return evaluate
 
 
+def _table_text(table: _Rows, document: Any, path: str, run: Run, given: Sequence[Any]) -> str:
+    """Return the rows as JSON.  Raises ProgramLimitError, also for a small document: nested rows repeat their parent's columns."""
+    rows, length = [], 0
+    for row in table.rows(document, path, run, given):
+        length += sum([len(text or "") + _PUNCTUATION_CHARS for text in row])
+        check_length(length)
+        rows.append(row)
+    return msgspec.json.encode(rows).decode()
+
+
 define(
     "JSON_FOUND(jsonb, text, text, text) -> text since=4",
     engine="{udf}",
     evaluate=_evaluating(lambda rows, *rest: rows.columns[0].text(*rest)),
 )
-define(
-    "JSON_ROWS(jsonb, text, text, text) -> text since=4",
-    engine="{udf}",
-    evaluate=_evaluating(lambda rows, *rest: msgspec.json.encode(list(rows.rows(*rest))).decode()),
-)
+define("JSON_ROWS(jsonb, text, text, text) -> text since=4", engine="{udf}", evaluate=_evaluating(_table_text))

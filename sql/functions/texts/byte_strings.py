@@ -99,6 +99,7 @@ def _define_all() -> None:
         ("length(bytea, text) -> int4", lambda data, encoding: len(_from_encoding(data, encoding))),
     ):
         define(signature, engine="{udf}", evaluate=function, since=3)
+    define("reverse(bytea) -> bytea", engine="{udf}", evaluate=lambda data: data[::-1], since=4)
 
 
 _define_all()

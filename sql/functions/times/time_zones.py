@@ -71,7 +71,7 @@ def truncate_in(field: str, moment: int, zone: str) -> int:
     return check_timestamp(local - offset) if is_short else rules.to_utc(local)
 
 
-def _add_in(zone: str, moment: int, span: Interval) -> int:
+def add_in_zone(zone: str, moment: int, span: Interval) -> int:
     """Add an interval: its months and days in local time, the rest in time that passes."""
     rules, (months, days, microseconds) = time_zone(zone), span
     for whole in ((months, 0, 0), (0, days, 0)):
@@ -81,7 +81,7 @@ def _add_in(zone: str, moment: int, span: Interval) -> int:
 
 
 def _shifted(sign: int, moment: int, span: Interval, zone: str = "UTC") -> int:
-    return _add_in(zone, moment, (sign * span[0], sign * span[1], sign * span[2]))
+    return add_in_zone(zone, moment, (sign * span[0], sign * span[1], sign * span[2]))
 
 
 def _zone_field(field: str, zone: str, moment: int) -> int:
@@ -176,7 +176,7 @@ def _define_all() -> None:
         on_columns=zone_columns.truncated,
         since=2,
     )
-    define("ADD_IN_ZONE(text, timestamptz, interval) -> timestamptz", engine="{udf}", evaluate=_add_in, on_columns=zone_columns.added)
+    define("ADD_IN_ZONE(text, timestamptz, interval) -> timestamptz", engine="{udf}", evaluate=add_in_zone, on_columns=zone_columns.added)
     for name, sign in (("date_add", 1), ("date_subtract", -1)):
         for zone in ("", ", text"):
             define(f"{name}(timestamptz, interval{zone}) -> timestamptz since=4", engine="{udf}", evaluate=partial(_shifted, sign))

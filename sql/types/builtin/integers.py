@@ -28,7 +28,10 @@ from dsdb.storage.datum import Datum, Kind
 INTEGER_BOUNDS = {TypeName.SMALLINT: 2**15, TypeName.INT: 2**31, TypeName.BIGINT: 2**63}
 INTEGER_BOUNDS |= dict.fromkeys((TypeName.OID, *OBJECT_NAMES), 2**32)
 """The least value beyond each type."""
-_INTEGER = re.compile(r"[+-]?[0-9]+")
+DIGITS = "[0-9]+(?:_[0-9]+)*"
+PREFIXED_INTEGER = re.compile(r"[+-]?0(?:x_?[0-9a-f]+(?:_[0-9a-f]+)*|o_?[0-7]+(?:_[0-7]+)*|b_?[01]+(?:_[01]+)*)", re.IGNORECASE | re.ASCII)
+"""An integer in base 16, 8 or 2."""
+_INTEGER = re.compile(f"[+-]?{DIGITS}")
 
 
 class _Integer(TypeDefinition):
@@ -48,11 +51,14 @@ class _Integer(TypeDefinition):
         if len(text) < 20 and text.isascii() and text.isdigit() and (value := int(text)) < INTEGER_BOUNDS[self.name]:
             return value
         word = text.strip(BLANKS)
-        if not _INTEGER.fullmatch(word):
+        if _INTEGER.fullmatch(word):
+            # 21 digits are out of range already.  int() is slow for a very long text, and raises its own error.
+            value = int(word.replace("_", "").lstrip("+-0")[:21] or "0") * (-1 if word[0] == "-" else 1)
+        elif PREFIXED_INTEGER.fullmatch(word):
+            value = int(word, 0)
+        else:
             raise invalid_text(text, type_)
-        # Check the length first: int() is slow for a very long text, and raises its own error.
-        bound = INTEGER_BOUNDS[self.name]
-        if len(word.lstrip("+-0")) > 20 or not -bound <= (value := int(word)) < bound:
+        if not -INTEGER_BOUNDS[self.name] <= value < INTEGER_BOUNDS[self.name]:
             raise NumericOutOfRangeError(f'value "{text}" is out of range for type {self.sql_name}')
         return value
 
@@ -75,6 +81,11 @@ class _Oid(_Integer):
     def __init__(self, name: TypeName, entry: str) -> None:
         super().__init__(name, entry.split()[0], entry, "BIGINT", ">I", 9)
         self.width, self.engine_pattern = 8, "[0-9]{1,9}"
+
+    def parse(self, text: str, type_: SqlType) -> int:
+        if "_" in text or PREFIXED_INTEGER.fullmatch(text.strip(BLANKS)):
+            raise invalid_text(text, type_)
+        return super().parse(text, type_)
 
 
 def to_integer(source: SqlType, target: SqlType) -> Conversion | None:

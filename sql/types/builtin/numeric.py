@@ -15,7 +15,7 @@ from decimal import ROUND_HALF_UP, Context, Decimal, InvalidOperation
 from typing import Any
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, NumericOutOfRangeError
-from dsdb.sql.types.builtin.integers import casts_of_numbers
+from dsdb.sql.types.builtin.integers import DIGITS, PREFIXED_INTEGER, casts_of_numbers
 from dsdb.sql.types.sql_type import (
     LENGTH_BYTES,
     NUMERIC,
@@ -35,7 +35,7 @@ DIGITS_MAX = 1_000
 """Most digits of a DECIMAL, before and after the point together."""
 EXACT = Context(prec=DIGITS_MAX * 2 + 100, rounding=ROUND_HALF_UP, Emax=999_999, Emin=-999_999)
 """Decimal context with enough digits to compute the sum or product of two DECIMALs without rounding."""
-_DECIMAL = re.compile(r"[+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]{1,6})?")
+_DECIMAL = re.compile(rf"[+-]?(?:{DIGITS}(?:\.(?:{DIGITS})?)?|\.{DIGITS})(?:[eE][+-]?[0-9](?:_?[0-9]){{0,5}})?")
 _SPECIAL_DECIMAL = re.compile(r"nan|[+-]?inf(?:inity)?", re.IGNORECASE | re.ASCII)
 _ONE = Decimal(1)
 _INFINITY, _NEGATIVE_INFINITY = 0xD000, 0xF000
@@ -88,9 +88,14 @@ class _Numeric(TypeDefinition):
 
     def parse(self, text: str, type_: SqlType) -> Decimal:
         word = text.strip(BLANKS)
-        if not _DECIMAL.fullmatch(word) and not _SPECIAL_DECIMAL.fullmatch(word):
+        if _DECIMAL.fullmatch(word) or _SPECIAL_DECIMAL.fullmatch(word):
+            return fit_decimal(Decimal(word), type_)
+        if not PREFIXED_INTEGER.fullmatch(word):
             raise invalid_text(text, type_)
-        return fit_decimal(Decimal(word), type_)
+        # Decimal() is slow for a very large integer.
+        if (whole := int(word, 0)).bit_length() > 4 * DIGITS_MAX:
+            raise NumericOutOfRangeError("value overflows numeric format")
+        return fit_decimal(Decimal(whole), type_)
 
     def writer(self, type_: SqlType) -> Callable[[Any], str]:
         return _format_decimal

@@ -240,3 +240,115 @@ UPDATE t SET v = 1 RETURNING old.v;
 UPDATE t SET v = 1 RETURNING new;
 ---
 42501 permission denied for table t
+
+# Policies hide old rows as they hide others.
+CREATE TABLE notes (id int PRIMARY KEY, owner text, secret text);
+---
+CREATE TABLE
+
+INSERT INTO notes VALUES (1, 'writer', 'mine'), (2, 'other', 'hidden');
+---
+INSERT 0 2
+
+ALTER TABLE notes ENABLE ROW LEVEL SECURITY;
+---
+ALTER TABLE
+
+CREATE POLICY reading ON notes FOR SELECT USING (owner = 'writer');
+---
+CREATE POLICY
+
+CREATE POLICY adding ON notes FOR INSERT WITH CHECK (true);
+---
+CREATE POLICY
+
+CREATE POLICY changing ON notes FOR UPDATE USING (true);
+---
+CREATE POLICY
+
+CREATE POLICY removing ON notes FOR DELETE USING (true);
+---
+CREATE POLICY
+
+GRANT ALL ON notes TO writer;
+---
+GRANT
+
+-- session writer
+UPDATE notes SET owner = 'writer' RETURNING old.secret;
+---
+secret
+mine
+UPDATE 1
+
+-- session writer
+UPDATE notes SET owner = 'writer' RETURNING (SELECT to_jsonb(old));
+---
+to_jsonb
+{"id": 1, "owner": "writer", "secret": "mine"}
+UPDATE 1
+
+-- session writer
+INSERT INTO notes VALUES (2, 'writer', '') ON CONFLICT ON CONSTRAINT notes_pkey DO UPDATE SET owner = 'writer' RETURNING old.secret;
+---
+42501 new row violates row-level security policy (USING expression) for table "notes"
+
+-- session writer
+MERGE INTO notes USING (VALUES (1)) s(k) ON true WHEN MATCHED THEN UPDATE SET owner = 'writer' RETURNING old.secret;
+---
+secret
+mine
+MERGE 1
+
+-- session writer
+DELETE FROM notes RETURNING old;
+---
+old
+(1,writer,mine)
+DELETE 1
+
+CREATE VIEW ids AS SELECT id FROM notes;
+---
+CREATE VIEW
+
+CREATE FUNCTION kept() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN coalesce(NEW, OLD); END';
+---
+CREATE FUNCTION
+
+CREATE TRIGGER keeping INSTEAD OF UPDATE OR DELETE ON ids FOR EACH ROW EXECUTE FUNCTION kept();
+---
+CREATE TRIGGER
+
+UPDATE ids SET id = 5 RETURNING old.*, new.*;
+---
+id | id
+2 | 5
+UPDATE 1
+
+DELETE FROM ids RETURNING old, new;
+---
+old | new
+(2) | NULL
+DELETE 1
+
+GRANT pg_read_all_data, pg_monitor TO writer;
+---
+GRANT ROLE
+
+-- session writer
+SELECT count(*) FROM notes;
+---
+count
+0
+SELECT 1
+
+ANALYZE notes;
+---
+ANALYZE
+
+-- session writer
+SELECT count(*) FROM pg_stats WHERE tablename = 'notes';
+---
+count
+0
+SELECT 1

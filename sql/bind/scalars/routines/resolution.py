@@ -21,7 +21,7 @@ from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.functions.newer_names import NEWER_FUNCTIONS
 from dsdb.sql.functions.ranges.signatures import MULTIRANGE, RANGE, SUBTYPE
 from dsdb.sql.functions.registry import type_of_code
-from dsdb.sql.types.sql_type import BIGINT, INT, INTERVAL, NUMERIC, TIMESTAMP, TIMESTAMPTZ, UNKNOWN, SqlType, TypeName
+from dsdb.sql.types.sql_type import BIGINT, INT, INTERVAL, NUMERIC, TEXT, TIMESTAMP, TIMESTAMPTZ, UNKNOWN, SqlType, TypeName
 from dsdb.sql.types.type_ids import entry_of
 
 _ANY = UNKNOWN
@@ -31,6 +31,7 @@ _OF_CODES |= {RANGE: SqlType(TypeName.ANYRANGE), MULTIRANGE: SqlType(TypeName.AN
 _SERIES = (
     *[(type_,) * count for type_ in (INT, BIGINT, NUMERIC) for count in (2, 3)],
     *[(type_, type_, INTERVAL) for type_ in (TIMESTAMP, TIMESTAMPTZ)],
+    (TIMESTAMPTZ, TIMESTAMPTZ, INTERVAL, TEXT),
 )
 """The signatures of generate_series, which users often extend."""
 _STRINGS = "S"
