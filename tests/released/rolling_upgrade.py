@@ -61,6 +61,18 @@ MIGRATION = (
     "NOTIFY migrated",
 )
 """A transaction with features that came with the third release.  It must not wait for the end of an upgrade from there."""
+NEWEST_DEFINITIONS = (
+    "ALTER TABLE {0}.orders ADD CHECK (word IS NOT JSON)",
+    "ALTER TABLE {0}.orders ADD found INT GENERATED ALWAYS AS (JSON_VALUE(to_json(word), '$.size()' RETURNING int)) STORED",
+    "ALTER TABLE {0}.orders ADD token UUID DEFAULT uuidv7()",
+    "CREATE INDEX ON {0}.orders ((JSON_SERIALIZE(JSON_ARRAY(word))))",
+    "CREATE VIEW {0}.items AS SELECT * FROM JSON_TABLE('[1]', '$[*]' COLUMNS (n int PATH '$'))",
+    "CREATE VIEW {0}.days AS SELECT generate_series(at, at, '1 day', 'CET') FROM {0}.orders",
+    "CREATE VIEW {0}.kept AS SELECT json_agg_strict(DISTINCT word) FROM {0}.orders",
+    "CREATE VIEW {0}.fit AS SELECT jsonb_populate_record_valid(ROW(1), 'null')",
+    "GRANT SELECT ON {0}.orders TO pg_monitor",
+)
+"""No released version can read these, so they must wait for the end of an upgrade."""
 
 
 class Upgrade:
@@ -132,6 +144,17 @@ class Upgrade:
         self.run(f"BACKUP TABLE {schema}.orders INTO '{self.directory / schema}'", changer)
         assert {row[-1] for row in self.run(f"CHECK BACKUP '{self.directory / schema}'", user)} == {None}
 
+    def check_refusals(self, schema: str, node: NodeProcess) -> None:
+        """See that a new node stores nothing that the released ones cannot read.  Raises AssertionError."""
+        for text in NEWEST_DEFINITIONS:
+            try:
+                self.run(text.format(schema), node)
+            except dsdb.NotSupportedError as error:
+                if "older version" not in str(error):
+                    raise
+            else:
+                raise AssertionError(f"accepted during the upgrade: {text}")
+
     def take_steps(self, release: str) -> None:
         """Replace all nodes of a release."""
         first, second, third = self.nodes
@@ -140,6 +163,7 @@ class Upgrade:
         if has_schemas:
             self.share_schema("by_new", first, second)
             self.share_schema("by_released", second, first)
+            self.check_refusals("by_new", first)
         if release not in RELEASES[:2]:
             self.migrate("by_new", first, second)
             self.migrate("by_released", second, first)
@@ -158,6 +182,8 @@ class Upgrade:
             self.run(f"ALTER TYPE {schema}.state RENAME VALUE 'open' TO 'due'")
             self.run(f"INSERT INTO {schema}.orders (word) VALUES ('b')")
             assert self.run(f"SELECT * FROM {schema}.unpaid ORDER BY 1") == [("A",), ("B",)]
+        for text in NEWEST_DEFINITIONS if has_schemas else ():
+            self.run(text.format("by_new"))
 
 
 class Report(msgspec.Struct):

@@ -1,0 +1,82 @@
+"""Features of PostgreSQL 16 to 18 on any table.  Their transactions roll back, since the other server lacks them."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from tests.lives.draw import Draw, kind
+from tests.lives.families.cluster import find_table, stored_table
+from tests.lives.life import ALWAYS_WRONG, REFUSED, DifferenceError, Life, command, expect_rows
+from tests.lives.script import Command, call
+
+
+def _lacks_them(life: Life) -> bool:
+    """Tell whether the nodes run a released version."""
+    return bool(life.ask("SELECT '1' IS JSON", or_else=("42601", REFUSED)).sqlstate)
+
+
+@contextmanager
+def _rolled_back(life: Life) -> Iterator[None]:
+    life.ask("BEGIN")
+    try:
+        yield
+    finally:
+        life.ask("ROLLBACK")
+
+
+@kind()
+def returning_old_and_new(draw: Draw) -> Command:
+    table = stored_table(draw)
+    column = draw.pick(each for each in table.columns if not each.is_generated and not each.identity and not each.is_row)
+    value = "NULL" if column.sort == "enum" else draw.value(column)
+    return call("old_and_new", table, draw.one("", f"{column} = {column}", f"{column} = {value}"))
+
+
+@command
+def old_and_new(life: Life, name: str, assignment: str) -> str | None:
+    """Update all rows, or delete them without an assignment.  The old ones are PostgreSQL's rows, and the new ones those written."""
+    table = find_table(life, name)
+    if table is None or table.triggers or _lacks_them(life):
+        return "skipped"
+    expected = life.inspector.theirs.run(f"SELECT ROW(written.*)::text FROM {name} written")
+    write = f"UPDATE {name} written SET {assignment}" if assignment else f"DELETE FROM {name} written"
+    text = f"{write} RETURNING old::text, new::text, {'written::text' if assignment else 'NULL::text'}"
+    # Foreign keys may run defaults and triggers of other tables.
+    life.sequences_may_differ = True
+    with _rolled_back(life):
+        answer = life.inspector.ours.run(text)
+    if answer.sqlstate in ALWAYS_WRONG or answer.sqlstate in ("42601", "42P01"):
+        raise DifferenceError(f"{answer.sqlstate} in RETURNING", f"{text}\ndsdb: {answer}")
+    if answer.sqlstate:
+        return answer.sqlstate
+    expect_rows("the old rows", text, [row[:1] for row in answer.rows], expected.rows)
+    expect_rows("the new rows", text, [row[1:2] for row in answer.rows], [row[2:] for row in answer.rows])
+    return None
+
+
+@kind()
+def definitions_with_sql_json(draw: Draw) -> Command:
+    table = stored_table(draw)
+    column = draw.pick(each for each in table.columns if each.sort in ("int", "text") and not each.is_generated)
+    return call("sql_json", table, column, draw.one("auto", "rows", "engine"))
+
+
+@command
+def sql_json(life: Life, name: str, column: str, executor: str) -> str | None:
+    """Add a generated column, a check and an index that pass a column through JSON, and read the column back by them."""
+    table = find_table(life, name)
+    if table is None or column not in map(str, table.columns) or _lacks_them(life):
+        return "skipped"
+    expected = life.inspector.theirs.run(f"SELECT {column}::text FROM {name} WHERE {column} IS NOT NULL")
+    document = f"JSON_OBJECT('k': {column} ABSENT ON NULL RETURNING jsonb)"
+    with _rolled_back(life):
+        for text in (
+            f"ALTER TABLE {name} ADD from_json text GENERATED ALWAYS AS (JSON_VALUE({document}, '$.k')) STORED",
+            f"ALTER TABLE {name} ADD CHECK ({document} IS JSON OBJECT WITH UNIQUE KEYS)",
+            f"CREATE INDEX by_json ON {name} (JSON_VALUE({document}, '$.k')) WHERE JSON_EXISTS({document}, '$.k')",
+        ):
+            if life.ask(text, or_else=(REFUSED,)).sqlstate:
+                return REFUSED
+        life.ask(f"SET LOCAL executor = {executor}")
+        query = f"SELECT from_json FROM {name} WHERE JSON_EXISTS({document}, '$.k') AND JSON_VALUE({document}, '$.k') >= ''"
+        expect_rows("a column from JSON", query, life.ask(query).rows, expected.rows)
+    return None
