@@ -18,7 +18,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import find_table, names_of
-from dsdb.sql.bind.definitions.default_names import default_name
+from dsdb.sql.bind.definitions.default_names import default_name, index_words
 from dsdb.sql.bind.definitions.expressions import stored_expression
 from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.code.named_types import id_of_type
@@ -146,7 +146,7 @@ def _with_unique(table: TableDescriptor, new: Unique, catalog: Catalog) -> Table
         return wanted in constraint_names(table) or is_relation(table, wanted, catalog)
 
     if name is None:
-        name = default_name(table.name, [table.column_by_id(column_id).name for column_id in (*columns, *stored)], "key", is_taken)
+        name = default_name(table.name, index_words([table.column_by_id(each).name for each in (*columns, *stored)]), "key", is_taken)
     elif is_taken(name):
         raise DuplicateTableError(f'relation "{name}" already exists')
     index = IndexDescriptor(

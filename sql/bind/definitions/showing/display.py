@@ -158,7 +158,7 @@ class Display(NamedTuple):
             return f"{key[1:-1] if isinstance(operand, exp.Column) else key} COLLATE {shown.rpartition(' COLLATE ')[2].removesuffix(')')}"
         if isinstance(tree, exp.Collate) and isinstance(tree.this, exp.Column):
             return shown
-        is_call = call_in(tree) is not None or isinstance(tree, _SPECIAL_CALLS)
+        is_call = call_in(tree) is not None or isinstance(without_parentheses(tree), _SPECIAL_CALLS)
         return shown if is_call and self.style is not Style.PLAIN else f"({shown})"
 
     def operator_class(self, name: str) -> str:
