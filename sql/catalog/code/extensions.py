@@ -58,8 +58,8 @@ def _language(oid: int, name: str, comment: str) -> Extension:
 
 
 SYSTEM_EXTENSION = _language(13_002, "plpgsql", "PL/pgSQL procedural language")
-FORMER_EXTENSION = "dsdb"
-"""Released versions listed it, so files of schemas may have CREATE EXTENSION IF NOT EXISTS for it."""
+FORMER_EXTENSION = Extension(13_001, "dsdb", "1.0", "schema system, which every database has without it", is_relocatable=False)
+"""Released versions had it installed, so files of schemas may create it IF NOT EXISTS.  It stays available, and is never installed."""
 _ALL = (
     SYSTEM_EXTENSION,
     _language(_OPTIONAL_FROM, "plpython3u", "PL/Python3U untrusted procedural language"),

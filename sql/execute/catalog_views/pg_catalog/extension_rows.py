@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from dsdb.sql.catalog.code.extensions import EXTENSIONS, SYSTEM_EXTENSION, Extension
+from dsdb.sql.catalog.code.extensions import EXTENSIONS, FORMER_EXTENSION, SYSTEM_EXTENSION, Extension
 from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS
 from dsdb.sql.catalog.object_ids import role_oid
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
@@ -35,7 +35,7 @@ def extension_rows(shown: Shown) -> Rows:
 def available_extension_rows(shown: Shown) -> Rows:
     """Yield pg_available_extensions, and pg_available_extension_versions."""
     installed = {each.name for each in shown.extensions}
-    for each in EXTENSIONS.values():
+    for each in (FORMER_EXTENSION, *EXTENSIONS.values()):
         yield {
             "name": each.name,
             "default_version": each.version,

@@ -5,7 +5,7 @@ Not here: DROP, COMMENT ON and SET SCHEMA, which all kinds of objects share (`ki
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.code.extensions import EXTENSIONS, FORMER_EXTENSION, SYSTEM_EXTENSION, Extension, ExtensionDescriptor
+from dsdb.sql.catalog.code.extensions import EXTENSIONS, FORMER_EXTENSION, Extension, ExtensionDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
@@ -28,7 +28,7 @@ def plan_extension(statement: ExtensionStatement, binder: StatementBinder) -> Dd
         if statement.is_update:
             find_object(ObjectName(kind="EXTENSION", parts=(name,)), place).check_owner(access)
             return (Notice(f'version "{EXTENSIONS[name].version}" of extension "{name}" is already installed'),)
-        extension = SYSTEM_EXTENSION if name == FORMER_EXTENSION else _available(name)
+        extension = FORMER_EXTENSION if name == FORMER_EXTENSION.name else _available(name)
         if extension.is_built_in or any(each.name == name for each in InstalledExtension.every(place)):
             if not statement.if_not_exists:
                 raise DuplicateObjectError(f'extension "{name}" already exists')
