@@ -48,7 +48,7 @@ SELECT nowhere.kind(1);
 SELECT pg_catalog.kind(1);
 ---
 42883 function kind(integer) does not exist
-hint: did you mean "index"?
+hint: did you mean "sind"?
 
 CREATE FUNCTION span(a int, b bigint = 2, c text DEFAULT 'x') RETURNS text LANGUAGE sql AS $$ SELECT 1; SELECT a || '/' || span.b || '/' || $3 $$;
 ---
