@@ -345,7 +345,7 @@ class _TableReads:
         outputs = [(name, column(name, table.columns[positions[name]].type, nullable=True)) for name in names]
         for conditions, own_order in parts:
             scans, own_rows = self._scans(conditions, own_order)
-            plans: list[Operator] = list(filter(_is_narrowed, scans))
+            plans: list[Operator] = [scan for scan in scans if _is_narrowed(scan)]
             if may_nest and (not plans or min(map(self._rank, plans))[0] > UNION_COST_MIN):
                 plans += itertools.islice(self._unions(conditions, own_rows, may_nest=False), 1)
             if not plans:
