@@ -23,7 +23,7 @@ from dsdb.sql.bind.scalars.row_values import items_of_row, joined_row
 from dsdb.sql.bind.scalars.session_formats import define_formatted, formatted_call, in_iso_style, text_printer
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext
-from dsdb.sql.functions.json.building import PIECES, json_array
+from dsdb.sql.functions.json.building import OTHER_NULLS, PIECES, json_array
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.json_text import quoted
 from dsdb.sql.types.record_format import row_function
@@ -194,7 +194,8 @@ def distinct_aggregate(
     items = [] if order is None else order.expressions
     if "object" in name or len(arguments) != 1 or any(item.this != arguments[0] for item in items):
         raise FeatureNotSupportedError(f"this form of {name}(DISTINCT ...) is not supported", hint="Use a sub-query with SELECT DISTINCT.")
-    direction = "DESC" if items and items[0].args.get("desc") else "ASC"
+    is_descending, nulls_first = [bool(items and items[0].args.get(word)) for word in ("desc", "nulls_first")]
+    direction = ("DESC" if is_descending else "ASC") + (OTHER_NULLS if is_descending != nulls_first else "")
     value = refuse_equality(binder.bind(arguments[0]))
     value = coerce(value, TEXT) if is_unknown(value) else value
     return make_call(name, [*pieces, value, _text(direction)], None)

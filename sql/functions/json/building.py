@@ -22,7 +22,8 @@ from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
 from dsdb.storage.arrays import Array, lengths_of, nested, shaped_like
 
 _NO_NUMBERS = "('NaN', 'Infinity', '-Infinity')"
-_ASCENDING = "'ASC'"
+OTHER_NULLS = " OTHER NULLS"
+"""Follows ASC with NULLS FIRST, and DESC with NULLS LAST."""
 _ZONE = re.compile(r"([+-][0-9]{2})$")
 _STRUCTURE = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"|[][{},]')
 _QUOTED = define_udf("json string", [TEXT], TEXT, quoted)
@@ -100,10 +101,11 @@ _ARRAY_AGGREGATE = "('[' || string_agg({d}{0}, {1}{o}){c} || ']')"
 
 
 def distinct_pieces(arguments: Sequence[str], types: Sequence[SqlType]) -> str:
-    """Print the joined pieces of distinct values.  arguments: a piece, the separator, the value, and 'ASC' or 'DESC'."""
+    """Print the joined pieces of distinct values.  arguments: a piece, the separator, the value, and 'ASC' or 'DESC' with OTHER_NULLS."""
     piece, separator, value, direction = arguments
-    found = f"list(DISTINCT {{{{'k': {engine_sort_key(value, types[2])}, 'v': {piece}}}}}){{c}}"
-    ordered = f"{'list_sort' if direction == _ASCENDING else 'list_reverse_sort'}({found})"
+    presence = f"'n': ({value}) IS NOT NULL, " if OTHER_NULLS in direction else ""
+    found = f"list(DISTINCT {{{{{presence}'k': {engine_sort_key(value, types[2])}, 'v': {piece}}}}}){{c}}"
+    ordered = f"{'list_reverse_sort' if 'DESC' in direction else 'list_sort'}({found})"
     return f"array_to_string({engine_first_of_keys(ordered)}, {separator})"
 
 

@@ -301,3 +301,10 @@ INSERT INTO words VALUES (1, 2, 3, 4, 5, 6) RETURNING JSON_ARRAY(json, format, a
 json_array | o
 [1, 2, 3, 4, 5, 6] | {"6" : 6}
 INSERT 0 1
+
+# Distinct values are ordered with their NULLs.
+SELECT json_agg(DISTINCT x ORDER BY x NULLS FIRST), jsonb_agg(DISTINCT x ORDER BY x DESC NULLS LAST), json_agg(DISTINCT x ORDER BY x DESC), json_agg(DISTINCT x) FROM (VALUES (1), (NULL), (2), (1)) v (x);
+---
+json_agg | jsonb_agg | json_agg | json_agg
+[null, 1, 2] | [2, 1, null] | [null, 2, 1] | [1, 2, null]
+SELECT 1
