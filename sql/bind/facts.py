@@ -42,6 +42,10 @@ IS_CHECKED = Flag("is checked")
 """The node converts to a domain.  Its plan depends on the catalogue, even if the domain has no constraint yet."""
 IS_DIRECT = Flag("is direct")
 """The node is part of a direct argument, as `v` in rank(v) WITHIN GROUP (…).  It belongs to the group, not to its rows."""
+MEANT_TYPE = Fact[SqlType]("meant type")
+"""The type that PostgreSQL has for a value which released versions give as a text (`scalars.meant_types`)."""
+NAMED_OID = Fact[int]("named oid")
+"""The oid of the type whose name pg_typeof() gives."""
 
 # ---- Constants and parameters ----
 

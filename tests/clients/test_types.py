@@ -119,6 +119,8 @@ def test_networks_and_ranges(clients: tuple[Connection, psycopg.Connection], tmp
     assert own.execute(first).fetch_arrow_table().schema.types == [*[pa.string()] * 4, pa.list_(pa.string())]
     ends = "SELECT inet_client_addr(), inet_server_addr(), inet_server_port()"
     assert other.execute(ends).fetchall() == [(*[ipaddress.ip_address("127.0.0.1")] * 2, other.info.port)]
+    client = "SELECT client_addr, host(client_addr) FROM pg_stat_activity WHERE pid = pg_backend_pid() AND client_addr << '127.0.0.0/8'"
+    assert other.execute(client).fetchall() == [("127.0.0.1", "127.0.0.1")]
     # Programs for released versions keep addresses as text.
     other.execute("INSERT INTO texts VALUES (%t)", ips[:1])
     assert other.execute("SELECT ip FROM texts WHERE ip = %t", ips[:1]).fetchall() == [("10.0.0.0",)]

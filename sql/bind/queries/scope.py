@@ -21,6 +21,7 @@ from dsdb.sql.bind import bound
 from dsdb.sql.bind.queries.row_security import guarded
 from dsdb.sql.bind.relational import Item, Join, Output, Query, Select, TableInput
 from dsdb.sql.bind.scalars.binder import ScopeColumn, TableRow, WholeRow
+from dsdb.sql.bind.scalars.meant_types import MEANT_COLUMNS
 from dsdb.sql.bind.stored.notes import current_notes, note_since
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import POLICY_ROW
@@ -76,7 +77,8 @@ class RelationColumn(msgspec.Struct, frozen=True, kw_only=True):
 
     def scope_column(self) -> ScopeColumn:
         """Return the column in the form that the scalar binder uses."""
-        return ScopeColumn(engine_name=self.engine_name, type=self.declared_type, nullable=self.nullable)
+        meant = MEANT_COLUMNS.get(self.origin)
+        return ScopeColumn(engine_name=self.engine_name, type=self.declared_type, nullable=self.nullable, meant_type=meant)
 
 
 def columns_of(table: TableDescriptor, columns: Sequence[RelationColumn]) -> tuple[RelationColumn, ...]:
@@ -111,6 +113,8 @@ class Relation(msgspec.Struct, frozen=True, kw_only=True):
     """The table whose system columns it has.  Its columns are then those of that table, in their order."""
     is_written: bool = False
     """Whether the statement writes it."""
+    is_version: bool = False
+    """Whether it is the row `old` or `new` of RETURNING, whose system columns need its name."""
     action: RelationColumn | None = None
     """In RETURNING of an INSERT, the column that tells whether a row was inserted or updated."""
 
@@ -336,7 +340,7 @@ class QueryScope:
             named = [each for each in scope.relations if not qualifiers or each.is_named(qualifiers)]
             if any(each.name == name and not each.hidden for relation in named for each in relation.columns):
                 return None
-            tables = [(each, each.table) for each in named if each.table is not None]
+            tables = [(each, each.table) for each in named if each.table is not None and (qualifiers or not each.is_version)]
             if len(tables) > 1:
                 raise AmbiguousColumnError(f'column reference "{name}" is ambiguous', position=position)
             for relation, table in tables:

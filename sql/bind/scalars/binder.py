@@ -41,6 +41,8 @@ class ScopeColumn(msgspec.Struct, frozen=True, kw_only=True):
     engine_name: str
     type: SqlType
     nullable: bool
+    meant_type: SqlType | None = None
+    """As the fact MEANT_TYPE."""
 
 
 class WholeRow(msgspec.Struct, frozen=True, kw_only=True):

@@ -10,7 +10,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, case_of, constant, constant_of, declared_type, is_constant, mark, nullable_of, type_of
 from dsdb.sql.bind.call_clauses import bare_call, sort_keys_of
-from dsdb.sql.bind.facts import IS_DISTINCT
+from dsdb.sql.bind.facts import IS_DISTINCT, MEANT_TYPE, NAMED_OID
 from dsdb.sql.bind.relational import own_nodes
 from dsdb.sql.bind.rewriting import Tree, nodes_in
 from dsdb.sql.bind.scalars.binder import Binder, rule
@@ -57,6 +57,7 @@ from dsdb.sql.bind.scalars.window_frames import bind_frame
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.bind.stored.routine_names import dotted_name
 from dsdb.sql.bind.type_names import type_of_function
+from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
     GroupingError,
@@ -87,10 +88,12 @@ from dsdb.sql.types.sql_type import (
     INTERVAL,
     NAME,
     NUMERIC,
+    REGTYPE,
     TEXT,
     TIME,
     TIMESTAMP,
     TIMESTAMPTZ,
+    UNKNOWN,
     SqlType,
     array_of,
 )
@@ -240,10 +243,16 @@ def _bind_typeof(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> e
     if len(arguments) != 1:
         raise SqlSyntaxError("pg_typeof() takes one argument", position=position_of(node))
     value = binder.bind(arguments[0])
+    # A parameter without a type becomes a text.
+    oid = UNKNOWN.definition.entry.oid if is_unknown(value) and is_constant(value) else type_oid(declared_type(value))
+    return MEANT_TYPE.set(NAMED_OID.set(_type_name(value, position_of(node)), oid), REGTYPE)
+
+
+def _type_name(value: exp.Expr, position: int | None) -> exp.Expr:
     if is_unknown(value) and is_constant(value):
         return constant(str(type_of(value)), TEXT)
     # Keep the argument even though its type is known: an aggregate in it changes the number of rows.
-    found = make_call("pg_typeof", [value], position_of(node))
+    found = make_call("pg_typeof", [value], position)
     if not declared_type(value).has_domain:
         return found
     name = constant(str(declared_type(value)), TEXT)

@@ -29,10 +29,11 @@ from dsdb.sql.bind.bound import (
     session_number,
     type_of,
 )
-from dsdb.sql.bind.facts import BY_CLOCK, IS_EMPTY_ARRAY, IS_EXPLICIT_CAST, OF_ROUTINE, PARAMETER, TAKES_ZONE
+from dsdb.sql.bind.facts import BY_CLOCK, IS_EMPTY_ARRAY, IS_EXPLICIT_CAST, MEANT_TYPE, OF_ROUTINE, PARAMETER, TAKES_ZONE
 from dsdb.sql.bind.literal_parameters import UnfitLiteralError, converted
 from dsdb.sql.bind.scalars.collations import common_collation, has_collation, is_explicit
 from dsdb.sql.bind.scalars.domains import checked
+from dsdb.sql.bind.scalars.meant_types import as_meant, beside_meant, is_meant_for
 from dsdb.sql.bind.scalars.row_values import common_row_type, has_json, items_of_row, make_row, with_open_fields
 from dsdb.sql.bind.scalars.session_formats import cast_in_formats, present_formats, text_parser
 from dsdb.sql.bind.stored.notes import note_type
@@ -175,6 +176,10 @@ def _coerce(node: exp.Expr, target: SqlType, context: CastContext) -> exp.Expr:
     target = _keeping_collation(source, target)
     if source == target:
         return node
+    if is_meant_for(node, target, context):
+        # Released versions can bind a cast to the type itself, also in a stored text.
+        is_released = context is not CastContext.IMPLICIT and target == MEANT_TYPE.of(node)
+        return _coerce(as_meant(node, is_released=is_released), target, context)
     if source.name is TypeName.UNKNOWN:
         note_type(own_position(node), target)
         return _determine_type(node, target)
@@ -520,6 +525,7 @@ def unify(nodes: Sequence[exp.Expr], what: str) -> tuple[list[exp.Expr], SqlType
 
     Raises: DatatypeMismatchError, and the errors of `parse_text` for a literal.
     """
+    nodes = beside_meant(nodes)
     type_ = common_type([with_open_fields(node) for node in nodes], what)
     if type_.name is TypeName.DECIMAL and any(is_unknown(node) and is_constant(node) for node in nodes):
         # The digits of a quoted number count towards the common precision.

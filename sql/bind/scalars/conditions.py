@@ -39,6 +39,7 @@ from dsdb.sql.bind.scalars.coerce import (
     without_relabelling,
 )
 from dsdb.sql.bind.scalars.collations import common_collation, has_collation
+from dsdb.sql.bind.scalars.meant_types import beside_meant
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.bind.scalars.row_values import check_comparable, row_is_null
@@ -89,6 +90,7 @@ def comparable(left: exp.Expr, right: exp.Expr, position: int | None = None, sym
 
     Raises: UndefinedFunctionError, and the errors of `parse_text` for a literal.
     """
+    left, right = beside_meant((left, right))
     if not has_collation((left, right)):
         return _of_comparable_types(left, right, position, symbol)
     collation, nodes = common_collation((left, right)), _of_comparable_types(left, right, position, symbol)
@@ -306,6 +308,7 @@ def _compare_with_query(class_: type[exp.Expr], left: exp.Expr, kind: SubQueryKi
 
 def _compare_with_items(class_: type[exp.Expr], left: exp.Expr, array: exp.Expr, position: int | None, *, every: bool) -> exp.Expr:
     """Compare a bound value with the items of a bound array."""
+    left, array = beside_meant((left, array))
     array = as_array(array, left)
     if _needs_double(type_of(left), type_of(array).element or type_of(left)):
         left, array = coerce(left, DOUBLE), coerce(array, array_of(DOUBLE))
@@ -368,6 +371,7 @@ def compare_rows(left: exp.Expr, right: exp.Expr, binder: Binder) -> exp.Expr:
 
 def make_in(operand: exp.Expr, items: list[exp.Expr], position: int | None) -> exp.Expr:
     """Make `operand IN (items)` from bound nodes."""
+    operand, *items = beside_meant((operand, *items))
     if is_unknown(operand):
         nodes, _ = unify([operand, *items], "IN")
         operand, items = nodes[0], nodes[1:]

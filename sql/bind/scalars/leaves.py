@@ -7,7 +7,7 @@ from functools import partial
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import column, constant, decimal_type, integer_type
-from dsdb.sql.bind.facts import BY_CLOCK, PARAMETER, TAKES_ZONE, VARIABLE
+from dsdb.sql.bind.facts import BY_CLOCK, MEANT_TYPE, PARAMETER, TAKES_ZONE, VARIABLE
 from dsdb.sql.bind.literal_parameters import SLOT
 from dsdb.sql.bind.scalars.binder import Binder, parameter_node, rule
 from dsdb.sql.bind.scalars.coerce import cast
@@ -50,7 +50,8 @@ def _bind_column(node: exp.Expr, binder: Binder) -> exp.Expr:
         if (other := _other_than_column(node, parts, binder)) is None:
             raise
         return other
-    return column(found.engine_name, found.type, nullable=found.nullable, position=position)
+    made = column(found.engine_name, found.type, nullable=found.nullable, position=position)
+    return made if found.meant_type is None else MEANT_TYPE.set(made, found.meant_type)
 
 
 def _other_than_column(node: exp.Column, parts: tuple[str, ...], binder: Binder) -> exp.Expr | None:

@@ -23,7 +23,7 @@ from dsdb.sql.bind.bound import (
     session_number,
     type_of,
 )
-from dsdb.sql.bind.facts import ORIGIN
+from dsdb.sql.bind.facts import MEANT_TYPE, ORIGIN
 from dsdb.sql.bind.literal_parameters import of_literals
 from dsdb.sql.bind.scalars.coerce import (
     adapted_parameters,
@@ -40,6 +40,7 @@ from dsdb.sql.bind.scalars.coerce import (
     without_relabelling,
 )
 from dsdb.sql.bind.scalars.collations import common_collation, has_collation
+from dsdb.sql.bind.scalars.meant_types import as_meant
 from dsdb.sql.bind.scalars.row_values import has_json
 from dsdb.sql.bind.scalars.session_formats import call_in_zone, is_formatted, session_zone
 from dsdb.sql.bind.stored.notes import note_since
@@ -197,6 +198,8 @@ def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None) ->
     """
     if any(type_of(node).is_array or type_of(node).is_json for node in arguments) and choose(name, tuple(map(type_of, arguments))) is None:
         arguments = adapted_parameters(arguments)
+    if any(map(MEANT_TYPE.is_on, arguments)) and choose(name, tuple(map(type_of, arguments))) is None:
+        arguments = list(map(as_meant, arguments))
     overload = choose_overload(name, arguments, position)
     is_collated = has_collation(arguments)
     collation = common_collation(arguments) if is_collated else None

@@ -59,7 +59,9 @@ class RowVersions:
             if word in given or word not in taken:
                 own = [each for each in written.columns if each.engine_name in names]
                 columns = tuple([msgspec.structs.replace(each, engine_name=names[each.engine_name], nullable=True) for each in own])
-                yield Relation(alias=given.get(word, word), columns=columns, is_extended=True, row_type=written.row_type)
+                yield msgspec.structs.replace(
+                    written, alias=given.get(word, word), qualifier=(), columns=columns, is_extended=True, is_version=True
+                )
 
     def columns(self, outputs: Sequence[exp.Expr]) -> tuple[str, ...]:
         """Return the further columns of `Modify`; none if some outputs use none."""

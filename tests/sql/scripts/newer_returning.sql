@@ -352,3 +352,17 @@ SELECT count(*) FROM pg_stats WHERE tablename = 'notes';
 count
 0
 SELECT 1
+
+# Both rows have system columns.
+CREATE TABLE placed (a INT); INSERT INTO placed VALUES (1) RETURNING old.tableoid, new.tableoid::regclass, tableoid::regclass, old.ctid, new.ctid = ctid AS same;
+---
+CREATE TABLE
+tableoid | tableoid | tableoid | ctid | same
+NULL | placed | placed | NULL | t
+INSERT 0 1
+
+DELETE FROM placed RETURNING old.tableoid::regclass, new.tableoid;
+---
+tableoid | tableoid
+placed | NULL
+DELETE 1

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call, declared_type, type_of
-from dsdb.sql.bind.facts import IS_BUILT_IN, ORIGIN, ROUTINE
+from dsdb.sql.bind.facts import IS_BUILT_IN, MEANT_TYPE, ORIGIN, ROUTINE
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import BindContext, Binder
 from dsdb.sql.bind.scalars.coerce import coerce, in_order_of, is_text_list
@@ -124,7 +124,7 @@ def _resolve(
         chosen = choose_candidate(written, given, routines, names, has_built_in=has_built_in, kind=kind)
     except SqlError:
         # A client's list of texts may stand for an array of any type, as a text does for any value.
-        given = [UNKNOWN if is_text_list(each) else declared_type(each) for each in bound]
+        given = [UNKNOWN if is_text_list(each) else MEANT_TYPE.get(each) or declared_type(each) for each in bound]
         if given == list(map(declared_type, bound)):
             raise
         chosen = choose_candidate(written, given, routines, names, has_built_in=has_built_in, kind=kind)

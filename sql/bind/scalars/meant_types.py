@@ -1,0 +1,61 @@
+"""Texts that stand for values of another type: the result of pg_typeof(), a REGTYPE in PostgreSQL, and client_addr, an INET.
+
+Released versions give these as TEXT, so they stay TEXT.  They convert only where a text does not fit:
+
+    pg_typeof(1) = 'integer'             two texts
+    pg_typeof(1) = 'int4'::regtype       two oids
+    host(client_addr)                    host(client_addr::inet)
+"""
+
+from collections.abc import Sequence
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import case_of, constant, mark, null_test, nullable_of, type_of
+from dsdb.sql.bind.facts import IS_EXPLICIT_CAST, MEANT_TYPE, NAMED_OID, PARAMETER
+from dsdb.sql.bind.stored.notes import note_since
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
+from dsdb.sql.functions.casts import CastContext, cast_context
+from dsdb.sql.rows.result_columns import Origin, origins_of
+from dsdb.sql.types.builtin.networks import INET
+from dsdb.sql.types.sql_type import REGTYPE, UNKNOWN, SqlType
+
+MEANT_COLUMNS: dict[Origin | None, SqlType] = {
+    origin: INET
+    for table in (CATALOG_TABLES["pg_stat_activity"], CATALOG_TABLES["pg_stat_replication"])
+    for column, origin in zip(table.columns, origins_of(table))
+    if column.name == "client_addr"
+}
+
+
+def is_meant_for(node: exp.Expr, target: SqlType, context: CastContext = CastContext.IMPLICIT) -> bool:
+    """Tell whether a node stands for a value that converts to a type, which is no text."""
+    meant = MEANT_TYPE.get(node)
+    if meant is None or not type_of(node).is_text or target.is_text:
+        return False
+    return (needed := cast_context(meant, target)) is not None and needed <= context
+
+
+def as_meant(node: exp.Expr, *, is_released: bool = False) -> exp.Expr:
+    """Convert a node to the type that it stands for, if there is one.  is_released: released versions take this use too."""
+    meant = MEANT_TYPE.get(node)
+    if meant is None or not type_of(node).is_text:
+        return node
+    if not is_released:
+        note_since(4)
+    if (oid := NAMED_OID.get(node)) is not None:
+        # Keep the call, because an aggregate in it changes the number of rows.
+        return case_of([(null_test(node), constant(None, REGTYPE))], constant(oid, REGTYPE), REGTYPE, nullable=False)
+    made = exp.Cast(this=node, to=exp.DataType(this=exp.DataType.Type.UNKNOWN))
+    return IS_EXPLICIT_CAST.put(mark(made, meant, nullable=nullable_of(node)))
+
+
+def beside_meant(nodes: Sequence[exp.Expr]) -> Sequence[exp.Expr]:
+    """Convert those of some operands that stand for a value of the kind of another operand, or of its items."""
+    meant = next(filter(None, map(MEANT_TYPE.get, nodes)), None)
+    if meant is None:
+        return nodes
+    # A client's parameter of type INET can stand for its text, so it is compared as one.
+    types = [type_of(node).element or type_of(node) for node in nodes if not (meant == INET and PARAMETER.is_on(node))]
+    contexts = [(cast_context(meant, each), cast_context(each, meant)) for each in types if not each.is_text and each != UNKNOWN]
+    return list(map(as_meant, nodes)) if any(CastContext.IMPLICIT in pair for pair in contexts) else nodes
