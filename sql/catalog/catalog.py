@@ -435,7 +435,7 @@ def _mentions(descriptor: AnyDescriptor | None) -> set[_Mention]:
     if not isinstance(descriptor, TableDescriptor):
         return set()
     schema_id = schema_of(descriptor)
-    indexes = {("index", schema_id, index.name) for index in (descriptor.primary, *descriptor.indexes)}
+    indexes = {("index", schema_id, index.name) for index in (descriptor.primary, *descriptor.indexes) if index.name}
     constraints = {("constraint", schema_id, each.name) for each in descriptor.row_constraints}
     row_type_ids = {each.row_type_id for column in descriptor.columns for each in types_within(column.type)}
     children = {("child", number, "") for number in descriptor.referenced_by}

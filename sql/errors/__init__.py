@@ -388,6 +388,12 @@ class DuplicateSchemaError(SqlError):
     sqlstate = "42P06"
 
 
+class InvalidNameError(SqlError):
+    """A text that should be the name of an object is malformed."""
+
+    sqlstate = "42602"
+
+
 class ReservedNameError(SqlError):
     """Only the system may use the name."""
 

@@ -5,12 +5,16 @@ import re
 from collections.abc import Iterable
 from itertools import islice
 
+from dsdb.sql.errors import InvalidNameError, SqlSyntaxError
 from dsdb.sql.text.keywords import COLUMN_NAMES, FUNCTION_NAMES, RESERVED, word_set
 
 _ONCE_RESERVED = word_set("ALTER DROP GLOB INSERT QUALIFY REGEXP REVOKE RLIKE ROLLBACK UNCACHE XOR")
 """Nodes of released versions need quotes around these in a stored text."""
 KEYWORDS = frozenset({word.lower() for word in RESERVED | FUNCTION_NAMES | COLUMN_NAMES | _ONCE_RESERVED})
 """The names that need quotes somewhere."""
+_PART = r'\s*+(?:"(?:[^"]|"")*+"\s*+|[^."]++)'
+"""Unlike in PostgreSQL, a part without quotes may contain blanks, as in released versions."""
+_DOTTED_NAME = re.compile(rf"{_PART}(?:\.{_PART})*+")
 _COMPARED_MAX = 2_000
 """Names compared for a hint, which costs about ten microseconds each."""
 
@@ -27,6 +31,15 @@ def name_parts(text: str) -> tuple[str, ...]:
     for quoted, plain in re.findall(r'\s*(?:"((?:[^"]|"")*)"\s*|([^."]+))', text.strip()):
         parts.append(quoted.replace('""', '"') if quoted else plain.strip().lower())
     return tuple(parts) or ("",)
+
+
+def checked_name_parts(text: str) -> tuple[str, ...]:
+    """Split a name that a user gives to a function.  Raises InvalidNameError, and SqlSyntaxError for more than three parts."""
+    if _DOTTED_NAME.fullmatch(text.strip()) is None:
+        raise InvalidNameError(f'invalid name syntax: "{text}"')
+    if len(parts := name_parts(text)) > 3:
+        raise SqlSyntaxError(f"improper qualified name (too many dotted names): {text}")
+    return parts
 
 
 def hint_of_like(name: str, known: Iterable[str]) -> str | None:

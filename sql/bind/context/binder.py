@@ -42,7 +42,7 @@ from dsdb.sql.parse.dialect.nodes import without_parentheses
 from dsdb.sql.parse.parser import ParsedStatement, position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.rows.client_tables import by_key
-from dsdb.sql.text.names import name_parts
+from dsdb.sql.text.names import checked_name_parts
 from dsdb.sql.types.sql_type import DATE, TEXT, TIMESTAMP, TIMESTAMPTZ, UNKNOWN, SqlType, plain_type, stored_type
 from dsdb.sql.types.styles.formats import Formats
 from dsdb.storage.datum import Datum
@@ -155,14 +155,14 @@ class StatementBinder:
             return found
         if not isinstance(node, exp.Literal) or not node.is_string:
             raise FeatureNotSupportedError("a sequence is named by text in quotes", position=position_of(node))
-        return self.sequence_named(name_parts(node.this))
+        return self.sequence_named(checked_name_parts(node.this))
 
     def serial_sequence(self, call: exp.Anonymous) -> SequenceDescriptor | None:
         """Return the sequence that pg_get_serial_sequence('table', 'column') names: of an identity, or owned by the column."""
         arguments = [each.this if isinstance(each, exp.Cast) else each for each in call.expressions]
         if len(arguments) != 2 or not all(isinstance(each, exp.Literal) and each.is_string for each in arguments):
             raise FeatureNotSupportedError(f"{SERIAL_SEQUENCE} takes a table and a column in quotes", position=position_of(call))
-        table = self.names.table(name_parts(arguments[0].this), position=position_of(call))
+        table = self.names.table(checked_name_parts(arguments[0].this), position=position_of(call))
         return self.names.serial_sequence(table, arguments[1].this)
 
     def type_named(self, node: exp.DataType) -> SqlType:

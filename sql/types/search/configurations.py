@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from dsdb.sql.errors import UndefinedObjectError
-from dsdb.sql.text.names import name_parts
+from dsdb.sql.text.names import checked_name_parts
 from dsdb.sql.types.sql_type import Cast, CastContext, SqlType, TypeDefinition, TypeName, define_casts, define_types
 from dsdb.storage.datum import Datum
 
@@ -31,7 +31,7 @@ def configuration_named(text: str) -> str:
         return text
     if text.isascii() and text.isdecimal() and len(text) <= 10:
         return _with_oid(int(text))
-    if (name := built_in_configuration(parts := name_parts(text))) is None:
+    if (name := built_in_configuration(parts := checked_name_parts(text))) is None:
         raise _missing(".".join(parts))
     return name
 

@@ -20,7 +20,7 @@ from dsdb.sql.execute.catalog_views.pg_catalog.routine_names import read_functio
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import USER_OID, Shown, relation_oid
 from dsdb.sql.execute.catalog_views.pg_catalog.type_names import read_type
 from dsdb.sql.functions.search.dictionaries import DICTIONARIES, dictionary_named
-from dsdb.sql.text.names import name_parts, quoted_name
+from dsdb.sql.text.names import checked_name_parts, quoted_name
 from dsdb.sql.types.collation import DEFAULT_NAME, DEFAULT_OID, built_in_collations, built_in_oid
 from dsdb.sql.types.sql_type import OID, TEXT
 from dsdb.sql.types.text_format import parse_text
@@ -58,7 +58,7 @@ def _relation_name(shown: Shown, oid: int) -> str | None:
 
 
 def _schema_id(shown: Shown, text: str) -> int:
-    [name] = name_parts(text)[-1:]
+    name = checked_name_parts(text)[-1]
     found = next((oid for oid, known in shown.schemas() if known == name), None)
     if found is None:
         raise InvalidSchemaNameError(f'schema "{name}" does not exist')
@@ -70,7 +70,7 @@ def _schema_name(shown: Shown, oid: int) -> str | None:
 
 
 def _role_id(shown: Shown, text: str) -> int:
-    name = name_parts(text)[-1]
+    name = checked_name_parts(text)[-1]
     role = shown.catalog.role(name)
     if role is None and name != shown.user:
         raise UndefinedObjectError(f'role "{text}" does not exist')
@@ -104,7 +104,7 @@ _READERS: dict[str, Callable[[Shown, str], int]] = {
     "regprocedure": read_signature,
     "regnamespace": _schema_id,
     "regrole": _role_id,
-    "regdictionary": lambda _, text: DICTIONARIES[dictionary_named(name_parts(text))],
+    "regdictionary": lambda _, text: DICTIONARIES[dictionary_named(checked_name_parts(text))],
 }
 _WRITERS: dict[str, Callable[[Shown, int], str | None]] = {
     "regclass": _relation_name,

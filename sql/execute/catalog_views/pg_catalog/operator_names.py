@@ -8,7 +8,7 @@ from dsdb.sql.errors import AmbiguousFunctionError, UndefinedFunctionError, Unde
 from dsdb.sql.execute.catalog_views.pg_catalog.functions_table import OPERATOR_ENTRIES
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
 from dsdb.sql.execute.catalog_views.pg_catalog.type_names import read_arguments
-from dsdb.sql.text.names import name_parts
+from dsdb.sql.text.names import checked_name_parts
 from dsdb.sql.types.sql_type import BOOL, DEFINITIONS
 from dsdb.sql.types.type_ids import entry_of
 
@@ -50,7 +50,7 @@ def _named(parts: Sequence[str]) -> list[int]:
 
 def read_operator(_: Shown, text: str) -> int:
     """Return the oid of the only operator with a symbol, for regoper.  Raises UndefinedFunctionError, AmbiguousFunctionError."""
-    found = _named(name_parts(text))
+    found = _named(checked_name_parts(text))
     if len(found) > 1:
         raise AmbiguousFunctionError(f"more than one operator named {text}")
     if not found:

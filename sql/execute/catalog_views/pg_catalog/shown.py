@@ -25,6 +25,7 @@ from dsdb.sql.catalog.descriptors import (
     TableDescriptor,
 )
 from dsdb.sql.catalog.object_ids import (
+    DATABASE_OWNER,
     FIRST_OID,
     PUBLIC_OID,
     ROOT_OID,
@@ -58,7 +59,7 @@ from dsdb.sql.execute.objects.relations import relation_object, tables_of
 from dsdb.sql.execute.objects.table_parts import TablePart
 from dsdb.sql.execute.objects.user_types import Enum
 from dsdb.sql.resources.sized_cache import SizedCache
-from dsdb.sql.text.names import name_parts, quoted_name
+from dsdb.sql.text.names import checked_name_parts, quoted_name
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.sql_type import SqlType, array_of
 from dsdb.sql.types.type_ids import EXTENSION_OF_TYPE, type_text
@@ -215,8 +216,8 @@ class Shown:
         return SCHEMA_OIDS[PG_CATALOG] if schema is None else next(oid for oid, known in self.schemas() if known == schema)
 
     def parts_of(self, text: str) -> tuple[str, ...]:
-        """Split the name of an object that a function is given.  Raises InsufficientPrivilegeError without USAGE on its schema."""
-        parts = name_parts(text)
+        """Split the name of an object that a function is given.  Raises SqlErrors if it is malformed, or without USAGE on its schema."""
+        parts = checked_name_parts(text)
         self.names.check_usage(parts, self.access)
         return parts
 
@@ -251,9 +252,15 @@ class Shown:
     def schemas(self) -> Iterator[tuple[int, str]]:
         """Yield oid and name of each schema."""
         yield from ((oid, name) for name, oid in SCHEMA_OIDS.items())
-        yield PUBLIC_OID, PUBLIC_SCHEMA
+        if self.database.has_public:
+            yield PUBLIC_OID, PUBLIC_SCHEMA
         for schema in self.catalog.schemas(self.database_id):
             yield object_oid(schema.schema_id), schema.name
+
+    @property
+    def public_owner_id(self) -> int:
+        """The id of the role that is shown as the owner of schema `public`."""
+        return DATABASE_OWNER.role_id if self.database.public_owner_id is None else self.database.public_owner_id
 
     def schema_oid(self, relation: Relation) -> int:
         """Return the oid of the schema that a relation is in."""

@@ -9,7 +9,7 @@ from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError, SqlError, UndefinedObjectError
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown
 from dsdb.sql.parse.parser import parse_type
-from dsdb.sql.text.names import name_parts
+from dsdb.sql.text.names import checked_name_parts, name_parts
 from dsdb.sql.types.type_ids import TYPE_ENTRIES
 
 _ENTRIES = {each.name: each for each in TYPE_ENTRIES if each.category in "PX"}
@@ -21,7 +21,8 @@ _TYPE = re.compile(r'(?:"[^"]*"|\([^)]*\)|[^,])+')
 
 def read_type(shown: Shown, text: str) -> int:
     """Return the oid of a type that is written as in SQL.  Raises SqlSyntaxError, UndefinedObjectError, InsufficientPrivilegeError."""
-    *schemas, name = shown.parts_of(text.removesuffix("[]"))
+    *schemas, name = parts = name_parts(text.removesuffix("[]"))
+    shown.names.check_usage(parts, shown.access)
     entry = _ENTRIES.get(name) if schemas in ([], [PG_CATALOG]) else None
     if entry is not None and (oid := entry.array if text.endswith("[]") else entry.oid):
         return oid
@@ -43,4 +44,6 @@ def read_arguments(shown: Shown, text: str, *, takes_none: bool = False) -> tupl
     if found is None:
         raise InvalidTextError(f"expected a {'right' if '(' in text else 'left'} parenthesis")
     types = [each.strip() for each in _TYPE.findall(found["types"].strip())]
-    return name_parts(found["name"]), tuple([0 if takes_none and each.lower() == "none" else read_type(shown, each) for each in types])
+    return checked_name_parts(found["name"]), tuple(
+        [0 if takes_none and each.lower() == "none" else read_type(shown, each) for each in types]
+    )
