@@ -29,7 +29,7 @@ OBJECT_FIELDS = frozenset(
     | {kind.ID_FIELD for kind in MEMBER_KINDS.values()}
 )
 """Fields with ids of objects of all kinds, which come from one counter.  0 stands for schema `public`."""
-ROLE_FIELDS = frozenset({"owner_id", "role_id", "role_ids", "grantor_id", "creator_id"})
+ROLE_FIELDS = frozenset({"owner_id", "role_id", "role_ids", "grantor_id", "creator_id", "public_owner_id"})
 """Fields with ids of roles.  Those up to 0 mean the same in every cluster."""
 
 
@@ -107,7 +107,7 @@ class NewIds:
             if held not in self._objects:
                 raise DataCorruptedError(f"the definitions in the backup name an object that they lack: {name} {held}")
             return self._objects[held]
-        found = self._roles.get(held, {"owner_id": self._owner_id, "grantor_id": OWNER_ID}.get(name))
+        found = self._roles.get(held, {"owner_id": self._owner_id, "public_owner_id": self._owner_id, "grantor_id": OWNER_ID}.get(name))
         if found is None:
             raise _MissingRoleError
         return found

@@ -30,12 +30,20 @@ from dsdb.sql.catalog.code.named_types import with_each_type
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.draft import is_in_public
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right, RoleDescriptor
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.texts import with_new_labels
-from dsdb.sql.errors import DatatypeMismatchError, DuplicateTableError, UndefinedColumnError, UndefinedObjectError, UndefinedTableError
+from dsdb.sql.errors import (
+    DatatypeMismatchError,
+    DuplicateTableError,
+    InvalidSchemaNameError,
+    UndefinedColumnError,
+    UndefinedObjectError,
+    UndefinedTableError,
+)
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.objects.type_owners import give_types
 from dsdb.sql.types.enum_labels import EnumLabels
@@ -92,6 +100,7 @@ class Placing:
         parts = await self._numbered([part for part in wanted if not isinstance(part, RoutineDescriptor)], editor)
         types = await self._new_types([each for each in definitions.database.types if needed is None or each.type_id in needed], editor)
         parts += await self._numbered([part for part in wanted if isinstance(part, RoutineDescriptor)], editor)
+        self._check_public(parts, types)
         database = definitions.database if self._only is None else None
         new_ids = NewIds(self.ids, self._roles(parts, database), self._access.role.role_id, self._replaced)
         made: list[Part] = []
@@ -113,6 +122,13 @@ class Placing:
         draft = editor.catalog.changed(editor.changes)
         self._check_types(made, draft)
         self._check_existing(wanted, new_ids, draft)
+
+    def _check_public(self, parts: Sequence[Part], types: Sequence[EnumLabels]) -> None:
+        """Check that the target has schema `public` if single tables need it.  Raises InvalidSchemaNameError."""
+        held = [part for part in parts if not isinstance(part, SchemaDescriptor)]
+        is_needed = any(map(is_in_public, held)) or any(not labels.schema_id for labels in types)
+        if is_needed and self._only is not None and not self._target.has_public:
+            raise InvalidSchemaNameError('schema "public" does not exist', hint="Run CREATE SCHEMA public first.")
 
     def _check_types(self, made: Sequence[Part], draft: Catalog) -> None:
         """Check that the types of the target which restored tables use are those of their rows.  Raises DatatypeMismatchError."""
@@ -283,7 +299,7 @@ class Placing:
             return database
         own = tuple([each for each in database.default_grants if self._access.owns(each.creator_id)])
         types = tuple([_replace(each, owner_id=role.role_id) for each in database.type_owners])
-        return _replace(database, owner_id=role.role_id, default_grants=own, type_owners=types)
+        return _replace(database, owner_id=role.role_id, public_owner_id=None, default_grants=own, type_owners=types)
 
     # ---- Names ----
 

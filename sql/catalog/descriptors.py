@@ -469,7 +469,7 @@ class DatabaseDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     grants: tuple[Grant, ...] = (Grant(PUBLIC_ID, Right.CONNECT | Right.TEMPORARY),)
     """As of `TableDescriptor`."""
     public_grants: tuple[Grant, ...] = (Grant(PUBLIC_ID, Right.USAGE),)
-    """Rights on schema `public`, which belongs to the database's owner."""
+    """Rights on schema `public`."""
     default_grants: tuple[DefaultGrant, ...] = ()
     """Rights on objects that will be created."""
     type_owners: tuple[TypeOwner, ...] = ()
@@ -489,6 +489,15 @@ class DatabaseDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     lc_collate: str = "C"
     lc_ctype: str = "C.UTF-8"
     """As CREATE DATABASE named them.  Text is ordered by code point and has Unicode's letters under all that it takes."""
+    has_public: bool = True
+    """False after DROP SCHEMA public.  No object is in that schema then."""
+    public_owner_id: int | None = None
+    """The role that has created schema `public` again, or was given it; None while it belongs to whoever owns the database."""
+
+    @property
+    def owner_of_public(self) -> int:
+        """The id of the role that owns schema `public` now."""
+        return self.owner_id if self.public_owner_id is None else self.public_owner_id
 
     def grants_of_type(self, type_id: int) -> tuple[Grant, ...]:
         """Return the grants on an enum type."""

@@ -19,6 +19,7 @@ from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, IndexGarba
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import NewVersion, write_changes
 from dsdb.sql.catalog.code.domains import DomainDescriptor
+from dsdb.sql.catalog.code.extensions import ExtensionDescriptor
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import types_within
 from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
@@ -126,6 +127,7 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
         for old, new in self.changes.values():
             if isinstance(old, SchemaDescriptor) and new is None:
                 _check_empty(old, catalog.changed({key: change for key, change in self.changes.items() if key[0] != "schema"}))
+        _check_public(self.changes, applied)
         _check_views(self.changes, applied)
         _check_needs(self.changes, self.catalog, applied, others)
         check_indexed_routines(catalog, applied, changed_code(self.changes))
@@ -223,6 +225,25 @@ def _check_empty(schema: SchemaDescriptor, left: Catalog) -> None:
         if each.schema_id == schema.schema_id:
             message = f'could not serialize access: "{each.name}" was created in schema "{schema.name}" by another transaction'
             raise SerializationError(message, hint=_AGAIN)
+
+
+def _check_public(changes: Changes, applied: Catalog) -> None:
+    """Check that nothing is in a dropped schema `public`: others may have created something there, or have dropped it."""
+    held: list[InSchema] = []
+    for _, new in changes.values():
+        if isinstance(new, DatabaseDescriptor) and not new.has_public:
+            held += [*applied.relations(new.database_id), *applied.members(new.database_id)]
+        elif isinstance(new, TableDescriptor | SequenceDescriptor | Member):
+            held.append(new)
+    for each in filter(is_in_public, held):
+        if (database := applied.database_by_id(each.database_id)) is not None and not database.has_public:
+            message = f'could not serialize access: "{each.name}" was created in schema "public" while that was dropped'
+            raise SerializationError(message, hint=_AGAIN)
+
+
+def is_in_public(held: InSchema) -> bool:
+    """Tell whether an object is in schema `public`."""
+    return not held.schema_id and not (isinstance(held, ExtensionDescriptor) and held.is_in_catalog)
 
 
 def _check_views(changes: Changes, applied: Catalog) -> None:

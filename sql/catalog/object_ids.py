@@ -29,7 +29,7 @@ FIRST_OID = 16_384
 PUBLIC_OID = 2_200
 ROOT_OID = 10
 DATABASE_OWNER = RoleDescriptor(role_id=6_171 - FIRST_OID, name="pg_database_owner")
-"""The role that pg_catalog shows as the owner of schema `public`.  It stands for the owner of the database, and is not stored."""
+"""The role that pg_catalog shows as the first owner of schema `public`.  It stands for the owner of the database, and is not stored."""
 _KIND_OIDS = 1 << 28
 """Size of the range of each of the following kinds."""
 _RULES_FROM, _POLICIES_FROM, _ENUM_ARRAYS_FROM, _LABELS_FROM, _DEFAULTS_FROM = (number * _KIND_OIDS for number in range(2, 7))

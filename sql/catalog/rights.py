@@ -138,8 +138,14 @@ class Access:
         database = self._catalog.database_by_id(database_id) or implicit
         if database is None:
             return EVERY_RIGHT
-        found = self.granted(database.owner_id, database.public_grants, to_grant=to_grant)
+        found = self.granted(database.owner_of_public, database.public_grants, to_grant=to_grant, database_id=database_id)
         return found if to_grant or found == EVERY_RIGHT or self.ids.isdisjoint(_ON_ALL_RELATIONS) else found | Right.USAGE
+
+    def owns_schema(self, database_id: int, schema_id: int) -> bool:
+        """Tell whether the user owns a schema, and so may drop all that is in it.  schema_id: 0 for `public`."""
+        if schema_id:
+            return (schema := self._catalog.schema_by_id(schema_id)) is not None and self.owns(schema.owner_id)
+        return (database := self._catalog.database_by_id(database_id)) is not None and self.owns(database.owner_of_public)
 
     def may(self, held: InSchema, right: Right) -> bool:
         """Tell whether the user has a right on a whole table or sequence, and may use its schema."""

@@ -46,7 +46,7 @@ from dsdb.sql.types.sql_type import DEFINITIONS, SqlType, TypeName
 from dsdb.storage.formats import FORMAT_OF_COLLATIONS
 
 PUBLIC_SCHEMA = "public"
-"""The schema that every database has."""
+"""The schema that a new database has.  It has no descriptor of its own."""
 TEMPORARY_SCHEMA = "pg_temp"
 """Another name for the session's schema of temporary objects.  It comes first in search_path unless that names it."""
 BUILT_IN_TYPE_NAMES = frozenset(each.entry.name for each in DEFINITIONS.values() if not each.extension)
@@ -83,10 +83,16 @@ class Names:
         self.database = database
         self.path = path
 
+    @property
+    def has_public(self) -> bool:
+        """Whether schema `public` exists."""
+        database = self.catalog.database_by_id(self.database_id)
+        return database is None or database.has_public
+
     def schema_id(self, name: str) -> int | None:
         """Return a schema's id as `Catalog.table` takes it; None if there is no such schema."""
         if name == PUBLIC_SCHEMA:
-            return self.database_id
+            return self.database_id if self.has_public else None
         if name == TEMPORARY_SCHEMA:
             return self.catalog.temporary_schema_id
         schema = self.catalog.schema(self.database_id, name)
@@ -94,7 +100,7 @@ class Names:
 
     def rights_on(self, name: str, access: Access) -> Right:
         """Return a user's rights on a schema.  None are missing on one that does not exist, so that its errors say that."""
-        if name == PUBLIC_SCHEMA:
+        if name == PUBLIC_SCHEMA and self.has_public:
             return access.public_rights(self.database_id)
         schema = self.catalog.schema(self.database_id, name)
         return EVERY_RIGHT if schema is None or schema.is_temporary else access.rights(schema)
@@ -316,7 +322,7 @@ class Names:
 
     def schema(self, name: str) -> SchemaDescriptor | None:
         """Find a schema, None for `public`.  Raises InvalidSchemaNameError."""
-        if name == PUBLIC_SCHEMA:
+        if name == PUBLIC_SCHEMA and self.has_public:
             return None
         if name == TEMPORARY_SCHEMA and self.catalog.temporary_schema_id is not None:
             return self.catalog.schema_by_id(self.catalog.temporary_schema_id)
@@ -350,7 +356,8 @@ class Names:
         if len(parts) == 1 and self.catalog.temporary_schema_id is not None and TEMPORARY_SCHEMA not in self.path:
             yield self.catalog.temporary_schema_id
         for name in self.path if len(parts) == 1 else parts[-2:-1]:
-            if (schema_id := self.schema_id(name)) is not None:
+            # A dropped `public` is empty, so plans need not depend on whether it exists.
+            if (schema_id := self.database_id if name == PUBLIC_SCHEMA else self.schema_id(name)) is not None:
                 yield schema_id
 
 

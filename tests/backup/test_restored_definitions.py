@@ -70,6 +70,37 @@ def test_comments_on_all_objects_are_restored_and_dumped(node: Connection, tmp_p
             assert set(expected) - set(rows(part, comments)) == {("it's SCHEMA public",), ("it's SEQUENCE app.numbers",)}
 
 
+def test_copies_have_schema_public_as_it_was_dropped_or_created_again(node: Connection, tmp_path: Path) -> None:
+    public = "SELECT nspowner::regrole, nspacl FROM pg_namespace WHERE nspname = 'public'"
+    with entered(node, "reset", is_new=True) as source:
+        source.execute(f"CREATE ROLE keeper; CREATE TABLE t (id INT); BACKUP INTO '{tmp_path}/first'; DROP SCHEMA public CASCADE")
+        with pytest.raises(dsdb.DatabaseError, match='schema "public" does not exist'):
+            source.execute(f"RESTORE TABLE t FROM '{tmp_path}/first'")
+        steps = {"absent": "CREATE SCHEMA app; CREATE TABLE app.t (id SERIAL)", "again": "CREATE SCHEMA public AUTHORIZATION keeper"}
+        for name, step in steps.items():
+            source.execute(step)
+            source.execute(f"BACKUP INTO '{tmp_path}/{name}'; RESTORE FROM '{tmp_path}/{name}' INTO {name}_restored")
+            source.execute(f"CREATE DATABASE {name}_copied TEMPLATE reset")
+            for database in (f"{name}_restored", f"{name}_copied"):
+                with entered(node, database) as copy:
+                    assert rows(copy, public) == rows(source, public) == ([] if name == "absent" else [("keeper", None)])
+            list(dump(source, f"{tmp_path}/{name}_dump", "csv"))
+            with entered(node, f"{name}_loaded", is_new=True) as loaded:
+                list(load(loaded, f"{tmp_path}/{name}_dump"))
+                assert state(loaded) == state(source)
+
+
+@pytest.mark.parametrize("first", ["CREATE SEQUENCE s", "DROP SCHEMA public"])
+def test_nothing_is_created_in_schema_public_while_it_is_dropped(node: Connection, first: str) -> None:
+    [second] = {"CREATE SEQUENCE s", "DROP SCHEMA public"} - {first}
+    database = f"race_{first.split()[0].lower()}"
+    with entered(node, database, is_new=True) as one, entered(node, database) as other:
+        one.execute(f"BEGIN; {first}")
+        other.execute(second)
+        with pytest.raises(dsdb.DatabaseError, match='was created in schema "public" while that was dropped'):
+            one.execute("COMMIT")
+
+
 def test_schemas_that_sql_cannot_make_again_are_restored_as_they_are(node: Connection, tmp_path: Path) -> None:
     with entered(node, "faulty", is_new=True) as source:
         source.execute(f"SET check_immutability = off; {SCHEMA}")
@@ -274,6 +305,7 @@ def test_routines_and_what_needs_them_are_restored_and_dumped(node: Connection, 
 
 WITHOUT_IDS = {
     "Definitions": "format roles stored",
+    "DatabaseDescriptor": "connections_max",
     "TableDescriptor": "version layout_id next_column_id next_index_id estimated_rows",
     "ColumnDescriptor": "column_id initial statistics_target",
     "RowTtl": "batch_rows",

@@ -17,7 +17,7 @@ from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.storage.timestamp import MAX_TIMESTAMP
 
 _FIELDS: dict[type, tuple[str, ...]] = {
-    DatabaseDescriptor: ("owner_id", "grants", "public_grants", "default_grants", "type_owners", "type_grants"),
+    DatabaseDescriptor: ("owner_id", "grants", "public_owner_id", "public_grants", "default_grants", "type_owners", "type_grants"),
     TableDescriptor: ("owner_id", "grants", "policies", "has_row_security", "forces_row_security", "audited"),
 }
 """Fields of descriptors that decide on who may do what, if they are more than the owner and the grants."""

@@ -81,7 +81,8 @@ def _databases(statement: ShowStatement, execution: Execution) -> _Table:
 def _schemas(statement: ShowStatement, execution: Execution) -> _Table:
     database = current_database(execution.catalog, execution.session)
     own = [schema.name for schema in execution.catalog.schemas(database.database_id)]
-    return [("schema_name", TEXT)], [(name,) for name in sorted([PUBLIC_SCHEMA, SYSTEM_SCHEMA, *own])]
+    own += [PUBLIC_SCHEMA] if database.has_public else []
+    return [("schema_name", TEXT)], [(name,) for name in sorted([SYSTEM_SCHEMA, *own])]
 
 
 def _tables(statement: ShowStatement, execution: Execution) -> _Table:

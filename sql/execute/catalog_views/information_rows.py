@@ -29,7 +29,6 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
-from dsdb.sql.catalog.object_ids import DATABASE_OWNER
 from dsdb.sql.catalog.options.storage_parameters import check_option_of
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.catalog.roles import ROOT_ID, Right
@@ -59,7 +58,7 @@ def information_rows(shown: Shown, name: str) -> list[Row]:
 
 def _schemata(shown: ShownDatabase) -> Iterator[Row]:
     for name in sorted({*shown.schemas, SYSTEM_SCHEMA, INFORMATION_SCHEMA, PG_CATALOG}):
-        owner = DATABASE_OWNER.name if name == PUBLIC_SCHEMA else shown.role_name(shown.schemas.get(name, ROOT_ID))
+        owner = shown.role_name(shown.schemas.get(name, ROOT_ID))
         yield (shown.name, name, owner, None, None, None, None)
 
 

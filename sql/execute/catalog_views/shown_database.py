@@ -35,7 +35,7 @@ class ShownDatabase:
     def schemas(self) -> dict[str, int]:
         """The id of each schema's owner, by name."""
         owners = {found.name: found.owner_id for found in self.catalog.schemas(self.database_id)}
-        return owners | {PUBLIC_SCHEMA: self.shown.database.owner_id}
+        return owners | ({PUBLIC_SCHEMA: self.shown.public_owner_id} if self.shown.database.has_public else {})
 
     @cached_property
     def tables(self) -> list[TableDescriptor]:

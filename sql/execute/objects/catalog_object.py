@@ -189,8 +189,7 @@ class CatalogObject:
 
     def check_may_drop(self, access: Access) -> None:
         """Check that the user owns it or its schema.  Raises InsufficientPrivilegeError."""
-        schema = self.place.catalog.schema_by_id(self.schema_id or 0)
-        if schema is None or not access.owns(schema.owner_id):
+        if self.schema_id is None or not access.owns_schema(self.place.database.database_id, self.schema_id):
             self.check_owner(access)
 
     def column_id(self, name: str) -> int | None:

@@ -8,6 +8,7 @@ import msgspec
 from dsdb.sql.bind.definitions.named_types import migrate_types
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE, DatabaseDescriptor, SchemaDescriptor
+from dsdb.sql.catalog.grants.chains import with_new_owner
 from dsdb.sql.catalog.object_ids import PUBLIC_OID
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right
@@ -23,7 +24,10 @@ from dsdb.sql.errors import (
     SqlError,
 )
 from dsdb.sql.execute.objects.catalog_object import Address, CatalogObject, DescribedObject, Place
+from dsdb.sql.execute.objects.ownership import first_grants
 from dsdb.sql.parse.object_names import ObjectName
+
+_MOVE_HINT = "Create the other schema, and move the objects with ALTER ... SET SCHEMA."
 
 
 class Database(DescribedObject[DatabaseDescriptor]):
@@ -87,7 +91,7 @@ class Schema(DescribedObject[SchemaDescriptor]):
     def find(cls, name: ObjectName, place: Place) -> Self | None:
         """Find a schema.  Raises InvalidSchemaNameError, FeatureNotSupportedError."""
         if name.parts[0] in VIRTUAL_SCHEMAS:
-            raise _built_in(name.parts[0])
+            raise FeatureNotSupportedError(f'schema "{name}" cannot be changed or dropped: each database has it')
         found = place.names.schema(name.parts[0])
         return None if found is None else cls(place, found)
 
@@ -99,6 +103,8 @@ class Schema(DescribedObject[SchemaDescriptor]):
         """Rename it."""
         if is_schema(name, self.place.names):
             raise DuplicateSchemaError(f'schema "{name}" already exists')
+        if name == PUBLIC_SCHEMA:
+            raise FeatureNotSupportedError('a schema cannot be renamed to "public"', hint=_MOVE_HINT)
         check_schema_name(name)
         migrate_types([labels for labels in self.place.database.types if labels.schema_id == self.object_id], editor, self.place.session)
         self.change(editor, name=name)
@@ -115,12 +121,8 @@ def check_schema_name(name: str) -> None:
         raise ReservedNameError(f'unacceptable schema name "{name}"', detail='The prefix "pg_" is reserved for system schemas.')
 
 
-def _built_in(name: str) -> FeatureNotSupportedError:
-    return FeatureNotSupportedError(f'schema "{name}" cannot be changed or dropped: each database has it')
-
-
 class PublicSchema(CatalogObject):
-    """Schema `public`.  It has the id and the owner of its database, whose descriptor has its grants and its comment."""
+    """Schema `public`.  It has the id of its database, whose descriptor has its owner, its grants and its comment."""
 
     WORDS = ("SCHEMA",)
     LISTED_IN = "pg_namespace"
@@ -131,17 +133,18 @@ class PublicSchema(CatalogObject):
     def __init__(self, place: Place) -> None:
         database = place.database
         self.place, self.object_id, self.stored_in = place, database.database_id, ("database", database.database_id)
-        self.owner_id, self.grants, self.comment = database.owner_id, database.public_grants, database.public_comment
+        self.owner_id, self.grants, self.comment = database.owner_of_public, database.public_grants, database.public_comment
 
     @classmethod
     def every(cls, place: Place) -> Iterator[Self]:
-        """Yield it."""
-        yield cls(place)
+        """Yield it, unless it has been dropped."""
+        if place.database.has_public:
+            yield cls(place)
 
     @classmethod
     def find(cls, name: ObjectName, place: Place) -> Self | None:
         """Find it by its name."""
-        return cls(place) if name.parts == (PUBLIC_SCHEMA,) else None
+        return cls(place) if name.parts == (PUBLIC_SCHEMA,) and place.database.has_public else None
 
     @property
     def address(self) -> Address:
@@ -150,25 +153,41 @@ class PublicSchema(CatalogObject):
 
     @property
     def is_owned_alone(self) -> bool:
-        """It belongs to the owner of the database."""
-        return False
+        """At first it belongs to the owner of the database."""
+        return self.place.database.public_owner_id is not None
 
     def change(self, editor: CatalogEditor, **fields: Any) -> None:
-        """Store its grants or its comment.  No comment is an empty one, because None stands for that of PostgreSQL."""
-        database = editor.current(self.place.database)
-        assert database is not None, "the session's"
-        stored = {f"public_{name}": "" if value is None else value for name, value in fields.items()}
-        editor.put(msgspec.structs.replace(database, **stored))
+        """Store its owner, grants or comment.  No comment is an empty one, because None stands for that of PostgreSQL."""
+        self._store(editor, **{f"public_{name}": "" if value is None else value for name, value in fields.items()})
 
-    def check_may_drop(self, access: Access) -> None:
-        """Refuse to drop it."""
-        raise _built_in(self.name)
+    def create(self, editor: CatalogEditor, owner_id: int | None) -> None:
+        """Create it again, with only the grants that default privileges give.  owner_id: None for whoever owns the database."""
+        owner = None if owner_id is None else editor.catalog.role_by_id(owner_id)
+        grants = () if owner is None else first_grants((), "schema", 0, owner, self.place.database)
+        self._store(editor, has_public=True, public_owner_id=owner_id, public_grants=grants)
+
+    def remove(self, editor: CatalogEditor) -> None:
+        """Remove it with its grants, its comment and the default privileges in it."""
+        left = tuple([each for each in self._current(editor).default_grants if each.schema_id != 0])
+        self._store(editor, has_public=False, public_owner_id=None, public_grants=(), public_comment="", default_grants=left)
 
     def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
         """Refuse to rename it."""
-        raise _built_in(self.name)
+        raise FeatureNotSupportedError('schema "public" cannot be renamed', hint=_MOVE_HINT)
 
-    def give(self, editor: CatalogEditor, owner_id: int) -> None:
-        """Accept the owner that it has, which dumps name.  Raises FeatureNotSupportedError for another."""
-        if owner_id != self.owner_id:
-            raise FeatureNotSupportedError("schema public belongs to the owner of the database", hint="Use ALTER DATABASE ... OWNER TO.")
+    def give_to_database_owner(self, editor: CatalogEditor, access: Access) -> None:
+        """Let it belong to whoever owns the database.  Raises InsufficientPrivilegeError."""
+        if self.is_owned_alone:
+            database = self.place.database
+            access.check_owner(database)
+            self._store(editor, public_owner_id=None, public_grants=with_new_owner(self.grants, self.owner_id, database.owner_id))
+
+    def _current(self, editor: CatalogEditor) -> DatabaseDescriptor:
+        database = editor.current(self.place.database)
+        assert database is not None, "the session's"
+        return database
+
+    def _store(self, editor: CatalogEditor, **fields: Any) -> None:
+        editor.put(msgspec.structs.replace(self._current(editor), **fields))
+        # The statement has checked the rights on the schema, whose owner need not own the database.
+        editor.excused.add(self.stored_in)

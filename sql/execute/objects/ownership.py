@@ -115,14 +115,13 @@ def _check_change(old: AnyDescriptor, new: AnyDescriptor | None, access: Access,
             check_type_changes(old, new, access, editor)
             return
         case ((TableDescriptor() | SequenceDescriptor() | Member()), None):
-            check_may_drop(old, access, editor.catalog)
+            check_may_drop(old, access)
             return
     assert not isinstance(old, RoleDescriptor), "statements about roles check their own rights"
     access.check_owner(old)
 
 
-def check_may_drop(held: TableDescriptor | SequenceDescriptor | Member, access: Access, catalog: Catalog) -> None:
+def check_may_drop(held: TableDescriptor | SequenceDescriptor | Member, access: Access) -> None:
     """Check that the user owns a relation or its schema.  Raises InsufficientPrivilegeError."""
-    schema = catalog.schema_by_id(held.schema_id)
-    if schema is None or not access.owns(schema.owner_id):
+    if not access.owns_schema(held.database_id, held.schema_id):
         access.check_owner(held)

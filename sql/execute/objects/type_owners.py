@@ -39,9 +39,9 @@ def check_owns_type(labels: EnumLabels, database: DatabaseDescriptor, access: Ac
         raise InsufficientPrivilegeError(f"must be owner of type {labels}")
 
 
-def check_may_drop_type(labels: EnumLabels, database: DatabaseDescriptor, access: Access, catalog: Catalog) -> None:
+def check_may_drop_type(labels: EnumLabels, database: DatabaseDescriptor, access: Access) -> None:
     """Check that the user owns a type or its schema.  Raises InsufficientPrivilegeError."""
-    if not access.owns((catalog.schema_by_id(labels.schema_id) or database).owner_id):
+    if not access.owns_schema(database.database_id, labels.schema_id):
         check_owns_type(labels, database, access)
 
 
@@ -57,7 +57,7 @@ def check_type_changes(old: DatabaseDescriptor, new: DatabaseDescriptor, access:
     before, after = ({labels.type_id: labels for labels in database.types} for database in (old, new))
     for type_id, labels in before.items():
         if type_id not in after:
-            check_may_drop_type(labels, old, access, editor.catalog)
+            check_may_drop_type(labels, old, access)
         elif (labels, old.owner_of_type(type_id)) != (after[type_id], new.owner_of_type(type_id)):
             check_owns_type(labels, old, access)
     for type_id, labels in after.items():

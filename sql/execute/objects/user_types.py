@@ -125,7 +125,7 @@ class Enum(UserType):
 
     def check_may_drop(self, access: Access) -> None:
         """Check that the user owns it or its schema."""
-        check_may_drop_type(self.labels, self.place.database, access, self.place.catalog)
+        check_may_drop_type(self.labels, self.place.database, access)
 
     def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
         """Rename or move it, after the texts that have its name have got its id."""

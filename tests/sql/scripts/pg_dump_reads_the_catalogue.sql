@@ -113,10 +113,10 @@ ALTER SCHEMA public OWNER TO root; ALTER SCHEMA public OWNER TO pg_database_owne
 ALTER SCHEMA
 ALTER SCHEMA
 
-ALTER SCHEMA public OWNER TO ann;
+ALTER SCHEMA public OWNER TO ann; ALTER SCHEMA public OWNER TO pg_database_owner;
 ---
-0A000 schema public belongs to the owner of the database
-hint: Use ALTER DATABASE ... OWNER TO.
+ALTER SCHEMA
+ALTER SCHEMA
 
 # pg_dumpall copies the verifier of a password.
 

@@ -188,9 +188,10 @@ DROP SCHEMA
 sequence_name | create_statement | last_value | is_called | owner_table | owner_column
 SHOW
 
-DROP SCHEMA public;
+ALTER SCHEMA public RENAME TO other;
 ---
-0A000 schema "public" cannot be changed or dropped: each database has it
+0A000 schema "public" cannot be renamed
+hint: Create the other schema, and move the objects with ALTER ... SET SCHEMA.
 
 CREATE TABLE system.t (id INT);
 ---

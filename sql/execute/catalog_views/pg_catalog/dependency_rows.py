@@ -119,7 +119,7 @@ def role_dependency_rows(shown: Shown) -> Rows:
 
 
 def _roles_of(each: CatalogObject, own: Address) -> Iterator[tuple[Address, int, str]]:
-    if each.owner_id is not None and not isinstance(each, PublicSchema):
+    if each.owner_id is not None and (each.is_owned_alone or not isinstance(each, PublicSchema)):
         yield own, each.owner_id, "o"
     for grant in each.grants:
         if grant.role_id != each.owner_id:

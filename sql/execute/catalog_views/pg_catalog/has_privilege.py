@@ -161,7 +161,7 @@ def _may_use_object(shown: Shown, kind: str, oid: int, wanted: _Wanted, access: 
 def _may_use_schema(shown: Shown, oid: int, wanted: _Wanted, access: Access) -> bool | None:
     if oid in SCHEMA_OIDS.values():
         return access.role.is_superuser or any(right == Right.USAGE and not to_grant for right, to_grant in wanted)
-    if oid == PUBLIC_OID:
+    if oid == PUBLIC_OID and shown.database.has_public:
         return any(access.public_rights(shown.database.database_id, to_grant=to_grant) & right for right, to_grant in wanted)
     schema = shown.catalog.schema_by_id(descriptor_id(oid))
     return None if schema is None else _has(access, wanted, schema)

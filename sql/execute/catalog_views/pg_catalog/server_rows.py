@@ -46,7 +46,7 @@ _ACCESS_METHODS = (("heap", 2, "t"), *[(name, method.oid, "i") for name, method 
 def namespace_rows(shown: Shown) -> Rows:
     """Yield pg_namespace."""
     owned = {object_oid(schema.schema_id): (schema.owner_id, schema.grants) for schema in shown.catalog.schemas(shown.database.database_id)}
-    owned[PUBLIC_OID] = (DATABASE_OWNER.role_id, shown.database.public_grants)
+    owned[PUBLIC_OID] = (shown.public_owner_id, shown.database.public_grants)
     for oid, name in shown.schemas():
         owner_id, grants = owned.get(oid, (ROOT_ID, _USAGE))
         yield {"oid": oid, "nspname": name, "nspowner": role_oid(owner_id), "nspacl": shown_list(shown, "n", owner_id, grants)}
@@ -54,7 +54,8 @@ def namespace_rows(shown: Shown) -> Rows:
 
 def initial_privilege_rows(shown: Shown) -> Rows:
     """Yield pg_init_privs: the rights on the schemas of a new database.  pg_dump writes only those that differ."""
-    for oid, owner_id in (dict.fromkeys(SCHEMA_OIDS.values(), ROOT_ID) | {PUBLIC_OID: DATABASE_OWNER.role_id}).items():
+    public = {PUBLIC_OID: DATABASE_OWNER.role_id} if shown.database.has_public else {}
+    for oid, owner_id in (dict.fromkeys(SCHEMA_OIDS.values(), ROOT_ID) | public).items():
         place: Fields = {"objoid": oid, "classoid": CATALOG_TABLES["pg_namespace"].table_id}
         yield place | {"privtype": "e" if oid == SCHEMA_OIDS[SYSTEM_SCHEMA] else "i", "initprivs": shown_list(shown, "n", owner_id, _USAGE)}
 

@@ -10,6 +10,7 @@ import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.object_ids import DATABASE_OWNER
 from dsdb.sql.catalog.predefined_roles import check_not_predefined
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
@@ -89,7 +90,9 @@ def plan_alter(statement: AlterObject, binder: StatementBinder) -> DdlPlan:
                 move(found, statement.schema, editor, access)
             elif statement.new_name is not None:
                 found.relocate(editor, statement.new_name, found.schema_id)
-            elif not (isinstance(found, PublicSchema) and statement.owner == "pg_database_owner"):
+            elif isinstance(found, PublicSchema) and statement.owner == DATABASE_OWNER.name:
+                found.give_to_database_owner(editor, access)
+            else:
                 found.give(editor, new_owner_id(statement.owner, editor, session))
             check_is_online(editor, execution)
             return ()

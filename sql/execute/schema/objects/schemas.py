@@ -10,7 +10,10 @@ import msgspec
 from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor
-from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.object_ids import DATABASE_OWNER
+from dsdb.sql.catalog.rights import Access, denied
+from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
 from dsdb.sql.errors import (
     DuplicateDatabaseError,
     DuplicateSchemaError,
@@ -20,7 +23,8 @@ from dsdb.sql.errors import (
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.context.services import Execution
-from dsdb.sql.execute.objects.containers import check_schema_name, check_unused, is_schema
+from dsdb.sql.execute.objects.containers import PublicSchema, check_schema_name, check_unused, is_schema
+from dsdb.sql.execute.objects.graph import place_of
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.schema.objects.database_users import DatabaseRemovalPlan
 from dsdb.sql.execute.schema.roles.grants import PRESENT_USER
@@ -126,6 +130,9 @@ def plan_create_schema(statement: CreateSchemaStatement) -> DdlPlan:
                     return (Notice(f'schema "{name}" already exists, skipping', DuplicateSchemaError.sqlstate),)
                 raise DuplicateSchemaError(f'schema "{name}" already exists')
             check_schema_name(name)
+            if name == PUBLIC_SCHEMA:
+                _create_public(owner, editor, session)
+                return ()
             owner_id = new_owner_id(owner, editor, session)
             editor.add_schema(
                 SchemaDescriptor(schema_id=await editor.new_id(), database_id=names.database_id, name=name, owner_id=owner_id)
@@ -135,3 +142,12 @@ def plan_create_schema(statement: CreateSchemaStatement) -> DdlPlan:
         return edit
 
     return DdlPlan("CREATE SCHEMA", start)
+
+
+def _create_public(owner: str | None, editor: CatalogEditor, session: SessionState) -> None:
+    place, access = place_of(editor.catalog, session), Access(editor.catalog, session.current_user)
+    if not access.rights(place.database) & Right.CREATE:
+        raise denied(place.database)
+    if owner == DATABASE_OWNER.name:
+        access.check_owner(place.database)
+    PublicSchema(place).create(editor, None if owner == DATABASE_OWNER.name else new_owner_id(owner, editor, session))
