@@ -106,6 +106,14 @@ class StatementBinder:
         binder.session = session
         return binder.for_catalog(catalog)
 
+    def in_database(self, database: DatabaseDescriptor) -> "StatementBinder":
+        """Return a binder for the stored texts of any database, whose types and routines it finds."""
+        binder = self.for_catalog(self.catalog)
+        binder.database = database
+        binder.names = binder.context.names = Names(self.catalog, database.database_id, database.name, self.names.path)
+        binder.context.find_type = partial(_find_type, binder.names, binder.access)
+        return binder
+
     def check_calls(self, start: int = 0) -> None:
         """Check that the user may execute the functions that were bound without rights, from a place in `context.called` on."""
         for routine in self.context.called[start:]:

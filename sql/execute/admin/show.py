@@ -234,9 +234,10 @@ async def _index_consistency(execution: Execution, binder: StatementBinder) -> _
     await execution.check_and_release_catalog()
     rows: list[Row] = []
     for database in catalog.databases():
+        own = binder.in_database(database)
         for table in catalog.tables(database.database_id):
             target = Target(table, database.name)
-            rows += [(None, None, found.problem) for found in await compare_indexes(target, binder, execution.services, execution.txn)]
+            rows += [(None, None, found.problem) for found in await compare_indexes(target, own, execution.services, execution.txn)]
     return _PROBLEM, rows
 
 
