@@ -69,6 +69,8 @@ class ColumnDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     compression: str = ""
     parameters: tuple[str, ...] = ()
     """As of `TableDescriptor`."""
+    was_filled: bool = False
+    """Whether a transaction has computed its values for older rows, so that no stored version has `is_filling`."""
 
 
 class IndexColumn(msgspec.Struct, frozen=True, array_like=True):

@@ -57,5 +57,6 @@ def lacking_error(table: TableDescriptor, column: ColumnDescriptor) -> ObjectNot
 
 def was_filled(column: ColumnDescriptor, versions: Sequence[TableDescriptor]) -> bool:
     """Tell whether a schema change gave values row by row to a column that the first of some versions of a table lacks."""
-    # A transaction that fills a column writes the table anew.  A job publishes versions in which the column is being filled.
-    return any(each.column_id == column.column_id and each.is_filling for table in versions for each in table.columns)
+    # A job publishes versions in which the column is being filled.  A transaction notes that, or writes the table anew.
+    own = [each for table in versions for each in table.columns if each.column_id == column.column_id]
+    return any(each.is_filling or each.was_filled for each in own)

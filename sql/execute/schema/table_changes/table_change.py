@@ -10,7 +10,7 @@ Invariants:
 - After an error, the table is as it was.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeAlias
 
 import msgspec
@@ -99,7 +99,7 @@ class TableChangePlan:
         if not isinstance(change, TableChange):
             return Result(self._tag, notices=change)
         works, versions = _all_work(change)
-        editor.replace_table(change.old, msgspec.structs.replace(versions[-1], version=change.old.version + 1))
+        editor.replace_table(change.old, msgspec.structs.replace(_with_fills_noted(versions), version=change.old.version + 1))
         check_changes(editor, execution.session)
         follow_table_change(change.old, versions[-1], editor, execution.session)
         await add_to_draft(editor, execution)
@@ -193,6 +193,13 @@ async def _check_new_columns(change: TableChange, services: Services) -> None:
             error = NotNullViolationError(f'column "{column.name}" of relation "{change.old.name}" contains null values')
             error.table, error.column = change.old.name, column.name
             raise error
+
+
+def _with_fills_noted(versions: Sequence[TableDescriptor]) -> TableDescriptor:
+    """Return the last of some versions that are not stored.  Reads of the past must know which columns the others have filled."""
+    table, filled = versions[-1], {column.column_id for each in versions for column in each.columns if column.is_filling}
+    columns = [msgspec.structs.replace(each, was_filled=True) if each.column_id in filled else each for each in table.columns]
+    return msgspec.structs.replace(table, columns=tuple(columns))
 
 
 def _all_work(change: TableChange) -> tuple[list[tuple[TableDescriptor, Work]], list[TableDescriptor]]:
