@@ -79,6 +79,8 @@ ROW_WAIT_S = 5.0
 _FENCE_POLL_S = 0.02
 _FENCE_POLLS = 25
 """Checks of the local catalogue for the end of a fence, before the node renews its lease to look again."""
+_TAKE_IDS_S = 5.0
+"""For so long, a reservation of ids whose outcome is unknown is repeated."""
 _LIFT_S = 5.0
 """How long a failed transaction tries to remove its fences."""
 
@@ -245,10 +247,15 @@ class CatalogLeases(NodeLease):
             await txn.commit()
             return first
 
+        give_up_at = trio.current_time() + _TAKE_IDS_S
         while True:
-            # After an unknown outcome the ids may have been taken.  They stay unused.
-            with suppress(UnknownOutcomeError):
+            try:
                 first = await retried(take)
+            except UnknownOutcomeError as error:
+                # The ids may have been taken.  They stay unused.
+                if trio.current_time() > give_up_at:
+                    raise CannotConnectNowError(f"could not reserve an id for the new object: {error.message}") from error
+            else:
                 self._reserved_ids = []
                 return range(first, first + count)
 
