@@ -32,6 +32,7 @@ LEFT_OUT_CALLS: tuple[tuple[str, str], ...] = (
     (r"PostgreSQL: (cast .* to|text input of) name: value for value", "a name of more than 63 bytes is kept whole"),
     (rf"PostgreSQL: ({'|'.join(sorted(NEWER_FUNCTIONS))}|jsonb?_strip_nulls)\(.* for 42883", "only PostgreSQL 16 to 18 have them"),
     (r"PostgreSQL: reverse\(bytea.* for 42883", "only PostgreSQL 18 has it"),
+    (r"PostgreSQL: (hamming_distance|jaccard_distance|<~>|<%>)\(bit.* for 42883", "PostgreSQL has them only with pgvector"),
     (r"PostgreSQL: div\(int", "dsdb also has div for integers, which gives one"),
     (r"PostgreSQL: (bit_count\(int8|log\(float8,float8)", "PostgreSQL has them for other types only"),
     (r"PostgreSQL: (\^|power|pow)\(numeric", "digits behind those that a quotient or a power is rounded to"),

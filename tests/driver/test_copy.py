@@ -109,7 +109,7 @@ BAD_CSV = [
     ("id,word\n1,one\n2\n", "line 3: 1 field where 2 are expected"),
     ("id,word\n\n1,one\n2,a,b\n", "line 4: 3 fields where 2 are expected"),
     ("id,word\n1,one\n2,\n", 'line 3, column "word": NULL in a column that is NOT NULL'),
-    ("id,word\n1,one\n0x10,two\n", 'line 3, column "id"'),
+    ("id,word\n1,one\n0x1G,two\n", 'line 3, column "id"'),
     ("id,word,n\n1,one,1.5\n2,two,99999999\n", 'line 3, column "n"'),
     ("id,word\n1,one\n\n200,two\n", "line 4: new row for relation"),
     ("id,wrod\n1,one\n", 'column "wrod"'),

@@ -7,6 +7,7 @@ import pytest
 import trio
 
 import dsdb
+from dsdb.sql.execute.schema.table_changes import table_change
 from dsdb.sql.execute.schema.table_changes.table_work import TableWork
 
 OTHER_CHANGES = (
@@ -34,6 +35,7 @@ def test_changes_of_an_index_wait_while_another_index_is_built(tmp_path, monkeyp
     with dsdb.connect(tmp_path, autocommit=True) as builder, dsdb.connect(tmp_path, autocommit=True) as other:
         builder.execute("CREATE TABLE t (id INT PRIMARY KEY, a INT, b INT); INSERT INTO t VALUES (1, 1, 1); CREATE INDEX old ON t (a)")
         monkeypatch.setattr(TableWork, "do", held)
+        monkeypatch.setattr(table_change, "SMALL_ROWS_MAX", 0)
         other.execute("SET lock_timeout = 20")
         with ThreadPoolExecutor(1) as threads:
             building = threads.submit(builder.execute, "CREATE UNIQUE INDEX new ON t (b)")

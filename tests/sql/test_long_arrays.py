@@ -125,7 +125,10 @@ def test_a_long_list_of_keys_is_scanned_and_finds_the_same_rows(monkeypatch: pyt
     async def test(rows: Rows, database: LocalDatabase) -> None:
         await rows("CREATE TABLE t (a INT, b INT, s TEXT, PRIMARY KEY (a DESC)); CREATE INDEX ON t (s) INCLUDE (b)")
         await rows("INSERT INTO t SELECT g, g % 3, g::text FROM generate_series(1, 802) AS g")
+        by_choice = [await rows(*query) for query in queries]
+        await rows("SET executor = engine")
         found = [await rows(*query) for query in queries]
+        assert [sorted(each) for each in found] == [sorted(each) for each in by_choice]
         await rows(*queries[0])
         assert len(database.runner.stages[-1].scan.spans) == 1
         assert len(database.runner.stages[-1].sql or "") < 500
