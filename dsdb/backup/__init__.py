@@ -10,6 +10,7 @@
     restoring                             RESTORE: `placing` and `new_ids` for descriptors, `row_source` for rows
     cluster/                              BACKUP CLUSTER and its RESTORE: all databases, with roles and settings
     collection                            a directory with several backups: LATEST IN, SHOW BACKUPS
+    new_oids                              values of REGCLASS and its like in a restored or copied database
     cloning, index_copies                 CREATE DATABASE … TEMPLATE, which needs no files
     inspecting                            SHOW BACKUP, CHECK BACKUP
     old_backups, old_statements           backups of version 1, which have SQL statements

@@ -24,6 +24,7 @@ import trio
 from dsdb.backup.definitions import Definitions, Part, check_owned, definitions_of, settled
 from dsdb.backup.index_copies import IndexCopies, has_whole_indexes
 from dsdb.backup.jobs import running
+from dsdb.backup.new_oids import object_columns
 from dsdb.backup.placing import Placing
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -124,9 +125,11 @@ class Clone:
             await job.begin_commit()
             committed = self._execution.session.note_commit
             notices = await services.catalogs.change(partial(self._publish, definitions, copies), committed=committed)
-        # The database is complete without them, and a job collects those that are missing.
+        # The database is complete without them, and a job collects those that are missing.  Those of oids would be wrong.
         with contextlib.suppress(PortError, SqlError):
-            await services.statistics.copy({table.table_id: self._ids[table.table_id] for table in tables}, txn)
+            await services.statistics.copy(
+                {table.table_id: self._ids[table.table_id] for table in tables if not object_columns(table)}, txn
+            )
         return notices
 
     async def _publish(self, definitions: Definitions, copies: IndexCopies, editor: CatalogEditor) -> tuple[Notice, ...]:

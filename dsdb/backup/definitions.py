@@ -15,11 +15,13 @@ import msgspec
 from dsdb.backup.new_ids import OBJECT_FIELDS, ROLE_FIELDS, ids_in
 from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.code.member import Member
+from dsdb.sql.catalog.code.named_types import types_within
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.rights import Access, Owned
 from dsdb.sql.catalog.stored.indexed_routines import routines_of_indexes
 from dsdb.sql.catalog.stored_kinds import AnyMember
 from dsdb.sql.catalog.transition import completed, decode_target, has_work
+from dsdb.sql.types.sql_type import TypeName
 from dsdb.storage import formats
 from dsdb.storage.timestamp import Timestamp
 
@@ -38,7 +40,7 @@ class Definitions(msgspec.Struct, frozen=True, kw_only=True):
     """Tables and views."""
     sequences: tuple[SequenceDescriptor, ...]
     roles: dict[int, str]
-    """Names of the roles that the descriptors mention."""
+    """Names of the roles that the descriptors mention; of all roles if a column of REGROLE may name any."""
     stored: tuple[int, ...]
     """Ids of the tables and materialized views whose rows the backup has."""
     members: tuple[AnyMember, ...] = ()
@@ -114,6 +116,8 @@ def definitions_of(catalog: Catalog, database: DatabaseDescriptor, only: Collect
         needed = needed_by(made, only)
         made = made.with_parts([part for number, part in made.parts.items() if number in needed])
     roles = [catalog.role_by_id(number) for number in sorted(set(ids_in(made, ROLE_FIELDS)))]
+    if any(each.name is TypeName.REGROLE for table in made.tables for column in table.columns for each in types_within(column.type)):
+        roles += catalog.roles()
     return _replace(made, roles={role.role_id: role.name for role in roles if role is not None})
 
 

@@ -4,7 +4,7 @@
                                              └▶ or, if it has few rows, as they are stored ─▶ the transaction's buffer
 
 Invariants:
-- Entries are copied, not computed.  So nothing is sorted, and no function of a user runs.
+- Entries are copied, not computed.  So no function of a user runs, and only keys with new oids (`new_oids`) are sorted.
 - A transaction can be repeated, also if its outcome is unknown, because it writes the same rows again.
 - Each transaction reads the list of the new indexes.  So none commits after the list has turned into garbage.
 - Memory does not grow with the tables.
@@ -18,10 +18,12 @@ import msgspec
 import trio
 
 from dsdb.backup.definitions import settled
+from dsdb.backup.new_oids import NewOids, object_columns
+from dsdb.sql.bind.definitions.used_columns import columns_in
 from dsdb.sql.catalog.catalog import IndexGarbage
 from dsdb.sql.catalog.descriptors import IndexState, TableDescriptor
 from dsdb.sql.catalog.temporary import TemporaryRows, is_listed, list_rows, unlist
-from dsdb.sql.errors import CannotConnectNowError, ObjectNotInStateError
+from dsdb.sql.errors import CannotConnectNowError, FeatureNotSupportedError, ObjectNotInStateError
 from dsdb.sql.execute.context.services import Services
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.statements.discard import discard_rows
@@ -36,7 +38,7 @@ from dsdb.sql.ports.transactions import (
     Transaction,
     TransactionRetryError,
 )
-from dsdb.sql.table.index_table import index_tables
+from dsdb.sql.table.index_table import index_tables, is_inverted
 from dsdb.sql.table.table_rows import TableRows
 from dsdb.storage.keys import Span, index_prefix, prefix_span
 
@@ -53,7 +55,7 @@ PAUSE_S = 0.2
 
 
 class _Piece(NamedTuple):
-    """The part of an index that lies in one range."""
+    """The part of an index that lies in one range; or all of it, if new oids may change the order of its keys."""
 
     source: TableRows
     target: TableRows
@@ -64,6 +66,20 @@ def has_whole_indexes(table: TableDescriptor) -> bool:
     """Tell whether all indexes of the `settled` table have all their entries: not in the last steps of a change of its primary key."""
     stored = [table.index(index.index_id) for index in settled(table).indexes] if table.pending else []
     return all(index is not None and index.state is IndexState.PUBLIC for index in stored)
+
+
+def _check_entries(table: TableDescriptor) -> None:
+    """Check that no entries of a table's indexes are computed from oids that change.  Raises FeatureNotSupportedError."""
+    for column in object_columns(table):
+        for index in table.indexes:
+            texts = filter(None, [index.predicate, *(each.text for each in index.expressions)])
+            is_key = any(part.column_id == column.column_id for part in index.columns)
+            if (is_key and is_inverted(index)) or any(column.name in columns_in(text) for text in texts):
+                raise FeatureNotSupportedError(
+                    f'cannot copy index "{index.name}", which is computed from column "{column.name}" of type {column.type}',
+                    detail="The objects that the column names get new oids in the copy.",
+                    hint="Use BACKUP and RESTORE ... INTO, or drop the index and create it again in both databases.",
+                )
 
 
 class IndexCopies:
@@ -77,6 +93,7 @@ class IndexCopies:
         self._past = past
         self._tables = tables
         self._ids = ids
+        self._oids = NewOids(ids)
         self._new_id = ids[database_id]
         self._row_bytes: dict[int, int] = {}
         """Size of the first row of each table that has rows, by its id."""
@@ -87,6 +104,8 @@ class IndexCopies:
     async def listed(self) -> AsyncIterator[None]:
         """Turn the rows that the block writes into garbage at its end, unless a transaction with `keep` has committed."""
         self._tables = await self._with_rows()
+        for table in self._tables:
+            _check_entries(table)
         tables = [each for table in self._tables for each in index_tables(table)]
         indexes = [IndexGarbage(self._new_id, self._ids[each.table_id], each.primary.index_id) for each in tables]
         if not indexes:
@@ -141,7 +160,10 @@ class IndexCopies:
         borders = [info.start_key for info in await self._services.cluster.ranges(whole)]
         pieces: list[_Piece] = []
         for source, target in pairs:
-            starts = [source.span.start, *(key for key in borders if source.span.start < key < source.span.end)]
+            changing = {column.column_id for column in object_columns(source.table)}
+            key = (*source.table.primary.columns, *source.table.primary.null_suffix)
+            cuts = [] if any(part.column_id in changing for part in key) else borders
+            starts = [source.span.start, *(cut for cut in cuts if source.span.start < cut < source.span.end)]
             pieces += [_Piece(source, target, Span(start, end)) for start, end in zip(starts, [*starts[1:], source.span.end])]
         return pieces
 
@@ -165,8 +187,10 @@ class IndexCopies:
         return count
 
     async def _write_few(self, piece: _Piece, txn: Transaction) -> tuple[int, int] | None:
-        """Copy a piece if it has few rows.  Return their number and their bytes; None if it has more."""
+        """Copy a piece if it has few rows.  Return their number and their bytes; None if it has more, or has oids."""
         source, target, span = piece
+        if object_columns(source.table):
+            return None
         limit = min(FEW_ROWS, 1 + bulk_limits.BLOCK_BYTES_MIN // self._row_bytes[source.table.table_id])
         found = await self._past.scan(span, limit=limit)
         if len(found) == limit:
@@ -192,7 +216,7 @@ class IndexCopies:
             aclosing(services.runner.run(stage, self._past)) as batches,  # type: ignore[type-var]  # an async generator, always
         ):
             async for batch in batches:
-                await out.write(batch)
+                await out.write(self._oids.batch(source.table, batch.columns) if object_columns(source.table) else batch)
                 rows, size = rows + batch.num_rows, size + batch.nbytes
             await out.finish()
         return rows, size

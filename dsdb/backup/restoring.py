@@ -28,6 +28,7 @@ from dsdb.backup.chain import Chain, Link, Rows, at_moment, check_complete, rows
 from dsdb.backup.definitions import Definitions
 from dsdb.backup.jobs import running
 from dsdb.backup.manifest import Manifest, TableFile
+from dsdb.backup.new_oids import NewOids
 from dsdb.backup.old_backups import OldBackup
 from dsdb.backup.own_session import OwnSession
 from dsdb.backup.placing import Placing, warning
@@ -111,6 +112,7 @@ class Restore:
         self._services = execution.services
         self._roles = roles
         self._new_ids: dict[int, int] = {}
+        self._oids = NewOids({})
         self.notices: list[Notice] = []
         self.database = ""
         """The database that has the restored tables."""
@@ -126,6 +128,7 @@ class Restore:
         job.total = contents.row_count
         async with running(job):
             await (self._restore_database if contents.is_whole else self._restore_tables)(contents, job)
+        self._warn_of_missing_roles(contents)
 
     async def plan(self, chain: Sequence[Link], moment: Timestamp) -> Contents:
         """Return what to restore, after the checks that need no rows.  Raises SqlErrors."""
@@ -271,6 +274,8 @@ class Restore:
                 assert execution.own_sequences is not None, "within a transaction"
                 execution.own_sequences.begin(sequence, counting_of(sequence).before(value))
         self._new_ids = placing.ids
+        roles: Mapping[int, RoleDescriptor | None] = self._roles or {old: catalog.role(name) for old, name in definitions.roles.items()}
+        self._oids = NewOids(placing.ids, {number: role.role_id for number, role in roles.items() if role is not None})
         saved, wanted = definitions.catalog(), set(contents.tables)
         self.restored_tables = {
             table.table_id: RestoredTable(target.database_id, placing.ids[table.table_id], relation_name(table, saved))
@@ -281,7 +286,11 @@ class Restore:
 
     def _load_of(self, table_id: int, contents: Contents, job: ImportJob) -> "_Load":
         old = next(table for table in contents.definitions.tables if table.table_id == table_id)
-        return _Load(contents.rows[table_id], old, self._new_ids, contents.next_values, job)
+        return _Load(contents.rows[table_id], old, self._oids, contents.next_values, job)
+
+    def _warn_of_missing_roles(self, contents: Contents) -> None:
+        if missing := sorted(name for number, name in contents.definitions.roles.items() if number in self._oids.missing_roles):
+            self.notices.append(warning(f"values of regrole name nothing where their roles do not exist here: {', '.join(missing)}"))
 
     async def refresh(self, session: OwnSession, contents: Contents) -> None:
         """Compute the materialized views whose rows the backup lacks, the oldest first.  One that fails stays empty."""
@@ -299,12 +308,12 @@ class Restore:
 class _Load:
     """Writes the rows of one table, a group of files in each step."""
 
-    def __init__(self, rows: Rows, old: TableDescriptor, ids: dict[int, int], next_values: dict[int, int], job: ImportJob) -> None:
-        """old: the table in the backup; ids: of the restored objects, and next_values: of the sequences, both by old ids."""
+    def __init__(self, rows: Rows, old: TableDescriptor, oids: NewOids, next_values: dict[int, int], job: ImportJob) -> None:
+        """old: the table in the backup; next_values: of the sequences, by old ids."""
         self._rows = rows
         self._old = old
-        self._ids = ids
-        self._table_id = ids[old.table_id]
+        self._oids = oids
+        self._table_id = oids.ids[old.table_id]
         self._job = job
         self._source: RowSource | None = None
         self._begun: Sequence[TableFile] | None = None
@@ -324,7 +333,7 @@ class _Load:
         await execution.check_and_release_catalog()
         self._begun = files
         table = self._table(execution.catalog)
-        self._source = self._source or RowSource(self._rows, self._old, table, self._ids)
+        self._source = self._source or RowSource(self._rows, self._old, table, self._oids)
         batches: Iterator[pa.RecordBatch] = self._source.batches(files)
         binder = StatementBinder(execution.catalog, execution.session, (), 0)
         async with open_changes(TableWriter(table, []) if self.defers_indexes else index_writer(table, binder), execution) as changes:

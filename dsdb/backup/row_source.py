@@ -11,8 +11,7 @@ Invariants:
 All methods block, so call them in a worker thread.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
-from functools import cached_property
+from collections.abc import Iterator, Sequence
 
 import msgspec
 import pyarrow as pa
@@ -20,11 +19,11 @@ import pyarrow.compute as pc
 
 from dsdb.backup.chain import Files, Rows
 from dsdb.backup.manifest import IS_DELETED, KEY, WRITTEN_AT, SavedColumn, TableFile
+from dsdb.backup.new_oids import NewOids
 from dsdb.backup.table_files import read_rows
 from dsdb.driver.files.client_columns import given_type
 from dsdb.sql.catalog.code.named_types import types_within, with_each_type
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
-from dsdb.sql.catalog.object_ids import with_new_id
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.execute.writes.column_casts import ColumnConverter
@@ -32,19 +31,18 @@ from dsdb.sql.rows.arrow_input import columns_of, convert_batch
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.rows.row_structs import as_texts
 from dsdb.sql.table.table_rows import rows_of
-from dsdb.sql.types.named_objects import object_conversion
 from dsdb.sql.types.record_format import shape_of
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
-from dsdb.storage.encoding.row_arrow import array_to_datums, arrow_type, datums_to_arrow
+from dsdb.storage.encoding.row_arrow import arrow_type, datums_to_arrow
 from dsdb.storage.encoding.row_codec import decode_datum
 
 
 class RowSource:
     """The rows of one table."""
 
-    def __init__(self, rows: Rows, old: TableDescriptor, new: TableDescriptor, ids: Mapping[int, int]) -> None:
-        """old: the table in the backup; new: the restored one, which has the same columns; ids: of all restored objects, by old ids."""
-        self._ids = ids
+    def __init__(self, rows: Rows, old: TableDescriptor, new: TableDescriptor, oids: NewOids) -> None:
+        """old: the table in the backup; new: the restored one, which has the same columns."""
+        self._oids = oids
         self._copy = rows.copy
         self._old = old
         self._new = new
@@ -95,24 +93,7 @@ class RowSource:
 
     def _for_new(self, columns: Sequence[pa.Array]) -> pa.RecordBatch:
         arrays = [_relabelled(array, old.type, new.type) for array, old, new in zip(columns, self._old.columns, self._new.columns)]
-        for at, column in enumerate(self._new.columns):
-            if (convert := object_conversion(column.type, lambda _, oid: with_new_id(oid, self._new_id))) is not None:
-                layout = layout_column(0, column.type)
-                arrays[at] = datums_to_arrow(layout, [each and convert(each) for each in array_to_datums(layout, arrays[at])])
-        return pa.RecordBatch.from_arrays(arrays, names=[f"c{at}" for at in range(len(arrays))])
-
-    def _new_id(self, number: int) -> int:
-        """Return the new id of an object in a column such as one of REGCLASS.  Different ids stay different, because they may be keys."""
-        if number in self._ids:
-            return self._ids[number]
-        # The backup lacks the object.  If a restored one has its id, it takes an id that has become free.
-        while number in self._old_ids:
-            number = self._old_ids[number]
-        return number
-
-    @cached_property
-    def _old_ids(self) -> dict[int, int]:
-        return {new: old for old, new in self._ids.items()}
+        return self._oids.batch(self._new, arrays)
 
 
 class _Versions:

@@ -200,3 +200,27 @@ def test_clones_are_consistent_beside_writes_and_schema_changes(node: Connection
             totals = "SELECT count(DISTINCT code), sum(balance), count(*) FILTER (WHERE balance > 0) FROM accounts"
             assert rows(copy, totals) == [(3000, 0, number)]
             assert rows(copy, "SHOW CONSISTENCY FROM INDEXES") == []
+
+
+def test_columns_of_objects_name_those_of_the_clone(node: Connection) -> None:
+    with entered(node, "naming", is_new=True) as source:
+        source.execute("""
+            CREATE TABLE t (a int PRIMARY KEY); CREATE TYPE mood AS ENUM (); CREATE TYPE pair AS (r regclass, n int);
+            CREATE TABLE notes (rel regclass PRIMARY KEY, type regtype UNIQUE, more regclass[], p pair, who regrole, n int);
+            CREATE INDEX ON notes ((n + 1)) WHERE n > 0; CREATE INDEX ON notes USING HASH (type) WITH (buckets = 3);
+            INSERT INTO notes VALUES ('t', 'mood', '{t,pg_class}', ROW('t', 1), 'root', 1), ('t_pkey', 'mood[]', '{}', NULL, NULL, 2),
+                ('pg_class', NULL, NULL, NULL, 'pg_monitor', 0);
+            CREATE TABLE log AS SELECT n, 't'::regclass AS rel FROM generate_series(1, 3000) n; CREATE INDEX ON log (rel);
+            CREATE VIEW v AS SELECT count(*) FROM log WHERE rel = 't'::regclass""")
+        source.execute("ALTER TABLE log ADD later regclass DEFAULT 'notes'")
+        source.execute("ALTER TABLE notes SPLIT AT VALUES (2000)")
+        node.execute("CREATE DATABASE naming_again TEMPLATE naming")
+        with entered(node, "naming_again") as copy:
+            assert state(copy) == state(source)
+            assert rows(copy, "TABLE v") == [(3000,)]
+            assert rows(copy, "SELECT n FROM notes WHERE rel = 't'::regclass AND type = 'mood'::regtype") == [(1,)]
+            assert rows(copy, "SHOW CONSISTENCY FROM INDEXES") == []
+        for index in ("((rel::oid))", "(n) WHERE rel::oid > 20000"):
+            source.execute(f"CREATE INDEX computed ON notes {index}")
+            assert sqlstate_of(node, "CREATE DATABASE naming_refused TEMPLATE naming") == "0A000"
+            source.execute("DROP INDEX computed")

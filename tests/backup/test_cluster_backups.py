@@ -338,3 +338,18 @@ def test_the_examples_of_the_manual_run(source: Connection, empty: Connection, t
         cursor = connection.execute(statement.replace("2026-01-31 12:00", moment))
         moment = moment or str(cursor.fetchall()[0][3])
     assert rows(empty, "TABLE orders", "shop") == rows(source, "TABLE orders", "earlier") == rows(source, "TABLE orders")
+
+
+def test_values_of_regrole_follow_their_roles(source: Connection, empty: Connection, tmp_path: Path) -> None:
+    source.execute("CREATE ROLE idle; CREATE TABLE who (n int, r regrole PRIMARY KEY, more regrole[])")
+    source.execute("INSERT INTO who VALUES (1, 'idle', '{staff,root}'), (2, 'pg_monitor', NULL), (3, 'ann', NULL)")
+    source.execute(f"BACKUP CLUSTER INTO '{tmp_path}/c'; BACKUP DATABASE defaultdb INTO '{tmp_path}/d'")
+    query = "SELECT r, more FROM who ORDER BY n"
+    empty.execute(f"CREATE ROLE other; RESTORE CLUSTER FROM '{tmp_path}/c'")
+    assert rows(empty, query) == rows(source, query) == [("idle", ["staff", "root"]), ("pg_monitor", None), ("ann", None)]
+
+    empty.execute("ALTER ROLE idle RENAME TO busy")
+    empty.execute(f"RESTORE FROM '{tmp_path}/d' INTO again")
+    assert "roles do not exist here: idle" in empty.notices[-1]
+    (missing, more), *others = rows(empty, query, "again")
+    assert (missing.isdecimal(), more, others) == (True, ["staff", "root"], rows(source, query)[1:])
