@@ -69,6 +69,8 @@ class StatementBinder:
             self.access.check_database(self.database)
         self.parameter_types = ParameterTypes(declared)
         self.parameter_count = parameter_count
+        self.upgrade_notes: list[str] = []
+        """For the user: columns that got other types, because an upgrade is not finished."""
         self._fixed_formats: Formats | None = None
         # It must not refer to the binder: such a cycle would keep this version of the catalogue until the next garbage collection.
         self.context = BindContext(
@@ -180,7 +182,16 @@ class StatementBinder:
 
     def column_type(self, type_: SqlType) -> SqlType:
         """Return the type of a column for values of a type.  Until an upgrade is finished, it is the one that older nodes would choose."""
-        return stored_type(type_ if self.catalog.format >= FORMAT_OF_DEFINITIONS else plain_type(type_))
+        if self.catalog.format >= FORMAT_OF_DEFINITIONS:
+            return stored_type(type_)
+        stored = stored_type(plain_type(type_))
+        if type_ != type_.shown and stored != type_:
+            note = (
+                f"type {type_.general_name} is stored as {stored.general_name}, because the upgrade is not finished: "
+                f"after SET CLUSTER SETTING version = {FORMAT_OF_DEFINITIONS}, change it by ALTER COLUMN ... TYPE"
+            )
+            self.upgrade_notes += [] if note in self.upgrade_notes else [note]
+        return stored
 
     def bind_scalar(self, node: exp.Expr, scope: Scope, clause: str) -> exp.Expr:
         """Bind an expression.  If its type stays unknown, it is text."""

@@ -25,10 +25,14 @@ from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import POLICY_ROW, PolicyDescriptor
 from dsdb.sql.catalog.released.catalog_format import new_descriptors
+from dsdb.sql.catalog.released.later_relations import FIRST_CALLABLE, LATER_RELATIONS
 from dsdb.sql.catalog.stored.texts import Use, texts_of
+from dsdb.sql.catalog.virtual.pg_catalog import CALLABLE_TABLES
+from dsdb.sql.catalog.virtual.system_tables import RANGE_NOTE_COLUMNS, SYSTEM_SCHEMA, VIRTUAL_SCHEMAS
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import TYPE_CODES
-from dsdb.sql.parse.trees import walk
+from dsdb.sql.functions.json.path_parser import parse_path
+from dsdb.sql.parse.trees import find_all, walk
 from dsdb.sql.types.sql_type import BIT
 from dsdb.storage.formats import FORMAT_OF_COLLATIONS
 
@@ -74,9 +78,13 @@ def _of_domain(domain: DomainDescriptor, binder: StatementBinder) -> Iterator[tu
 
 
 def _since(node: exp.Expr) -> int:
-    """Return the first version with the type or collation that a parsed node names, or with its syntax."""
+    """Return the first version with the type, collation or virtual table that a parsed node names, or with its syntax."""
     if _is_new_syntax(node):
         return 4
+    if isinstance(node, exp.Literal) and node.is_string and "$" in node.this:
+        # A JSON path is a text, which may reach its function through casts and other calls.
+        with suppress(SqlError):
+            return parse_path(node.this).since
     if isinstance(node, exp.DataType) and (type_ := type_of_name(node)) is not None:
         return 4 if type_ == BIT else type_.name.since
     if isinstance(node, exp.Anonymous) and node.name in TYPE_CODES:
@@ -91,6 +99,12 @@ def _is_new_syntax(node: exp.Expr) -> bool:
             return isinstance(node.args.get("start"), exp.Cast) or isinstance(node.args.get("end"), exp.Cast)
         case exp.RegexpLike() | exp.RegexpILike():
             return isinstance(node.expression, exp.All)
+        case exp.Table() if (node.db, node.name) == (SYSTEM_SCHEMA, "ranges"):
+            return any(column.name in dict(RANGE_NOTE_COLUMNS) for column in find_all(node.root(), exp.Column))
+        case exp.Table():
+            return node.db in ("", *VIRTUAL_SCHEMAS) and node.name in LATER_RELATIONS
+        case exp.Anonymous():
+            return node.name in CALLABLE_TABLES and node.name not in FIRST_CALLABLE
         case exp.Column():
             return node.table == POLICY_ROW or (node.name == "if" and not node.table and not node.this.quoted)
     return False

@@ -159,6 +159,7 @@ class AlterTablePlan:
             return (Notice(f'relation "{statement.name[-1]}" does not exist, skipping'),)
         alteration = Alteration(table, editor, execution, self._binder.for_catalog(editor.catalog))
         await _apply_all(statement.actions, alteration)
+        alteration.notices += map(Notice, alteration.binder.upgrade_notes)
         keep_listed(alteration)
         check_foreign_keys(alteration)
         if not execution.is_in_block:

@@ -65,7 +65,7 @@ def _create_table(create: CreateTable, binder: StatementBinder, execution: Execu
         )
         table = with_copies(create.definition.constrained(table, editor.catalog, binder), create.like, editor.catalog)
         editor.add_table(with_ttl(table, create.ttl_options, editor.catalog, binder))
-        return ()
+        return tuple(map(Notice, binder.upgrade_notes))
 
     return edit
 
