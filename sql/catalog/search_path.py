@@ -27,6 +27,7 @@ from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.rights import EVERY_RIGHT, Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.stored.row_types import row_type_of
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, PG_CATALOG
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS, read_only_error
 from dsdb.sql.errors import (
     DatatypeMismatchError,
@@ -274,6 +275,13 @@ class Names:
         if found is None:
             raise UndefinedTableError(f'relation "{".".join(parts)}" does not exist', hint=self.hint_of(parts), position=position)
         return found
+
+    def changed_table(self, parts: Sequence[str], *, position: int | None = None) -> TableDescriptor:
+        """Do the same for a statement that changes it, which must not be a virtual one.  Also raises InsufficientPrivilegeError."""
+        refuse_system(parts)
+        if len(parts) == 1 and parts[0] in CATALOG_TABLES and self.relation(parts) is None:
+            raise read_only_error(PG_CATALOG, parts[0])
+        return self.table(parts, position=position)
 
     def sequence(self, parts: Sequence[str]) -> SequenceDescriptor:
         """Find a sequence.  Raises UndefinedTableError, WrongObjectTypeError, FeatureNotSupportedError."""

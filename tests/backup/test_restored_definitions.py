@@ -414,3 +414,13 @@ def test_columns_of_objects_name_the_restored_ones(node: Connection, tmp_path: P
     with source, entered(node, "named_restored") as restored, entered(node, "named_loaded", is_new=True) as loaded:
         list(load(loaded, f"{tmp_path}/d"))
         assert rows(restored, query) == rows(loaded, query) == expected
+
+
+def test_the_statements_of_a_database_leave_out_temporary_objects(node: Connection) -> None:
+    with entered(node, "with_temporary", is_new=True) as source:
+        source.execute("CREATE TABLE kept (a int)")
+        before = rows(source, "SHOW CREATE DATABASE")
+        source.execute("""
+            CREATE TEMP TABLE t (a serial PRIMARY KEY); CREATE TEMP VIEW v AS TABLE t; CREATE TEMP SEQUENCE s; COMMENT ON TABLE t IS 'x';
+            CREATE FUNCTION pg_temp.two() RETURNS int RETURN 2""")
+        assert rows(source, "SHOW CREATE DATABASE") == before

@@ -6,7 +6,7 @@ from typing import Protocol
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.rights import Access
-from dsdb.sql.catalog.search_path import Names, refuse_system
+from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import InvalidCatalogNameError, WrongObjectTypeError
 from dsdb.sql.rows.client_tables import GivenTable
 
@@ -72,5 +72,4 @@ def find_table(parts: Sequence[str], catalog: Catalog, session: Session, *, posi
 
 def find_table_or_view(parts: Sequence[str], catalog: Catalog, session: Session, *, position: int | None = None) -> TableDescriptor:
     """Do the same as `find_table`, but return views too."""
-    refuse_system(parts)
-    return names_of(catalog, session).table(parts, position=position)
+    return names_of(catalog, session).changed_table(parts, position=position)

@@ -26,7 +26,7 @@ from dsdb.sql.catalog.options.vector_indexes import finds_nearest
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
-from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, refuse_system
+from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.domain_defaults import with_domain_default
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
@@ -123,8 +123,7 @@ def find_relation(parts: Sequence[str], names: Names, verb: str, *, position: in
     """
     if len(parts) > 1 and parts[-2] == INFORMATION_SCHEMA and parts[-1] in INFORMATION_TABLES:
         raise ObjectNotInStateError(f'cannot {verb} view "{parts[-1]}"', detail="This view can only be read.", position=position)
-    refuse_system(parts)
-    table = names.table(parts, position=position)
+    table = names.changed_table(parts, position=position)
     if table.is_materialized:
         raise WrongObjectTypeError(f'cannot change materialized view "{table.name}"', position=position)
     return table

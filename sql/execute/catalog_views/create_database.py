@@ -32,13 +32,14 @@ from dsdb.sql.bind.definitions.showing.table_text import (
 )
 from dsdb.sql.bind.definitions.showing.trigger_text import trigger_texts
 from dsdb.sql.bind.definitions.stored_texts import without_path
-from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.storage_parameters import parameter_texts
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.needed_ids import needed_ids
 from dsdb.sql.catalog.stored.texts import ids_in, texts_of
+from dsdb.sql.catalog.temporary import has_temporary
 from dsdb.sql.execute.catalog_views.creation_order import CreationOrder
 from dsdb.sql.execute.catalog_views.rights_text import default_rights_texts, policy_texts, rights_texts
 from dsdb.sql.execute.context.services import Execution
@@ -97,8 +98,18 @@ def _is_of(part: CreateStatement, made: Collection[str]) -> bool:
 async def statement_rows(execution: Execution) -> list[Row]:
     """Return a row for each statement."""
     database = current_database(execution.catalog, execution.session)
-    made = await create_statements(execution, execution.catalog, database)
+    made = await create_statements(execution, _without_temporary(execution.catalog, database), database)
     return [(each.kind, each.schema, each.name or None, each.text) for each in made]
+
+
+def _without_temporary(catalog: Catalog, database: DatabaseDescriptor) -> Catalog:
+    """Return a session's catalogue without its temporary objects, which are no part of the database."""
+    if catalog.temporary_schema_id is None:
+        return catalog
+    number = database.database_id
+    held = [*catalog.relations(number), *catalog.members(number), *catalog.schemas(number)]
+    removals = {key_of(each): (each, None) for each in held}
+    return catalog.changed({key: change for key, change in removals.items() if has_temporary({key: change}, catalog)})
 
 
 async def create_statements(

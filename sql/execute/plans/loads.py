@@ -54,8 +54,11 @@ class Load:
             self._compiled = compiled, compiled.steps(write.actions[0], given)
         return self._compiled
 
-    async def fill(self, found: pa.Table, columns: Sequence[ResultColumn], execution: Execution) -> int:
-        """Write the result of a query into a table that this transaction has created or emptied.  Few rows stay in its buffer."""
+    async def fill(self, found: pa.Table, columns: Sequence[ResultColumn], execution: Execution, *, are_new: bool = True) -> int:
+        """Write the result of a query into a table that this transaction has created or emptied.  Few rows stay in its buffer.
+
+        are_new: the rows count as inserted, unlike those of a rewrite.
+        """
         converter = BatchConverter([stored_type(each.type) for each in columns], self._columns)
 
         async def batches() -> Batches:
@@ -64,16 +67,17 @@ class Load:
                 yield await converter.convert(batch, row)
                 row += batch.num_rows
 
-        return await Loading(self, execution).write(batches(), is_many=found.num_rows > bulk_limits.BLOCK_ROWS_MIN)
+        return await Loading(self, execution, are_new=are_new).write(batches(), is_many=found.num_rows > bulk_limits.BLOCK_ROWS_MIN)
 
 
 class Loading:
     """One run of a load.  Its methods close their batches, return the number of written rows, and raise SqlErrors and PortError."""
 
-    def __init__(self, load: Load, execution: Execution) -> None:
+    def __init__(self, load: Load, execution: Execution, *, are_new: bool = True) -> None:
         compiled, steps = load.compiled(execution)
         self._columns, self._execution = compiled.columns, execution
         self._writing = Writing(compiled.write.writer, compiled.triggers, begin_run(execution), execution)
+        self._writing.is_counted = are_new
         self._propose, self._rest = steps.cut(Phase.COMPLETE)
         self._check, self._store = self._rest.cut(Phase.STORE)
         self.can_check_early = self._check.has_columns

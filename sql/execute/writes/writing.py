@@ -57,6 +57,8 @@ class Writing(msgspec.Struct, eq=False):
     inserted_count: int = 0
     deleted_count: int = 0
     """Numbers of the inserted and the deleted ones among them."""
+    is_counted: bool = True
+    """Whether pg_stat_all_tables shows them."""
     inserted: list[Row] = []
     updated: list[tuple[Row, Row]] = []
     deleted: list[Row] = []
@@ -141,7 +143,10 @@ class Writing(msgspec.Struct, eq=False):
     async def finish(self) -> None:
         """Store the remaining rows, and queue the AFTER triggers for the statement."""
         await self.store()
-        count_changes(self.run.execution, self.writer.table, self.count, self.inserted_count, self.deleted_count)
+        if self.is_counted:
+            count_changes(self.run.execution, self.writer.table, self.count, self.inserted_count, self.deleted_count)
+        else:
+            self.run.execution.note_changed(self.writer.table, self.count, self.inserted_count - self.deleted_count)
         if self.triggers is not None and self.triggers.has_after:
             await self.triggers.end(self.run.execution)
 

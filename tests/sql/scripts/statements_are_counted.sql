@@ -150,3 +150,16 @@ NULL | 4294967051 | t
 SELECT 1
 pg_wal_lsn_diff
 SELECT 0
+
+CREATE TABLE retyped (a int); INSERT INTO retyped VALUES (1), (2); ANALYZE retyped;
+---
+CREATE TABLE
+INSERT 0 2
+ANALYZE
+
+ALTER TABLE retyped ALTER a TYPE text; SELECT n_tup_ins, n_live_tup FROM changes WHERE relname = 'retyped';
+---
+ALTER TABLE
+n_tup_ins | n_live_tup
+2 | 2
+SELECT 1

@@ -267,3 +267,11 @@ COMMIT
 SELECT * FROM system.nodes AS OF SYSTEM TIME '-1s';
 ---
 0A000 virtual tables have no past: AS OF SYSTEM TIME is not supported for them
+
+UPDATE pg_class SET relname = 'x';
+---
+42809 "pg_catalog.pg_class" is a virtual table: it can only be read
+
+ALTER TABLE pg_class ADD a int;
+---
+42809 "pg_catalog.pg_class" is a virtual table: it can only be read

@@ -83,7 +83,7 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
         return
     execution.note_job_rows(found.num_rows)
     try:
-        await load.fill(found, query.columns, execution)
+        await load.fill(found, query.columns, execution, are_new=False)
     except SqlError as error:
         raise error_of_old_row(error) from error
 
