@@ -38,7 +38,7 @@ from dsdb.sql.execute.schema.table_changes.work_parts import BlockParts
 from dsdb.sql.execute.schema.unfinished_changes import BusyTableError, deadline_of, edit_idle, wait_for_change, wait_idle
 from dsdb.sql.ports.transactions import SpanScan
 from dsdb.sql.table.table_rows import rows_of
-from dsdb.storage.formats import FORMAT_OF_JOB_STATEMENTS
+from dsdb.storage.formats import FORMAT_OF_DEFINITIONS, FORMAT_OF_JOB_STATEMENTS
 
 SMALL_ROWS_MAX = 1_000
 """Rows of a table on which a change at once may work.  Their entries fit into one commit, for which the table's writers wait."""
@@ -99,7 +99,10 @@ class TableChangePlan:
         if not isinstance(change, TableChange):
             return Result(self._tag, notices=change)
         works, versions = _all_work(change)
-        editor.replace_table(change.old, msgspec.structs.replace(_with_fills_noted(versions), version=change.old.version + 1))
+        noted = _with_fills_noted(versions)
+        if execution.exclusion is not None and execution.catalog.format < FORMAT_OF_DEFINITIONS and noted != versions[-1]:
+            raise NotAtOnceError  # the note would end the upgrade; a job needs none
+        editor.replace_table(change.old, msgspec.structs.replace(noted, version=change.old.version + 1))
         check_changes(editor, execution.session)
         follow_table_change(change.old, versions[-1], editor, execution.session)
         await add_to_draft(editor, execution)
