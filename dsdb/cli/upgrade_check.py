@@ -42,14 +42,20 @@ def upgrade_check(place: str | None, url: str) -> None:
         ]
         if not found and has_older_versions(nodes):
             click.echo("Some nodes run a version that does not count replicas that are behind: comparing all replicas.", err=True)
-            for row in ranges:
-                found += [str(problem[2]) for problem in asking.rows(f"SHOW CONSISTENCY FROM RANGE {row['range_id']}")]
+            found += replica_problems(ranges, asking)
     for problem in found:
         click.echo(f"- {problem}")
     if found:
         click.echo("Do not stop a node now.")
         sys.exit(EXIT_REFUSED)
     click.echo("Any one node may stop now. Check again before you stop the next one.")
+
+
+def replica_problems(ranges: Iterable[Row], asking: Asking) -> list[str]:
+    """Compare the replicas of ranges, and say what is wrong.  A range that a merge has removed meanwhile is no problem."""
+    found = [(row["range_id"], each[2]) for row in ranges for each in asking.rows(f"SHOW CONSISTENCY FROM RANGE {row['range_id']}")]
+    left = {range_id for (range_id,) in asking.rows("SELECT range_id FROM system.ranges")} if found else set()
+    return [f"range {range_id}: {problem}" for range_id, problem in found if range_id in left]
 
 
 def has_older_versions(nodes: Iterable[Row]) -> bool:

@@ -9,7 +9,7 @@ from click.testing import CliRunner
 from dsdb.cli.main import main
 from dsdb.cli.node_commands import address_notes, store_notes
 from dsdb.cli.operator_session import print_rows
-from dsdb.cli.upgrade_check import disk_problems, job_problems, node_problems, range_problems
+from dsdb.cli.upgrade_check import disk_problems, job_problems, node_problems, range_problems, replica_problems
 
 
 @pytest.mark.parametrize("words", [("node", "ls"), ("node", "drain", "1"), ("range", "ls"), ("range", "scatter", "t"), ("debug", "check")])
@@ -61,6 +61,19 @@ def test_upgrade_check_names_what_would_pause() -> None:
     assert list(disk_problems(stores)) == ["the disk of node 1 has only 0 MiB left: free at least 512 MiB"]
     jobs = [{"kind": "schema change", "what": "CREATE INDEX", "ended_at": ended} for ended in (None, 5)]
     assert list(job_problems(jobs)) == ["a schema change is not finished: CREATE INDEX"]
+
+
+def test_upgrade_check_leaves_out_a_range_that_was_merged_meanwhile() -> None:
+    class Cluster:
+        def rows(self, statement: str) -> list[tuple[object, ...]]:
+            return {
+                "SHOW CONSISTENCY FROM RANGE 1": [],
+                "SHOW CONSISTENCY FROM RANGE 2": [(2, None, "it could not be checked: there is no range 2")],
+                "SHOW CONSISTENCY FROM RANGE 3": [(3, 1, "its replica did not answer")],
+                "SELECT range_id FROM system.ranges": [(1,), (3,)],
+            }[statement]
+
+    assert replica_problems([{"range_id": number} for number in (1, 2, 3)], Cluster()) == ["range 3: its replica did not answer"]
 
 
 def test_the_list_of_nodes_explains_full_disks_and_waits() -> None:
