@@ -24,7 +24,7 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.ids import NodeId, RangeId, StoreId
 from dsdb.kv.requests import TransferLeaseRequest
 from dsdb.node.cluster.founding import WAITS, WaitingNode
-from dsdb.node.cluster.joining import MEET, JoinReply
+from dsdb.node.cluster.joining import MEET, JoinReply, absent_nodes
 from dsdb.node.cluster.machine_reports import MachineReports
 from dsdb.node.damaged_store import decommission_replaced, mark_if_damaged, write_cluster_file
 from dsdb.node.foreground import Foreground
@@ -50,7 +50,7 @@ ANY_ADDRESS = ("0.0.0.0", "::")
 FINISH_S = 1.0
 """How long a clean stop waits for the clean-up after commits.  Other nodes finish what remains."""
 GIVE_BACK_S = 1.0
-"""How long a stopping node gives back the values that it has reserved of sequences.  Those that remain leave gaps."""
+"""How long a stopping node gives back its reserved values of sequences, and its lease on the catalogue.  Values that remain leave gaps."""
 LEASE_HANDOVER_S = 2.0
 """How long a stopping node tries to transfer its leases to other nodes."""
 HANDOVER_CHECK_S = 0.01
@@ -240,6 +240,9 @@ class Node:
                 await parts.sessions.drain(grace_seconds=DRAIN_S)
                 with trio.move_on_after(GIVE_BACK_S):
                     await parts.sequences.stop()
+                    # Without most nodes the commit would only delay the stop.
+                    if 2 * len(absent_nodes(parts.peers, parts.directory, parts.identity.node_id)) < len(parts.directory.entries()):
+                        await parts.leases.give_up()
                 await parts.cleaner.drain(FINISH_S)
                 await self.after_drain()
                 with trio.move_on_after(LEASE_HANDOVER_S):

@@ -44,6 +44,7 @@ from dsdb.node.cluster.catalog_lease import keep_catalog_lease
 from dsdb.node.cluster.cluster_view import NodeClusterView
 from dsdb.node.cluster.joining import (
     Membership,
+    absent_nodes,
     ask_to_renew,
     outdated_nodes,
 )
@@ -327,6 +328,7 @@ class NodeParts:
             notify=partial(ask_to_renew, self.peers, self.directory, self.identity.node_id),
             outdated_nodes=lambda format: outdated_nodes(self.directory, self.router, format),
             learn_nodes=lambda: self.membership.learn_all_nodes(self.router),
+            absent_nodes=partial(absent_nodes, self.peers, self.directory, self.identity.node_id),
             on_catalog=lambda catalog: self.store.cluster_format.adopt(catalog.format),
             format_of_texts=partial(format_of_texts, lambda database: SessionState(database=database)),
         )

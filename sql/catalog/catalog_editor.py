@@ -38,8 +38,6 @@ class CatalogEditor:
         self.restarted: dict[SequenceDescriptor, int] = {}
         self.fences: dict[int, Fence | None] = {}
         self.watches: dict[int, TableWatch | None] = {}
-        self.is_forced = False
-        """Whether to make a new version also without changes."""
         self.excused: set[tuple[str, int]] = set()
         """Changes, by kind and id, that a user may make without owning the object."""
         self.rows: dict[bytes, bytes | None] = {}
@@ -50,7 +48,7 @@ class CatalogEditor:
     @property
     def is_changed(self) -> bool:
         """Whether there is a new version; if not, nothing is written."""
-        return bool(self.changes or self.fences or self.watches or self.is_forced) or self.least_format > self.catalog.format
+        return bool(self.changes or self.fences or self.watches) or self.least_format > self.catalog.format
 
     def clear(self) -> None:
         """Forget the changes of descriptors and sequences so far."""

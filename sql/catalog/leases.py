@@ -11,7 +11,8 @@ both versions at a time (`compatibility`).  So it first has a *fence* keep all o
 that, which costs one message each.  If one of them cannot be asked, or the fence must last, it is stored, in a version of its own.
 
 Invariants:
-- At most two adjacent versions are in use in the cluster: V+1 is published only when no node uses one before V.
+- At most two adjacent versions are in use in the cluster: V+1 is published only when no node uses one before V.  An empty version, which
+  only ends promises, counts as the one before it, and need not wait.
 - Every change locks the version before any other row of the catalogue, so commits queue, and neither deadlock nor starve each other.
 - A change that relies on promises commits only if each live lease row is one with which its node has answered (rule 54).
 - A draft commits above all commits that were made under leases older than its version.  It needs no lease itself, because its transaction
@@ -99,6 +100,7 @@ class CatalogLeases(NodeLease):
     notify(notice, answers): has all other live nodes `answer`, and notes each answer as it comes.  It may miss some; their leases expire.
     outdated_nodes(format): returns the members of the cluster that do not know a format of the catalogue.
     learn_nodes: asks all nodes which members and versions they know, so that `outdated_nodes` misses none.
+    absent_nodes: returns the other members that `notify` cannot reach now.
     """
 
     def __init__(
@@ -110,13 +112,14 @@ class CatalogLeases(NodeLease):
         notify: Callable[[VersionNotice, Answers], Awaitable[None]],
         outdated_nodes: Callable[[int], Awaitable[Sequence[int]]] = _no_nodes,
         learn_nodes: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
+        absent_nodes: Callable[[], Sequence[int]] = tuple,
         on_catalog: Callable[[Catalog], None] = lambda _: None,
         format_of_texts: Callable[[Catalog, Changes], int] = lambda catalog, _: catalog.format,
         duration_ms: int = LEASE_DURATION_MS,
     ) -> None:
         super().__init__(node_id, transactions, fresh_timestamp, on_catalog, duration_ms)
         self._format_of_texts = format_of_texts
-        self._notify = notify
+        self._notify, self._absent_nodes = notify, absent_nodes
         self._outdated_nodes, self._learn_nodes = outdated_nodes, learn_nodes
         self.fence_waits = 0
         """Statements that wait for a fenced table now."""
@@ -147,9 +150,26 @@ class CatalogLeases(NodeLease):
             promised = self._stored
             await trio.sleep(PROMISE_S)
             if promised is not None and self._stored is promised:
-                await self.lift_fences(b"", promised_at=promised.version)
-                with suppress(SqlError):
-                    await self.renew()
+                await self._end_promises(promised.version)
+
+    async def _end_promises(self, version: int) -> None:
+        """End all promises that were made at a version, by a later one.  Wait for no lease: statements wait for this."""
+
+        async def pass_version() -> VersionNotice:
+            txn = self._begin()
+            try:
+                catalog = await lock_catalog(txn, self._stored)
+                if catalog.version != version:
+                    return VersionNotice(catalog.version)
+                change = CatalogEditor(catalog, self.take_id).write(txn)
+                await txn.commit()
+                return VersionNotice(change.version, change)
+            finally:
+                txn.give_up()
+
+        # After a failure, each node that has promised tries again.
+        with suppress(PortError, SqlError):
+            await self._ask(await retried(pass_version), {})
 
     async def change(self, edit: Callable[[CatalogEditor], Awaitable[T]], *, committed: Callable[[], None] | None = None) -> T:
         """Change the catalogue in one transaction, and return when every node uses the new version or has lost its lease.
@@ -293,6 +313,8 @@ class CatalogLeases(NodeLease):
         try:
             if fenced and promise is None:
                 until = await self.fence(fenced, owner)
+            elif promise is not None:
+                await self._outwait_absent(may_wait=exclusion is None)
             catalog = await self._lock_version(txn, waits=promise is None)
             check(catalog)
             _check_not_fenced(fenced, catalog, owner)
@@ -310,8 +332,10 @@ class CatalogLeases(NodeLease):
                 if not is_committing:
                     # Release the lock on the version: other changes wait for it.
                     await txn.rollback()
-                if promised_at or (fenced and exclusion is None):
-                    await self.lift_fences(owner, promised_at=promised_at)
+                if promised_at:
+                    await self._end_promises(promised_at)
+                if fenced and exclusion is None:
+                    await self.lift_fences(owner)
             raise
         await self._finish(change, committed, leased)
 
@@ -331,6 +355,23 @@ class CatalogLeases(NodeLease):
             raise NotAtOnceError
         table_ids.update(exclusion.modes)
         return Promise(owner, tuple(sorted(table_ids)), exclusion.modes, exclusion.pid) if table_ids or exclusion.keys else None
+
+    async def _outwait_absent(self, *, may_wait: bool = True) -> None:
+        """Wait for the leases of nodes that are gone, so that no table is fenced meanwhile.  Raises NotAtOnceError instead of waiting.
+
+        A node that renews its lease is not gone.
+        """
+        first: list[bytes | None] | None = None
+        keys = [lease_key(node_id) for node_id in self._absent_nodes()]
+        while keys and self._absent_nodes():
+            txn = self._begin()
+            rows, now = list(await txn.get(keys)), await txn.read_timestamp()
+            first = first or rows
+            if not any(row is not None and row == old and decode_lease(row).expiration >= now for row, old in zip(rows, first)):
+                return
+            if not may_wait:
+                raise NotAtOnceError
+            await trio.sleep(_DRAIN_POLL_S)
 
     async def _lock_version(self, txn: Transaction, *, waits: bool) -> Catalog:
         """Lock the version in a transaction, and return its catalogue.  waits: until no node uses an older one, and commit after that."""
@@ -378,6 +419,8 @@ class CatalogLeases(NodeLease):
         admits_readers: as of `Fence`; a repetition never opens a table to them again.  Return the time limit.
         Raises SerializationError if statements still use them after FENCE_WAIT_S, CannotConnectNowError, UnknownOutcomeError.
         """
+        if not admits_readers:
+            await retried(self._outwait_absent)
         until = Timestamp(await self._fresh_timestamp() + from_milliseconds(FENCE_MS))
 
         async def edit(editor: CatalogEditor) -> None:
@@ -391,11 +434,10 @@ class CatalogLeases(NodeLease):
             return until
         raise _still_used(tables[0])
 
-    async def lift_fences(self, owner: bytes, *, promised_at: int = 0) -> None:
-        """Open the tables that a transaction has fenced, and end all promises that were made at a version."""
+    async def lift_fences(self, owner: bytes) -> None:
+        """Remove the fences that a transaction has stored."""
 
         async def edit(editor: CatalogEditor) -> None:
-            editor.is_forced = editor.catalog.version == promised_at
             for table_id, fence in editor.catalog.fences.items():
                 if fence.owner == owner:
                     editor.remove_fence(table_id)

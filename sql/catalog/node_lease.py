@@ -13,7 +13,7 @@ Invariants:
   node does.
 - A promise is not stored.  It lasts until the node has a later version of the catalogue, whoever has made that (rule 54).
 - A lease has expired when the oracle has issued a later timestamp.  Clocks are not compared.
-- An idle node lets its lease expire, and writes nothing.
+- An idle node lets its lease expire, and writes nothing.  A node that stops removes it, once no statement can use it.
 
 Not here: changing the catalogue (`leases`), and how running statements move on to a version that does not concern them
 (`execute.catalog_moves`).
@@ -22,6 +22,7 @@ Not here: changing the catalogue (`leases`), and how running statements move on 
 import itertools
 import math
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from typing import TypeVar
 
 import msgspec
@@ -29,10 +30,11 @@ import trio
 
 from dsdb.sql.catalog.catalog import EDITIONS, Catalog, Fence
 from dsdb.sql.catalog.catalog_rows import NewVersion, load_catalog, read_version
-from dsdb.sql.errors import CannotConnectNowError, SerializationError, UnknownOutcomeError
+from dsdb.sql.errors import CannotConnectNowError, SerializationError, SqlError, UnknownOutcomeError
 from dsdb.sql.ports.transactions import (
     AmbiguousCommitError,
     DeadlineExceededError,
+    PortError,
     RangeUnavailableError,
     Transaction,
     TransactionRetryError,
@@ -50,7 +52,7 @@ ATTEMPTS_MAX = 20
 UNKNOWN_LEASE = "the catalogue cannot be reached: it is not known whether this node's lease was renewed"
 _RETRY_PAUSE_S = 0.005
 _BRIEF_PAUSES, _BRIEF_PAUSE_S = 25, 0.002
-"""An answer waits so long for short statements.  After that the node renews its lease while it waits, or declines a promise."""
+"""An answer waits so long for short statements.  After that the node also looks whether their leases have ended, or declines a promise."""
 
 T = TypeVar("T")
 
@@ -147,6 +149,8 @@ class NodeLease:
         """The error of the last such renewal."""
         self._is_used = False
         """Whether a statement has used the catalogue since the last renewal.  If not, the lease may expire."""
+        self._has_left = False
+        """Whether the node has given up its lease for good."""
 
     @property
     def newest(self) -> Catalog | None:
@@ -185,7 +189,7 @@ class NodeLease:
 
     def is_current(self, catalog: Catalog) -> bool:
         """Tell whether new statements use the same edition."""
-        return self._current is not None and self._current.edition == catalog.edition
+        return self._current is not None and self._current.edition == catalog.edition and not self._has_left
 
     async def has_expired(self, catalog: Catalog) -> bool:
         """Whether a catalogue's lease has expired, so that its tables may have changed."""
@@ -237,6 +241,8 @@ class NodeLease:
 
     async def _renew_once(self, asked: int, failures: int, spent_s: float) -> None:
         """Renew the lease, unless a renewal has ended since the caller noted the counts of renewals and failures."""
+        if self._has_left:
+            raise CannotConnectNowError("the node is stopping")
         if self._renewals > asked and self._has_renewed:
             return
         if self._failures > failures:
@@ -309,6 +315,25 @@ class NodeLease:
                 # Try again in the next round.  Statements fail at their deadline meanwhile, and report it.
                 continue
 
+    async def give_up(self) -> None:
+        """Wait until no statement runs, and remove the lease for good, so that no schema change waits for a node that has stopped.
+
+        After a failure or a cancellation the lease expires as usual.
+        """
+        await self.wait_for_promised()
+        while self._users or self._renewing.locked():  # noqa: ASYNC110 - an event would cost each statement
+            await trio.sleep(_RETRY_PAUSE_S)
+        self._has_left, row, self._row = True, self._row, None
+        if row is None or self._current is None:
+            return
+        self._current.lease_expiration = MIN_TIMESTAMP
+        with suppress(PortError, SqlError):
+            # A commit cannot be cancelled.  So it gets the least patience, and a read first shows that the range answers.
+            txn = self._begin(spent_s=math.inf)
+            await txn.get([lease_key(self.node_id)])
+            txn.delete(lease_key(self.node_id))
+            await txn.commit()
+
     # Requests of the nodes that change the catalogue.
 
     async def renew_to(self, version: int) -> None:
@@ -376,7 +401,8 @@ class NodeLease:
             if pauses < _BRIEF_PAUSES:
                 await trio.sleep(_BRIEF_PAUSE_S)
             elif is_patient:
-                await self._renew_now()
+                # A renewal would fail the commit of another change, to which the node has made a promise.
+                self._forget_expired(await self._fresh_timestamp())
                 await trio.sleep(_RETRY_PAUSE_S)
             else:
                 return False

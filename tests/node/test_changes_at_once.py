@@ -215,6 +215,73 @@ def test_promises_to_a_change_whose_node_has_died_end(monkeypatch: pytest.Monkey
     simulate(body)
 
 
+async def leases_at(host: Host) -> dict[bytes, bool]:
+    """Return the keys of the stored leases, and whether each is live."""
+    txn = host.parts.transactions.begin()
+    rows, now = await txn.scan(node_lease.LEASES), await txn.read_timestamp()
+    return {key: node_lease.decode_lease(value).expiration >= now for key, value in rows}
+
+
+@pytest.mark.parametrize(
+    ("text", "is_noticed"),
+    [("ALTER TABLE t ADD x INT", True), ("ALTER TABLE t ADD x INT", False), ("BEGIN; ALTER TABLE t ADD x INT; COMMIT", True)],
+)
+def test_readers_do_not_wait_for_the_lease_of_a_dead_node(text: str, is_noticed: bool) -> None:
+    async def body(hosts: Hosts) -> None:
+        nodes, (a, b, _) = await three_nodes(hosts, "strict")
+        await trio.sleep(20)  # the ranges get their replicas
+        for node in nodes:
+            await node.parts.leases.renew()
+        # The stored leases now lag behind the version, and only the first node knows that all use it.
+        await a.run("COMMENT ON TABLE t IS 'x'")
+        hosts.kill(nodes[2])
+        if is_noticed:
+            nodes[1].parts.leases._absent_nodes = lambda: [nodes[2].node.node_id]
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(b.all, text)
+            for _ in range(10):
+                await trio.sleep(0.2)
+                assert await a.run("SELECT n FROM t WHERE id = 1") == [(1,)]
+            assert (await leases_at(nodes[0]))[node_lease.lease_key(nodes[2].node.node_id)]
+        assert await a.run("SELECT x FROM t WHERE id = 1") == [(None,)]
+
+    simulate(body)
+
+
+def test_a_node_that_stops_gives_up_its_lease() -> None:
+    async def body(hosts: Hosts) -> None:
+        nodes, (a, _, _) = await three_nodes(hosts, "postgres")
+        node, lease = nodes[2].node, nodes[2].parts.leases
+        key, held = node_lease.lease_key(lease.node_id), await lease.acquire()
+        node.stop()
+        with trio.move_on_after(0.5):
+            await lease.give_up()
+        assert (await leases_at(nodes[0]))[key]
+        lease.release(held)
+        await node.ended.wait()
+        assert key not in await leases_at(nodes[0])
+        assert held.lease_expiration == 0
+        assert await state_of(lease.renew()) == "57P03"
+        await a.run("ALTER TABLE t ADD x INT")
+
+    simulate(body)
+
+
+def test_a_node_does_not_renew_its_lease_while_an_answer_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(hosts: Hosts) -> None:
+        nodes, (a, _, _) = await three_nodes(hosts, "strict")
+        lease, renewals = nodes[1].parts.leases, []
+        held = await lease.acquire()
+        count_calls(monkeypatch, NodeLease, "_renew", lambda own, _: renewals.append(own))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(a.run, "CREATE TABLE u (n INT)")
+            await trio.sleep(1)
+            lease.release(held)
+        assert renewals.count(lease) <= 1
+
+    simulate(body)
+
+
 @pytest.mark.parametrize(("mode", "seed"), [("strict", 1), ("postgres", 2)])
 def test_writers_at_other_nodes_lose_no_row_and_no_entry(mode: str, seed: int) -> None:
     async def body(hosts: Hosts) -> None:

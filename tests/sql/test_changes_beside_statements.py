@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import Any
@@ -20,8 +21,8 @@ from tests.sql.test_online_changes import CHANGES, run
 
 LEASE_MS = 3_600_000
 """Of the nodes in these tests."""
-RENEWALS = 5
-"""A change counts as waiting after the statement's node has renewed its lease so often without leaving the old version."""
+LOOKS = 5
+"""A change counts as waiting after the statement's node has looked so often whether the lease of one old edition has ended."""
 FIRST_READ, LOCK, END, COMMIT = "read_timestamp", "get_locked", "wait_for_large", "commit"
 """Methods of a transaction, before which a statement can be paused."""
 OTHER = "CREATE TABLE other (id INT PRIMARY KEY, a INT); CREATE INDEX other_a ON other (a); INSERT INTO other VALUES (1, 1)"
@@ -76,12 +77,14 @@ class Paused:
             await change()
             is_done.set()
 
+        def look(now: Timestamp) -> None:
+            type(catalogs)._forget_expired(catalogs, now)
+            looks[catalogs._oldest_edition()] += 1
+
+        looks, catalogs._forget_expired = Counter[int](), look
         async with trio.open_nursery() as nursery:
             nursery.start_soon(run_change)
-            version, since = catalogs._row.version, catalogs._renewals
-            while not is_done.is_set() and catalogs._renewals < since + RENEWALS:
-                if catalogs._row.version != version:
-                    version, since = catalogs._row.version, catalogs._renewals
+            while not is_done.is_set() and looks[catalogs._oldest_edition()] < LOOKS:  # noqa: ASYNC110
                 await trio.sleep(0.001)
             is_waiting = not is_done.is_set()
             if is_waiting:

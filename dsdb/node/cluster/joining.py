@@ -380,6 +380,11 @@ async def serve_catalog_renew(leases: CatalogLeases, request: CatalogRenewReques
     return CatalogRenewReply()
 
 
+def absent_nodes(peers: Peers, directory: Directory, own: NodeId) -> list[NodeId]:
+    """Return the other nodes that `ask_to_renew` leaves out."""
+    return [entry.node_id for entry in directory.entries() if entry.node_id != own and not peers.is_connected(entry.node_id)]
+
+
 async def ask_to_renew(peers: Peers, directory: Directory, own: NodeId, notice: VersionNotice, answers: Answers) -> None:
     """Give all connected nodes a notice about the catalogue, and note their answers."""
 
