@@ -59,9 +59,9 @@ def after_copying(monkeypatch: pytest.MonkeyPatch, act: Callable[[], Awaitable[N
     """Call a function once, when a rewrite has written its rows."""
     fill = rewrite.Load.fill
 
-    async def write_and_act(*arguments: Any) -> None:
+    async def write_and_act(*arguments: Any, **options: Any) -> None:
         monkeypatch.setattr(rewrite.Load, "fill", fill)
-        await fill(*arguments)
+        await fill(*arguments, **options)
         await act()
 
     monkeypatch.setattr(rewrite.Load, "fill", write_and_act)
