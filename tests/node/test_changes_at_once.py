@@ -113,6 +113,21 @@ def test_a_migration_commits_only_its_watch_its_lock_its_changes_and_the_release
     simulate(body)
 
 
+def test_a_new_table_waits_for_a_transaction_that_creates_its_name() -> None:
+    async def body(hosts: Hosts) -> None:
+        _, (a, b, c) = await three_nodes(hosts, "postgres")
+        async with trio.open_nursery() as nursery:
+            work = Background(nursery)
+            await a.all("BEGIN; CREATE TABLE u (n INT)")
+            await work.start("second", b, "CREATE TABLE u (m INT)")
+            assert await work.after(c, "SELECT 1") == []
+            await a.run("COMMIT")
+            await trio.sleep(2)
+            assert await work.after(c, "SELECT n FROM u") == [("second", "42P07")]
+
+    simulate(body)
+
+
 def test_a_large_or_locked_table_takes_the_usual_way_and_delays_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
     async def body(hosts: Hosts) -> None:
         nodes, (a, b, c) = await three_nodes(hosts, "postgres")
