@@ -354,6 +354,13 @@ class Leading(Following):
             entry = ConfigEntry(change=MembershipChange(leave_joint=True))
             self._pending_membership, _ = self._append_own(EntryKind.CONFIG, encode_config_entry(entry))
 
+    def is_membership_unconfirmed(self) -> bool:
+        """Whether this replica leads, and fewer than a quorum of the voters know that its last membership change is committed."""
+        if self.role is not Role.LEADER:
+            return False
+        own, progress = self.replica, self._progress
+        return not is_quorum(self.membership, lambda voter: voter == own or progress[voter].known_commit >= self._membership_commit)
+
     def _adopt_membership(self, change: MembershipChange) -> None:
         self._adopt(apply_change(self.membership, change))
 
@@ -364,6 +371,10 @@ class Leading(Following):
         if self.role is Role.LEADER:
             self._is_departing = not self.membership.is_voter(self.replica)
             self._track_members()
+            # A change acts when it is applied.  Until the others learn that it is committed, they may need this leader's vote.
+            self._membership_commit = self.log.commit
+            for progress in self._peers:
+                progress.is_commit_wanted = True
             self._appends_due = True
             self._advance_commit()
             if self._reads:

@@ -61,6 +61,7 @@ class RaftState:
         self._outgoing: tuple[Progress, ...] = ()  # of the outgoing voters
         self._first_own_index = 0  # index of the first entry of the leader's own term
         self._pending_membership = 0  # no change is proposed before this index is applied
+        self._membership_commit = 0  # the commit index when this replica, as leader, last adopted a membership
         self._uncommitted_bytes = 0  # of own proposals
         self._deferred_commit: int | None = None  # the commit index when Appends were deferred; None while none are
         self._has_deferred = False  # since heartbeats were last due

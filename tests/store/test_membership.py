@@ -6,10 +6,10 @@ import pytest
 import trio
 from store_cluster import NEVER, Cluster, simulate
 
-from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
+from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor, ReplicaKind
 from dsdb.kv.errors import InvalidRequest, KvError
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
-from dsdb.kv.requests import ChangeReplicasRequest
+from dsdb.kv.requests import ChangeReplicasRequest, DescribeRequest
 from dsdb.raft.messages import ReplicaId
 from dsdb.store import Store, StoreConfig
 
@@ -48,6 +48,22 @@ def test_a_change_goes_on_when_whoever_asked_for_it_is_gone() -> None:
         await cluster.eventually(lambda: len(described(leader).voters) == 3 and all(has(cluster.store(n)) for n in (1, 2, 3)))
 
     simulate(3, body)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_range_survives_its_first_replica_as_soon_as_it_shows_three_voters(seed: int) -> None:
+    async def body(cluster: Cluster) -> None:
+        await cluster.put(b"\x10a", b"1")
+        leader = await cluster.wait_leaseholder(TABLES)
+        with trio.move_on_after(0.002):
+            await leader.serve(ChangeReplicasRequest(TABLES, described(leader).generation, add=(on(2), on(3))))
+        while [member.kind for member in (await leader.serve(DescribeRequest(TABLES))).descriptor.replicas] != [ReplicaKind.VOTER] * 3:
+            await trio.sleep(0.0005)
+        cluster.network.isolate(StoreId(1), cluster.ids)
+        cluster.kill(StoreId(1))
+        assert await cluster.get(b"\x10a") == b"1"
+
+    simulate(3, body, seed=seed)
 
 
 def test_a_replaced_replica_leaves_nothing_behind_on_a_quiet_range() -> None:

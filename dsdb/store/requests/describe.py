@@ -1,5 +1,7 @@
 """Answers DescribeRequest: the descriptor, size and load of a replica."""
 
+import trio
+
 from dsdb.env.disk import Offload
 from dsdb.kv.errors import KvError, Unavailable
 from dsdb.kv.requests import DescribeReply, DescribeRequest, Reply
@@ -11,6 +13,9 @@ async def describe(disk: Offload, replica: Replica, request: DescribeRequest) ->
     context = replica.context
     # This request is no load.  Otherwise a program that watches `system.ranges` would keep idle ranges from merging.
     replica.requests -= 1
+    # Whoever sees new voters may stop this node, so they must know by then that they can elect a leader without it.
+    while not replica.is_destroyed and replica.raft.is_membership_unconfirmed():
+        await trio.sleep(context.config.tick_interval_s)
     if request.needs_lease:
         replica.require_lease()
     reply = _reply(replica)
