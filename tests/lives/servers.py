@@ -46,6 +46,7 @@ class Servers:
         self.launcher = (*python, "-m", _NODE_MODULE if has_small_sizes else "dsdb.cli")
         self.is_spoilt = False
         """Whether the next life needs a new cluster."""
+        self._reported: set[str] = set()
         self.cluster = self._start_cluster()
         with psycopg.connect(postgres, autocommit=True) as connection:
             connection.execute("CREATE ROLE root SUPERUSER LOGIN CREATEDB CREATEROLE BYPASSRLS")
@@ -87,11 +88,20 @@ class Servers:
             timer.cancel()
             timer.join()
 
+    def _tracebacks(self) -> list[str]:
+        logs = [(node.store / "dsdb.log").read_text(errors="replace") for node in self.cluster.nodes]
+        return [entry.strip() for log in logs for entry in re.split(r"\n(?=\d{4}-)", log) if "Traceback" in entry]
+
     def last_traceback(self) -> str:
         """Return the end of the newest traceback in the nodes' logs."""
-        logs = [(node.store / "dsdb.log").read_text(errors="replace") for node in self.cluster.nodes]
-        found = [entry for log in logs for entry in re.split(r"\n(?=\d{4}-)", log) if "Traceback" in entry]
-        return "\n".join([line for line in max(found, default="").splitlines() if line.strip(" ^~")][-7:])
+        return "\n".join([line for line in max(self._tracebacks(), default="").splitlines() if line.strip(" ^~")][-7:])
+
+    def new_failures(self) -> str:
+        """Return the tracebacks that the nodes have logged since the last call, and the last output of each node that has ended."""
+        found = [entry for entry in self._tracebacks() if entry not in self._reported]
+        self._reported.update(found)
+        ended = [f"{node!r} has ended:\n" + "".join(node.lines[-60:]) for node in self.cluster.nodes if not node.is_running]
+        return "\n".join([*sorted(found)[:3], *ended])
 
     def renew(self) -> None:
         """Remove what the last life has left, and create its database again."""

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from tests.lives.concurrent.bystanders import Feeds, drop_other_tables, make_copies, read_for_long
-from tests.lives.concurrent.life import Life
+from tests.lives.concurrent.life import Finding, Life
 from tests.lives.concurrent.migrator import Migrator
 from tests.lives.concurrent.shape import create_schema
 from tests.lives.concurrent.writers import write_in_loop
@@ -62,6 +62,8 @@ def live(servers: Servers, seed: int, mode: str, *, is_on_postgres: bool = False
                 migrator.check()
                 if feeds:
                     feeds.check()
+    if failures := servers.new_failures():
+        life.findings.append(Finding("a node fails", failures, "\n".join(life.migration)))
     return life
 
 
