@@ -57,8 +57,10 @@ def test_a_range_survives_its_first_replica_as_soon_as_it_shows_three_voters(see
         leader = await cluster.wait_leaseholder(TABLES)
         with trio.move_on_after(0.002):
             await leader.serve(ChangeReplicasRequest(TABLES, described(leader).generation, add=(on(2), on(3))))
-        while [member.kind for member in (await leader.serve(DescribeRequest(TABLES))).descriptor.replicas] != [ReplicaKind.VOTER] * 3:
+        kinds = []
+        while kinds != [ReplicaKind.VOTER] * 3:
             await trio.sleep(0.0005)
+            kinds = [member.kind for member in (await leader.serve(DescribeRequest(TABLES))).descriptor.replicas]
         cluster.network.isolate(StoreId(1), cluster.ids)
         cluster.kill(StoreId(1))
         assert await cluster.get(b"\x10a") == b"1"

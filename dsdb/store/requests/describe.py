@@ -14,7 +14,10 @@ async def describe(disk: Offload, replica: Replica, request: DescribeRequest) ->
     # This request is no load.  Otherwise a program that watches `system.ranges` would keep idle ranges from merging.
     replica.requests -= 1
     # Whoever sees new voters may stop this node, so they must know by then that they can elect a leader without it.
+    deadline = context.clock.now() + context.config.support_duration_s
     while not replica.is_destroyed and replica.raft.is_membership_unconfirmed():
+        if context.clock.now() > deadline:
+            raise KvError(Unavailable(f"the replicas of range {replica.range_id} have not confirmed their last change"))
         await trio.sleep(context.config.tick_interval_s)
     if request.needs_lease:
         replica.require_lease()
