@@ -29,6 +29,7 @@ Not here: Arrow types and datums ⇄ Arrow (`row_arrow`); rows in bulk (`row_bat
 import functools
 import struct
 from collections.abc import Callable, Mapping, Sequence
+from functools import cached_property
 from typing import Any, cast
 
 import msgspec
@@ -69,10 +70,17 @@ class RowCodec:
         self.layout = layout
         self.shape = HeadShape(layout.layout_id, layout.columns)
         self._positions = {column.column_id: position for position, column in enumerate(layout.columns)}
-        self._encode = _compile_encoder(self.shape)
         self._decoders: dict[tuple[int | None, ...], Callable[[bytes], tuple[Datum, ...]]] = {}
-        self.decode = self.decoder(range(len(layout.columns)))
+
+    # Both are compiled at their first use: a series of migrations makes many layouts that never have a row.
+    @cached_property
+    def _encode(self) -> Callable[[Sequence[Datum]], bytes]:
+        return _compile_encoder(self.shape)
+
+    @cached_property
+    def decode(self) -> Callable[[bytes], tuple[Datum, ...]]:
         """Decodes all columns.  Raises CorruptionError."""
+        return self.decoder(range(len(self.layout.columns)))
 
     def encode(self, values: Sequence[Datum]) -> bytes:
         """Encode a row from one datum for each column.  Raises ValueRangeError, which names the position and the value."""
