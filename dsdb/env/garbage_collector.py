@@ -6,7 +6,7 @@
 
 Invariants:
 - Python's collector sees only SURVIVORS_MAX objects and those made lately, never the whole heap.
-- Reference counting still frees frozen objects.  Dead cycles wait for a pass, which begins when the heap has grown by GROWTH.
+- Reference counting still frees frozen objects.  Dead cycles wait for a pass, which begins when the heap has grown enough.
 
 Only for processes of `dsdb start`.  A program with an embedded node configures its own garbage collection.
 """
@@ -41,6 +41,8 @@ EVICTED_OBJECTS_MAX = 3_000
 """Objects that are thawed for one evicted value.  The plan of a small join has some hundreds."""
 GROWTH = 1.25
 """Growth of the heap from which a pass is due."""
+LIVE_GROWTH = 1.6
+"""The same after a pass that has found the growth alive, as it is while a node fills its caches."""
 PASS_INTERVAL_S = 600.0
 """A pass is also due after this time, because a few dead objects may hold large buffers."""
 BLOCK_INTERVAL_S = 0.001
@@ -95,9 +97,11 @@ class GarbageCollector:
         self._thread = threading.get_ident()
         try:
             blocks: float = sys.getallocatedblocks()
+            growth = GROWTH
             while True:
-                await self._wait_pass_due(blocks)
-                blocks = await self._run_pass(blocks)
+                await self._wait_pass_due(blocks, growth)
+                before, blocks = blocks, await self._run_pass(blocks)
+                growth = LIVE_GROWTH if blocks > (1 + growth) / 2 * before else GROWTH
         finally:
             self._thread = None
             gc.callbacks.remove(self._watch)
@@ -116,7 +120,7 @@ class GarbageCollector:
         self._thawed = 0
         gc.collect(_FULL if self._aged > SURVIVORS_MAX else _AGING)
 
-    async def _wait_pass_due(self, blocks: float) -> None:
+    async def _wait_pass_due(self, blocks: float, growth: float) -> None:
         """blocks: the size of the live heap, in blocks of Python's allocator."""
         due_at = trio.current_time() + max(PASS_INTERVAL_S, blocks * BLOCK_INTERVAL_S)
         while trio.current_time() < due_at:
@@ -124,7 +128,7 @@ class GarbageCollector:
             self._collect()
             if self._has_frozen:
                 self._has_frozen = False
-                if sys.getallocatedblocks() > GROWTH * blocks:
+                if sys.getallocatedblocks() > growth * blocks:
                     return
 
     async def _run_pass(self, blocks: float) -> float:
