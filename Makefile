@@ -61,7 +61,7 @@ platforms: $(STAMP)
 OLDEST := build/oldest
 oldest: $(VENV)/.installed-uv $(VENV)/.installed-clients
 	$(BIN)/python -m uv venv --quiet --clear --python $(BIN)/python $(OLDEST)
-	$(BIN)/python -m uv pip install --quiet --python $(OLDEST) --resolution lowest-direct --editable '.[async,kafka,pandas,polars,sqlalchemy]'
+	$(BIN)/python -m uv pip install --quiet --python $(OLDEST) --resolution lowest-direct --editable '.[async,kafka,pandas,polars,postgres,sqlalchemy]'
 	$(BIN)/python -m uv pip install --quiet --python $(OLDEST) --editable '.[dev]'
 	$(OLDEST)/bin/python -m pytest --numprocesses $(or $(WORKERS),3) -m "not long" $(TESTS)
 

@@ -32,6 +32,7 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.oracle",), "timestamps: its client finds the system range through the router"),
     (("dsdb.ranges",), "which node serves a key"),
     (("dsdb.driver.files",), "files of rows, which clients and backups read and write"),
+    (("dsdb.postgres_client",), "connections to a PostgreSQL, for subscriptions and `dsdb migrate`"),
     (("dsdb.store", "dsdb.rpc", "dsdb.protocol"), "replicas on a disk; calls between nodes; the clients' protocol"),
     (("dsdb.kv",), "requests, errors and descriptors of ranges; names Raft's replica ids"),
     (("dsdb.raft", "dsdb.config"), "the consensus core, which knows nothing; the limits of each layer"),
