@@ -31,6 +31,7 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
+from dsdb.sql.catalog.locales import check_template
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.sequence_rows import Mark, Position, write_mark
@@ -90,6 +91,7 @@ class Clone:
             if template is None:
                 raise InvalidCatalogNameError(f'template database "{name}" {"does not exist" if wanted is None else "did not exist then"}')
             self._check_rights(catalog, template)
+            check_template(template, dict(self._statement.locales))
             changing = next((table for table in catalog.tables(template.database_id) if not has_whole_indexes(table)), None)
             if changing is None:
                 return txn, catalog, template
@@ -143,7 +145,6 @@ class Clone:
         assert isinstance(target, DatabaseDescriptor), "it was just added"
         access, is_past = Access(editor.catalog, session.current_user), self._statement.as_of is not None
         placing = _ClonePlacing(definitions, self._ids, editor.catalog, target, access, is_past)
-        placing.named_locales = tuple(dict(self._statement.locales))
         await placing.edit(editor)
 
         async def before_commit(txn: Transaction) -> Timestamp:
@@ -165,8 +166,6 @@ class _ClonePlacing(Placing):
         super().__init__(definitions, None, catalog, target, access)
         self.ids |= ids
         self._is_past = is_past
-        self.named_locales: tuple[str, ...] = ()
-        """The fields of locales that the statement sets.  The others are the template's."""
 
     def _paused(self, part: Part) -> Part:
         """Pause row TTL only in a copy of the past, which may be made to get expired rows back."""
@@ -189,7 +188,7 @@ class _ClonePlacing(Placing):
     def _database(self, database: DatabaseDescriptor) -> DatabaseDescriptor:
         """Return the new database with the template's fields about its contents."""
         own = ("name", "owner_id", "grants", "settings", "comment", "is_template", "allows_connections", "connections_max")
-        return _replace(database, **{field: getattr(self._target, field) for field in (*own, *self.named_locales)})
+        return _replace(database, **{field: getattr(self._target, field) for field in own})
 
 
 async def _given(number: int) -> int:

@@ -31,6 +31,7 @@ from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import is_in_public
+from dsdb.sql.catalog.locales import locale_clause
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right, RoleDescriptor
@@ -39,6 +40,7 @@ from dsdb.sql.catalog.stored.texts import with_new_labels
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     DuplicateTableError,
+    InvalidParameterError,
     InvalidSchemaNameError,
     UndefinedColumnError,
     UndefinedObjectError,
@@ -93,6 +95,7 @@ class Placing:
 
     async def edit(self, editor: CatalogEditor) -> None:
         """Add all new descriptors to an editor.  Raises SqlErrors."""
+        self._check_locale()
         definitions = self._definitions if self._only is None else self._without_outer_keys(self._only)
         needed = None if self._only is None else needed_by(definitions, self._only)
         wanted = [part for number, part in definitions.parts.items() if needed is None or number in needed]
@@ -122,6 +125,15 @@ class Placing:
         draft = editor.catalog.changed(editor.changes)
         self._check_types(made, draft)
         self._check_existing(wanted, new_ids, draft)
+
+    def _check_locale(self) -> None:
+        """Refuse single tables of a database with another locale, on which their keys, checks and generated values depend."""
+        saved = self._definitions.database
+        if self._only is not None and saved.locale != self._target.locale:
+            raise InvalidParameterError(
+                f'the tables of the backup need another locale than database "{self._target.name}" has',
+                hint=f"Restore them into a database with {locale_clause(saved)}, or restore the whole database.",
+            )
 
     def _check_public(self, parts: Sequence[Part], types: Sequence[EnumLabels]) -> None:
         """Check that the target has schema `public` if single tables need it.  Raises InvalidSchemaNameError."""

@@ -114,6 +114,8 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """Statements after the commit."""
     rights: tuple[str, ...] = ()
     """Statements about policies, owners and rights, after the others of the transaction."""
+    locale: str = ""
+    """The options of CREATE DATABASE that give the order of its texts; empty for that of code points."""
 
 
 class Statement(NamedTuple):
@@ -162,11 +164,12 @@ def dump(connection: "Connection", directory: str, file_format: str) -> Iterator
                 )
             )
             yield table.name, rows
-        counters = _counters(connection)
+        counters, locale = _counters(connection), _locale(connection)
         connection.execute("COMMIT")
         written.append(SCHEMA)
         folder.write(SCHEMA, "".join(f"{each.text};\n\n" for each in statements).encode())
         manifest = Manifest(version=1, database=connection.database, format=file_format, tables=tuple(tables), counters=tuple(counters))
+        manifest = msgspec.structs.replace(manifest, locale=locale)
         if any(each.kind not in _PLAIN or each.schema != _PUBLIC for each in statements):
             manifest = _with_statements(manifest, statements)
         folder.write(MANIFEST, json.dumps(msgspec.to_builtins(manifest), indent=1, ensure_ascii=False).encode())
@@ -229,6 +232,9 @@ def load(
     paths = _SearchPaths(connection, manifest)
     with connection.transaction():
         _use_settings(connection)
+        if _locale(connection) != manifest.locale:
+            wanted = manifest.locale or "LC_COLLATE 'C'"
+            warn(f"texts get the order of this database, which has another locale: CREATE DATABASE ... {wanted} gives that of the dump")
         for statement in manifest.before:
             connection.execute(statement)
         for table in manifest.tables:
@@ -321,6 +327,16 @@ def _use_settings(connection: "Connection") -> None:
     if connection.execute("SELECT current_setting('check_immutability', true)").fetchall() != [(None,)]:
         connection.execute("SET LOCAL check_immutability = off")
         connection.execute("SET LOCAL check_function_bodies = off")
+
+
+def _locale(connection: "Connection") -> str:
+    """Return `Manifest.locale` of the connection's database."""
+    if connection.execute("SELECT current_setting('check_immutability', true)").fetchall() == [(None,)]:
+        return ""  # a released version, which may lack these columns
+    query = "SELECT datcollate, daticulocale FROM pg_database WHERE datname = current_database() AND datcollversion IS NOT NULL"
+    for collate, icu_locale in connection.execute(query).fetchall():
+        return f"LOCALE {quoted_text(collate)}" if icu_locale is None else f"LOCALE_PROVIDER icu ICU_LOCALE {quoted_text(icu_locale)}"
+    return ""
 
 
 def _finish(connection: "Connection", statements: Sequence[str], warn: Callable[[str], None]) -> None:

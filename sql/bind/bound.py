@@ -152,6 +152,8 @@ def mark(node: exp.Expr, type_: SqlType, *, nullable: bool = True) -> exp.Expr:
     if type_.domain is not None or item.domain is not None or item.modifier is not None:
         DECLARED_TYPE.set(node, type_)
         type_ = type_.evaluated
+    elif item.collation is not None:
+        type_ = type_.unkeyed
     if nullable:
         IS_NOT_NULL.remove(node)
     else:

@@ -18,6 +18,7 @@ from dsdb.sql.catalog.code.triggers import Firing, TriggerDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, TYPE_GRANTS, DefaultGrant, Grant, Right
+from dsdb.sql.types.collation import Locale
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.encoding.row_codec import RowLayout
@@ -170,7 +171,12 @@ class IndexDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     class_options: tuple[tuple[str, ...], ...] = ()
     """The parameters of the operator class for each column of the key, each as `name=value`; none if no class has any."""
     collations: tuple[str, ...] = ()
-    """The built-in collation that COLLATE names for each column of the key and that orders as its own does, else ""; none if all are ""."""
+    """The built-in collation that COLLATE names for each column of the key and that orders as its own does, else ""; none if all are "".
+
+    A column with the default collation also has "C" here, which takes the order of the database out of its keys.
+    """
+    locale: Locale | None = None
+    """That of its database, if it has expressions or a predicate, whose values may depend on it."""
 
     @property
     def refuses_duplicates(self) -> bool:
@@ -490,7 +496,10 @@ class DatabaseDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Sessions that it may have in the cluster before it refuses all but superusers; -1: no limit."""
     lc_collate: str = "C"
     lc_ctype: str = "C.UTF-8"
-    """As CREATE DATABASE named them.  Text is ordered by code point and has Unicode's letters under all that it takes."""
+    icu_locale: str | None = None
+    """As CREATE DATABASE named them.  The last is None unless the provider is ICU."""
+    locale: Locale | None = None
+    """What follows from them; None for the order of code points and the letters of Unicode."""
     has_public: bool = True
     """False after DROP SCHEMA public.  No object is in that schema then."""
     public_owner_id: int | None = None
@@ -500,6 +509,13 @@ class DatabaseDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     def owner_of_public(self) -> int:
         """The id of the role that owns schema `public` now."""
         return self.owner_id if self.public_owner_id is None else self.public_owner_id
+
+    def keyed(self, type_: SqlType) -> SqlType:
+        """Return the type of a column or of an index's expression, whose keys have the order of the database if it names no collation."""
+        if self.locale is None:
+            return type_
+        item = type_.element or type_
+        return type_.with_default_order(self.locale.of_keys if item.is_text else None)
 
     def grants_of_type(self, type_id: int) -> tuple[Grant, ...]:
         """Return the grants on an enum type."""

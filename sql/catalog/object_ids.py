@@ -191,7 +191,7 @@ def _oids(table_id: int, numbers: Iterable[int]) -> list[int]:
 
 def collation_oid(type_: SqlType) -> int:
     """Return the oid of a type's collation; 0 if it can have none."""
-    found = type_.item_collation
+    found = type_.named_collation
     if found is None:
         return entry_of(type_).collation
     return object_oid(found.collation_id) if found.collation_id else built_in_oid(found.name)

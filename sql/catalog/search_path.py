@@ -214,7 +214,7 @@ class Names:
 
     def collate_clause(self, type_: SqlType) -> str:
         """Return the clause for a column or domain of a type, with a blank before it; nothing if the type implies the collation."""
-        own, domain = type_.item_collation, (type_.domain or (type_.element or type_).domain)
+        own, domain = type_.named_collation, (type_.domain or (type_.element or type_).domain)
         implied = None if domain is None else self.type_by_id(domain.type_id)
         if own == (None if implied is None else implied.item_collation):
             return ""

@@ -55,7 +55,7 @@ Some have their own syntax:
 | catalogue | PostgreSQL's functions for clients: `format_type`, `pg_get_…def`, `obj_description`, `to_regclass`, `has_…_privilege`, … |
 | | `pg_describe_object`, `pg_identify_object`, `pg_index_has_property`, `information_schema._pg_…`, `pg_get_keywords`, … |
 
-Without a [collation](collations.md), text is ordered by code points, and `upper`, `lower`, `initcap` and `ILIKE` change letters
+Without a [locale or a collation](collations.md), text is ordered by code points, and `upper`, `lower`, `initcap` and `ILIKE` change letters
 of every script one by one, as PostgreSQL does in a database with a UTF-8 locale:
 `upper('ß')` is `ß`, `lower('İ')` is `i`.
 """

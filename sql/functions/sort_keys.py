@@ -15,6 +15,7 @@ from dsdb.sql.functions.decimals import engine_key
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.rows.general import engine_row_key, ordered_bytes
+from dsdb.sql.types.builtin.documents import collated_key
 from dsdb.sql.types.collation import collation_key
 from dsdb.sql.types.engine_operands import once
 from dsdb.sql.types.sql_type import BOOL, BYTEA, DEFINITIONS, TEXT, SqlType
@@ -26,6 +27,7 @@ _KEY_UDFS = {
 }
 
 define_udf("collation key", [TEXT, BOOL, TEXT], BYTEA, collation_key)
+define_udf("collated jsonb key", [TEXT, TEXT], BYTEA, collated_key)
 
 
 def engine_sort_key(text: str, type_: SqlType) -> str:

@@ -13,11 +13,13 @@ Invariants:
 """
 
 from collections.abc import Sequence
+from itertools import repeat
 
 import msgspec
 
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
+from dsdb.sql.types.collation import DEFAULT_NAME
 from dsdb.sql.types.sql_type import UUID
 
 _ENTRY = ColumnDescriptor(column_id=0, name="entry", type=UUID, nullable=False)
@@ -49,6 +51,8 @@ def _made_table(table: TableDescriptor, index: IndexDescriptor) -> TableDescript
     if is_inverted(index):
         index = msgspec.structs.replace(index, columns=(IndexColumn(_ENTRY.column_id),), stored=())
     known = {column.column_id: column for column in (_ENTRY, *table.columns, *expression_columns(index))}
+    for column_id in _by_code_point(index):
+        known[column_id] = msgspec.structs.replace(known[column_id], type=known[column_id].type.unkeyed)
     named = {part.column_id for part in index.columns}
     row_key = tuple(part for part in table.primary.columns if part.column_id not in named)
     is_suffixed = index.unique and index.nulls_distinct and any(known[part.column_id].nullable for part in index.columns)
@@ -73,6 +77,12 @@ def _made_table(table: TableDescriptor, index: IndexDescriptor) -> TableDescript
         estimated_rows=table.estimated_rows,
         schema_id=table.schema_id,
     )
+
+
+def _by_code_point(index: IndexDescriptor) -> list[int]:
+    """Return the ids of the columns that an index does not keep in the order of its database: those for patterns, or with COLLATE "C"."""
+    parts = zip(index.columns, index.operator_classes or repeat(""), index.collations or repeat(""))
+    return [part.column_id for part, name, collation in parts if name.endswith("_pattern_ops") or collation not in ("", DEFAULT_NAME)]
 
 
 def expression_columns(index: IndexDescriptor) -> Sequence[ColumnDescriptor]:

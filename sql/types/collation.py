@@ -4,7 +4,11 @@
     "de-x-icu", "sv-SE-x-icu", "und-x-icu"    ICU's locale of that name
     "en_US", "en_US.utf8"                     ICU's locale too, which PostgreSQL takes from the C library
 
-A collation is part of the type of a column or an expression (`SqlType.collation`).
+A collation is part of the type of a column or an expression (`SqlType.collation`).  The default one is None there, and a database's
+`Locale` may give it an order.  Types name that order only where it decides something, so that equality never pays for it:
+
+    Locale.of_keys       in the columns of tables, for their keys.  Expressions lack it (`SqlType.evaluated`)
+    Locale.of_values     in the expressions that are sorted or compared by size (`dsdb.sql.bind.scalars.database_order`)
 
 Invariants:
 - Under a deterministic collation only identical texts are equal, so its key ends with the text.
@@ -53,9 +57,46 @@ class Collation(msgspec.Struct, frozen=True, array_like=True):
     def __str__(self) -> str:
         return self.name or self.locale
 
+    @property
+    def is_of_keys(self) -> bool:
+        """Whether it is `Locale.of_keys`."""
+        return self.is_deterministic and not self.name and not self.collation_id
+
+    @property
+    def is_default(self) -> bool:
+        """Whether it is the default collation, in either form that names its order."""
+        return self.name == DEFAULT_NAME or self.is_of_keys
+
+
+class Locale(msgspec.Struct, frozen=True, array_like=True):
+    """What the default collation of a database does.
+
+    order: a locale of ICU, or CODE_POINTS.  cases: a locale of ICU for upper() and its like; CODE_POINTS if these only know the letters of
+    ASCII; empty if they change each letter of Unicode by itself.
+    """
+
+    order: str
+    cases: str = ""
+
+    @property
+    def of_keys(self) -> Collation | None:
+        """The collation of a table's column that has the default one."""
+        return None if self.order == CODE_POINTS else Collation(self.order)
+
+    @property
+    def of_values(self) -> Collation | None:
+        """The collation of an expression that has the default one, and whose order matters."""
+        return None if self.order == CODE_POINTS else Collation(self.order, name=DEFAULT_NAME)
+
 
 INDETERMINATE = Collation("", is_deterministic=False)
 """That of an expression whose operands have different ones."""
+C_COLLATION = Collation(CODE_POINTS, name="C")
+
+
+def named(collation: Collation | None) -> Collation | None:
+    """Return a collation as users know it: None for all forms of the default."""
+    return None if collation is None or collation.is_default else collation
 
 
 def order_of(collation: Collation | None) -> tuple[str, bool] | None:
@@ -65,7 +106,8 @@ def order_of(collation: Collation | None) -> tuple[str, bool] | None:
 
 def merged(collations: Iterable[Collation | None]) -> Collation | None:
     """Return the collation of an expression whose operands have some: any wins over the default, and two conflict."""
-    found = [each for each in dict.fromkeys(collations) if each is not None]
+    given = [each for each in dict.fromkeys(collations) if each is not None and not each.is_of_keys]
+    found = [each for each in given if not each.is_default] or given[:1]
     return None if not found else found[0] if len(found) == 1 or not any(map(order_of, found)) else INDETERMINATE
 
 
@@ -77,6 +119,14 @@ def built_in_collation(name: str) -> Collation | None:
     if name in _CODE_POINT_OIDS:
         return Collation(CODE_POINTS, name=name)
     return _icu_collations().get(name) if match is not None or is_of_icu(name) else None
+
+
+def locale_of_libc(name: str) -> str | None:
+    """Return ICU's locale, or CODE_POINTS, for a name of the C library; None if there is none.  Raises FeatureNotSupportedError."""
+    if re.fullmatch(r"c|posix|c\.utf-?8", name, re.IGNORECASE):
+        return CODE_POINTS
+    match = _LIBC_NAME.fullmatch(name.partition("@")[0])
+    return match[1].replace("_", "-") if match and name.partition("_")[0] + _ICU_SUFFIX in _icu_collations() else None
 
 
 def built_in_collations() -> list[Collation]:

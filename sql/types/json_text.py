@@ -172,30 +172,30 @@ def json_typeof(value: Any) -> str:
 _TYPE_NAMES: dict[type, str] = {type(None): "null", str: "string", bool: "boolean", list: "array", dict: "object"}
 
 
-def sort_key(text: str) -> bytes:
-    """Return bytes in the order of JSONB, which are equal for equal values."""
+def sort_key(text: str, string_key: Callable[[str], str] = str) -> bytes:
+    """Return bytes in the order of JSONB, which are equal for equal values.  string_key: orders its strings; its results have no NUL."""
     value = value_of(text)
     # An empty array comes first of all, by an accident that PostgreSQL keeps.
-    return b"" if value == [] else _key(value).encode()
+    return b"" if value == [] else _key(value, string_key).encode()
 
 
 _END = "\0"
 """Ends a string in a key.  No string of JSONB contains it."""
 
 
-def _key(value: Any) -> str:
+def _key(value: Any, string_key: Callable[[str], str]) -> str:
     kind = type(value)
     if value is None:
         return "1"
     if kind is str:
-        return f"2{value}{_END}"
+        return f"2{string_key(value)}{_END}"
     if kind is bool:
         return "5" if value else "4"
     if kind is list:
-        return f"6{len(value):08x}{''.join(map(_key, value))}"
+        return f"6{len(value):08x}{''.join([_key(item, string_key) for item in value])}"
     if kind is dict:
         keys = sorted(value, key=key_order)
-        return f"7{len(value):08x}{''.join([f'{key}{_END}{_key(value[key])}' for key in keys])}"
+        return f"7{len(value):08x}{''.join([f'{string_key(key)}{_END}{_key(value[key], string_key)}' for key in keys])}"
     return f"3{_number_key(Decimal(value))}"
 
 

@@ -110,10 +110,19 @@ def compare_alike(one: SqlType, other: SqlType, *, only_equality: bool = False) 
         return one.kind is other.kind
     if keeps_keys(one, other) or keeps_keys(other, one):
         return True
-    if order_of(one.collation) != order_of(other.collation):
+    # Deterministic collations agree on what is equal.
+    are_deterministic = all(each.collation is None or each.collation.is_deterministic for each in (one, other))
+    if order_of(one.collation) != order_of(other.collation) and not (only_equality and are_deterministic):
+        return False
+    if one.fields is not None and other.fields is not None and not only_equality and _orders_in(one) != _orders_in(other):
         return False
     one, other = (TEXT if each.definition.is_padded and each.length else each.base.plain for each in (one, other))
     return one == other if one.has_key_bytes or other.has_key_bytes else one.kind is other.kind
+
+
+def _orders_in(type_: SqlType) -> object:
+    item = type_.element or type_
+    return order_of(item.collation) if item.fields is None else list(map(_orders_in, item.fields.types))
 
 
 def key_text(held: Datum, type_: SqlType) -> str:
@@ -123,4 +132,6 @@ def key_text(held: Datum, type_: SqlType) -> str:
     if isinstance(held, tuple) and type_.fields is not None:
         return f"({','.join(['' if item is None else key_text(item, field) for item, field in zip(held, type_.fields.types)])})"
     assert isinstance(held, bytes), held
+    if type_.is_text and (order := order_of(type_.collation)) is not None and order[1] and b"\0" in held:
+        return held.partition(b"\0")[2].decode(errors="replace")
     return held.decode() if held.isascii() and held.decode().isprintable() else f"\\x{held.hex()}"

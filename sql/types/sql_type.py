@@ -37,7 +37,7 @@ import msgspec
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError
 from dsdb.sql.text.names import quoted_name, quoted_text
-from dsdb.sql.types.collation import Collation
+from dsdb.sql.types.collation import DEFAULT_OID, Collation, named
 from dsdb.sql.types.encodings import decode_value
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.styles.formats import Formats
@@ -100,7 +100,7 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
     element: the type of an ARRAY's items, which is no ARRAY; None for other types.
     labels: of an ENUM, which also name it.
     fields: of a RECORD, if they are known.  Its value is a tuple with an item for each.
-    collation: of a text; None for the default.  An array has it in its `element`.
+    collation: of a text, or of the strings in a JSONB; None for the default.  An array has it in its `element`.
     ranges: of a RANGE or a MULTIRANGE.
     domain: if the type is a domain.  The other fields then describe its base type.
     modifier: PostgreSQL's type modifier, if it only limits the values, as in NUMERIC(78, 0), INTERVAL DAY and TIMETZ(3), or
@@ -143,10 +143,18 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def evaluated(self) -> "SqlType":
-        """The type that expressions have: the base, without a `modifier`."""
+        """The type that expressions have: the base, without a `modifier`, and without the order of a table's keys."""
+        if (self.element or self).collation is not None:
+            return self.base.unkeyed
         if self.element is not None and self.element.modifier is not None:
             return array_of(self.element.evaluated)
         return self.base if self.modifier is None else SqlType(self.name)
+
+    @property
+    def unkeyed(self) -> "SqlType":
+        """The type without the order that a database's locale gives to the keys of a table."""
+        collation = (self.element or self).collation
+        return self.with_collation(None) if collation is not None and collation.is_of_keys else self
 
     @property
     def effective(self) -> "SqlType":
@@ -247,7 +255,23 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
     @property
     def item_collation(self) -> Collation | None:
         """The collation of a text, or of the items of an array."""
-        return (self.element or self).collation
+        item = self.element or self
+        return None if item.name is TypeName.JSONB else item.collation
+
+    @property
+    def named_collation(self) -> Collation | None:
+        """The same as users know it: None for the default, whatever its order is."""
+        return named(self.item_collation)
+
+    def with_default_order(self, order: Collation | None) -> "SqlType":
+        """Return the type in which all texts with the default collation have one form of that, also those in rows and JSONB."""
+        if self.element is not None:
+            return msgspec.structs.replace(self, element=self.element.with_default_order(order))
+        if self.fields is not None:
+            types = tuple([each.with_default_order(order) for each in self.fields.types])
+            return msgspec.structs.replace(self, fields=msgspec.structs.replace(self.fields, types=types))
+        takes_default = self.definition.entry.collation == DEFAULT_OID or self.name is TypeName.JSONB
+        return msgspec.structs.replace(self, collation=order) if takes_default and named(self.collation) is None else self
 
     def with_collation(self, collation: Collation | None) -> "SqlType":
         """Return the type with another collation, if it can have one."""

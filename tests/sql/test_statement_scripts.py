@@ -43,11 +43,14 @@ async def shown(database: LocalDatabase, session: SessionState, statement: str) 
     return "\n".join(lines)
 
 
-async def replayed(text: str) -> str:
-    """Run a script, and return it with its current output."""
+async def replayed(text: str, locale: str = "") -> str:
+    """Run a script, and return it with its current output.  locale: options of CREATE DATABASE, for a database of its own."""
     database, blocks = LocalDatabase(), []
     sessions = {"root": SessionState()}
     await database.found()
+    if locale:
+        await database.run(sessions["root"], f"CREATE DATABASE own {locale}")
+        sessions["root"] = SessionState(database="own")
     for block in text.strip().split("\n\n"):
         statement = block.split("\n---\n")[0].removesuffix("\n---")
         code = "\n".join(line for line in statement.split("\n") if not line.startswith("#"))

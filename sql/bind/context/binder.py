@@ -21,6 +21,7 @@ from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.queries.whole_query import WholeQuery, bind_whole_query, query_state
 from dsdb.sql.bind.scalars.binder import BindContext, Scope
 from dsdb.sql.bind.scalars.coerce import ParameterTypes, coerce, coerce_condition
+from dsdb.sql.bind.scalars.collations import in_locale
 from dsdb.sql.bind.scalars.domains import checking_domains
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.scalars.scalar import bind_scalar
@@ -237,8 +238,8 @@ class StatementBinder:
 
     @contextmanager
     def formats(self) -> Iterator[None]:
-        """Bind with the session's time zone and format of BYTEA, or with those of `in_zone`, and with the constraints of domains."""
-        with in_formats(self._fixed_formats or formats_of(self.session.settings)), checking_domains(self):
+        """Bind with the session's time zone and format of BYTEA, or with those of `in_zone`, with the database's locale and domains."""
+        with in_formats(self._fixed_formats or formats_of(self.session.settings)), in_locale(self.database.locale), checking_domains(self):
             yield
 
     def computed(self, bound: exp.Expr) -> exp.Expr:

@@ -95,7 +95,7 @@ def stored_expression(
 
 def key_type(text: str, table: TableDescriptor, binder: StatementBinder) -> SqlType:
     """Return the type of the stored key of an index."""
-    return type_of(_bound(StoredText(Use.INDEX_KEY, text, table), table, binder))
+    return binder.database.keyed(type_of(_bound(StoredText(Use.INDEX_KEY, text, table), table, binder)))
 
 
 def check_immutable(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> None:

@@ -97,6 +97,7 @@ class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
             parameters=self.parameters,
             other_nulls=tuple([at for at, key in enumerate(self.keys) if key.has_other_nulls]),
             method="" if ACCESS_METHODS[self.method].is_ordered else self.method,
+            locale=binder.database.locale if expressions or self.predicate is not None else None,
         )
         if finds_nearest(new) and expressions:
             _check_cast(self.keys[0].value.unnest(), table, self.method)

@@ -178,7 +178,7 @@ class _Reader:
         if any(column.descriptor.name == name for column in self._columns):
             raise DuplicateColumnError(f'column "{name}" specified more than once', position=new.position)
         serial = _SERIAL.get(type_node.name if isinstance(type_node, exp.DType) else "")
-        column_type = self._binder.names.collated(serial or self._binder.type_named(new.type), new.collation)
+        column_type = self._binder.database.keyed(self._binder.names.collated(serial or self._binder.type_named(new.type), new.collation))
         check_storable(name, column_type)
         column = _Column(descriptor=ColumnDescriptor(column_id=0, name=name, type=column_type, nullable=serial is None))
         if new.compression is not None:
@@ -358,7 +358,7 @@ def table_for_rows(name: str, columns: Sequence[tuple[str, SqlType]], binder: St
     """Define a table for the rows of a query, by the names and types of its columns.  Raises SqlErrors."""
     nodes = [ColumnDefinition(name=each, type=exp.DataType(this=exp.DType.TEXT)) for each, _ in columns]
     table = read_table(name, nodes, binder)
-    typed = [_replace(column, type=type_) for column, (_, type_) in zip(table.columns, columns)]
+    typed = [_replace(column, type=binder.database.keyed(type_)) for column, (_, type_) in zip(table.columns, columns)]
     return _replace(table, columns=(*typed, table.columns[-1]))
 
 

@@ -29,6 +29,7 @@ from dsdb.sql.bind.relational import CteReference, Item, Join, JoinSide, Output,
 from dsdb.sql.bind.rewriting import column_names, is_effect
 from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.bind.scalars.coerce import coerce, common_type
+from dsdb.sql.bind.scalars.collations import present_locale
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.stored.notes import JoinedColumn, UsingPair, note_since, sighting_of
@@ -61,7 +62,8 @@ from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.builtin.tid import TID
-from dsdb.sql.types.sql_type import DOUBLE
+from dsdb.sql.types.collation import C_COLLATION
+from dsdb.sql.types.sql_type import DOUBLE, TypeName
 
 NO_FROM = FromItem(tree=None, relations=(), visible=(), filterable=())
 """The item of a query without FROM."""
@@ -234,11 +236,13 @@ def with_hidden(columns: Sequence[RelationColumn], table: TableDescriptor) -> tu
 def base_source(state: QueryState, table: TableDescriptor) -> BaseSource:
     """Make a new use of a table, with engine names for all its columns."""
     positions = {state.engine_name(): position for position in range(len(table.columns))}
+    # The texts of the catalogue keep their order in all databases.
+    is_in_c = present_locale() is not None and is_virtual(table)
     columns = tuple(
         RelationColumn(
             name=column.name,
             engine_name=engine_name,
-            type=column.type,
+            type=column.type.with_collation(C_COLLATION) if is_in_c and column.type.name is not TypeName.NAME else column.type,
             nullable=column.nullable,
             ordinal=position,
             hidden=column.hidden and not is_virtual(table),

@@ -43,7 +43,8 @@ from dsdb.sql.bind.relational import (
 )
 from dsdb.sql.bind.rewriting import find_relations, has_effects, with_columns
 from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, refuse_equality, unify, without_fixed_length
-from dsdb.sql.bind.scalars.collations import CollationMismatchError, common_collation, refuse_conflict
+from dsdb.sql.bind.scalars.collations import CollationMismatchError, collation_of_type, common_collation, refuse_conflict
+from dsdb.sql.bind.scalars.database_order import database_order, sorted_value
 from dsdb.sql.bind.scalars.overloads import canonical_value
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import (
@@ -176,6 +177,8 @@ def _with_order_and_limit(state: QueryState, node: exp.Expr, bound: BoundQuery, 
     select, columns = _wrap(state, inner)
     scope = QueryScope((Relation(alias="", columns=inner.columns),), inner.columns, environment.parent, environment.ctes)
     keys = [(each, _order_key(state, each.this, columns, scope, node)) for each in (order.expressions if order else ())]
+    if database_order() is not None:
+        keys = [(element, sorted_value(with_columns(key, dict(select.outputs)))) for element, key in keys]
     elements = [ordered(element, key) for element, key in keys if not is_constant(key)]
     return BoundQuery(tree=with_limits(state, replace(select, order=tuple(elements)), node, environment), columns=columns)
 
@@ -334,7 +337,8 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
     start = bind_query(state, query.this, environment)
     # The step can return more digits than the start.
     has_digits = [found.type.name is TypeName.DECIMAL or found.type.has_second_digits for found in start.columns]
-    start = cast_query(state, start, [found.type.plain if has else found.type for found, has in zip(start.columns, has_digits)])
+    types = [found.type.plain if has else found.type for found, has in zip(start.columns, has_digits)]
+    start = cast_query(state, start, [type_.with_default_order(None) for type_ in types])
     columns = _named_columns(node, start.columns)
     names, parsed_step = [found.name for found in columns], query.expression
     if clauses_of(node):
@@ -346,12 +350,12 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
     if len(step.columns) != len(columns):
         raise SqlSyntaxError("each UNION query must have the same number of columns", position=position_of(query.expression))
     for index, (ours, theirs) in enumerate(zip(columns, step.columns)):
-        if theirs.type.item_collation not in (None, ours.type.item_collation):
+        if theirs.type.named_collation not in (None, collation_of_type(ours.type)):
             raise CollationMismatchError(
                 f'recursive query "{name}" column {index + 1} has another collation in its non-recursive term than overall',
                 hint="Use the COLLATE clause to set the collation of the non-recursive term.",
             )
-        if common_type([ours.type, theirs.type]) != ours.type:
+        if common_type([ours.type, theirs.type.with_default_order(None).with_collation(None)]) != ours.type:
             raise DatatypeMismatchError(
                 f'recursive query "{name}" column {index + 1} has type {ours.type} in non-recursive term but type {theirs.type} overall',
                 hint="cast the output of the non-recursive term to the correct type",

@@ -67,7 +67,8 @@ class RelationColumn(msgspec.Struct, frozen=True, kw_only=True):
 
     def __post_init__(self) -> None:
         if (base := self.type.evaluated) is not self.type:
-            msgspec.structs.force_setattr(self, "declared", self.type)
+            if (declared := self.type.unkeyed) != base:
+                msgspec.structs.force_setattr(self, "declared", declared)
             msgspec.structs.force_setattr(self, "type", base)
 
     @property

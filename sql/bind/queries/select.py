@@ -27,10 +27,11 @@ from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, PassedSource, Qu
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
 from dsdb.sql.bind.queries.windows import inline_windows
 from dsdb.sql.bind.relational import GroupElement, GroupingKind, GroupingList, Item, Output, Select, SubQuery, filler, group_keys, own_nodes
-from dsdb.sql.bind.rewriting import column_names, has_unseen_spellings, has_volatile, has_window
+from dsdb.sql.bind.rewriting import column_names, has_unseen_spellings, has_volatile, has_window, sorted_by
 from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.scalars.coerce import refuse_equality
 from dsdb.sql.bind.scalars.conditions import compare
+from dsdb.sql.bind.scalars.database_order import database_order, sorted_value
 from dsdb.sql.bind.scalars.overloads import equality_key, make_call
 from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.errors import (
@@ -346,10 +347,13 @@ def _with_outputs(
     body: Select,
     select: exp.Select,
     items: Sequence[_Item],
-    orders: Sequence[exp.Ordered],
+    orders: Sequence[exp.Expr],
     distinct_on: Sequence[exp.Expr],
 ) -> Select:
     distinct = select.args.get("distinct")
+    if database_order() is not None:
+        distinct_on = [_sort_key(key, items) for key in distinct_on]
+        orders = [sorted_by(order, _sort_key(order.this, items)) for order in orders]
     # PostgreSQL always sorts for DISTINCT ON, and applications count on that order.
     is_implied = not orders and not has_set_calls([*distinct_on, *(item.bound for item in items)])
     implied = [ordered(key, refuse_equality(copy_of(key))) for key in distinct_on] if is_implied else []
@@ -364,3 +368,14 @@ def _with_outputs(
     # A constant does not affect the order, and the engine would take a number for a column's position.
     kept = tuple([order for order in orders or implied if not is_constant(order.this)])
     return replace(body, outputs=outputs, is_distinct=distinct is not None, distinct_on=tuple(distinct_on), order=kept)
+
+
+def _sort_key(key: exp.Expr, items: Sequence[_Item]) -> exp.Expr:
+    """Return a key with the database's order.  An output gets that order itself, so that the key stays its bare name."""
+    item = next((item for item in items if _is_output(key, [item])), None)
+    if item is None:
+        return sorted_value(key)
+    if (value := sorted_value(item.bound)) is not item.bound:
+        declared = item.column.declared and item.column.declared.with_collation(type_of(value).item_collation)
+        item.bound, item.column = value, msgspec.structs.replace(item.column, type=type_of(value), declared=declared)
+    return _output(item)

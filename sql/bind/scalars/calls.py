@@ -26,6 +26,7 @@ from dsdb.sql.bind.scalars.coerce import (
     without_relabelling,
 )
 from dsdb.sql.bind.scalars.conditions import compare, negated, row_of
+from dsdb.sql.bind.scalars.database_order import before_ordering, sorted_value
 from dsdb.sql.bind.scalars.derived_calls import DERIVED_CALLS
 from dsdb.sql.bind.scalars.described_objects import OBJECT_CALLS
 from dsdb.sql.bind.scalars.evaluate import is_fixed
@@ -398,19 +399,22 @@ def _distinct(call: exp.Expr, is_windowed: bool, position: int | None) -> exp.Ex
         raise FeatureNotSupportedError(f"{call.name}(DISTINCT interval) is not supported", position=position)
     if is_windowed:
         raise FeatureNotSupportedError("DISTINCT is not implemented for window functions", position=position)
-    arguments = [without_relabelling(argument) for argument in call.expressions]
-    if any(without_relabelling(key.value) not in arguments for key in sort_keys_of(call)):
+    arguments = [without_relabelling(before_ordering(argument)) for argument in call.expressions]
+    if any(without_relabelling(before_ordering(key.value)) not in arguments for key in sort_keys_of(call)):
         message = "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list"
         raise InvalidColumnReferenceError(message, position=position)
     for argument in arguments:
         refuse_equality(argument)
+    if call.name != "count":
+        # The aggregate gets the distinct values in their order.
+        call.set("expressions", [sorted_value(call.expressions[0]), *call.expressions[1:]])
     IS_DISTINCT.put(call)
     return call
 
 
 def _bind_ordered(node: exp.Expr, binder: Binder) -> exp.Ordered:
     bound = refuse_order(binder.bind(node.this))
-    value = coerce(bound, TEXT) if is_unknown(bound) else bound
+    value = sorted_value(coerce(bound, TEXT) if is_unknown(bound) else bound)
     return exp.Ordered(this=value, desc=bool(node.args.get("desc")), nulls_first=bool(node.args.get("nulls_first")))
 
 

@@ -31,7 +31,7 @@ from dsdb.sql.bind.bound import (
 )
 from dsdb.sql.bind.facts import BY_CLOCK, IS_EMPTY_ARRAY, IS_EXPLICIT_CAST, MEANT_TYPE, OF_ROUTINE, PARAMETER, TAKES_ZONE
 from dsdb.sql.bind.literal_parameters import UnfitLiteralError, converted
-from dsdb.sql.bind.scalars.collations import common_collation, has_collation, is_explicit
+from dsdb.sql.bind.scalars.collations import collation_of_type, common_collation, has_collation, is_explicit
 from dsdb.sql.bind.scalars.domains import checked
 from dsdb.sql.bind.scalars.meant_types import as_meant, beside_meant, is_meant_for
 from dsdb.sql.bind.scalars.row_values import common_row_type, has_json, items_of_row, make_row, with_open_fields
@@ -155,7 +155,10 @@ def to_domain(node: exp.Expr, target: SqlType, convert: Callable[[exp.Expr, SqlT
 
 def _keeping_collation(source: SqlType, target: SqlType) -> SqlType:
     """Return the type of a cast, which keeps the collation of its value unless its target has one."""
-    return target if source.item_collation is None or target.item_collation is not None else target.with_collation(source.item_collation)
+    target = target.unkeyed
+    if target.item_collation is not None or ((target.element or target).name is TypeName.NAME and source.item_collation is None):
+        return target
+    return target.with_collation(collation_of_type(source))
 
 
 def collated(node: exp.Expr, collation: Collation | None) -> exp.Expr:
@@ -164,6 +167,11 @@ def collated(node: exp.Expr, collation: Collation | None) -> exp.Expr:
     if isinstance(node, exp.Column) and order_of(type_.item_collation) is None is order_of(collation):
         return mark(node, type_.with_collation(collation), nullable=nullable_of(node))  # it stays a column, for the planner
     return _cast(node, type_.with_collation(collation), False)
+
+
+def relabelled(node: exp.Expr, type_: SqlType) -> exp.Expr:
+    """Give a node a type that differs from its own only in collations."""
+    return _cast(node, type_, False)
 
 
 def in_order_of(collation: Collation | None, nodes: Sequence[exp.Expr]) -> list[exp.Expr]:

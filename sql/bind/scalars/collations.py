@@ -6,10 +6,12 @@
 
 The collation is part of a node's type, and casts between texts keep it.  It is explicit up to the output of its query.
 
-Not here: the clause COLLATE (`special_syntax`).
+Not here: the clause COLLATE (`special_syntax`); the order of the default collation (`database_order`).
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
 
 from sqlglot import exp
 
@@ -18,8 +20,11 @@ from dsdb.sql.bind.facts import IS_COLLATED
 from dsdb.sql.bind.relational import SubQuery
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.trees import walk
-from dsdb.sql.types.collation import DEFAULT_NAME, INDETERMINATE, Collation, merged
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.collation import C_COLLATION, DEFAULT_NAME, INDETERMINATE, Collation, Locale, merged, named
+from dsdb.sql.types.sql_type import SqlType, TypeName
+
+_locale: ContextVar[Locale | None] = ContextVar("locale of the database", default=None)
+present_locale = _locale.get
 
 
 class CollationMismatchError(SqlError):
@@ -28,18 +33,39 @@ class CollationMismatchError(SqlError):
     sqlstate = "42P21"
 
 
+@contextmanager
+def in_locale(locale: Locale | None) -> Iterator[None]:
+    """Bind with the locale of a database."""
+    token = _locale.set(locale)
+    try:
+        yield
+    finally:
+        _locale.reset(token)
+
+
+def collation_of_type(type_: SqlType) -> Collation | None:
+    """Return the collation of a type's values.  NAME has "C", which only a database with a locale must tell from the default."""
+    is_name = (item := type_.element or type_).name is TypeName.NAME and item.collation is None
+    return C_COLLATION if is_name and present_locale() is not None else type_.item_collation
+
+
+def collation_of(node: exp.Expr) -> Collation | None:
+    """Return the collation of a bound node."""
+    return collation_of_type(type_of(node))
+
+
 def has_collation(nodes: Sequence[exp.Expr]) -> bool:
     """Tell whether one of some bound nodes has another collation than the default."""
-    return any(type_of(node).item_collation is not None for node in nodes)
+    return any(collation_of(node) is not None for node in nodes)
 
 
 def common_collation(nodes: Sequence[exp.Expr]) -> Collation | None:
     """Return the collation that follows from some bound operands; None for the default.  Raises CollationMismatchError."""
-    explicit = list(dict.fromkeys([type_of(node).item_collation for node in nodes if is_explicit(node)]))
+    explicit = list(dict.fromkeys([named(collation_of(node)) for node in nodes if is_explicit(node)]))
     if len(explicit) > 1:
         one, other = (each or DEFAULT_NAME for each in explicit[:2])
         raise CollationMismatchError(f'collation mismatch between explicit collations "{one}" and "{other}"')
-    return explicit[0] if explicit else merged([type_of(node).item_collation for node in nodes])
+    return explicit[0] if explicit else merged(map(collation_of, nodes))
 
 
 def refuse_conflict(type_: SqlType) -> None:

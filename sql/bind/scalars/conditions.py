@@ -39,6 +39,7 @@ from dsdb.sql.bind.scalars.coerce import (
     without_relabelling,
 )
 from dsdb.sql.bind.scalars.collations import common_collation, has_collation
+from dsdb.sql.bind.scalars.database_order import database_order, in_database_order, unordered
 from dsdb.sql.bind.scalars.meant_types import beside_meant
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.records import without_stars
@@ -91,6 +92,18 @@ def comparable(left: exp.Expr, right: exp.Expr, position: int | None = None, sym
     Raises: UndefinedFunctionError, and the errors of `parse_text` for a literal.
     """
     left, right = beside_meant((left, right))
+    if database_order() is None:
+        return _of_one_collation(left, right, position, symbol)
+    if symbol not in ("<", "<=", ">", ">="):
+        return _of_one_collation(unordered(left), unordered(right), position, symbol)
+    nodes = _of_one_collation(left, right, position, symbol)
+    if any(type_of(node).is_json and is_constant(node) and '"' not in str(constant_of(node)) for node in nodes):
+        return unordered(nodes[0]), unordered(nodes[1])  # the order of strings decides nothing
+    left, right = in_database_order(nodes, (left, right))
+    return left, right
+
+
+def _of_one_collation(left: exp.Expr, right: exp.Expr, position: int | None, symbol: str) -> tuple[exp.Expr, exp.Expr]:
     if not has_collation((left, right)):
         return _of_comparable_types(left, right, position, symbol)
     collation, nodes = common_collation((left, right)), _of_comparable_types(left, right, position, symbol)
@@ -377,6 +390,7 @@ def make_in(operand: exp.Expr, items: list[exp.Expr], position: int | None) -> e
         operand, items = nodes[0], nodes[1:]
     if not any(type_of(item).name is TypeName.CHAR for item in items):
         operand = without_relabelling(operand)
+    operand = unordered(operand)
     pairs = [comparable(operand, item, position) for item in items]
     if len(pairs) == 1:
         operand, items = pairs[0][0], [pairs[0][1]]

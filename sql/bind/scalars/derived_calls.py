@@ -11,6 +11,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import case_of, column, constant, mark, type_of
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, with_blanks
+from dsdb.sql.bind.scalars.collations import collation_of
 from dsdb.sql.bind.scalars.input_checks import bind_error_info, bind_is_valid
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.session_formats import present_formats
@@ -22,7 +23,7 @@ from dsdb.sql.functions.texts.trigrams import SIMILARITY_THRESHOLD
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, find_all
 from dsdb.sql.text.names import quoted_name
-from dsdb.sql.types.collation import DEFAULT_NAME, INDETERMINATE
+from dsdb.sql.types.collation import DEFAULT_NAME, INDETERMINATE, named
 from dsdb.sql.types.sql_type import BIGINT, BOOL, BYTEA, DATE, INT, INTERVAL, REAL, TEXT, TIMESTAMP, TIMESTAMPTZ
 from dsdb.sql.types.type_ids import entry_of
 
@@ -100,7 +101,7 @@ def _bind_collation_for(node: exp.Expr, arguments: list[exp.Expr], binder: Binde
     bound, names = [binder.bind(argument) for argument in arguments], binder.context.names
     if len(bound) != 1:
         return make_call(node.name, bound, position_of(node))
-    found = type_of(bound[0]).item_collation
+    found = named(collation_of(bound[0]))
     if is_unknown(bound[0]) or found == INDETERMINATE:
         return constant(None, TEXT)
     if not type_of(bound[0]).is_collatable:

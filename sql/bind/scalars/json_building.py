@@ -18,6 +18,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import case_of, constant, constant_of, is_constant, mark, type_of
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import as_shown, cast, coerce, is_unknown, refuse_equality, with_blanks
+from dsdb.sql.bind.scalars.database_order import sorted_value
 from dsdb.sql.bind.scalars.overloads import make_call, without_longer_cast
 from dsdb.sql.bind.scalars.row_values import items_of_row, joined_row
 from dsdb.sql.bind.scalars.session_formats import define_formatted, formatted_call, in_iso_style, text_printer
@@ -197,7 +198,7 @@ def distinct_aggregate(
     is_descending, nulls_first = [bool(items and items[0].args.get(word)) for word in ("desc", "nulls_first")]
     direction = ("DESC" if is_descending else "ASC") + (OTHER_NULLS if is_descending != nulls_first else "")
     value = refuse_equality(binder.bind(arguments[0]))
-    value = coerce(value, TEXT) if is_unknown(value) else value
+    value = sorted_value(coerce(value, TEXT) if is_unknown(value) else value)
     return make_call(name, [*pieces, value, _text(direction)], None)
 
 

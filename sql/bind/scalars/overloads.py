@@ -39,7 +39,8 @@ from dsdb.sql.bind.scalars.coerce import (
     without_fixed_length,
     without_relabelling,
 )
-from dsdb.sql.bind.scalars.collations import common_collation, has_collation
+from dsdb.sql.bind.scalars.collations import common_collation, has_collation, present_locale
+from dsdb.sql.bind.scalars.database_order import database_order, in_database_order
 from dsdb.sql.bind.scalars.meant_types import as_meant
 from dsdb.sql.bind.scalars.row_values import has_json
 from dsdb.sql.bind.scalars.session_formats import call_in_zone, is_formatted, session_zone
@@ -51,9 +52,9 @@ from dsdb.sql.functions import BY_NAME, NOT_CONSTANT, OVERLOADS, TYPE_CODES, Ove
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.ranges.signatures import RANGE_CODES, family_of_call, type_in_family
 from dsdb.sql.functions.registry import type_of_code
-from dsdb.sql.functions.texts.letter_cases import IN_LOCALE
+from dsdb.sql.functions.texts.letter_cases import IN_ASCII, IN_LOCALE
 from dsdb.sql.parse.trees import at_position
-from dsdb.sql.types.collation import INDETERMINATE, Collation, order_of, sort_key_of
+from dsdb.sql.types.collation import CODE_POINTS, INDETERMINATE, Collation, named, order_of, sort_key_of
 from dsdb.sql.types.sql_type import NUMERIC, TEXT, UNKNOWN, SqlType, TypeName, array_of
 
 
@@ -154,6 +155,8 @@ def _fit_items(overload: Overload, arguments: list[exp.Expr]) -> tuple[list[exp.
 
 
 _SORTING_ITEMS = frozenset({f"{symbol}{word}" for symbol in ("<", "<=", ">", ">=") for word in ("ANY", "ALL")})
+_ORDERING = _SORTING | _SORTING_ITEMS | {"array_sort", "width_bucket"}
+"""The functions that compare their arguments by size."""
 
 
 class _Values(Sequence[Any]):
@@ -205,11 +208,15 @@ def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None) ->
     collation = common_collation(arguments) if is_collated else None
     if collation is not None and order_of(collation) is not None:
         _check_collation(name, collation)
-        if name in IN_LOCALE and overload.arguments == ("text",):
-            return make_call(IN_LOCALE[name], [*arguments, constant(collation.locale, TEXT)], position)
+    if name in IN_LOCALE and overload.arguments == ("text",) and (cases := _letter_cases(collation)):
+        if cases == CODE_POINTS:
+            return make_call(IN_ASCII[name], arguments, position)
+        return make_call(IN_LOCALE[name], [*arguments, constant(cases, TEXT)], position)
     fitted, common = fit_arguments(overload, arguments)
     if is_collated and common is not None:
         fitted = in_order_of(collation, fitted)
+    if name in _ORDERING and common is not None and named(collation) is None and (order := database_order()) is not None:
+        fitted, common, collation = in_database_order(fitted, arguments), common.with_default_order(order), order
     zone = session_zone()
     if zone is not None and (zoned := call_in_zone(overload.key, fitted, zone, lambda name, nodes: make_call(name, nodes, position))):
         return zoned
@@ -224,6 +231,17 @@ def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None) ->
     if overload.has_effect or overload.volatility is Volatility.VOLATILE:
         ORIGIN.set(result, object())
     return at_position(result, position)
+
+
+def _letter_cases(collation: Collation | None) -> str:
+    """Return how a collation changes the case of letters, as `Locale.cases` has it."""
+    locale = present_locale()
+    if collation is None or collation.is_default:
+        return "" if locale is None else locale.cases
+    if order_of(collation) is not None:
+        return collation.locale
+    # Released versions gave "C" the letters of Unicode, and their indexes have these.  They had no database with a locale.
+    return CODE_POINTS if locale is not None and collation.name in ("C", "POSIX") else ""
 
 
 def fold_time(node: exp.Expr) -> exp.Expr:

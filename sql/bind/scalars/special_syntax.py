@@ -7,7 +7,9 @@ from dsdb.sql.bind.facts import IS_COLLATED, PARAMETER
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, to_domain, unify
+from dsdb.sql.bind.scalars.collations import collation_of_type
 from dsdb.sql.bind.scalars.conditions import compare
+from dsdb.sql.bind.scalars.database_order import database_order
 from dsdb.sql.bind.scalars.described_objects import with_information_check
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.routines.configured_calls import refuse_own_configuration
@@ -231,6 +233,8 @@ def _bind_collate(node: exp.Expr, binder: Binder) -> exp.Expr:
     collation = find_collation(parts, names)
     if is_unknown(operand) and _is_beside_other_type(node, binder):
         return operand
+    if collation is None and collation_of_type(type_of(operand).plain) is not None:
+        collation = database_order()  # a NAME without one has "C"
     result = collated(coerce(operand, TEXT) if is_unknown(operand) else operand, collation)
     IS_COLLATED.put(result)
     return result

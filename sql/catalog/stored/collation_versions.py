@@ -49,6 +49,8 @@ def _indexes(table: TableDescriptor) -> tuple[IndexDescriptor, ...]:
 
 def _needs_icu(table: TableDescriptor, index: IndexDescriptor) -> bool:
     """Tell whether a collation may decide the entries of an index.  A column's name that is only part of a word counts too."""
+    if index.locale is not None and not {index.locale.order, index.locale.cases} <= {collation.CODE_POINTS, ""}:
+        return True
     texts = " ".join([index.predicate or "", *[key.text for key in index.expressions]])
     keys = {part.column_id for part in (*index.columns, *table.primary.columns)}
     types = [column.type for column in table.columns if column.column_id in keys or quoted_name(column.name).strip('"') in texts]

@@ -145,7 +145,7 @@ def _domains(shown: ShownDatabase) -> Iterator[Row]:
 
 
 def _collation_place(shown: ShownDatabase, type_: SqlType) -> Row:
-    if (found := type_.item_collation) is None:
+    if (found := type_.named_collation) is None:
         return (None,) * 3
     own = shown.catalog.member(found.collation_id)
     return (shown.name, PG_CATALOG, found.name) if own is None else (shown.name, shown.display.names.schema_of(own), own.name)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS
-from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE
+from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE, DatabaseDescriptor
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA, parse_search_path
 from dsdb.sql.catalog.temporary import NO_OBJECTS
 from dsdb.sql.errors import InsufficientPrivilegeError, UnchangeableSettingError, UndefinedObjectError
@@ -156,6 +156,12 @@ class SessionState:
         """Change a setting before the first statement, and make that its default.  Raises as `change_setting` does."""
         self.change_setting(name, value)
         self.defaults[name.lower()], self.sources[name.lower()] = self.settings[name.lower()], source
+
+    def begin_in(self, database: DatabaseDescriptor) -> None:
+        """Take the settings that show the locale of the database, before the first statement."""
+        names = {"lc_collate": database.lc_collate, "lc_ctype": database.lc_ctype}
+        self.defaults |= names
+        self._change(names, None, is_local=False)
 
     def begin_as(self, role: str, ids: RoleIds, *, is_superuser: bool) -> None:
         """Take a role, or "none", before the first statement, and make that the default."""

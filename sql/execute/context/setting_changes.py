@@ -169,6 +169,8 @@ def begin_settings(
         "user": role.settings,
         "database user": () if database is None else role.settings_in(database.database_id),
     }
+    if database is not None:
+        session.begin_in(database)
     session.begin_as("none", _ids_of(session.user, role), is_superuser=role.is_superuser)
     for source, settings in stored.items():
         for name, value in settings:

@@ -1,9 +1,14 @@
-"""lower(), upper() and their like for texts with a collation of ICU, whose locale decides: in Turkish, the lower case of I has no dot."""
+"""lower(), upper() and their like where a locale decides: in Turkish the lower case of I has no dot, and "C" only knows ASCII."""
 
+import re
+import string
+from collections.abc import Sequence
 from functools import partial
 
 from dsdb.sql.functions.registry import define
 from dsdb.sql.types.collation import in_case
+from dsdb.sql.types.engine_operands import once
+from dsdb.sql.types.sql_type import SqlType
 
 IN_LOCALE = {"lower": "LOWER_IN", "upper": "UPPER_IN", "initcap": "INITCAP_IN", "casefold": "CASEFOLD_IN"}
 """The names of the functions that also take the locale.  Users cannot call them, because function names are folded to lower case."""
@@ -19,3 +24,22 @@ def _folded(text: str, locale: str) -> str:
 
 
 define("CASEFOLD_IN(text, text) -> text", engine="{udf}", evaluate=_folded)
+
+IN_ASCII = {"lower": "LOWER_ASCII", "upper": "UPPER_ASCII", "initcap": "INITCAP_ASCII", "casefold": "LOWER_ASCII"}
+"""The names of those that change only the letters of ASCII."""
+
+
+def _define_in_ascii(name: str, old: str, new: str) -> None:
+    table = str.maketrans(old, new)
+    # The engine's own function is far faster than its translate(), and gives the same for texts of ASCII.
+    template = f"CASE WHEN strlen({{0}}) = length({{0}}) THEN {name}({{0}}) ELSE translate({{0}}, '{old}', '{new}') END"
+
+    def engine(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
+        return once(template.format, arguments[0])
+
+    define(f"{IN_ASCII[name]}(text) -> text", engine=engine, evaluate=lambda text: text.translate(table))
+
+
+_define_in_ascii("lower", string.ascii_uppercase, string.ascii_lowercase)
+_define_in_ascii("upper", string.ascii_lowercase, string.ascii_uppercase)
+define("INITCAP_ASCII(text) -> text", engine="{udf}", evaluate=partial(re.compile("[A-Za-z0-9]+").sub, lambda word: word[0].capitalize()))

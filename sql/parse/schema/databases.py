@@ -1,7 +1,4 @@
-"""Parses the statements that only databases, schemas and extensions have.
-
-All databases store text alike, so the options about that must name what dsdb does anyway.
-"""
+"""Parses the statements that only databases, schemas and extensions have."""
 
 import re
 from collections.abc import Collection, Mapping
@@ -18,28 +15,24 @@ from dsdb.sql.parse.rights.roles import AlterRoleStatement
 from dsdb.sql.parse.schema.objects import Definition
 from dsdb.sql.parse.session.settings import take_setting_clause
 
-_BY_CODE_POINT = r"c|posix|c\.utf-?8"
+_LOCALE_OPTIONS = ("builtin_locale", "icu_locale", "lc_collate", "lc_ctype", "locale", "locale_provider")
 _SUPPORTED = {
     "allow_connections": ".*",
-    "builtin_locale": _BY_CODE_POINT,
     "connection limit": ".*",
     "encoding": "utf-?8|unicode|6",
     "is_template": ".*",
-    "lc_collate": _BY_CODE_POINT,
-    "lc_ctype": r"c|posix|.*\.utf-?8",
-    "locale": _BY_CODE_POINT,
-    "locale_provider": "libc|builtin",
     "owner": ".*",
     "strategy": "wal_log|file_copy",
     "tablespace": "pg_default",
     "template": ".*",
-    **dict.fromkeys(("collation_version", "icu_locale", "icu_rules", "oid"), "(?!)"),
+    **dict.fromkeys(_LOCALE_OPTIONS, ".*"),
+    **dict.fromkeys(("collation_version", "icu_rules", "oid"), "(?!)"),
 }
 """A pattern of the values that dsdb takes, by option."""
 _ALTERABLE = ("allow_connections", "connection limit", "is_template")
 _EMPTY_TEMPLATES = ("template0", "template1")
 _AS_OF = "as of"
-_HINT = "Every database has the encoding UTF8, and orders text by code point. Leave out this option."
+_HINT = "Leave out this option. Every database has the encoding UTF8."
 
 
 class DatabaseFlags(NamedTuple):
@@ -61,7 +54,7 @@ class CreateDatabaseStatement(msgspec.Struct, frozen=True, kw_only=True):
     """The time of the template's state; None for now."""
     flags: DatabaseFlags = DatabaseFlags()
     locales: tuple[tuple[str, str], ...] = ()
-    """The values that LOCALE, LC_COLLATE and LC_CTYPE give, by the names of the descriptor's fields."""
+    """The options about its locale, by their names in lower case."""
 
 
 class AlterDatabaseStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -115,7 +108,7 @@ def parse_create_database(parser: Parser) -> CreateDatabaseStatement:
         template=template,
         as_of=given.get(_AS_OF),
         flags=_flags(given),
-        locales=tuple([(each, value) for each in ("lc_collate", "lc_ctype") if (value := given.get(each) or given.get("locale"))]),
+        locales=tuple([(each, value) for each in _LOCALE_OPTIONS if (value := given.get(each)) is not None]),
     )
 
 

@@ -20,6 +20,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import arguments_of, call_of, constant, disjuncts_of, has_value, type_of
 from dsdb.sql.bind.implication import MIRRORED
+from dsdb.sql.bind.scalars.database_order import before_ordering
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.plan.access.monotonic import Limit, monotonic_column, searched_limits
@@ -111,7 +112,11 @@ class _Reader(msgspec.Struct, frozen=True):
         return self._among_items(node) if key == "=ANY(any,anyarray)" else self._beginning(node, key) if key in _PREFIXES else None
 
     def _position(self, node: exp.Expr) -> int | None:
-        """Return the position of the column that an operand is, through casts that keep value and order."""
+        """Return the position of the column that an operand is, through casts that keep value and order.
+
+        It may have got the database's order.  The other operand has that too, and `_value` compares it with the order of the keys.
+        """
+        node = before_ordering(node)
         while isinstance(node, exp.Cast) and keeps_order(type_of(node.this), type_of(node)):
             node = node.this
         return self.columns.get(node.name) if isinstance(node, exp.Column) else None

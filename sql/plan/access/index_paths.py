@@ -30,6 +30,7 @@ from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.rewriting import column_names, is_effect, rewritten, substitute_parameters
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.bind.scalars.coerce import coerce_condition
+from dsdb.sql.bind.scalars.collations import in_locale
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.scalars.session_formats import in_formats
 from dsdb.sql.bind.stored.reading import stored_tree
@@ -139,8 +140,9 @@ def bound_index(
         return BoundIndex()
     scope = _scope(table, positions)
     try:
-        predicate = None if index.predicate is None else _bound(index.predicate, Use.INDEX_PREDICATE, table, scope, names)
-        keys = [_bound(found.text, Use.INDEX_KEY, table, scope, names) for found in index.expressions]
+        with in_locale(index.locale):
+            predicate = None if index.predicate is None else _bound(index.predicate, Use.INDEX_PREDICATE, table, scope, names)
+            keys = [_bound(found.text, Use.INDEX_KEY, table, scope, names) for found in index.expressions]
     except UndefinedObjectError:
         return None  # it names a type that no column has
     implied = [] if predicate is None else conjuncts_of(normal_form(coerce_condition(predicate, "WHERE")))

@@ -10,8 +10,9 @@ from typing import NamedTuple
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import type_of
+from dsdb.sql.bind.bound import column_of, type_of
 from dsdb.sql.bind.call_clauses import sort_keys
+from dsdb.sql.bind.scalars.database_order import before_ordering
 from dsdb.sql.catalog.stored.collation_versions import has_other_version
 from dsdb.sql.plan.access.constraints import NULL_VALUE
 from dsdb.sql.plan.access.spans import KeyAccess, is_one_value
@@ -56,7 +57,7 @@ def _direction(order: Sequence[exp.Expr], positions: Mapping[str, int], access: 
     left = [(place, part) for place, part in parts if place >= len(key) or key[place] not in same]
     directions: set[bool] = set()
     for value, is_descending, nulls_first in sort_keys(order):
-        position = positions.get(value.name) if isinstance(value, exp.Column) else None
+        position = positions.get(column_of(before_ordering(value)) or "")
         if position is None:
             return None
         column = table.columns[position]

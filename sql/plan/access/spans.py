@@ -146,7 +146,7 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
         found = []
         for constraint in self.bounding:
             column = self.table.columns[constraint.position]
-            values = [_boundable(each, column.type) for value in constraint.values for each in values_for(value, parameters)]
+            values = [_boundable(each, column.type.unkeyed) for value in constraint.values for each in values_for(value, parameters)]
             if values:
                 sides = [None, None] if None in values else [min(values), max(values)]
             else:

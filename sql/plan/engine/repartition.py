@@ -101,7 +101,7 @@ def _sorting(block: Select, source: BaseSource) -> Partitioning | None:
 
 def _is_among(source: BaseSource, name: str, types: Collection[TypeName]) -> bool:
     type_ = source.table.columns[source.positions[name]].type
-    return type_.name in types and not type_.has_key_bytes
+    return type_.name in types and not type_.unkeyed.has_key_bytes
 
 
 def _taken_out(block: Select, name: str, *, is_sorted: bool) -> tuple[Select, Select]:

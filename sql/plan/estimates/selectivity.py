@@ -224,7 +224,7 @@ class Selectivity:
         measure: Measure[float] | None = None
         if statistics is not None and is_known and all(map(self._assumptions.knows, operands)):
             values = _ColumnValues(statistics, column)
-            if first.values and not column.type.has_key_bytes:
+            if first.values and not column.type.unkeyed.has_key_bytes:
                 measure = partial(values.among, first)
             elif not first.values and values.histogram:
                 measure = partial(values.within, constraints)

@@ -26,6 +26,7 @@ from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate, is_groupe
 from dsdb.sql.bind.relational import Output, Select, TableInput, group_keys
 from dsdb.sql.bind.rewriting import column_names, has_volatile, has_window, rewritten_by_level, sorted_by, with_columns, written_order
 from dsdb.sql.bind.scalars.conditions import negated
+from dsdb.sql.bind.scalars.database_order import before_ordering
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.plan.access.nearest_paths import as_approximate
 from dsdb.sql.plan.operators import JoinKind, Operator, Scan, walk_plan
@@ -200,8 +201,9 @@ def _first_rows(select: Select, aggregates: Sequence[exp.Expr], conditions: tupl
     """Plan the few rows among which all minimums and maximums are.  Raises NoOrderError."""
     if not aggregates or scope.has_volatile(select):
         raise NoOrderError
-    if not all(call.name in ("min", "max") and column_of(call.expressions[0]) in select.item_columns for call in aggregates):
-        raise NoOrderError
+    for call in aggregates:
+        if call.name not in ("min", "max") or column_of(before_ordering(call.expressions[0])) not in select.item_columns:
+            raise NoOrderError
     outputs = [(name, scope.planning.column(name)) for name in sorted(column_names(aggregates))]
     firsts = []
     for call in aggregates:

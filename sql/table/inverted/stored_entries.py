@@ -27,7 +27,8 @@ _WHOLE_BYTES_MAX, _ORDERED_BYTES = 15, 11
 
 def classes_of(table: TableDescriptor, index: IndexDescriptor) -> list[InvertedClass]:
     """Return the operator class of each column of an inverted index."""
-    return [INVERTED_CLASSES.get(name, scalar_class)(type_) for name, type_ in zip(class_names(table, index), key_types(table, index))]
+    types = [type_.unkeyed for type_ in key_types(table, index)]
+    return [INVERTED_CLASSES.get(name, scalar_class)(type_) for name, type_ in zip(class_names(table, index), types)]
 
 
 def stored_entries(column: int, entries: Iterable[bytes]) -> set[bytes]:

@@ -6,10 +6,13 @@ Not here: reading and comparing that text (`json_text`).
 import json
 from collections.abc import Callable
 from decimal import Decimal
+from functools import partial
 from typing import Any
 
 from dsdb.sql.errors import InvalidParameterError
+from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.builtin.integers import NUMBERS
+from dsdb.sql.types.collation import collation_key
 from dsdb.sql.types.encodings import decode_value
 from dsdb.sql.types.engine_operands import literal_of, once
 from dsdb.sql.types.json_text import json_typeof, normalised, parse_json, sort_key, value_of
@@ -62,10 +65,17 @@ class _Jsonb(_Json):
         return _decode_jsonb
 
     def key_bytes(self, type_: SqlType) -> Callable[[Any], bytes]:
-        return sort_key
+        return sort_key if type_.collation is None else partial(collated_key, type_.collation.locale)
 
     def engine_key(self, text: str, type_: SqlType) -> str | None:
+        if type_.collation is not None:
+            return f'"py collated jsonb key"({quoted_text(type_.collation.locale)}, {text})'
         return None if literal_of(text) is not None else once(_ENGINE_KEY.format, text)
+
+
+def collated_key(locale: str, document: str) -> bytes:
+    """Return the key of a JSONB whose strings have the order of a locale."""
+    return sort_key(document, lambda text: collation_key(locale, True, text).hex())
 
 
 def _decode_jsonb(data: bytes) -> Datum:

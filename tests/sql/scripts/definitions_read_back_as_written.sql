@@ -53,7 +53,7 @@ SHOW
 
 CREATE DATABASE plain LOCALE 'C' TEMPLATE template0; SELECT datname, datcollate, datctype FROM pg_database ORDER BY 1;
 ---
-notice: 00000 upper(), lower() and patterns know all letters of Unicode, whatever LC_CTYPE is
+notice: 00000 ILIKE, regular expressions and text search know all letters of Unicode, whatever LC_CTYPE is
 CREATE DATABASE
 datname | datcollate | datctype
 defaultdb | C | C.UTF-8

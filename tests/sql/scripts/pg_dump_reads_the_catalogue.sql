@@ -91,10 +91,10 @@ datdba
 ann
 SELECT 1
 
-CREATE DATABASE other LOCALE 'en_US.UTF-8';
+CREATE DATABASE english LOCALE 'en_US.UTF-8';
 ---
-0A000 CREATE DATABASE with LOCALE 'en_US.UTF-8' is not supported
-hint: Every database has the encoding UTF8, and orders text by code point. Leave out this option.
+notice: 00000 locale "en_US.UTF-8" orders text as "en-US" of ICU does, which may differ from the C library, above all for blanks and punctuation
+CREATE DATABASE
 
 CREATE DATABASE other TEMPLATE shop CONNECTION LIMIT -5;
 ---

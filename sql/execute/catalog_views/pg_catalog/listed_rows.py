@@ -109,7 +109,7 @@ def column_statistics_rows(shown: Shown) -> Rows:
 def _distribution(statistics: TableStatistics, known: ColumnStatistics, column: ColumnDescriptor) -> Fields:
     layout, distinct = layout_column(column.column_id, column.type), known.distinct or 0.0
     # The sample cuts long values, which only texts and bytes survive.
-    common = [] if column.type.has_key_bytes else statistics.common_of(layout)
+    common = [] if column.type.unkeyed.has_key_bytes else statistics.common_of(layout)
     bounds = statistics.histogram_of(layout) if has_histogram(column.type) and distinct > len(common) else []
 
     def text(values: Sequence[Datum]) -> str | None:

@@ -72,13 +72,15 @@ def database_rows(shown: Shown) -> Rows:
             if database.grants == _DATABASE_GRANTS
             else shown_list(shown, "d", database.owner_id, database.grants, is_always=True),
             "encoding": _UTF8,
-            "datlocprovider": "c",
+            "datlocprovider": "c" if database.icu_locale is None else "i",
             "datistemplate": database.is_template,
             "datallowconn": database.allows_connections,
             "datconnlimit": database.connections_max,
             "dattablespace": _TABLESPACE_ID,
             "datcollate": database.lc_collate,
             "datctype": database.lc_ctype,
+            "daticulocale": database.icu_locale,
+            "datcollversion": None if database.locale is None or database.locale.of_keys is None else icu_version(),
         }
 
 

@@ -49,7 +49,7 @@ def set_type(action: SetType, alteration: Alteration) -> None:
     _check_unused(column, alteration.table)
     check_no_view_uses(alteration, column)
     check_no_trigger_uses(alteration, column)
-    new_type = binder.names.collated(binder.type_named(action.type), action.collation)
+    new_type = binder.database.keyed(binder.names.collated(binder.type_named(action.type), action.collation))
     check_storable(column.name, new_type)
     _check_made_values(action, column, new_type)
     using = bind_conversion(action, column, new_type, alteration.first, binder)

@@ -71,6 +71,7 @@ def _subtype(statement: CreateRangeType, binder: StatementBinder) -> SqlType:
         raise FeatureNotSupportedError(f"a range of {written} only supports the operator class {ordering.name}")
     if statement.collation and not written.is_text:
         raise WrongObjectTypeError("range collation specified but subtype does not support collation")
-    if statement.collation not in ("", "C", "POSIX", "default", "ucs_basic"):
-        raise FeatureNotSupportedError('a range only supports the collation "C"')
+    has_order = statement.collation in ("", "default") and binder.database.keyed(written.plain).collation is not None
+    if has_order or statement.collation not in ("", "C", "POSIX", "default", "ucs_basic"):
+        raise FeatureNotSupportedError('a range only supports the collation "C"', hint='Add collation = "C".')
     return written.plain

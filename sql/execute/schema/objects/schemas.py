@@ -10,6 +10,7 @@ import msgspec
 from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor
+from dsdb.sql.catalog.locales import locale_notices, with_locale
 from dsdb.sql.catalog.object_ids import DATABASE_OWNER
 from dsdb.sql.catalog.rights import Access, denied
 from dsdb.sql.catalog.roles import Right
@@ -53,8 +54,11 @@ async def add_database(statement: CreateDatabaseStatement, session: SessionState
         raise DuplicateDatabaseError(f'database "{name}" already exists')
     owner_id = new_owner_id(statement.owner, editor, session)
     database = _with_flags(DatabaseDescriptor(database_id=await editor.new_id(), name=name, owner_id=owner_id), statement.flags)
-    locales = dict(statement.locales)
-    editor.add_database(msgspec.structs.replace(database, **locales) if editor.catalog.format >= FORMAT_OF_DEFINITIONS else database)
+    # A copy gets the locale of its template.
+    wanted = database if statement.template is not None else with_locale(database, dict(statement.locales))
+    # Released versions accept and ignore the locales that order by code point, so these must work while their nodes run.
+    is_ignored = editor.catalog.format < FORMAT_OF_DEFINITIONS and (wanted.locale is None or wanted.locale.of_keys is None)
+    editor.add_database(database if is_ignored else wanted)
     if statement.owner is not None and Access(editor.catalog, session.current_user).role.is_superuser:
         # Otherwise root would be taken for no owner, and replaced by the user.
         editor.excused.add(("database", database.database_id))
@@ -63,9 +67,8 @@ async def add_database(statement: CreateDatabaseStatement, session: SessionState
 
 async def _create_database(statement: CreateDatabaseStatement, session: SessionState, editor: CatalogEditor) -> tuple[Notice, ...]:
     skipped = await add_database(statement, session, editor)
-    if skipped or dict(statement.locales).get("lc_ctype", "").upper() not in ("C", "POSIX"):
-        return skipped
-    return (Notice("upper(), lower() and patterns know all letters of Unicode, whatever LC_CTYPE is"),)
+    added = [new for _, new in editor.changes.values() if isinstance(new, DatabaseDescriptor) and new.name == statement.name]
+    return skipped or tuple(map(Notice, locale_notices(added[0])))
 
 
 def plan_alter_database(statement: AlterDatabaseStatement) -> DdlPlan:
