@@ -18,7 +18,7 @@ import socket
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 import psycopg
 
@@ -42,42 +42,68 @@ def find_programs() -> pathlib.Path:
     return found
 
 
-@contextlib.contextmanager
-def run_postgres(programs: pathlib.Path | None = None) -> Iterator[str]:
-    """Run a new cluster, and yield its connection string.  programs: the folder of another version.  Raises NoPostgresError."""
-    programs = programs or find_programs()
-    with tempfile.TemporaryDirectory(prefix="dsdb-postgres-") as folder:
-        user = "postgres" if os.geteuid() == 0 else None
-        if user is not None:
-            shutil.chown(folder, user)
-        data = pathlib.Path(folder) / "data"
-        environment = {"PATH": os.environ["PATH"], "LC_ALL": "C", "TZ": "UTC"}
-        made = subprocess.run(
-            [
-                *(programs / "initdb", "-D", data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C", "--lc-ctype=C.UTF-8"),
-                "--no-sync",
-            ],
-            user=user, env=environment, cwd=folder, capture_output=True, text=True, timeout=START_S * 2, check=False,
-        )  # fmt: skip
-        if made.returncode:
-            raise NoPostgresError(f"initdb failed: {made.stderr.strip()[-300:]}")
-        port = _free_port()
-        settings = {
-            "port": port, "listen_addresses": "127.0.0.1", "unix_socket_directories": "", "fsync": "off", "TimeZone": "UTC",
-            "max_connections": 50, "shared_buffers": "16MB", "autovacuum": "off",
+class PostgresServer:
+    """A new cluster, which runs within `with`.  It can crash, and start again at the same port."""
+
+    def __init__(self, programs: pathlib.Path | None = None, settings: Mapping[str, object] | None = None) -> None:
+        """programs: the folder of another version.  settings: further ones.  Raises NoPostgresError."""
+        self.programs = programs or find_programs()
+        self.port = _free_port()
+        self.conninfo = f"host=127.0.0.1 port={self.port} user=postgres dbname=postgres"
+        self._settings = {
+            "port": self.port, "listen_addresses": "127.0.0.1", "unix_socket_directories": "", "fsync": "off", "TimeZone": "UTC",
+            "max_connections": 50, "shared_buffers": "16MB", "autovacuum": "off", **(settings or {}),
         }  # fmt: skip
-        options = [word for name, value in settings.items() for word in ("-c", f"{name}={value}")]
-        with (pathlib.Path(folder) / "log").open("w") as log:
-            server = subprocess.Popen(
-                [programs / "postgres", "-D", data, *options], user=user, env=environment, cwd=folder, stdout=log, stderr=log
-            )
+        self._user = "postgres" if os.geteuid() == 0 else None
+        self._environment = {"PATH": os.environ["PATH"], "LC_ALL": "C", "TZ": "UTC"}
+        self._exits = contextlib.ExitStack()
+
+    def __enter__(self) -> PostgresServer:
+        with contextlib.ExitStack() as exits:
+            self.folder = pathlib.Path(exits.enter_context(tempfile.TemporaryDirectory(prefix="dsdb-postgres-")))
+            if self._user is not None:
+                shutil.chown(self.folder, self._user)
+            options = ("-D", "data", "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C", "--lc-ctype=C.UTF-8", "--no-sync")
+            made = subprocess.run(
+                [self.programs / "initdb", *options],
+                user=self._user, env=self._environment, cwd=self.folder, capture_output=True, text=True, timeout=START_S * 2, check=False,
+            )  # fmt: skip
+            if made.returncode:
+                raise NoPostgresError(f"initdb failed: {made.stderr.strip()[-300:]}")
+            self.start()
+            self._exits = exits.pop_all()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        with self._exits:
+            self._end(signal.SIGINT)  # its fast shutdown
+
+    def start(self) -> None:
+        """Start the server, and wait until it answers.  Raises NoPostgresError."""
+        options = [word for name, value in self._settings.items() for word in ("-c", f"{name}={value}")]
+        with (self.folder / "log").open("a") as log:
+            command = [self.programs / "postgres", "-D", "data", *options]
+            self._process = subprocess.Popen(command, user=self._user, env=self._environment, cwd=self.folder, stdout=log, stderr=log)
         try:
-            target = f"host=127.0.0.1 port={port} user=postgres dbname=postgres"
-            _wait_for(server, target)
-            yield target
-        finally:
-            server.send_signal(signal.SIGINT)  # its fast shutdown
-            server.wait(START_S)
+            _wait_for(self._process, self.conninfo)
+        except BaseException:
+            self.kill()
+            raise
+
+    def kill(self) -> None:
+        """End all its processes at once, without a checkpoint.  The next start recovers as after a crash."""
+        self._end(signal.SIGQUIT)
+
+    def _end(self, number: signal.Signals) -> None:
+        self._process.send_signal(number)
+        self._process.wait(START_S)
+
+
+@contextlib.contextmanager
+def run_postgres(programs: pathlib.Path | None = None, settings: Mapping[str, object] | None = None) -> Iterator[str]:
+    """Run a `PostgresServer`, and yield its connection string.  Raises NoPostgresError."""
+    with PostgresServer(programs, settings) as server:
+        yield server.conninfo
 
 
 def _installed() -> pathlib.Path | None:
