@@ -15,19 +15,21 @@ Invariants:
 Not here: what a commit checks below SERIALIZABLE (`isolation.weak_level`).
 """
 
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Mapping, Sequence
 from functools import partial
 from typing import TypeVar
 
 from dsdb.kv.errors import KvError
 from dsdb.kv.intent_requests import TxnMeta
-from dsdb.kv.lock_requests import LockWait, mode_of_write
+from dsdb.kv.lock_requests import LockMode, LockWait, mode_of_write
 from dsdb.kv.requests import NODE_COMMIT_BYTES_MAX, NODE_COMMIT_ITEMS_MAX
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTransactionStateError
 from dsdb.sql.ports.notifications import Notification
 from dsdb.sql.ports.transactions import (
     DeadlineExceededError,
+    LockStrength,
     PortError,
+    RowWait,
     TransactionRetryError,
     TransactionState,
     WriteBlockedError,
@@ -95,12 +97,18 @@ class KvTransaction(TxnReads, eq=False):
 
     async def lock_writes(self, timeout_s: float | None = None) -> None:
         """Lock the keys of the buffered writes.  Raises PortError."""
-        modes = {key: mode_of_write(write.value) for key, write in self._buffer.by_key.items()}
+        await self._lock_modes({key: mode_of_write(write.value) for key, write in self._buffer.by_key.items()}, LockWait.WAIT, timeout_s)
+
+    async def lock_keys(self, strengths: Mapping[bytes, LockStrength], *, wait: RowWait, timeout_s: float | None) -> None:
+        """Lock keys without reading them.  Raises PortError."""
+        await self._lock_modes({key: LockMode(strength) for key, strength in strengths.items()}, LockWait(wait.value), timeout_s)
+
+    async def _lock_modes(self, modes: Mapping[bytes, LockMode], wait: LockWait, timeout_s: float | None) -> None:
         until = None if timeout_s is None else self._sender.now() + timeout_s
         locks = self._own_locks()
         locks.start_ts = self.start_ts
         try:
-            await locks.lock(modes, LockWait.WAIT, until, self._latest_savepoint)
+            await locks.lock(modes, wait, until, self._latest_savepoint)
         except KvError as error:
             raise self.port_error(error) from error
 

@@ -117,7 +117,7 @@ def _shows(known: SqlType, newer: SqlType) -> bool:
 def _index_coexists(old: TableDescriptor, new: TableDescriptor, index_id: int) -> bool:
     before, after = old.index(index_id), new.index(index_id)
     first, last = sorted((_state_of(before), _state_of(after)))
-    is_unique = any(index is not None and index.refuses_duplicates for index in (before, after))
+    is_unique = any(index is not None and index.refuses_rows for index in (before, after))
     return last - first <= 1 or (not is_unique and first is IndexState.WRITE_ONLY)
 
 
@@ -161,7 +161,7 @@ def _writes_outlive(used: TableDescriptor, present: TableDescriptor) -> bool:
     if not fire_alike(used.triggers, present.triggers) or used.key_firing is not present.key_firing or not _keeps_names(used, present):
         return False
     for index in present.indexes:
-        needed = min(index.state, IndexState.ENFORCED if index.refuses_duplicates else IndexState.WRITE_ONLY)
+        needed = min(index.state, IndexState.ENFORCED if index.refuses_rows else IndexState.WRITE_ONLY)
         if needed >= IndexState.WRITE_ONLY and _state_of(used.index(index.index_id)) < needed:
             return False
     before = {column.column_id: column for column in used.columns}

@@ -109,7 +109,7 @@ class IndexState(enum.IntEnum):
     WRITE_ONLY = 2
     """Statements also add entries.  Older rows may lack theirs, so nothing reads it, and it enforces nothing."""
     ENFORCED = 3
-    """A unique index also refuses duplicates.  Nothing else reads it, because it is being validated."""
+    """A unique index, or that of EXCLUDE, also refuses rows.  Nothing else reads it, because it is being validated."""
     PUBLIC = 4
 
 
@@ -131,7 +131,7 @@ class IndexDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     nulls_distinct: bool = True
     """Whether a unique index allows several rows with NULL in its key."""
     is_constraint: bool = False
-    """Whether it belongs to a UNIQUE constraint of the same name."""
+    """Whether it belongs to a UNIQUE or EXCLUDE constraint of the same name."""
     buckets: int = 0
     """Number of parts, by a hash of the key, of an index with USING HASH; 0 without it."""
     null_suffix: tuple[IndexColumn, ...] = ()
@@ -177,11 +177,18 @@ class IndexDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """
     locale: Locale | None = None
     """That of its database, if it has expressions or a predicate, whose values may depend on it."""
+    exclusion: tuple[str, ...] = ()
+    """Of an EXCLUDE constraint: the operator for each column of the key.  It is stored as an inverted index, whatever `method` names."""
 
     @property
     def refuses_duplicates(self) -> bool:
         """Whether committed rows have distinct keys in it."""
-        return self.unique or self.is_deferrable
+        return self.unique or (self.is_deferrable and not self.exclusion)
+
+    @property
+    def refuses_rows(self) -> bool:
+        """Whether it enforces a rule between rows."""
+        return self.unique or self.is_deferrable or bool(self.exclusion)
 
 
 class CheckDescriptor(msgspec.Struct, frozen=True, kw_only=True):

@@ -12,12 +12,18 @@ def check_key_types(table: TableDescriptor) -> None:
     for index in (table.primary, *table.indexes):
         if finds_nearest(index):
             check_vector_index(table, index)
-        for type_ in () if index.method else (each for own in _key_types(table, index) for each in types_within(own)):
-            check_key_type(type_)
-            if not type_.definition.has_equality:
-                raise UndefinedObjectError(f'data type {type_} has no default operator class for access method "btree"')
-            if type_.definition.key_hint is not None:
-                raise _no_key(type_)
+        for type_ in () if index.method else _key_types(table, index):
+            check_comparable(type_)
+
+
+def check_comparable(whole: SqlType) -> None:
+    """Check that the values of a type can be compared by their keys.  Raises as `check_key_types` does."""
+    for type_ in types_within(whole):
+        check_key_type(type_)
+        if not type_.definition.has_equality:
+            raise UndefinedObjectError(f'data type {type_} has no default operator class for access method "btree"')
+        if type_.definition.key_hint is not None:
+            raise _no_key(type_)
 
 
 def check_key_type(type_: SqlType) -> None:

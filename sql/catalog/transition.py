@@ -227,7 +227,7 @@ def _lowered(index: IndexDescriptor, target: TableDescriptor) -> IndexDescriptor
         return index
     if index.state <= IndexState.DELETE_ONLY:
         return None
-    if index.state is IndexState.PUBLIC and not index.refuses_duplicates:
+    if index.state is IndexState.PUBLIC and not index.refuses_rows:
         return _replace(index, state=IndexState.WRITE_ONLY)
     return _replace(index, state=IndexState(index.state - 1))
 
@@ -242,7 +242,7 @@ def _raised(index: IndexDescriptor, work: list[Work]) -> IndexDescriptor:
             return _replace(index, state=IndexState.WRITE_ONLY)
         case IndexState.WRITE_ONLY:
             work.append(Work(WorkKind.FILL_INDEX, index.index_id))
-            if index.refuses_duplicates:
+            if index.refuses_rows:
                 return _replace(index, state=IndexState.ENFORCED)
             work.append(Work(WorkKind.VALIDATE_INDEX, index.index_id))
             return _replace(index, state=IndexState.PUBLIC)

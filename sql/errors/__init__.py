@@ -184,6 +184,12 @@ class UniqueViolationError(SqlError):
     sqlstate = "23505"
 
 
+class ExclusionViolationError(SqlError):
+    """Two rows conflict under an EXCLUDE constraint."""
+
+    sqlstate = "23P01"
+
+
 class CheckViolationError(SqlError):
     """A row violates a CHECK constraint."""
 

@@ -218,6 +218,9 @@ class Transaction(Protocol):
         is_checked: below SERIALIZABLE, the commit checks that the rows are unchanged.  Rows that will be written do not need that.
         """
 
+    async def lock_keys(self, strengths: Mapping[bytes, LockStrength], *, wait: RowWait, timeout_s: float | None) -> None:
+        """Lock keys in their order, each with its strength.  Nothing is read or checked.  Raises RowLockedError, DeadlockError."""
+
     async def unlock(self, keys: Sequence[bytes], savepoint: int) -> None:
         """Below SERIALIZABLE, undo what `get_locked` has done for some keys after a savepoint that is kept."""
 

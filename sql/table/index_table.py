@@ -20,10 +20,12 @@ import msgspec
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.types.collation import DEFAULT_NAME
-from dsdb.sql.types.sql_type import UUID
+from dsdb.sql.types.sql_type import BYTEA, UUID
 
 _ENTRY = ColumnDescriptor(column_id=0, name="entry", type=UUID, nullable=False)
 """The first column of an inverted index, which has 16 bytes (`inverted.stored_entries`).  No column of a table has its id."""
+_PLACE = ColumnDescriptor(column_id=1 << 30, name="place", type=BYTEA, nullable=False)
+"""The second column in the index of an EXCLUDE constraint (`exclusion.rule`), with an id that no table reaches."""
 _TABLES_MAX = 4096
 """Tables of indexes in the cache."""
 _made: dict[tuple[int, int, int], tuple[TableDescriptor, TableDescriptor]] = {}
@@ -44,13 +46,14 @@ def index_table(table: TableDescriptor, index: IndexDescriptor) -> TableDescript
 
 def is_inverted(index: IndexDescriptor) -> bool:
     """Tell whether a row can have several entries in an index."""
-    return bool(index.method) and ACCESS_METHODS[index.method].is_inverted
+    return bool(index.method) and (ACCESS_METHODS[index.method].is_inverted or bool(index.exclusion))
 
 
 def _made_table(table: TableDescriptor, index: IndexDescriptor) -> TableDescriptor:
     if is_inverted(index):
-        index = msgspec.structs.replace(index, columns=(IndexColumn(_ENTRY.column_id),), stored=())
-    known = {column.column_id: column for column in (_ENTRY, *table.columns, *expression_columns(index))}
+        first = (_ENTRY, _PLACE) if index.exclusion else (_ENTRY,)
+        index = msgspec.structs.replace(index, columns=tuple([IndexColumn(each.column_id) for each in first]), stored=())
+    known = {column.column_id: column for column in (_ENTRY, _PLACE, *table.columns, *expression_columns(index))}
     for column_id in _by_code_point(index):
         known[column_id] = msgspec.structs.replace(known[column_id], type=known[column_id].type.unkeyed)
     named = {part.column_id for part in index.columns}

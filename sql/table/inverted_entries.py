@@ -69,18 +69,22 @@ class InvertedEntries(IndexEntries):
                         raise out_of_range(f'a value of index "{self.index.name}"', error) from error
         return found
 
+    def _beginnings(self, row: Row) -> set[tuple[bytes, ...]]:
+        """Return the entries of a row without its primary key."""
+        return {(entry,) for entry in self._stored(row)}
+
     def entries(self, row: Row) -> Sequence[Row]:
         """See `IndexEntries`."""
         key = self._row_key(row)
-        return [(entry, *key) for entry in sorted(self._stored(row))]
+        return [entry + key for entry in sorted(self._beginnings(row))]
 
     def replace(self, old: Row, new: Row, txn: Transaction) -> None:
         """See `IndexEntries`.  The row keeps its key."""
-        olds, news, key = self._stored(old), self._stored(new) if self.is_kept else set[bytes](), self._row_key(new)
+        olds, news, key = self._beginnings(old), self._beginnings(new) if self.is_kept else set(), self._row_key(new)
         for entry in sorted(olds - news):
-            txn.delete(self.rows.key((entry, *key)))
+            txn.delete(self.rows.key(entry + key))
         for entry in sorted(news - olds if self.index.state is IndexState.PUBLIC else news):
-            txn.put(self.rows.key((entry, *key)), self.rows.value((entry, *key)))
+            txn.put(self.rows.key(entry + key), self.rows.value(entry + key))
 
     async def batches(self, rows: pa.RecordBatch) -> AsyncGenerator[pa.RecordBatch, None]:
         """See `IndexEntries`.  The entries of a row come in no order."""

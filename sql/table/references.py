@@ -20,6 +20,7 @@ from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, IndexDescriptor, 
 from dsdb.sql.errors import ForeignKeyViolationError, concerning
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.table.column_changes import datum_rows, differing, first_of_each, only_columns
+from dsdb.sql.table.exclusion.rule import ExclusionRule, NewRows
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.table_rows import Row, TableRows, rows_of
 from dsdb.sql.types.key_forms import compare_alike, key_form
@@ -193,7 +194,7 @@ class RemovedRows(NamedTuple):
 
 
 class ChangedKeys:
-    """What a statement has changed about foreign keys and deferrable unique keys.
+    """What a statement has changed about foreign keys, deferrable unique keys and EXCLUDE constraints.
 
     added: rows that refer to a key, one for each; removed: keys that rows had, of each foreign key that may refer to them.
     """
@@ -209,6 +210,7 @@ class ChangedKeys:
         """Whether keys were removed that a table may refer to which this version of the catalogue does not have yet."""
         self.unique: dict[TableRows, dict[Span, None] | None] = {}
         """For deferrable indexes the spans of the added values; None if these are so many that all of the index is checked."""
+        self.exclusive: dict[ExclusionRule, NewRows] = {}
 
     def __bool__(self) -> bool:
         """Whether there are foreign keys to check."""

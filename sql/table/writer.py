@@ -98,8 +98,10 @@ class IndexEntries:
         """Whether new rows get entries."""
         self.is_unique = index.unique and index.state >= IndexState.ENFORCED
         """Whether duplicates are refused."""
-        self.is_deferrable = index.is_deferrable and index.state >= IndexState.ENFORCED
+        self.is_deferrable = index.is_deferrable and not index.exclusion and index.state >= IndexState.ENFORCED
         """Whether they are looked for at the end of the statement."""
+        self.is_exclusive = bool(index.exclusion) and index.state >= IndexState.ENFORCED
+        """Whether it enforces an EXCLUDE constraint."""
         self._predicate = predicate
         positions = {column.column_id: position for position, column in enumerate(table.columns)}
         computed = {found.column_id: value for found, value in zip(index.expressions, expressions)}

@@ -30,7 +30,7 @@ CATALOGUE = {
         FROM {_RELATIONS} JOIN pg_constraint k ON conrelid = c.oid""",
     "pg_index": f"""
         SELECT nspname, relname, indrelid::regclass::text, indnatts, indnkeyatts, indisunique, indisprimary, indisvalid, indoption::text,
-               CASE WHEN indexprs IS NULL AND indpred IS NULL THEN pg_get_indexdef(indexrelid) END AS definition
+               indisexclusion, CASE WHEN indexprs IS NULL AND indpred IS NULL THEN pg_get_indexdef(indexrelid) END AS definition
         FROM {_RELATIONS} JOIN pg_index ON indexrelid = c.oid""",
     "pg_enum": """
         SELECT nspname, typname, pg_get_userbyid(typowner), enumlabel, rank() OVER (PARTITION BY t.oid ORDER BY enumsortorder) AS place

@@ -60,15 +60,15 @@ KNOWN = (
     Known("", _NOT_ALLOWED, _BAD_STATEMENT, _TWO_ERRORS),
     Known("INSERT", "22001", "42501 permission denied for schema", _TWO_ERRORS),
     Known(
-        _UPDATES, "ok", "23505",
-        "dsdb checks unique keys at the end of the statement, as the standard says; PostgreSQL does after each row.",
+        _UPDATES, "ok", "23505|23P01",
+        "dsdb checks unique keys and EXCLUDE at the end of the statement, as the standard says; PostgreSQL does after each row.",
     ),
     Known(
         "ALTER TABLE.* TYPE ", "", "0A000 cannot alter type of a column used (in a policy|by a generated)",
         "dsdb converts columns that policies and generated columns use; PostgreSQL cannot.",
     ),
     Known(
-        "CREATE (UNIQUE )?INDEX|ALTER.*(RENAME TO|UNIQUE|PRIMARY KEY|OWNER TO)", "", "42501 permission denied for schema",
+        "CREATE (UNIQUE )?INDEX|ALTER.*(RENAME TO|UNIQUE|EXCLUDE|PRIMARY KEY|OWNER TO)", "", "42501 permission denied for schema",
         "An owner may rename, index and give away a table without CREATE on its schema, as in released versions.",
     ),
     Known(
@@ -89,7 +89,7 @@ KNOWN = (
     ),
     Known("COPY", "", "0A000 COPY FROM not supported with row-level", "dsdb applies policies to the rows of COPY FROM."),
     Known(
-        "(WITH written .*|MERGE .*)?INSERT", "23503|44000", "23505",
+        "(WITH written .*|MERGE .*)?INSERT", "23503|44000", "23505|23P01",
         "dsdb checks a row's foreign keys and a view's CHECK OPTION before its unique keys, which it checks with the write.",
     ),
     Known(

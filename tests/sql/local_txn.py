@@ -227,6 +227,9 @@ class LocalTransaction:
     def unlock_after(self, savepoint: int) -> None:
         """Keep the locks: tests with several sessions and savepoints run on real nodes."""
 
+    async def lock_keys(self, strengths, *, wait, timeout_s) -> None:
+        """Do nothing: tests of writers that wait for each other run on real nodes."""
+
     async def lock_many(self, parts, *, wait, timeout_s, strength, is_checked) -> None:
         for keys in [keys async for keys in parts]:
             await self.get_locked(keys, wait=wait, timeout_s=timeout_s, strength=strength)

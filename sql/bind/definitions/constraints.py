@@ -1,6 +1,7 @@
 """Reads the definition of a constraint into the descriptor of its table, for CREATE TABLE and for ALTER TABLE … ADD CONSTRAINT.
 
     UNIQUE        an index with `is_constraint`
+    EXCLUDE       the same, with operators (`exclusions`)
     CHECK         its expression, as text
     FOREIGN KEY   its columns, and those of the parent, which then lists the table in `referenced_by`
 
@@ -11,6 +12,7 @@ Not here: PRIMARY KEY and NOT NULL (`tables`), and enforcing constraints (`dsdb.
 """
 
 from collections.abc import Sequence
+from functools import partial
 from typing import assert_never
 
 import msgspec
@@ -19,6 +21,7 @@ from sqlglot import exp
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import find_table, names_of
 from dsdb.sql.bind.definitions.default_names import default_name, index_words
+from dsdb.sql.bind.definitions.exclusions import with_exclusion
 from dsdb.sql.bind.definitions.expressions import stored_expression
 from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.code.named_types import id_of_type
@@ -63,7 +66,11 @@ from dsdb.storage.formats import FORMAT_OF_DEFINITIONS
 def add_constraint(table: TableDescriptor, new: Constraint, catalog: Catalog, binder: StatementBinder) -> TableDescriptor:
     """Return a table with one more constraint.  Raises SqlErrors."""
     name = new.name
-    if name is not None and name in constraint_names(table) and not (isinstance(new, Unique) and is_relation(table, name, catalog)):
+    if (
+        name is not None
+        and name in constraint_names(table)
+        and not (isinstance(new, Unique | Exclusion) and is_relation(table, name, catalog))
+    ):
         raise DuplicateObjectError(f'constraint "{name}" for relation "{table.name}" already exists')
     match new:
         case Unique():
@@ -73,7 +80,7 @@ def add_constraint(table: TableDescriptor, new: Constraint, catalog: Catalog, bi
         case ForeignKey():
             return _with_foreign_key(table, new, catalog, binder)
         case Exclusion():
-            raise FeatureNotSupportedError("exclusion constraints are not supported", position=new.position)
+            return with_exclusion(table, new, partial(_is_taken, table, catalog), binder)
         case _:
             assert_never(new)
 
@@ -90,6 +97,11 @@ def is_relation(table: TableDescriptor, name: str, catalog: Catalog) -> bool:
         return True
     found = catalog.index(schema_of(table), name)
     return catalog.is_relation(schema_of(table), name) if found is None else found[0].table_id != table.table_id
+
+
+def _is_taken(table: TableDescriptor, catalog: Catalog, name: str) -> bool:
+    """Tell whether a constraint with an index cannot have a name."""
+    return name in constraint_names(table) or is_relation(table, name, catalog)
 
 
 def repeats_key(table: TableDescriptor, new: Constraint) -> bool:
@@ -141,10 +153,7 @@ def _with_unique(table: TableDescriptor, new: Unique, catalog: Catalog) -> Table
             raise FeatureNotSupportedError("a DEFERRABLE primary key supports neither DESC nor USING HASH")
         name = name or primary_key_name(table, catalog)
         table = _ready_for_key(table, name, columns)
-
-    def is_taken(wanted: str) -> bool:
-        return wanted in constraint_names(table) or is_relation(table, wanted, catalog)
-
+    is_taken = partial(_is_taken, table, catalog)
     if name is None:
         name = default_name(table.name, index_words([table.column_by_id(each).name for each in (*columns, *stored)]), "key", is_taken)
     elif is_taken(name):

@@ -5,7 +5,7 @@ Invariants:
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 
 import msgspec
@@ -73,12 +73,17 @@ class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
         return [*found, 'an index with access method "brin" is stored as a B-tree'] if self.method == _BRIN else found
 
     def name_for(self, table: TableDescriptor, catalog: Catalog, binder: StatementBinder) -> str:
-        """Check the keys, and return the name of the index.  A default one has the names that a query would give them."""
+        """Check the keys, and return the name of the index."""
+        default = self.default_name(table, binder, "idx", partial(catalog.is_relation, schema_of(table)))
+        return self.name or default
+
+    def default_name(self, table: TableDescriptor, binder: StatementBinder, suffix: str, is_taken: Callable[[str], bool]) -> str:
+        """Return a free name with the names that a query would give the keys."""
         keys, expressions = _bound_keys(self.keys, table, binder)
         types = {expression.column_id: expression.type.name for expression in expressions}
         names = [output_name(given.value, types.get(key.column_id)) for given, key in zip(self.keys, keys)]
         words = index_words([*names, *(column.name for column in self.included)])
-        return self.name or default_name(table.name, words, "idx", partial(catalog.is_relation, schema_of(table)))
+        return default_name(table.name, words, suffix, is_taken)
 
     def added_to(self, table: TableDescriptor, name: str, binder: StatementBinder) -> TableDescriptor:
         """Return a version of the table with the index.  Raises SqlErrors."""
@@ -136,8 +141,13 @@ class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
 
 def bind_create_index(statement: CreateIndexStatement, binder: StatementBinder) -> CreateIndex:
     """Bind CREATE INDEX.  Raises SqlErrors."""
-    buckets, parameters = read_storage(statement.method, statement.parameters)
     find_table(statement.table, binder.catalog, binder.session, position=statement.position)
+    return checked_index(statement)
+
+
+def checked_index(statement: CreateIndexStatement) -> CreateIndex:
+    """Check the clauses of an index that do not depend on its table.  Raises SqlErrors."""
+    buckets, parameters = read_storage(statement.method, statement.parameters)
     bound = CreateIndex(
         name=statement.name,
         table=statement.table,

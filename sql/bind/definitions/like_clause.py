@@ -132,10 +132,12 @@ def _with_constraint_comments(table: TableDescriptor, source: LikeSource) -> Tab
         table = _replace(table, checks=tuple([_replace(check, comment=texts.get(check.name, check.comment)) for check in table.checks]))
     if "indexes" not in source.options:
         return table
-    of_keys = {key_of(old, index): index.index_comment for index in (old.primary, *old.indexes) if index.index_comment}
+    of_keys = {
+        key_of(old, index): index.index_comment for index in (old.primary, *old.indexes) if index.index_comment and not index.exclusion
+    }
     primary, *indexes = (
         _replace(index, index_comment=of_keys.get(key_of(table, index), index.index_comment))
-        if index is table.primary or index.is_constraint
+        if index is table.primary or (index.is_constraint and not index.exclusion)
         else index
         for index in (table.primary, *table.indexes)
     )
@@ -146,19 +148,22 @@ def _with_indexes(table: TableDescriptor, like: LikeSource, catalog: Catalog) ->
     source = like.table
     by_name = {column.name: column.column_id for column in table.columns}
     for index in shown_indexes(source):
-        if index.is_constraint:
+        if index.is_constraint and not index.exclusion:
             continue
         ids = {column.column_id: by_name[column.name] for column in source.columns if column.name in by_name}
         computed = {found.column_id: table.next_column_id + at for at, found in enumerate(index.expressions)}
         named = {found.column_id: output_name(parse_expression(found.text), found.type.name) for found in index.expressions}
         words = [named.get(part.column_id) or source.column_by_id(part.column_id).name for part in index.columns]
         words += [source.column_by_id(column_id).name for column_id in index.stored]
-        name = default_name(table.name, index_words(words), "idx", partial(is_relation, table, catalog=catalog))
+        name = default_name(
+            table.name, index_words(words), "excl" if index.exclusion else "idx", partial(is_relation, table, catalog=catalog)
+        )
         copied = _replace(
             index,
             index_id=table.next_index_id,
             name=name,
-            comment=index.comment if "comments" in like.options else None,
+            comment=index.comment if "comments" in like.options and not index.exclusion else None,
+            index_comment=index.index_comment if "comments" in like.options else None,
             is_clustered=False,
             is_replica_identity=False,
             columns=tuple([_replace(part, column_id={**ids, **computed}[part.column_id]) for part in index.columns]),

@@ -15,7 +15,7 @@ from dsdb.sql.bind.writes.bound_write import Conflict
 from dsdb.sql.catalog.policies import SELECT, UPDATE
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.stored.texts import Use
-from dsdb.sql.errors import InvalidColumnReferenceError, ObjectNotInStateError, SqlSyntaxError, UndefinedObjectError
+from dsdb.sql.errors import InvalidColumnReferenceError, ObjectNotInStateError, SqlSyntaxError, UndefinedObjectError, WrongObjectTypeError
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.table.writer import IndexEntries
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
@@ -27,7 +27,7 @@ def bind_conflict(write: WriteBinder, node: exp.Expr, outer: Environment) -> Con
     """Bind ON CONFLICT.  Raises SqlErrors."""
     refuse_clauses(node, "expressions", "action", "conflict_keys", "constraint", "where", "index_predicate")
     arbiters, relation = _arbiters(write, node), write.relation
-    if any(index.is_deferrable for index in arbiters):
+    if any(index.index.is_deferrable for index in arbiters):
         raise ObjectNotInStateError("ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters")
     checks_inserted_only = CHECKS_INSERTED_ONLY.is_on(node)
     if node.args["action"].name.upper() == "DO NOTHING":
@@ -38,6 +38,8 @@ def bind_conflict(write: WriteBinder, node: exp.Expr, outer: Environment) -> Con
             hint="For example, ON CONFLICT (column_name).",
             position=position_of(node),
         )
+    if any(index.is_exclusive for index in arbiters):
+        raise WrongObjectTypeError("ON CONFLICT DO UPDATE not supported with exclusion constraints")
     names = {name: write.state.engine_name() for name in (*relation.source.positions, *relation.computed)}
     proposed = {each.engine_name: column(names[each.engine_name], each.type, nullable=True) for each in relation.source.columns}
     columns = tuple([msgspec.structs.replace(each, engine_name=names[each.engine_name]) for each in relation.relation.columns])
@@ -54,9 +56,10 @@ def bind_conflict(write: WriteBinder, node: exp.Expr, outer: Environment) -> Con
 
 
 def _arbiters(write: WriteBinder, node: exp.Expr) -> tuple[IndexEntries, ...]:
-    """Return the unique indexes that a clause names.  Raises UndefinedObjectError, InvalidColumnReferenceError."""
+    """Return the unique indexes and EXCLUDE constraints that a clause names.  Raises UndefinedObjectError, InvalidColumnReferenceError."""
     table, constraint = write.table, node.args.get("constraint")
-    unique = [index for index in (write.writer.primary, *write.writer.secondary) if index.is_unique or index.is_deferrable]
+    indexes = (write.writer.primary, *write.writer.secondary)
+    unique = [index for index in indexes if index.is_unique or index.is_deferrable or index.is_exclusive]
     if constraint is not None:
         named = [index for index in unique if index.index.name == constraint.name and (index.is_primary or index.index.is_constraint)]
         if not named:
@@ -67,7 +70,7 @@ def _arbiters(write: WriteBinder, node: exp.Expr) -> tuple[IndexEntries, ...]:
     if not node.args.get("conflict_keys"):
         return tuple(unique)
     wanted, given = _inferred(write, node)
-    found = [index for index in unique if _matches(write, index, wanted, given)]
+    found = [index for index in unique if not index.is_exclusive and _matches(write, index, wanted, given)]
     if not found and not write.state.context.is_trial:
         raise InvalidColumnReferenceError("there is no unique or exclusion constraint matching the ON CONFLICT specification")
     return tuple(found)

@@ -41,6 +41,7 @@ from dsdb.sql.errors import (
     concerning,
 )
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.table.exclusion.entries import ExclusionEntries
 from dsdb.sql.table.index_table import is_inverted
 from dsdb.sql.table.inverted_entries import InvertedEntries
 from dsdb.sql.table.references import references_of
@@ -172,7 +173,8 @@ def bind_index(index: IndexDescriptor, target: Target, binder: TableBinder) -> I
     expressions = [compiled(found.text, Use.INDEX_KEY) for found in index.expressions]
     if finds_nearest(index):
         predicate = partial(_without_entry, predicate, expressions)
-    return (InvertedEntries if is_inverted(index) else IndexEntries)(target.table, index, expressions, predicate, operands)
+    kind = ExclusionEntries if index.exclusion else InvertedEntries if is_inverted(index) else IndexEntries
+    return kind(target.table, index, expressions, predicate, operands)
 
 
 def _without_entry(predicate: RowFunction | None, expressions: Sequence[RowFunction], row: Row, parameters: Sequence[Datum]) -> bool:

@@ -140,8 +140,17 @@ _ALL = (
         operators="@ ?@> ?<@ ?~ ?@",
         operator_classes="ltree_ops gist_ltree_ops gist__ltree_ops",
     ),
-    # Migrations name it even if they create no index that needs it.  Such indexes are refused.
-    Extension(_OPTIONAL_FROM + 12, "btree_gist", "1.7", "support for indexing common datatypes in GiST"),
+    Extension(
+        _OPTIONAL_FROM + 12,
+        "btree_gist",
+        "1.7",
+        "support for indexing common datatypes in GiST",
+        operator_classes="""
+            gist_bit_ops gist_bool_ops gist_bpchar_ops gist_bytea_ops gist_cidr_ops gist_date_ops gist_enum_ops gist_float4_ops
+            gist_float8_ops gist_inet_ops gist_int2_ops gist_int4_ops gist_int8_ops gist_interval_ops gist_macaddr8_ops
+            gist_macaddr_ops gist_numeric_ops gist_oid_ops gist_text_ops gist_time_ops gist_timestamp_ops gist_timestamptz_ops
+            gist_timetz_ops gist_uuid_ops gist_vbit_ops""",
+    ),
 )
 EXTENSIONS = {each.name: each for each in _ALL}
 """By name."""

@@ -15,15 +15,16 @@ class AccessMethod(NamedTuple):
     has_one_column: bool = False
     finds_nearest: bool = False
     """Whether it orders vectors by distance.  Such an index has no entries (`dsdb.storage.columnar.nearest`)."""
+    can_exclude: bool = False
 
 
 ACCESS_METHODS = {
-    "btree": AccessMethod(403, is_ordered=True, can_include=True),
-    "hash": AccessMethod(405, is_ordered=True, can_include=True),
+    "btree": AccessMethod(403, is_ordered=True, can_include=True, can_exclude=True),
+    "hash": AccessMethod(405, is_ordered=True, can_include=True, can_exclude=True),
     "brin": AccessMethod(3580, is_ordered=True),
-    "gist": AccessMethod(783, is_inverted=True, can_include=True),
+    "gist": AccessMethod(783, is_inverted=True, can_include=True, can_exclude=True),
     "gin": AccessMethod(2742, is_inverted=True),
-    "spgist": AccessMethod(4000, is_inverted=True, can_include=True, has_one_column=True),
+    "spgist": AccessMethod(4000, is_inverted=True, can_include=True, has_one_column=True, can_exclude=True),
     "hnsw": AccessMethod(13300, has_one_column=True, finds_nearest=True),
     "ivfflat": AccessMethod(13301, has_one_column=True, finds_nearest=True),
 }

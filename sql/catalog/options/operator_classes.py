@@ -113,6 +113,7 @@ _CLASSES = """
     10082 gist multirange_ops 4537 t
     10018 spgist inet_ops 869 t
     10079 spgist range_ops 3831 t
+    10086 spgist text_ops 25 t
     10075 gist tsquery_ops 3615 t
     13200 gin gin_trgm_ops 25 f
     13201 gist gist_trgm_ops 25 f
@@ -143,6 +144,31 @@ _CLASSES = """
     13234 gin uuid_ops 2950 t
     13235 gin varbit_ops 1562 t
     13236 gin varchar_ops 1043 t
+    13240 gist gist_bit_ops 1560 t
+    13241 gist gist_bool_ops 16 t
+    13242 gist gist_bpchar_ops 1042 t
+    13243 gist gist_bytea_ops 17 t
+    13244 gist gist_cidr_ops 650 t
+    13245 gist gist_date_ops 1082 t
+    13246 gist gist_enum_ops 3500 t
+    13247 gist gist_float4_ops 700 t
+    13248 gist gist_float8_ops 701 t
+    13249 gist gist_inet_ops 869 t
+    13250 gist gist_int2_ops 21 t
+    13251 gist gist_int4_ops 23 t
+    13252 gist gist_int8_ops 20 t
+    13253 gist gist_interval_ops 1186 t
+    13254 gist gist_macaddr8_ops 774 t
+    13255 gist gist_macaddr_ops 829 t
+    13256 gist gist_numeric_ops 1700 t
+    13257 gist gist_oid_ops 26 t
+    13258 gist gist_text_ops 25 t
+    13259 gist gist_time_ops 1083 t
+    13260 gist gist_timestamp_ops 1114 t
+    13261 gist gist_timestamptz_ops 1184 t
+    13262 gist gist_timetz_ops 1266 t
+    13263 gist gist_uuid_ops 2950 t
+    13264 gist gist_vbit_ops 1562 t
     13130 btree btree_hstore_ops 13130 t
     13131 hash hash_hstore_ops 13130 t
     13132 gin gin_hstore_ops 13130 t
@@ -202,6 +228,8 @@ def _default_name(type_: SqlType, method: str) -> str:
     name = "array" if type_.element is not None else "enum" if type_.labels is not None else entry_of(type_).name
     name = "inet" if name == "cidr" else name if type_.subtype is None else "multirange" if type_.definition.is_multirange else "range"
     name = "text" if name in _TEXTS else "oid" if name.startswith("reg") else name
+    if (method, f"{method}_{name}_ops") in OPERATOR_CLASSES:
+        return f"{method}_{name}_ops"
     return _brin_default(name) if method == "brin" else f"{name}_ops"
 
 

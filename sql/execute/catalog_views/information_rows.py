@@ -284,7 +284,7 @@ def _unique_keys(table: TableDescriptor) -> Iterator[IndexDescriptor]:
     """Yield the indexes of PRIMARY KEY and UNIQUE constraints."""
     if table.query is None and not table.has_hidden_key(table.primary):
         yield table.primary
-    yield from (index for index in table.indexes if index.is_constraint and index.state is IndexState.PUBLIC)
+    yield from (index for index in table.indexes if index.is_constraint and not index.exclusion and index.state is IndexState.PUBLIC)
 
 
 def _key_column_usage(shown: ShownDatabase) -> Iterator[Row]:

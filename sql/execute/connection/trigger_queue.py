@@ -1,6 +1,6 @@
 """The queues of work that follows writes: one for each statement, and one for the transaction.
 
-    writes ─▶ `StatementQueue` ─ the statement's end ─▶ foreign keys ▸ deferrable unique keys ▸ AFTER triggers
+    writes ─▶ `StatementQueue` ─ the statement's end ─▶ foreign keys ▸ EXCLUDE, deferrable keys ▸ AFTER triggers
                                                            └──────── those that are deferred ────────┴─▶ `DeferredQueue` ─▶ COMMIT
 
 Invariants:
@@ -114,12 +114,12 @@ class DeferredQueue:
 
     def __init__(self) -> None:
         self.keys = ChangedKeys()
-        """Of foreign keys.  A rollback to a savepoint leaves them, because their checks look at the rows."""
+        """Of foreign keys and EXCLUDE.  A rollback to a savepoint leaves them, because their checks look at the rows."""
         self.events: HeldRows[Event] = HeldRows(_WHAT)
 
     def __bool__(self) -> bool:
         """Whether there is anything to do."""
-        return bool(self.keys or self.events)
+        return bool(self.keys or self.keys.exclusive or self.events)
 
     def add(self, events: Sequence[Event], txn: Transaction) -> None:
         """Add events.  Raises OutOfMemoryError."""

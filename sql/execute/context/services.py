@@ -399,15 +399,16 @@ class Execution(msgspec.Struct, eq=False):
         self, keys: Sequence[bytes], wait: RowWait = RowWait.WAIT, strength: LockStrength = LockStrength.UPDATE
     ) -> list[tuple[bool, bytes | None]]:
         """Lock and read rows.  A wait ends after the session's lock_timeout, if it is set."""
-        wait, timeout_s = self._begin_locking(wait)
+        wait, timeout_s = self.begin_locking(wait)
         return await self.wait_without_catalog(self.txn.get_locked(keys, wait=wait, timeout_s=timeout_s, strength=strength))
 
     async def lock_many(self, parts: KeyParts, strength: LockStrength, wait: RowWait = RowWait.WAIT, *, is_checked: bool = False) -> None:
         """Lock any number of rows without reading them, as `Transaction.lock_many` does."""
-        wait, timeout_s = self._begin_locking(wait)
+        wait, timeout_s = self.begin_locking(wait)
         await self.wait_without_catalog(self.txn.lock_many(parts, wait=wait, timeout_s=timeout_s, strength=strength, is_checked=is_checked))
 
-    def _begin_locking(self, wait: RowWait) -> tuple[RowWait, float | None]:
+    def begin_locking(self, wait: RowWait) -> tuple[RowWait, float | None]:
+        """Note that the statement locks keys.  Return how it waits for them, and how long at most."""
         self.has_locked, timeout_s = True, self.session.lock_timeout_ms / 1000 or None
         if self.is_replay:
             timeout_s = min(timeout_s or REPLAY_WAIT_S, REPLAY_WAIT_S)

@@ -55,6 +55,8 @@ def extensions_used_by(user: CatalogObject) -> set[str]:
         found.update(map(EXTENSION_OF_CLASS.get, held.operator_classes))
     if isinstance(held, IndexDescriptor) and isinstance(user, TablePart) and held.method == "gin":
         found.update(["btree_gin" for name in class_names(user.table, held) if name not in INVERTED_CLASSES])
+    if isinstance(held, IndexDescriptor) and isinstance(user, TablePart) and held.method == "gist":
+        found.update(map(EXTENSION_OF_CLASS.get, class_names(user.table, held)))
     if isinstance(held, ConfigurationDescriptor):
         found.update(name for _, dictionaries in held.mapping for name in dictionaries)
     if isinstance(held, RoutineDescriptor):

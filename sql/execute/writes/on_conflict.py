@@ -4,6 +4,7 @@
                                               └─ one exists        DO NOTHING: skip it        DO UPDATE: lock and update the existing row
 
 The *arbiters* are the unique indexes that ON CONFLICT names; DO NOTHING without a target means all.  Other unique indexes raise 23505.
+For DO NOTHING, EXCLUDE constraints can be arbiters too (`exclusions`).
 
 Invariants:
 - Proposed rows are handled one after the other, each as if the earlier ones were stored.
@@ -21,6 +22,7 @@ from dsdb.sql.catalog.policies import INSERT, UPDATE
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.context.services import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.execute.operators.matching_rows import lock_ahead
+from dsdb.sql.execute.writes.exclusions import ExclusionArbiter
 from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX
 from dsdb.sql.execute.writes.step_forms import Phase, Steps
 from dsdb.sql.execute.writes.steps import CompiledWrite
@@ -30,6 +32,8 @@ from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.ports.transactions import StatementRetryError, Transaction
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX, pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.table.exclusion.entries import ExclusionEntries
+from dsdb.sql.table.exclusion.search import ROWS_AT_ONCE
 from dsdb.sql.table.table_rows import Row, TableRows, picker
 from dsdb.sql.table.violations import spelled_key
 from dsdb.sql.table.writer import IndexEntries, RowFunction
@@ -57,7 +61,9 @@ class OnConflict:
         write = mutate.write
         assert write.conflict is not None, "the write has the clause"
         self.compiled, self._target, self._writer = compiled, write.target, write.writer
-        self.arbiters, update, excluded, checks_inserted_only = write.conflict
+        arbiters, update, excluded, checks_inserted_only = write.conflict
+        self.arbiters = tuple([index for index in arbiters if not index.is_exclusive])
+        self._exclusions = [index.rule for index in arbiters if isinstance(index, ExclusionEntries)]
         self.propose, self.insert = insert.cut(Phase.CHECK if checks_inserted_only else Phase.CHECK_VIEW)
         """The steps for all rows of the source, and those for the rows without a conflict."""
         both = [*compiled.columns, *[ResultColumn(name, each.type) for name, each in zip(excluded, compiled.columns)]]
@@ -66,7 +72,7 @@ class OnConflict:
         self.is_row_by_row = self.update is not None and self.update.is_row_by_row
         # The column form updates rows in the order of one arbiter's keys, which a sequence would show.
         is_in_any_order = update is None or (len(self.arbiters) == 1 and not update.numbered)
-        self.has_columns = is_in_any_order and (self.update is None or self.update.has_columns)
+        self.has_columns = is_in_any_order and not self._exclusions and (self.update is None or self.update.has_columns)
         self._moves_keys = write.writer.moves_keys(compiled.positions)
         self._listed_keys = _listed_keys(mutate) if update is not None and self.arbiters == (write.writer.primary,) else []
 
@@ -82,13 +88,11 @@ class OnConflict:
 
     async def write(self, rows: Sequence[Row], writing: Writing) -> list[Row]:
         """Insert rows, or update those that they conflict with.  Return all written rows, in the order of the proposed ones."""
-        keys: list[dict[bytes, IndexEntries]] = []
-        for part in slices(rows, len(self._target.table.columns)):
-            keys += [{index.rows.key(entry): index for index, entry in self._entries(row)} for row in part]
-            await pause(part)
         statement = writes_of(writing.run)
-        touched = statement.touched
+        touched, keys = statement.touched, await self._keys(rows)
         owners, existing = await self.existing(keys, statement)
+        if self._exclusions:
+            rows, keys = await self._not_excluded(rows, keys, owners, writing)
         written: list[Row] = []
         new: list[Row] = []
         updated: set[bytes] = set()
@@ -131,6 +135,33 @@ class OnConflict:
         # But an updated row may have taken the key of a new one.
         await writing.store(known=() if self._moves_keys and updated else self.arbiters)
         return written
+
+    async def _keys(self, rows: Sequence[Row]) -> list[dict[bytes, IndexEntries]]:
+        """Return the keys of each row in the unique arbiters."""
+        keys: list[dict[bytes, IndexEntries]] = []
+        for part in slices(rows, len(self._target.table.columns)):
+            keys += [{index.rows.key(entry): index for index, entry in self._entries(row)} for row in part]
+            await pause(part)
+        return keys
+
+    async def _not_excluded(
+        self, rows: Sequence[Row], keys: Sequence[dict[bytes, IndexEntries]], owners: Mapping[bytes, bytes | None], writing: Writing
+    ) -> tuple[list[Row], list[dict[bytes, IndexEntries]]]:
+        """Return the rows that DO NOTHING inserts, with their keys.  A row that one arbiter refuses claims nothing in the others."""
+        taken = {key for key, owner in owners.items() if owner is not None}
+        left = [at for at, own in enumerate(keys) if taken.isdisjoint(own)]
+        arbiters, kept = list(map(ExclusionArbiter, self._exclusions)), list[int]()
+        for arbiter in arbiters:
+            await arbiter.read([rows[at] for at in left], writing.statement.txn, writing.run.execution)
+        for number, at in enumerate(left):
+            if taken.isdisjoint(keys[at]) and not any(arbiter.refuses(number) for arbiter in arbiters):
+                taken.update(keys[at])
+                kept.append(at)
+                for arbiter in arbiters:
+                    arbiter.take(number)
+            if number % ROWS_AT_ONCE == ROWS_AT_ONCE - 1:
+                await trio.lowlevel.checkpoint()
+        return [rows[at] for at in kept], [keys[at] for at in kept]
 
     def _entries(self, row: Row) -> Iterator[tuple[IndexEntries, Row]]:
         """Yield the entries of a row that conflict with equal ones."""

@@ -1,8 +1,8 @@
 """The end of a statement that has written rows, and of its transaction: works off their queues (`connection.trigger_queue`).
 
 Invariants:
-- Foreign keys, with all their actions, and deferrable unique keys come before the first AFTER trigger.  So the transition tables are
-  complete, and the statements of triggers find the constraints satisfied.
+- Foreign keys, with all their actions, EXCLUDE and deferrable unique keys come before the first AFTER trigger.  So the transition tables
+  are complete, and the statements of triggers find the constraints satisfied.
 - A statement outside a transaction block runs its deferred events last.
 """
 
@@ -16,6 +16,7 @@ from dsdb.sql.errors import NoActiveTransactionError, UndefinedObjectError, Wron
 from dsdb.sql.execute.connection.result import Notice, Result
 from dsdb.sql.execute.connection.trigger_queue import Constraint, DeferredQueue, Event
 from dsdb.sql.execute.context.services import Execution
+from dsdb.sql.execute.writes.exclusions import check_deferred_exclusions, check_exclusions
 from dsdb.sql.execute.writes.foreign_keys import check_deferred_keys, enforce_foreign_keys
 from dsdb.sql.execute.writes.unique_keys import check_unique_keys
 from dsdb.sql.parse.session.transactions import SetConstraints
@@ -33,6 +34,8 @@ async def run_queue(execution: Execution) -> None:
     deferred = DeferredQueue() if transaction is None else transaction.deferred
     if queue.keys:
         await enforce_foreign_keys(queue, deferred.keys, execution)
+    if queue.keys.exclusive:
+        await check_exclusions(queue.keys, deferred.keys, execution)
     if queue.events or queue.ends or queue.keys.unique:
         deferred.add(await check_unique_keys(queue.keys, execution), execution.txn)
         events = queue.events or ()
@@ -51,6 +54,7 @@ async def run_deferred(deferred: DeferredQueue, execution: Execution, *, is_comm
     while events := deferred.take(waits, execution.txn):
         await _run(events, execution)
         await trio.lowlevel.checkpoint()
+    await check_deferred_exclusions(deferred.keys, execution, waits)
     await check_deferred_keys(deferred.keys, execution, waits)
 
 

@@ -38,6 +38,8 @@ from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.column_changes import datum_rows, differing, table_batch
+from dsdb.sql.table.exclusion.entries import ExclusionEntries
+from dsdb.sql.table.exclusion.rule import NewRows
 from dsdb.sql.table.references import TableReferences
 from dsdb.sql.table.table_rows import TableRows, picker
 from dsdb.sql.table.writer import IndexEntries, TableWriter
@@ -103,6 +105,8 @@ class CompiledWrite:
         for index in write.writer.secondary:
             if index.is_deferrable and command != DELETE:
                 yield Phase.STORE, _DeferrableKey(index, self.positions)
+            elif isinstance(index, ExclusionEntries) and index.is_exclusive and command != DELETE:
+                yield Phase.STORE, _Exclusion(index, self.positions)
         if triggers is not None and triggers.queues_rows:
             # The events of MERGE follow the order of its rows, and not that of its actions.
             yield Phase.STORE, _AfterTriggers(triggers, command, is_row_by_row=write.command == MERGE)
@@ -338,6 +342,32 @@ class _DeferrableKey(ColumnStep):
         layouts = writing.writer.rows.layout.columns
         for part in slices(range(moved.num_rows), len(self._index.inputs)):
             if writing.statement.changed_keys.unique.get(self._index.rows, ()) is None:
+                break  # the whole index will be checked
+            await self.rows((), list(datum_rows(layouts, moved[part.start : part.stop], self._index.inputs)), writing)
+            await pause(part)
+        return rows
+
+
+class _Exclusion(ColumnStep):
+    """Queues the rows that an EXCLUDE constraint must check (`exclusions`)."""
+
+    def __init__(self, index: ExclusionEntries, positions: Collection[int]) -> None:
+        self._index, self._moving, self._inputs = index, index.moved_by(positions), picker(index.positions)
+        self.joins_runs = not self._moving
+
+    async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
+        rule, inputs, noted = self._index.rule, self._inputs, writing.statement.changed_keys.exclusive
+        # Values that are equal in Python may differ for an expression, as 1.0 and 1.00 do.
+        for row in [new for old, new in zip(olds, rows) if repr(inputs(old)) != repr(inputs(new))] if olds else rows:
+            if (group := rule.group_of(row)) is not None:
+                (noted.get(rule) or noted.setdefault(rule, NewRows())).add(group, rule.table_rows.key(row))
+        return rows
+
+    async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
+        moved = rows if olds is None else rows.filter(differing(olds, rows, self._moving)) if self._moving else rows[:0]
+        layouts = writing.writer.rows.layout.columns
+        for part in slices(range(moved.num_rows), len(self._index.inputs)):
+            if (new := writing.statement.changed_keys.exclusive.get(self._index.rule)) is not None and new.groups is None:
                 break  # the whole index will be checked
             await self.rows((), list(datum_rows(layouts, moved[part.start : part.stop], self._index.inputs)), writing)
             await pause(part)

@@ -13,7 +13,16 @@ from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.dialect.cursor import NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import take_columns
-from dsdb.sql.parse.schema.indexes import ColumnName, take_hash, take_included, take_index_key, take_key_columns, take_nulls_distinct
+from dsdb.sql.parse.schema.indexes import (
+    ColumnName,
+    CreateIndexStatement,
+    IndexKey,
+    take_hash,
+    take_included,
+    take_index_key,
+    take_key_columns,
+    take_nulls_distinct,
+)
 from dsdb.sql.parse.schema.storage import StorageParameter, take_tablespace, take_with
 from dsdb.sql.text.keywords import word_set
 
@@ -71,10 +80,13 @@ class ForeignKey(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Exclusion(msgspec.Struct, frozen=True, kw_only=True):
-    """EXCLUDE.  It is refused only when it is added, because CREATE TABLE IF NOT EXISTS may skip it."""
+    """EXCLUDE [USING method] (key WITH operator, …) ….  index: all but the operators and the timing, without a name or a table."""
 
     name: str | None
     position: int
+    index: CreateIndexStatement
+    operators: tuple[str, ...]
+    timing: Timing
 
 
 Constraint: TypeAlias = Unique | Check | ForeignKey | Exclusion
@@ -179,23 +191,32 @@ def _action(parser: Parser) -> tuple[ForeignKeyAction, tuple[str, ...]]:
 
 
 def _exclusion(parser: Parser, name: str | None) -> Exclusion:
-    def element() -> None:
-        take_index_key(parser)
+    def element() -> tuple[IndexKey, str]:
+        key = take_index_key(parser)
         parser.expect("WITH")
-        parser.operator_symbol()
+        return key, parser.operator_symbol().replace("!=", "<>")
 
-    found = Exclusion(name=name, position=parser.position())
+    position = parser.position()
     parser.expect("EXCLUDE")
-    if parser.take("USING"):
-        parser.word(NO_NAME)
-    parser.wrapped_list(element)
-    take_included(parser)
-    take_with(parser)
+    method = parser.word(NO_NAME) if parser.take("USING") else "btree"
+    keys, operators = zip(*parser.wrapped_list(element))
+    included, parameters = take_included(parser), take_with(parser)
     take_tablespace(parser, "USING", "INDEX")
-    if parser.take("WHERE"):
-        parser.wrapped(parser.scalar)
-    take_marks(parser, "EXCLUDE", DEFERRABLE)
-    return found
+    index = CreateIndexStatement(
+        name="",
+        table=(),
+        position=position,
+        method=method,
+        keys=keys,
+        included=included,
+        nulls_distinct=True,
+        parameters=parameters,
+        predicate=parser.wrapped(parser.scalar) if parser.take("WHERE") else None,
+        is_unique=False,
+        if_not_exists=False,
+    )
+    timing = timing_of(take_marks(parser, "EXCLUDE", DEFERRABLE))
+    return Exclusion(name=name, position=position, index=index, operators=operators, timing=timing)
 
 
 def take_marks(parser: Parser, kind: str, *allowed: str) -> set[str]:

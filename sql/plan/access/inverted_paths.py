@@ -80,7 +80,8 @@ class _IndexedValue(NamedTuple):
         """Return a need of its class with keys in place of entries."""
         if isinstance(need, AtLeast):
             return AtLeast(need.least, tuple(map(self.located, need.parts)))
-        first, last = [self.rows.key_codec.encode_prefix([each], self.rows.prefix) for each in stored_bounds(self.place, need)]
+        place = [b""] if self.descriptor.exclusion else []
+        first, last = [self.rows.key_codec.encode_prefix([each, *place], self.rows.prefix) for each in stored_bounds(self.place, need)]
         return first if first == last else Between(first, prefix_end(last))
 
 

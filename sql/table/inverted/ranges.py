@@ -112,4 +112,4 @@ def _network_class(_: SqlType) -> InvertedClass:
 
 
 INVERTED_CLASSES["range_ops"] = INVERTED_CLASSES["multirange_ops"] = _range_class
-INVERTED_CLASSES["inet_ops"] = INVERTED_CLASSES["cidr_ops"] = _network_class
+INVERTED_CLASSES.update(dict.fromkeys(("inet_ops", "cidr_ops", "gist_inet_ops", "gist_cidr_ops"), _network_class))

@@ -16,6 +16,8 @@ _CONVERSIONS = {
     "date": ("timestamp", "timestamptz"),
 }
 """Types to which a class converts without USING."""
+_OF_RANGES = ("WITH &&", "WITH &&", "WITH -|-", "WITH =")
+_EXCLUDING = {"int4range": _OF_RANGES, "tstzrange": _OF_RANGES, "inet": ("inet_ops WITH &&", "inet_ops WITH <>")}
 
 Action = Callable[[Draw, Relation], str]
 ACTIONS: list[Action] = []
@@ -88,6 +90,20 @@ def add_check(draw: Draw, table: Relation) -> str:
 @action(2)
 def add_unique(draw: Draw, table: Relation) -> str:
     return f"ADD {_named(draw)}UNIQUE ({listed(draw.some(keyable(table.columns)))})"
+
+
+@action(2)
+def add_exclusion(draw: Draw, table: Relation) -> str:
+    # PostgreSQL needs btree_gist for plain columns beside these, and a life may not have it.
+    spans = [column for column in table.columns if column.sort in _EXCLUDING]
+    if spans and draw.chance(0.8):
+        method, elements = "gist", [f"{column} {draw.pick(_EXCLUDING[column.sort])}" for column in draw.some(spans)]
+    elif (numbers := [column for column in table.columns if column.sort == "int"]) and draw.chance(0.6):
+        method, elements = draw.one("gist", "spgist"), [f"int8range({(column := draw.pick(numbers))}, {column}::bigint + 2) WITH &&"]
+    else:
+        method, elements = "btree", [f"{column} WITH =" for column in draw.some(keyable(table.columns))]
+    where = f" WHERE ({draw.pick(table.columns)} IS NOT NULL)" if draw.chance(0.2) else ""
+    return f"ADD {_named(draw)}EXCLUDE USING {method} ({listed(elements)}){where}{draw.maybe(' INITIALLY DEFERRED', 0.2)}"
 
 
 @action(2)

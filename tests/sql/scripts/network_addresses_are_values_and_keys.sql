@@ -61,8 +61,7 @@ CREATE INDEX
 
 CREATE INDEX ON hosts USING gist (net);
 ---
-42704 data type cidr has no default operator class for access method "gist"
-hint: You must specify an operator class for the index or define a default operator class for the data type.
+CREATE INDEX
 
 SELECT ip, host(ip), family(ip), masklen(ip), network(ip), netmask(ip), hostmask(ip), broadcast(ip), set_masklen(ip, 24), set_masklen(net, 4) AS wider FROM hosts ORDER BY ip;
 ---

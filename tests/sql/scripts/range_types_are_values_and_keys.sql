@@ -177,7 +177,7 @@ SELECT 2
 
 CREATE TABLE rooms (during tsrange, EXCLUDE USING gist (during WITH &&));
 ---
-0A000 exclusion constraints are not supported
+CREATE TABLE
 
 # Functions take any range.
 CREATE FUNCTION width(r anyrange) RETURNS anyelement LANGUAGE sql AS 'SELECT upper(r) - lower(r)';

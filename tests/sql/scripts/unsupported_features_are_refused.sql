@@ -38,10 +38,6 @@ CREATE TABLE u (id INT PRIMARY KEY, t INT REFERENCES t (id) MATCH PARTIAL);
 ---
 0A000 MATCH PARTIAL is not supported for foreign keys
 
-CREATE TABLE v (id INT, EXCLUDE USING gist (id WITH =));
----
-0A000 exclusion constraints are not supported
-
 CREATE TEMPORARY TABLE w (id INT PRIMARY KEY);
 ---
 CREATE TABLE

@@ -31,7 +31,7 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
-from dsdb.sql.catalog.options.operator_classes import class_names, method_of
+from dsdb.sql.catalog.options.operator_classes import class_names, key_types, method_of
 from dsdb.sql.catalog.options.storage_parameters import parameter_texts, with_clause
 from dsdb.sql.catalog.search_path import BUILT_IN_TYPE_NAMES, PUBLIC_SCHEMA, Names, schema_name
 from dsdb.sql.catalog.sequence_owners import has_default_name, owning_column
@@ -198,11 +198,15 @@ def _with_text(index: IndexDescriptor) -> str:
 
 def keys_text(table: TableDescriptor, index: IndexDescriptor, display: Display) -> str:
     """Return the key of an index as SQL, without its parentheses."""
+    return ", ".join(_key_texts(table, index, display))
+
+
+def _key_texts(table: TableDescriptor, index: IndexDescriptor, display: Display) -> list[str]:
     expressions = {found.column_id: display.key(found.text, table) for found in index.expressions}
     texts = [key_text(table, part, expressions, _key_clauses(table, index, at, display)) for at, part in enumerate(index.columns)]
     for at in index.other_nulls:
         texts[at] += " NULLS LAST" if index.columns[at].descending else " NULLS FIRST"
-    return ", ".join(texts)
+    return texts
 
 
 def _key_clauses(table: TableDescriptor, index: IndexDescriptor, at: int, display: Display) -> str:
@@ -239,7 +243,9 @@ def constraints_of(table: TableDescriptor, catalog: Catalog) -> Iterator[Constra
         definition = key_constraint_text(table, primary, display, is_primary=True) + hashed
         yield Constraint(name=primary.name, kind="PRIMARY KEY", definition=definition, storage=storage)
     for index in shown_indexes(table):
-        if index.is_constraint:
+        if index.is_constraint and index.exclusion:
+            yield Constraint(name=index.name, kind="EXCLUDE", definition=exclusion_text(table, index, display), storage=timing_text(index))
+        elif index.is_constraint:
             definition = key_constraint_text(table, index, display, is_primary=index.is_key)
             kind, storage = "PRIMARY KEY" if index.is_key else "UNIQUE", with_clause(index.parameters)
             yield Constraint(name=index.name, kind=kind, definition=definition, storage=storage + timing_text(index))
@@ -268,6 +274,17 @@ def key_constraint_text(table: TableDescriptor, index: IndexDescriptor, display:
     kind = "PRIMARY KEY" if is_primary else "UNIQUE" if index.nulls_distinct else "UNIQUE NULLS NOT DISTINCT"
     included = f" INCLUDE ({_names(table, index.stored)})" if index.stored else ""
     return f"{kind} ({keys_text(table, index, display)}){included}"
+
+
+def exclusion_text(table: TableDescriptor, index: IndexDescriptor, display: Display) -> str:
+    """Return the text that follows the name of an EXCLUDE constraint, without its timing."""
+    elements = []
+    for key, symbol, type_ in zip(_key_texts(table, index, display), index.exclusion, key_types(table, index)):
+        schemas = display.names.extension_qualifiers(type_.definition.extension)
+        elements.append(f"{key} WITH OPERATOR({quoted_name(schemas[0])}.{symbol})" if schemas else f"{key} WITH {symbol}")
+    included = f" INCLUDE ({_names(table, index.stored)})" if index.stored else ""
+    where = "" if index.predicate is None else f" WHERE ({display.expression(index.predicate, table)})"
+    return f"EXCLUDE USING {index.method} ({', '.join(elements)}){included}{_with_text(index)}{where}"
 
 
 def foreign_key_text(table: TableDescriptor, key: ForeignKeyDescriptor, parent: TableDescriptor, parent_name: str) -> str:

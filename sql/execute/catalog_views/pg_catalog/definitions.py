@@ -11,7 +11,14 @@ Not here: the statements that SHOW prints and dumps contain (`execute.objects`).
 
 from msgspec.structs import replace
 
-from dsdb.sql.bind.definitions.showing.table_text import check_text, foreign_key_text, index_text, key_constraint_text, key_text
+from dsdb.sql.bind.definitions.showing.table_text import (
+    check_text,
+    exclusion_text,
+    foreign_key_text,
+    index_text,
+    key_constraint_text,
+    key_text,
+)
 from dsdb.sql.bind.definitions.showing.trigger_text import timing_text
 from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.bind.stored.printer import expression_text, parse_query
@@ -47,8 +54,10 @@ def pretty_expressions(text: str) -> str:
     return ", ".join([expression_text(each, Style.PRETTY) for each in parse_query(f"SELECT {text}").expressions])
 
 
-def key_constraint(shown: Shown, found: Index) -> str:
-    """Return the definition of a PRIMARY KEY or UNIQUE constraint."""
+def key_constraint(shown: Shown, found: Index, is_pretty: bool = False) -> str:
+    """Return the definition of a PRIMARY KEY, UNIQUE or EXCLUDE constraint."""
+    if found.index.exclusion:
+        return exclusion_text(found.table, found.index, shown.display(is_pretty=is_pretty)) + timing_text(found.index)
     index = replace(found.index, columns=tuple([replace(part, descending=False) for part in found.index.columns]), other_nulls=())
     return key_constraint_text(found.table, index, shown.display(), is_primary=found.is_primary or index.is_key) + timing_text(index)
 

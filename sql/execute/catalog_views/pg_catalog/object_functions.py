@@ -2,7 +2,7 @@
 
 Invariants:
 - An oid without an object gives NULL, unless PostgreSQL raises an error too.
-- Properties are those of dsdb: no index has bitmap scans or exclusion constraints.
+- Properties are those of dsdb: no index has bitmap scans.
 """
 
 from collections.abc import Callable, Sequence
@@ -53,7 +53,9 @@ def _method_property(_: Shown, oid: int, name: str) -> bool | None:
     # pg_catalog shows a hash index with any of these features as a B-tree.
     known, has_features = ACCESS_METHODS[method], method != "hash"
     properties = {"can_multi_col": has_features and not known.has_one_column, "can_include": has_features and known.can_include}
-    return (properties | {"can_order": method == "btree", "can_unique": method == "btree", "can_exclude": False}).get(name.lower())
+    return (properties | {"can_order": method == "btree", "can_unique": method == "btree", "can_exclude": known.can_exclude}).get(
+        name.lower()
+    )
 
 
 def _index_property(shown: Shown, oid: int, name: str) -> bool | None:

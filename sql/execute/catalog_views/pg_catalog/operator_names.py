@@ -3,6 +3,8 @@
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.options.operator_classes import key_types, ordering_class
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.errors import AmbiguousFunctionError, UndefinedFunctionError, UndefinedParameterError
 from dsdb.sql.execute.catalog_views.pg_catalog.functions_table import OPERATOR_ENTRIES
@@ -42,6 +44,13 @@ def _operators() -> Iterator[Operator]:
 
 OPERATORS = dict(enumerate(_operators(), start=_FIRST_OID))
 """By oid."""
+
+
+def exclusion_oids(table: TableDescriptor, index: IndexDescriptor) -> tuple[int, ...] | None:
+    """Return pg_constraint.conexclop: the operators for the types by which the columns are ordered."""
+    classes = map(ordering_class, key_types(table, index))
+    wanted = [(symbol, each.type_oid, each.type_oid) for symbol, each in zip(index.exclusion, classes) if each is not None]
+    return tuple([next((oid for oid, each in OPERATORS.items() if each[:3] == one), 0) for one in wanted]) or None
 
 
 def _named(parts: Sequence[str]) -> list[int]:

@@ -108,7 +108,7 @@ def _constraint(shown: Shown, oid: int, is_pretty: bool = False) -> str | None:
     index = shown.index(oid)
     if index is None or not index.is_constraint:
         return constraint_definition(shown, oid) or domain_check_definition(shown, oid, is_pretty=is_pretty)
-    return definitions.key_constraint(shown, index)
+    return definitions.key_constraint(shown, index, is_pretty)
 
 
 def _view(shown: Shown, view: int | str, pretty: bool | int = False) -> str | None:

@@ -36,6 +36,7 @@ from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.execute.catalog_views.pg_catalog.access_lists import shown_list
 from dsdb.sql.execute.catalog_views.pg_catalog.composite_rows import composite_class, composites
 from dsdb.sql.execute.catalog_views.pg_catalog.domain_rows import domain_constraint_rows
+from dsdb.sql.execute.catalog_views.pg_catalog.operator_names import exclusion_oids
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Index, Shown, attribute_numbers, relation_oid
 from dsdb.sql.execute.catalog_views.show_sequences import type_of_sequence
 from dsdb.sql.types.collation import built_in_collation
@@ -229,6 +230,7 @@ def _index(found: Index, display: Display) -> Fields:
         "indisunique": found.is_primary or index.refuses_duplicates,
         "indnullsnotdistinct": not index.nulls_distinct,
         "indisprimary": found.is_primary or index.is_key,
+        "indisexclusion": bool(index.exclusion),
         "indisclustered": index.is_clustered,
         "indisreplident": index.is_replica_identity,
         "indimmediate": not index.is_deferrable,
@@ -266,14 +268,15 @@ def constraint_rows(shown: Shown) -> Rows:
         numbers = attribute_numbers(table)
         for found in shown.indexes_of(table):
             if found.is_constraint:
-                key = [numbers[part.column_id] for part in found.index.columns]
-                kind = "p" if found.is_primary or found.index.is_key else "u"
+                key = [numbers.get(part.column_id, 0) for part in found.index.columns]
+                kind = "p" if found.is_primary or found.index.is_key else "x" if found.index.exclusion else "u"
                 own: Fields = {
                     "oid": found.oid,
                     "conname": found.index.name,
                     "contype": kind,
                     "conindid": found.oid,
                     "conkey": tuple(key),
+                    "conexclop": exclusion_oids(table, found.index),
                 }
                 yield common | own | _timing(found.index)
         for trigger in table.triggers:

@@ -82,7 +82,7 @@ from dsdb.sql.parse.schema.alter_actions import (
     ValidateConstraint,
 )
 from dsdb.sql.parse.schema.alter_table import AlterStatement
-from dsdb.sql.parse.schema.constraints import Check, Constraint, ForeignKey, Unique
+from dsdb.sql.parse.schema.constraints import Check, Constraint, Exclusion, ForeignKey, Unique
 
 
 class _Pass(enum.IntEnum):
@@ -192,7 +192,7 @@ def _pass_of(action: AlterAction | Constraint) -> _Pass:
             return _Pass.NOT_NULL
         case AddIndexConstraint():
             return _Pass.ADOPT_INDEX
-        case AddConstraint(Unique()) | Unique():
+        case AddConstraint(Unique() | Exclusion()) | Unique():
             return _Pass.ADD_KEY
         case AddConstraint() | Check() | ForeignKey() | SetDefault() | AddIdentity():
             return _Pass.ADD_OTHER

@@ -8,6 +8,7 @@ converted    everything else, and each change with USING
 import msgspec
 
 from dsdb.sql.bind.definitions.constraints import check_key_types
+from dsdb.sql.bind.definitions.exclusions import check_operators
 from dsdb.sql.bind.definitions.expressions import check_immutable, key_type
 from dsdb.sql.bind.definitions.sequences import column_sequence, retyped
 from dsdb.sql.bind.definitions.tables import check_storable
@@ -66,6 +67,7 @@ def set_type(action: SetType, alteration: Alteration) -> None:
     _retype_sequence(column, new_type, alteration)
     _retype_index_expressions(column, new_type, alteration)
     check_classes(alteration.table)
+    check_operators(alteration.table, binder)
     _check_expressions(alteration, column.name)
     _check_policies(alteration, column)
 

@@ -134,6 +134,7 @@ async def drop_column(action: DropColumn, alteration: Alteration) -> None:
         alteration.notices.append(Notice(f"drop cascades to column {other.name} of table {table.name}"))
     for each in (*dependents, column):
         _drop_policies(alteration, each, cascade=action.cascade)
+        _check_exclusions(alteration, each, cascade=action.cascade)
         _drop_ttl(alteration, each, cascade=action.cascade)
         drop_triggers(alteration, each, cascade=action.cascade)
         drop_views(alteration, each, cascade=action.cascade)
@@ -154,6 +155,21 @@ def _drop_policies(alteration: Alteration, column: ColumnDescriptor, *, cascade:
     if users:
         alteration.notices += [Notice(f"drop cascades to policy {policy.name} on table {table.name}") for policy in users]
         alteration.set_access(policies=tuple([policy for policy in table.policies if policy not in users]))
+
+
+def _check_exclusions(alteration: Alteration, column: ColumnDescriptor, *, cascade: bool) -> None:
+    """As in PostgreSQL, an EXCLUDE constraint that has a column only in its expressions or its predicate needs `cascade`."""
+    table = alteration.table
+    for index in table.indexes:
+        is_plain = column.column_id in (*[part.column_id for part in index.columns], *index.stored)
+        if index.exclusion and not is_plain and uses_column(table, index, column.column_id):
+            if not cascade:
+                raise DependentObjectsError(
+                    f"cannot drop column {column.name} of table {table.name} because other objects depend on it",
+                    detail=f"constraint {index.name} on table {table.name} depends on column {column.name} of table {table.name}",
+                    hint=CASCADE_HINT,
+                )
+            alteration.notices.append(Notice(f"drop cascades to constraint {index.name} on table {table.name}"))
 
 
 def _drop_ttl(alteration: Alteration, column: ColumnDescriptor, *, cascade: bool) -> None:

@@ -122,7 +122,7 @@ def _named_index(name: str, alteration: Alteration) -> IndexDescriptor:
 def cluster_on(action: ClusterOn, alteration: Alteration) -> None:
     """Mark the index that PostgreSQL's CLUSTER would use, or none."""
     chosen = None if action.index is None else _named_index(action.index, alteration)
-    if chosen is not None and chosen.method not in ("", "gist"):
+    if chosen is not None and chosen.method not in ("", "btree", "gist"):
         raise FeatureNotSupportedError(f'cannot cluster on index "{chosen.name}" because access method does not support clustering')
     if chosen is not None and chosen.predicate is not None:
         raise FeatureNotSupportedError(f'cannot cluster on partial index "{chosen.name}"')

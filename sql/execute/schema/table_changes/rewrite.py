@@ -24,7 +24,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.row_layouts import known_layouts
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.collation_versions import without_versions
-from dsdb.sql.errors import CheckViolationError, NotNullViolationError, SqlError, UniqueViolationError
+from dsdb.sql.errors import CheckViolationError, ExclusionViolationError, NotNullViolationError, SqlError, UniqueViolationError
 from dsdb.sql.execute.context.services import BlockNeededError, Execution
 from dsdb.sql.execute.objects.composite_changes import follow_table_change
 from dsdb.sql.execute.objects.ownership import check_changes
@@ -32,6 +32,7 @@ from dsdb.sql.execute.plans.loads import Load
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.execute.schema.change_locks import add_to_draft
 from dsdb.sql.execute.schema.table_changes.alteration import Alteration
+from dsdb.sql.execute.writes.exclusions import check_exclusions
 
 _replace = msgspec.structs.replace
 
@@ -84,6 +85,8 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     execution.note_job_rows(found.num_rows)
     try:
         await load.fill(found, query.columns, execution, are_new=False)
+        if execution.queue is not None:
+            await check_exclusions(execution.queue.keys, None, execution)
     except SqlError as error:
         raise error_of_old_row(error) from error
 
@@ -120,6 +123,9 @@ def error_of_old_row(error: SqlError) -> SqlError:
         case UniqueViolationError() if error.constraint is not None:
             message = f'could not create unique index "{error.constraint}"'
             detail = str(error.detail).replace("already exists", "is duplicated")
+        case ExclusionViolationError():
+            message = f'could not create exclusion constraint "{error.constraint}"'
+            detail = str(error.detail).replace(" conflicts with existing key ", " conflicts with key ")
         case _:
             same = copy.copy(error)
             same.detail = _ROW.sub("", error.detail or "") or None

@@ -32,6 +32,8 @@ from dsdb.sql.execute.writes.foreign_keys import check_parents
 from dsdb.sql.execute.writes.unique_keys import all_duplicates, duplicate_entry
 from dsdb.sql.resources.slices import pause
 from dsdb.sql.table.column_changes import first_of_each
+from dsdb.sql.table.exclusion.entries import ExclusionEntries
+from dsdb.sql.table.exclusion.search import any_conflict
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
 
@@ -60,7 +62,7 @@ class TableWork:
             case WorkKind.FILL_INDEX:
                 if parts.is_block:
                     await load_index(target, int(work.object), self._binder, self._services, parts)
-                elif self._index(int(work.object)).refuses_duplicates:
+                elif self._index(int(work.object)).refuses_rows:
                     # It must be complete before it is enforced.  Other indexes are corrected by their validation, which follows at once.
                     await self._correct_index(int(work.object))
             case WorkKind.FILL_COLUMN:
@@ -68,7 +70,7 @@ class TableWork:
             case WorkKind.VALIDATE_INDEX:
                 if not parts.is_block:
                     await self._correct_index(int(work.object))
-                await self._validate_deferrable(self._index(int(work.object)))
+                await self._validate_rule(self._index(int(work.object)))
             case WorkKind.VALIDATE_CHECK:
                 await self._validate_check(next(check for check in self._table.checks if check.name == work.object))
             case WorkKind.VALIDATE_FOREIGN_KEY:
@@ -84,9 +86,14 @@ class TableWork:
     async def _correct_index(self, index_id: int) -> None:
         await correct_index(self._target, index_id, self._binder, self._services, self._parts)
 
-    async def _validate_deferrable(self, index: IndexDescriptor) -> None:
-        """Look for duplicates in the complete index of a DEFERRABLE constraint, which has taken them without an error."""
-        if index.is_deferrable:
+    async def _validate_rule(self, index: IndexDescriptor) -> None:
+        """Look for conflicts in the complete index of an EXCLUDE or DEFERRABLE constraint, which has taken them without an error."""
+        if index.exclusion:
+            bound = bind_index(index, self._target, self._binder)
+            assert isinstance(bound, ExclusionEntries), index
+            if (conflict := await any_conflict(bound.rule, None, self._parts.reader())) is not None:
+                raise error_of_old_row(bound.rule.violation(conflict.existing, conflict.new))
+        elif index.is_deferrable:
             entries = bind_index(index, self._target, self._binder).rows
             if found := await all_duplicates(entries, self._parts.reader(), limit=1):
                 raise error_of_old_row(duplicate_entry(entries, found[0]))
