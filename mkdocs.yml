@@ -53,6 +53,7 @@ nav:
       - Text search: search.md
       - Vectors: vectors.md
       - Range types: ranges.md
+      - Exclusion constraints: exclusion.md
       - Extensions: extensions.md
       - System tables: system-tables.md
       - Absent from dsdb: absent.md
