@@ -92,6 +92,7 @@ KNOWN = (
         "(WITH written .*|MERGE .*)?INSERT", "23503|44000", "23505|23P01",
         "dsdb checks a row's foreign keys and a view's CHECK OPTION before its unique keys, which it checks with the write.",
     ),
+    Known("(WITH written .*|MERGE .*)?INSERT", "23505|23P01|23503", "23505|23P01", _TWO_ERRORS),
     Known(
         "", "", "42501 permission denied for schema .*SELECT .* FROM ONLY",
         "PostgreSQL checks foreign keys by queries of the table's owner, which fail if that role lacks USAGE on the schema.",

@@ -13,7 +13,7 @@ FOLD_S = 1.0
 """Time to wait for columnar blocks.  Nodes with small limits fold rows that have rested for 0.2 s."""
 INTEGER_INDEXES = """SELECT format('%I.%I', nspname, relname) FROM pg_index JOIN pg_class c ON c.oid = indexrelid
     JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_am m ON m.oid = relam JOIN pg_attribute ON attrelid = indrelid
-    WHERE attnum = indkey[0] AND atttypid IN (20, 21, 23) AND amname = 'btree' AND nspname !~ '^pg_' ORDER BY 1"""
+    WHERE NOT indisexclusion AND attnum = indkey[0] AND atttypid IN (20, 21, 23) AND amname = 'btree' AND nspname !~ '^pg_' ORDER BY 1"""
 
 
 def stored_table(draw: Draw) -> Relation:
