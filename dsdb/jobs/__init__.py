@@ -1,8 +1,8 @@
 """Background jobs of the cluster: removing dropped tables and old versions, tracking imports, continuing schema changes, running
-changefeeds, making scheduled backups, releasing the locks of dead nodes, and renewing table statistics.
+changefeeds and subscriptions, making scheduled backups, releasing the locks of dead nodes, and renewing table statistics.
 
 `abandoned_locks`, `cleanup`, `idle_watches`, `schema_changes` and `statistics_renewal` act only on the node that leads the system range,
-which also starts changefeeds, backups and `row_ttl` (`job_loop`).
+which also starts changefeeds, `subscriptions`, backups and `row_ttl` (`job_loop`).
 `garbage_collection` and `imports` act on every node.
 """
 

@@ -36,6 +36,7 @@ from dsdb.flow import (
 )
 from dsdb.flow.leaders import ANSWER_S as LEADERS_ANSWER_S
 from dsdb.jobs import BackupSchedules, ChangeFeeds, Cleanup, Imports, RowTtlJobs, SchemaChanges, VersionCollector, VersionHolds
+from dsdb.jobs.subscriptions import Subscriptions
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.node.activity import Activity
@@ -455,6 +456,7 @@ class NodeParts:
         self.schema_changes = SchemaChanges(services=services, clock=self._clock, is_leader=leads, tasks=self.tasks)
         self.change_feeds = ChangeFeeds(services=services, clock=self._clock, is_leader=leads, tasks=self.tasks)
         self.schedules = BackupSchedules(services, self.executor, self._clock, leads, self.tasks, self.events)
+        self.subscriptions = Subscriptions(services, self.executor, self._clock, leads, self.tasks)
         self.row_ttl = RowTtlJobs(services, self.executor, self._clock, leads, self.tasks)
         version, roles = f"dsdb {__version__}", NodeRoles(self.leases, self.transactions, lambda: self.activity, self._clock)
         self.sessions = SessionServer(
@@ -491,6 +493,7 @@ class NodeParts:
             ("imports", self.imports.run),
             ("schema changes", self.schema_changes.run),
             ("changefeeds", self.change_feeds.run),
+            ("subscriptions", self.subscriptions.run),
             ("schedules", self.schedules.run),
             ("TTL jobs", self.row_ttl.run),
             ("old versions", self.version_collector.run),

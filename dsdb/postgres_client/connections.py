@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 _DEFAULTS = {"connect_timeout": "10", "keepalives_idle": "20", "keepalives_interval": "5", "keepalives_count": "4"}
 """So that a server which has vanished is noticed within a minute.  The connection string overrides them."""
+_FORMS = "Write host=... port=... dbname=... user=..., with the parameters of libpq, or a URL that begins with postgresql://."
 SESSION_SETUP = (
     "SET datestyle = 'ISO, MDY'; SET intervalstyle = postgres; SET extra_float_digits = 3; SET timezone = 'UTC'; SET bytea_output = hex; "
     "SET standard_conforming_strings = on; SET statement_timeout = 0; SET lock_timeout = 0; SET idle_in_transaction_session_timeout = 0"
@@ -39,13 +40,23 @@ def parameters_of(conninfo: str) -> dict[str, str]:
     from psycopg.conninfo import conninfo_to_dict
 
     try:
-        return {name: str(value) for name, value in conninfo_to_dict(conninfo).items()}
+        given = {name: str(value) for name, value in conninfo_to_dict(conninfo).items()}
     except (psycopg.Error, UnicodeError):
         # libpq's message quotes the string.
-        raise SqlSyntaxError(
-            "invalid connection string syntax",
-            hint="Write host=... port=... dbname=... user=..., with the parameters of libpq, or a URL that begins with postgresql://.",
-        ) from None
+        raise SqlSyntaxError("invalid connection string syntax", hint=_FORMS) from None
+    # A password with @ or / that is not escaped ends up in these, which errors show.
+    if "@" in given.get("host", "")[1:] or given.get("port", "").strip("0123456789,"):
+        raise SqlSyntaxError("invalid host or port in the connection string", hint="In the password of a URL, write @ as %40 and / as %2F.")
+    return given
+
+
+def without_secrets(conninfo: str) -> str:
+    """Return a connection string without its passwords and keys.  Raises as `parameters_of` does."""
+    given = parameters_of(conninfo)
+    from psycopg.conninfo import make_conninfo
+
+    kept = {name: value for name, value in given.items() if not name.endswith(("password", "_key", "_secret"))}
+    return conninfo if kept == given else make_conninfo("", **kept)
 
 
 def conninfo_of(conninfo: str, **parameters: str) -> str:

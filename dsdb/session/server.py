@@ -39,9 +39,9 @@ from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.errors import CannotConnectNowError, SqlError, TooManyConnectionsError
 from dsdb.sql.execute.connection.session_state import SessionState
-from dsdb.sql.execute.context.services import AuditSink
 from dsdb.sql.execute.context.setting_changes import begin_settings
 from dsdb.sql.execute.locks.session_locks import SessionLocks
+from dsdb.sql.ports.audit import AuditSink
 from dsdb.sql.ports.cluster import PIDS_OF_NODE, OpenTransactionInfo, SessionInfo, SlowStatementInfo, StatementInfo, process_id
 from dsdb.sql.ports.counters import SESSION_PID, Counters
 from dsdb.sql.resources.memory_budget import ACCOUNT, MemoryBudget

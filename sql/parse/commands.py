@@ -32,7 +32,7 @@ from dsdb.sql.parse.schema import (
 )
 from dsdb.sql.parse.schema.storage import Persistence
 from dsdb.sql.parse.session import calls, cursors, notifications, settings, transactions
-from dsdb.sql.parse.transfer import backups, changefeeds, loads
+from dsdb.sql.parse.transfer import backups, changefeeds, loads, subscriptions
 
 SessionCommand: TypeAlias = (
     show.ShowStatement
@@ -76,6 +76,8 @@ Command: TypeAlias = (
     | roles.RoleStatement
     | sequences.AlterSequenceStatement
     | sequences.CreateSequenceStatement
+    | subscriptions.ReplicationStep
+    | subscriptions.SubscriptionStatement
     | transactions.LockStatement
     | transactions.SetConstraints
     | views.ViewStatement
@@ -115,6 +117,7 @@ _SINGLE_HEADS: dict[str, _Production] = {
     "ALTER NODE": cluster.parse_alter_node,
     "ALTER RANGE": cluster.parse_alter_range,
     "ALTER ROLE": roles.parse_alter_role,
+    "ALTER SUBSCRIPTION": subscriptions.parse_alter,
     "ALTER USER": roles.parse_alter_role,
     "ANALYSE": analyze.parse_analyze,
     "ANALYZE": analyze.parse_analyze,
@@ -136,6 +139,7 @@ _SINGLE_HEADS: dict[str, _Production] = {
     "CREATE POLICY": policies.parse_create_policy,
     "CREATE SCHEDULE": backups.parse_create_schedule,
     "CREATE SCHEMA": databases.parse_create_schema,
+    "CREATE SUBSCRIPTION": subscriptions.parse_create,
     "CREATE TEXT SEARCH CONFIGURATION": text_rules.parse_create_configuration,
     "CREATE TYPE": user_types.parse_create_type,
     "CREATE UNIQUE INDEX": partial(indexes.parse_create_index, is_unique=True),
@@ -145,6 +149,7 @@ _SINGLE_HEADS: dict[str, _Production] = {
     "DROP DATABASE": databases.parse_drop_database,
     "DROP INDEX": indexes.parse_drop_index,
     "DROP OWNED BY": grants.parse_drop_owned,
+    "DROP SUBSCRIPTION": subscriptions.parse_drop,
     "EXECUTE": calls.parse_execute,
     "FETCH": partial(cursors.parse_fetch, is_move=False),
     "GRANT": partial(grants.parse_grant, is_revoked=False),
@@ -176,12 +181,12 @@ _SINGLE_HEADS: dict[str, _Production] = {
 }
 
 _MISSING_STATEMENTS = (
-    "ALTER SYSTEM, ATTACH, CLUSTER, COMMIT PREPARED, CREATE DEFAULT CONVERSION, CREATE TRUSTED, DETACH, IMPORT FOREIGN SCHEMA, "
-    "LOAD, PRAGMA, ROLLBACK PREPARED, SECURITY LABEL, USE"
+    "ALTER SYSTEM, ATTACH, CLUSTER, COMMENT ON SUBSCRIPTION, COMMIT PREPARED, CREATE DEFAULT CONVERSION, CREATE TRUSTED, DETACH, "
+    "IMPORT FOREIGN SCHEMA, LOAD, PRAGMA, ROLLBACK PREPARED, SECURITY LABEL, USE"
 )
 _MISSING_KINDS = (
     "ACCESS METHOD, AGGREGATE, CAST, CONVERSION, EVENT TRIGGER, FOREIGN DATA WRAPPER, FOREIGN TABLE, LANGUAGE, LARGE OBJECT, OPERATOR, "
-    "PROCEDURAL LANGUAGE, PUBLICATION, RULE, SERVER, STATISTICS, SUBSCRIPTION, TABLESPACE, TEXT SEARCH DICTIONARY, TEXT SEARCH PARSER, "
+    "PROCEDURAL LANGUAGE, PUBLICATION, RULE, SERVER, STATISTICS, TABLESPACE, TEXT SEARCH DICTIONARY, TEXT SEARCH PARSER, "
     "TEXT SEARCH TEMPLATE, TRANSFORM"
 )
 _HINTS = {

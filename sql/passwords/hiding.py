@@ -1,6 +1,8 @@
 """Hides passwords and other secrets in texts that are kept or shown: in lists of statements and jobs, logs, errors and histories.
 
     PASSWORD 'x'                                 PASSWORD '****'
+    SUBSCRIPTION s CONNECTION 'host=h …'         SUBSCRIPTION s CONNECTION '****'
+    host=h password=x dbname=d                   host=h password=****
     s3://KEY:se/cr@t@bucket/d?region=r           s3://KEY:****@bucket/d?region=r
     https://TOKEN@host/hook?token=x&sig=y        https://****@host/hook?token=****&sig=****
     https://host/services/Xb7Kq2…                https://host/services/****
@@ -19,6 +21,10 @@ from dsdb.sql.text.scanner import Kind, after_comments, part_at, parts_of
 
 STARS = "****"
 _KEYWORD = re.compile(r"\bpassword", re.IGNORECASE)
+_OF_SUBSCRIPTIONS = re.compile(r"\bsubscription\b", re.IGNORECASE)
+_CONNECTION = re.compile(r"\bconnection\b", re.IGNORECASE)
+_IN_CONNINFO = re.compile(r"((?:\A|['\"]|\$\w*\$)\s*(?:\w+\s*=\s*(?:'+[^']*'+|[^\s'\"$]+)\s+){0,30}?(?:ssl)?password\s*=).*", re.DOTALL)
+"""A connection string, alone or in quotes, from its start to the end of the text: how its password ends depends on the quotes around."""
 _SCHEME = r"[a-z][a-z0-9+]{0,15}://"
 _IN_LITERAL = re.compile(rf"((?:[EU]?&?'|\$\w*\$)\s*)({_SCHEME}.*?)('|\$\w*\$|)", re.IGNORECASE | re.DOTALL)
 _IN_PROSE = re.compile(rf"{_SCHEME}(?:[^\s'\"]|''|['\"](?=[^\s'\"/]*@))*?(?=[:,;.)]?(?:\s|$)|['\"](?!'|[^\s'\"/]*@))", re.IGNORECASE)
@@ -38,7 +44,11 @@ _TOKEN = re.compile(r"(?<=/)[\w:@%=+.~-]{20,}")
 
 def without_passwords(text: str) -> str:
     """Replace each password in statements, and each secret in URLs, by stars."""
-    text = _without_clauses(text)
+    text = _without_clauses(text, _KEYWORD)
+    if _OF_SUBSCRIPTIONS.search(text):
+        text = _without_clauses(text, _CONNECTION)
+    if "password" in text:
+        text = _IN_CONNINFO.sub(rf"\1{STARS}", text)
     if "://" not in text:
         return text
     if _ALONE.fullmatch(text):
@@ -89,11 +99,11 @@ def _split_log_in(rest: str, *, has_ports: bool) -> tuple[str, str]:
     return rest[:at], rest[at:]
 
 
-def _without_clauses(text: str) -> str:
-    """Hide the literals after PASSWORD.  The word counts within quotes too, because a message may quote a statement or a part of it."""
+def _without_clauses(text: str, keyword: re.Pattern[str]) -> str:
+    """Hide the literals after a word.  It counts within quotes too, because a message may quote a statement or a part of it."""
     pieces: list[str] = []
     kept = at = 0
-    while (found := _KEYWORD.search(text, at)) is not None:
+    while (found := keyword.search(text, at)) is not None:
         at = found.end()
         while (part := part_at(text, after_comments(text, at))) is not None and part.kind is Kind.STRING:
             at = part.end

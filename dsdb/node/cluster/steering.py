@@ -20,6 +20,7 @@ from dsdb.coordinator.status import NodeStatus
 from dsdb.coordinator.view import NodeState, RangeView
 from dsdb.env.tasks import TaskReport
 from dsdb.jobs import Imports, drop_feed, feed_jobs, ttl_job_infos
+from dsdb.jobs.subscriptions import subscription_jobs
 from dsdb.kv.errors import InvalidRequest, KvError, KvErrorDetail, Unavailable, sentence
 from dsdb.kv.ids import NodeId, RangeId
 from dsdb.node.cluster.administration import Administration, SetNodeStateRequest
@@ -165,7 +166,7 @@ class Steering:
         ]
 
     async def jobs(self) -> list[JobInfo]:
-        """List changes of nodes, moves, failed background tasks, imports, schema changes, changefeeds, row TTLs and dropped tables.
+        """List changes of nodes, moves, failed background tasks, imports, schema changes, changefeeds, subscriptions, row TTLs and drops.
 
         Raises PortError.
         """
@@ -186,7 +187,8 @@ class Steering:
         ]
         found += [_task_job(node_id, task) for node_id, task in await self._failed_tasks()]
         txn = self._transactions.begin()
-        return found + await self._imports.jobs() + await feed_jobs(txn) + await ttl_job_infos(txn) + await self._drops()
+        found += await self._imports.jobs() + await feed_jobs(txn) + await subscription_jobs(txn)
+        return found + await ttl_job_infos(txn) + await self._drops()
 
     async def cancel_job(self, job_id: int) -> None:
         """Drop a changefeed, or cancel an import or a schema change.  Raises RefusedError, PortError."""

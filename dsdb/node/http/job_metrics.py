@@ -1,13 +1,13 @@
-"""The metrics of backups, their schedules and changefeeds.
+"""The metrics of backups, their schedules, changefeeds and subscriptions.
 
-Schedules and feeds have values only at the node that leads the system range, which reads their rows every second anyway (`JobLoop`).
+All but the first have values only at the node that leads the system range, which reads their rows every second anyway (`JobLoop`).
 
 Invariants:
 - Nothing here reads the database or waits.
 - Labels hold names, never places: these may contain keys, and /metrics needs no log-in.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
@@ -16,6 +16,8 @@ from dsdb.backup.outcomes import BackupOutcomes
 from dsdb.jobs.job_loop import Listing
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed, FeedState
+from dsdb.sql.catalog.jobs.subscriptions import Progress, SubscriptionState
+from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.storage.timestamp import to_milliseconds
 
 if TYPE_CHECKING:
@@ -27,6 +29,7 @@ def job_metrics(parts: "NodeParts") -> Iterator[Metric]:
     yield from _backups(parts.backups.outcomes)
     yield from _schedules(parts.schedules.listing)
     yield from _feeds(parts.change_feeds.listing)
+    yield from _subscriptions(parts.subscriptions.progress, parts.subscriptions.listing.wall_ms * 1000)
 
 
 def _backups(outcomes: BackupOutcomes) -> Iterator[Metric]:
@@ -67,3 +70,20 @@ def _feeds(listing: Listing[ChangeFeed]) -> Iterator[Metric]:
         failed.add_metric(labels, float(row.state is FeedState.FAILED))
         paused.add_metric(labels, float(row.state is FeedState.PAUSED))
     yield from (lag, interval, failed, paused)
+
+
+def _subscriptions(listed: Sequence[Progress], now_us: int) -> Iterator[Metric]:
+    def gauge(name: str, text: str, *labels: str) -> GaugeMetricFamily:
+        return GaugeMetricFamily(f"dsdb_subscription_{name}", text, labels=["subscription", "oid", *labels])
+
+    lag = gauge("lag_seconds", "Age of the time up to which a subscription has all changes of its source")
+    lag_bytes = gauge("lag_bytes", "The source's log that a running subscription has not yet applied")
+    states = gauge("state", "1 for the state of a subscription, 0 for the others", "state")
+    for found in listed:
+        labels = [found.subscription.name, str(object_oid(found.subscription.subscription_id))]
+        lag.add_metric(labels, found.lag_s(now_us))
+        if (behind := found.lag_bytes(now_us)) is not None:
+            lag_bytes.add_metric(labels, behind)
+        for state in SubscriptionState:
+            states.add_metric([*labels, state.value], float(state is found.state))
+    yield from (lag, lag_bytes, states)

@@ -28,6 +28,7 @@ from dsdb.sql.parse.session.transactions import LockStatement
 from dsdb.sql.parse.transfer.backups import BackupStatement, ChangeScheduleStatement, CreateScheduleStatement, RestoreStatement, RestoreStep
 from dsdb.sql.parse.transfer.changefeeds import AlterFeedStatement, CreateFeedStatement, DropFeedStatement
 from dsdb.sql.parse.transfer.loads import CopyStatement, ImportStatement
+from dsdb.sql.parse.transfer.subscriptions import SubscriptionStatement
 from dsdb.sql.parse.trees import find, find_all
 from dsdb.sql.parse.writes import WRITES, target_of, writes_in
 
@@ -78,7 +79,7 @@ def catalog_change(statement: ParsedStatement) -> str | None:
     tree = statement.tree
     if type(tree) in ROW_STATEMENTS:
         return None
-    if isinstance(tree, Definition):
+    if isinstance(tree, Definition | SubscriptionStatement):
         return tree.tag
     if isinstance(tree, AlterStatement):
         return f"ALTER {tree.kind}"
@@ -107,6 +108,7 @@ def must_be_alone(change: str) -> bool:
         " CLUSTER SETTING",
         " CHANGEFEED",
         " SCHEDULE",
+        " SUBSCRIPTION",
         "BACKUP",
         "RESTORE",
     )

@@ -36,6 +36,7 @@ from dsdb.sql.parse.schema.triggers import CreateTriggerStatement
 from dsdb.sql.parse.schema.views import CreateViewStatement, RefreshStatement
 from dsdb.sql.parse.session.transactions import LockStatement
 from dsdb.sql.parse.transfer.loads import CopyStatement, ImportStatement
+from dsdb.sql.parse.transfer.subscriptions import ReplicationStep
 
 TableMode: TypeAlias = tuple[TableDescriptor, LockMode]
 _TABLES = ("TABLE", "VIEW", "MATERIALIZED VIEW")
@@ -70,6 +71,8 @@ def _stronger(bound: BoundStatement | None, names: Names) -> Iterator[TableMode]
                 yield table, LockMode.ACCESS_EXCLUSIVE
                 children = map(names.catalog.table_by_id, table.referenced_by)
                 rest += [child for child in children if child is not None and child.table_id not in seen]
+        case ReplicationStep():
+            yield from [(table, LockMode.ROW_EXCLUSIVE) for table in filter(None, map(names.catalog.table_by_id, bound.table_ids))]
         case CopyStatement() | ImportStatement():
             if (target := _table_of(bound.table, names)) is not None:
                 yield target, LockMode.ROW_EXCLUSIVE

@@ -6,7 +6,7 @@
 Invariants:
 - A statement with `literals` has the right text and kind.  Its tree has another text's literals, so only `exact` of it may be bound.
 - Texts share trees only if they differ in nothing but literals that the parser has passed on unread.
-- Schema changes and long VALUES of several rows without parameters are not cached.
+- Schema changes, steps of subscriptions and long VALUES of several rows without parameters are not cached.
 """
 
 from typing import NamedTuple
@@ -18,6 +18,7 @@ from dsdb.sql.bind.context.effects import catalog_change
 from dsdb.sql.bind.literal_parameters import literal_nodes
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import ParsedStatement, parse_general, parse_statements
+from dsdb.sql.parse.transfer.subscriptions import ReplicationStep
 from dsdb.sql.resources.sized_cache import SizedCache
 from dsdb.sql.text.fingerprint import LITERALS_MAX, SCANNED_CHARS_MAX, Fingerprint, Form, Literals, joined, offsets_of, scan
 
@@ -93,7 +94,8 @@ class TextCache:
 
 def is_cached(statement: ParsedStatement) -> bool:
     """Tell whether a statement is worth keeping.  Schema changes and long VALUES of literals rarely repeat."""
-    return (not statement.cell_rows or statement.parameters > 0) and not catalog_change(statement)
+    is_single = catalog_change(statement) is not None or type(statement.tree) is ReplicationStep
+    return (not statement.cell_rows or statement.parameters > 0) and not is_single
 
 
 def parse_text(text: str) -> ParsedText:

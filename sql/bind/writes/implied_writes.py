@@ -1,4 +1,4 @@
-"""Binds the writes that no statement spells out: the INSERT of a load, and the action of a foreign key."""
+"""Binds the writes that no statement spells out: the INSERT of a load, the action of a foreign key, and a replicated change."""
 
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
@@ -74,6 +74,19 @@ def bind_key_action(target: Target, binder: TableBinder, reference: Reference, *
         triggers = as_owner(triggers)
     given = [ResultColumn(name, each.type) for name, each in zip(names, child.columns)]
     return ImpliedWrite(_write(target, binder, names, action, values, triggers), list(values.values()), given + new_key)
+
+
+def bind_row_change(target: Target, binder: TableBinder, positions: Sequence[int] | None) -> ImpliedWrite:
+    """Bind an UPDATE of the columns at some positions, or with None a DELETE.  Raises SqlErrors.
+
+    A row of its source is one of the table, followed by the new values in their own types.
+    """
+    columns, names, assigned_at = target.table.columns, list(target.columns), tuple(positions or ())
+    news = [ResultColumn(f"new_{at}", columns[at].type) for at in assigned_at]
+    action = Action(command=DELETE if positions is None else UPDATE, positions=assigned_at, values=tuple(range(len(news))))
+    triggers = bind_triggers(target.table, binder, (action.command,), assigned_at)
+    given = [ResultColumn(name, each.type) for name, each in zip(names, columns)]
+    return ImpliedWrite(_write(target, binder, names, action, assigned_at, triggers), list(map(_value_of, news)), given + news)
 
 
 def _value_of(given: ResultColumn) -> Scalar:

@@ -180,6 +180,11 @@ _COLUMNS: dict[str, tuple[tuple[str, SqlType], ...]] = {
         ("requests_per_s", DOUBLE),
         ("waits_for", TEXT),
     ),
+    "subscriptions": (
+        *(("name", TEXT), ("database", TEXT), ("state", TEXT), ("error", TEXT)),
+        *(("copied_rows", BIGINT), ("tables", BIGINT), ("copied_tables", BIGINT)),
+        *(("applied_lsn", TEXT), ("lag_bytes", BIGINT), ("lag_seconds", DOUBLE)),
+    ),
     "table_ranges": (
         *(("database_name", TEXT), ("schema_name", TEXT), ("table_name", TEXT)),
         *(("ranges", BIGINT), ("shared_ranges", BIGINT), ("bytes", BIGINT)),

@@ -19,6 +19,7 @@ from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, virtual_schema
 from dsdb.sql.execute.catalog_views.cluster_rows import cluster_setting_rows, job_rows, store_rows
 from dsdb.sql.execute.catalog_views.hidden_values import HIDDEN, Viewer
 from dsdb.sql.execute.catalog_views.key_text import TableNames, bound_text
+from dsdb.sql.execute.catalog_views.pg_catalog.subscription_rows import subscription_rows
 from dsdb.sql.execute.catalog_views.statistics_rows import statistics_rows
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.connection.setting_kinds import SETTINGS
@@ -287,6 +288,7 @@ _TABLES: dict[str, Callable[[Execution], Awaitable[Sequence[Row]]]] = {
     "slow_statements": _slow_statements,
     "statement_statistics": _statement_statistics,
     "stores": store_rows,
+    "subscriptions": subscription_rows,
     "table_ranges": _table_ranges,
     "table_statistics": statistics_rows,
     "transactions": _transactions,

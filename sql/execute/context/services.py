@@ -47,7 +47,9 @@ from dsdb.sql.parse.schema.databases import CreateDatabaseStatement
 from dsdb.sql.parse.transfer.backups import BackupRequest
 from dsdb.sql.plan.engine.select import SelectPlan
 from dsdb.sql.plan.operators import EngineQuery
+from dsdb.sql.ports.audit import AuditSink
 from dsdb.sql.ports.cluster import ClusterSteering, ClusterView
+from dsdb.sql.ports.publishers import Publishers
 from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation, KeyParts, LockStrength, RowWait, StageRunner, Transaction
 from dsdb.sql.resources.memory_budget import MemoryBudget
 from dsdb.sql.resources.sized_cache import SizedCache
@@ -70,15 +72,6 @@ CATALOG_BYTES_MAX = 256 << 20
 """Limits for the kept rows of pg_catalog and information_schema."""
 REPLAY_WAIT_S = 5.0
 """Longest wait of a replay for a lock.  The client has not asked for it, and may itself be what the holder waits for."""
-
-
-class AuditSink(Protocol):
-    """The node's audit log (implemented by `dsdb.audit`)."""
-
-    is_on: bool
-
-    def note(self, *, user: str, database: str, host: str, kind: str, what: str, outcome: str) -> None:
-        """Record an event, as `AuditEvent` describes it."""
 
 
 class TransactionStart(Protocol):
@@ -116,6 +109,8 @@ class Services:
 
     is_stopping = False
     """Whether the node is about to end, so that others should continue its schema changes."""
+    publishers: Publishers | None = None
+    """Connects to the sources of subscriptions.  Their job sets it."""
     catalog_rows_made = 0
     """Counts the rows of pg_catalog and information_schema that have been made."""
 

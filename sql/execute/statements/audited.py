@@ -9,9 +9,10 @@ from collections.abc import Collection
 
 from dsdb.sql.bind.context.effects import catalog_change
 from dsdb.sql.errors import InsufficientPrivilegeError, SqlError
-from dsdb.sql.execute.context.services import AuditSink, Execution
+from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.passwords.hiding import without_passwords
+from dsdb.sql.ports.audit import AuditSink
 
 TEXT_CHARS_MAX = 10_000
 READ, WRITE = "read", "write"

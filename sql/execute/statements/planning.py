@@ -44,6 +44,7 @@ from dsdb.sql.execute.admin.feed_commands import FeedPlan
 from dsdb.sql.execute.admin.range_bounds import SplitPlan
 from dsdb.sql.execute.admin.schedules import SchedulePlan
 from dsdb.sql.execute.admin.show import ShowPlan
+from dsdb.sql.execute.admin.subscription_commands import SubscriptionPlan
 from dsdb.sql.execute.connection.result import Parameter, type_of_parameter
 from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.context.notifications import ChannelPlan
@@ -57,6 +58,7 @@ from dsdb.sql.execute.plans.cursor_statements import ClosePlan, DeclarePlan, Fet
 from dsdb.sql.execute.plans.explain import ExplainPlan
 from dsdb.sql.execute.plans.import_parts import ImportPlan
 from dsdb.sql.execute.plans.query_plan import QueryPlan
+from dsdb.sql.execute.plans.replicated_changes import StepPlan
 from dsdb.sql.execute.plans.write_plan import WritePlan
 from dsdb.sql.execute.routines.call_plans import CallPlan, DoPlan
 from dsdb.sql.execute.schema.alter.actions import plan_alter
@@ -98,6 +100,7 @@ from dsdb.sql.parse.session.transactions import LockStatement, SetConstraints
 from dsdb.sql.parse.transfer.backups import BackupCommand, ScheduleStatement
 from dsdb.sql.parse.transfer.changefeeds import FeedStatement
 from dsdb.sql.parse.transfer.loads import CopyStatement, ImportStatement
+from dsdb.sql.parse.transfer.subscriptions import ReplicationStep, SubscriptionStatement
 from dsdb.sql.resources.memory_budget import hold_items
 from dsdb.sql.resources.sized_cache import SizedCache
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread
@@ -338,6 +341,8 @@ def _plan_command(command: Command, binder: StatementBinder, session: SessionSta
             return SchedulePlan(command, binder)
         case _ if isinstance(command, BackupCommand):
             return BackupPlan(command)
+        case SubscriptionStatement() | ReplicationStep():
+            return StepPlan(command, binder) if isinstance(command, ReplicationStep) else SubscriptionPlan(command)
         case LockStatement():
             return LockPlan(command, binder)
         case CopyStatement():

@@ -128,3 +128,14 @@ groups:
         annotations:
           summary: "Changefeed {{ $labels.changefeed }} is more than five minutes late"
           description: "Its sink is slow or does not answer, and old versions of rows pile up. SHOW JOBS has the last error."
+      - alert: DsdbSubscriptionFailed
+        expr: max by (job, subscription, oid) (dsdb_subscription_state{state="failed"}) == 1
+        annotations:
+          summary: "Subscription {{ $labels.subscription }} has met a conflict or a changed table"
+          description: "It applies nothing, and the log of its source piles up. system.subscriptions has the error and the next step."
+      - alert: DsdbSubscriptionLags
+        expr: max by (job, subscription, oid) (dsdb_subscription_lag_seconds and ignoring (state) dsdb_subscription_state{state=~"following|retrying"} == 1) > 300
+        for: 5m
+        annotations:
+          summary: "Subscription {{ $labels.subscription }} is more than five minutes behind"
+          description: "Its source does not answer, or writes faster than it applies. system.subscriptions has the last error."

@@ -30,6 +30,7 @@ from dsdb.sql.execute.catalog_views.pg_catalog import (
     session_rows,
     setting_rows,
     statistic_rows,
+    subscription_rows,
     trigger_rows,
     type_rows,
 )
@@ -110,6 +111,7 @@ _FETCHED_TABLES: Mapping[str, Callable[[Shown, Wanted], Awaitable[list[Fields]]]
     "pg_stat_statements": activity_rows.statement_rows,
     "pg_timezone_names": server_rows.time_zone_rows,
     **counter_rows.COUNTER_VIEWS,
+    **subscription_rows.SUBSCRIPTION_VIEWS,
 }
 """The tables whose rows need other nodes or files.  Tables in neither list are empty."""
 _LIVE_COLUMNS: Mapping[str, Mapping[str, Callable[[Shown, int], Datum]]] = {"pg_class": {"reltuples": relation_rows.estimated_rows}}

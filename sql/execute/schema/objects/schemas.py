@@ -10,6 +10,7 @@ import msgspec
 from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor
+from dsdb.sql.catalog.jobs.subscriptions import subscriptions
 from dsdb.sql.catalog.locales import locale_notices, with_locale
 from dsdb.sql.catalog.object_ids import DATABASE_OWNER
 from dsdb.sql.catalog.rights import Access, denied
@@ -19,6 +20,7 @@ from dsdb.sql.errors import (
     DuplicateDatabaseError,
     DuplicateSchemaError,
     InvalidCatalogNameError,
+    ObjectInUseError,
     WrongObjectTypeError,
 )
 from dsdb.sql.execute.connection.result import Notice
@@ -110,6 +112,10 @@ def plan_drop_database(statement: DropDatabaseStatement) -> DdlPlan:
             check_unused(name, execution.session.database, "drop")
             if database.is_template:
                 raise WrongObjectTypeError("cannot drop a template database", hint="Run ALTER DATABASE ... IS_TEMPLATE false first.")
+            for each in await subscriptions(execution.services.begin()):
+                if each.database_id == database.database_id:
+                    message = f'database "{name}" is being used by subscription "{each.name}"'
+                    raise ObjectInUseError(message, hint="Run DROP SUBSCRIPTION there first, which also drops its slot.")
             editor.remove_database(database)
             return ()
 

@@ -16,6 +16,7 @@ import msgspec
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule, backup_schedules
+from dsdb.sql.catalog.jobs.subscriptions import Subscription, subscriptions
 from dsdb.sql.catalog.object_ids import DATABASE_OWNER
 from dsdb.sql.catalog.predefined_roles import PREDEFINED_BY_ID, check_not_predefined
 from dsdb.sql.catalog.rights import Access, acting_role, has_only_root, role_ids
@@ -93,6 +94,7 @@ def _planned(tag: str, edit: Callable[["_RoleChange"], Sequence[Notice]]) -> Ddl
                 change.password_chars_min = int(settings.get("password_chars_min", PASSWORD_CHARS_MIN))
             if tag == "DROP ROLE":
                 change.schedules = await backup_schedules(execution.services.begin())
+                change.subscriptions = await subscriptions(execution.services.begin())
             return tuple(edit(change))
 
         return run
@@ -108,6 +110,7 @@ class _RoleChange:
         self._session = session
         self.password_chars_min = PASSWORD_CHARS_MIN
         self.schedules: Sequence[BackupSchedule] = ()
+        self.subscriptions: Sequence[Subscription] = ()
         self._new_id = new_id
         self._present = acting_role(editor.catalog, session.current_user)
 
@@ -228,6 +231,12 @@ class _RoleChange:
                 raise DependentObjectsError(
                     f'role "{role.name}" cannot be dropped because it owns schedule "{scheduled[0]}"',
                     hint="DROP SCHEDULE removes it. Another role can create it again.",
+                )
+            subscribed = [each.name for each in self.subscriptions if each.owner_id == role.role_id]
+            if subscribed and not holding:
+                raise DependentObjectsError(
+                    f'role "{role.name}" cannot be dropped because it owns subscription "{subscribed[0]}"',
+                    hint="ALTER SUBSCRIPTION ... OWNER TO gives it to another superuser.",
                 )
             if holding:
                 raise DependentObjectsError(

@@ -1,0 +1,63 @@
+"""Subscriptions as jobs: starts those that no node runs, and lists them for SHOW JOBS and for metrics."""
+
+from collections.abc import Callable, Sequence
+
+from dsdb.env import Clock
+from dsdb.env.tasks import BackgroundTasks
+from dsdb.jobs.job_loop import Claim, JobLoop
+from dsdb.jobs.subscriptions.subscription_run import SubscriptionRun
+from dsdb.postgres_client.publishers import PostgresPublishers
+from dsdb.sql.catalog.jobs.subscriptions import Progress, Subscription, all_progress
+from dsdb.sql.execute.context.services import Services
+from dsdb.sql.execute.statements.executor import StatementExecutor
+from dsdb.sql.ports.cluster import JobInfo
+from dsdb.sql.ports.transactions import Transaction
+
+
+class Subscriptions(JobLoop[Subscription]):
+    """Runs on every node.  The one that leads the system range starts subscriptions."""
+
+    def __init__(
+        self, services: Services, executor: StatementExecutor, clock: Clock, is_leader: Callable[[], bool], tasks: BackgroundTasks
+    ) -> None:
+        super().__init__("subscription", services, clock, is_leader, tasks)
+        self._executor = executor
+        self._publishers = services.publishers = PostgresPublishers()
+        self._progress: Sequence[Progress] = ()
+
+    @property
+    def progress(self) -> Sequence[Progress]:
+        """All rows as last read, like `listing`."""
+        return self._progress if self.listing.rows else ()
+
+    async def rows(self, txn: Transaction) -> Sequence[Subscription]:
+        """Return all subscriptions."""
+        self._progress = await all_progress(txn, self._services.catalogs.newest)
+        return [each.subscription for each in self._progress]
+
+    def is_due(self, row: Subscription) -> bool:
+        """Tell whether a subscription is enabled."""
+        return row.is_enabled
+
+    async def work(self, claim: Claim[Subscription]) -> None:
+        """Run a subscription."""
+        await SubscriptionRun(claim, self._services, self._executor, self._publishers).run()
+
+
+async def subscription_jobs(txn: Transaction) -> list[JobInfo]:
+    """Describe all subscriptions.  Raises PortError."""
+    return [
+        JobInfo(
+            kind="subscription",
+            range_id=None,
+            node_id=found.subscription.node_id or None,
+            what=f"subscription {found.subscription.name} to {', '.join(found.subscription.publications)}",
+            started_us=found.subscription.began_us,
+            left=None,
+            unit="rows",
+            state=found.state.value,
+            done=found.copied_rows,
+            why=found.subscription.why or None,
+        )
+        for found in await all_progress(txn, None)
+    ]

@@ -1,0 +1,200 @@
+"""Runs one subscription at this node, until it is altered or dropped, or another node has taken it over.
+
+    connect ▸ check the slot ▸ new epoch ▸ first copies ▸ apply … ─ failure ─▶ note why ▸ back off ▸ connect …
+    beside it, each second: sample the source's log ▸ report
+
+Invariants:
+- Every attempt begins at the committed position.  It refuses a slot that has moved past it, because changes would be missing.
+- No failure ends the run, unless `disable_on_error` is set and somebody's help is needed.
+"""
+
+import logging
+import math
+from contextlib import suppress
+
+import trio
+from msgspec.structs import replace
+
+from dsdb.jobs.job_loop import Claim
+from dsdb.jobs.subscriptions.applier import Applier, is_passing
+from dsdb.jobs.subscriptions.first_copy import copy_tables
+from dsdb.jobs.subscriptions.lag import Lag
+from dsdb.jobs.subscriptions.target import Target
+from dsdb.postgres_client.publishers import PostgresPublisher, PostgresPublishers
+from dsdb.sql.catalog.jobs.subscriptions import Progress, Report, SubscribedTable, Subscription, lsn_text, put_origin, read_progress
+from dsdb.sql.catalog.node_lease import retried
+from dsdb.sql.errors import CannotConnectNowError, InternalError, ObjectNotInStateError, SqlError
+from dsdb.sql.execute.context.services import Services
+from dsdb.sql.execute.statements.executor import StatementExecutor
+from dsdb.sql.ports.publishers import SourceError
+from dsdb.sql.ports.transactions import PortError
+from dsdb.sql.text.names import quoted_name
+
+log = logging.getLogger("dsdb.jobs")
+
+REPORT_S = 1.0
+"""Time between two samples, reports, and signs of life for the source."""
+SAMPLE_S = 5.0
+"""Time limit for a sample."""
+RETRY_MIN_S, RETRY_MAX_S = 0.25, 5.0
+"""Bounds of the back-off after a failure."""
+COPY_RETRY_MAX_S = 300.0
+"""Its upper bound after a first copy that needs help, because each attempt may read a whole table."""
+WHY_CHARS_MAX = 2_000
+_ANEW = "Drop the subscription, empty its tables, and create it again."
+
+
+class SubscriptionRun:
+    """One run of a subscription."""
+
+    def __init__(self, claim: Claim[Subscription], services: Services, executor: StatementExecutor, publishers: PostgresPublishers) -> None:
+        self._claim, self._services, self._executor, self._publishers = claim, services, executor, publishers
+        self._lag = Lag(claim.row.report.current_us)
+        self._target: Target | None = None
+        self._applier: Applier | None = None
+        """Of the present attempt, once it has come so far."""
+        self._copying: tuple[int, int] | None = None
+        """While tables are copied: the id of the present one, and its rows so far."""
+        self._failures = 0
+        """Since the last progress."""
+
+    async def run(self) -> None:
+        """Copy and apply until the claim ends, or the subscription is disabled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._watch_source)
+            nursery.start_soon(self._report)
+            while self._claim.row.is_enabled:
+                try:
+                    await self._attempt()
+                except SqlError as error:
+                    await self._back_off(error)
+                except PortError as error:
+                    await self._back_off(CannotConnectNowError(str(error)))
+                except Exception as error:  # the root of a job: without this, it would start again each second and show no reason
+                    log.exception("subscription %s", self._claim.row.name)
+                    await self._back_off(InternalError(f"internal error: {type(error).__name__}: {error}"))
+            nursery.cancel_scope.cancel()
+
+    async def _attempt(self) -> None:
+        row = self._claim.row
+        assert row.slot_name is not None, "it is enabled"
+        async with self._publishers.connect(row.conninfo, row.name) as source:
+            found = await self._begin_epoch(row.slot_name, source)
+            await self._services.catalogs.renew()
+            async with Target(row, found.origin, self._services, self._executor, self._note_progress).opened() as self._target:
+                tables = await self._with_copies(found.tables, self._target)
+                await source.begin_changes(row.slot_name, found.origin.lsn, row.publications)
+                log.info("subscription %s follows its source from %s", row.name, lsn_text(found.origin.lsn))
+                if not row.is_failed:
+                    self._note_progress()
+                self._applier = Applier(source, self._target, tables, self._services.now)
+                await self._applier.run()
+
+    async def _begin_epoch(self, slot_name: str, source: PostgresPublisher) -> Progress:
+        """Keep all earlier runs from committing, and return the rows as they have left them."""
+        slot_lsn = await source.slot_position(slot_name)
+        if slot_lsn is None:
+            hint = f"If it has never been read, create it there for the plugin pgoutput. Otherwise changes are lost. {_ANEW}"
+            raise ObjectNotInStateError(f'the source has no replication slot "{slot_name}"', hint=hint)
+
+        async def begin() -> Progress:
+            txn = self._services.begin()
+            await self._claim.check(txn)
+            found = await read_progress(txn, self._claim.row)
+            origin = found.origin
+            if slot_lsn > origin.lsn and not origin.has_new_slot:
+                raise ObjectNotInStateError(
+                    f'replication slot "{slot_name}" is at {lsn_text(slot_lsn)}, but the subscription only at {lsn_text(origin.lsn)}',
+                    detail="Another client has read the slot, or it has been created again, so changes may be missing.",
+                    hint=f"{_ANEW} To go on without them, run ALTER SUBSCRIPTION ... SET (slot_name = {quoted_name(slot_name)}).",
+                )
+            origin = replace(origin, lsn=max(origin.lsn, slot_lsn), epoch=origin.epoch + 1, has_new_slot=False)
+            put_origin(txn, self._claim.row.subscription_id, origin)
+            await txn.commit()
+            return replace(found, origin=origin)
+
+        found = await retried(begin)
+        if (end_lsn := await source.log_end()) < found.origin.lsn:
+            raise ObjectNotInStateError(
+                f"the source's log ends at {lsn_text(end_lsn)}, but the subscription is already at {lsn_text(found.origin.lsn)}",
+                detail="It is another server, or has been restored to an earlier time.",
+                hint=_ANEW,
+            )
+        return found
+
+    async def _with_copies(self, tables: list[SubscribedTable], target: Target) -> list[SubscribedTable]:
+        """Copy the tables that need it, and return all."""
+        catalog, row = self._services.catalogs.newest, self._claim.row
+        wanted = [each for each in tables if each.needs_copy and (catalog is None or catalog.table_by_id(each.table_id) is not None)]
+        if not wanted:
+            return tables
+        self._copying = (0, 0)
+        async with self._publishers.connect(row.conninfo, row.name) as source:
+            copied = {each.table_id: each for each in await copy_tables(wanted, source, target, self._note_copying)}
+        self._copying = None
+        return [copied.get(each.table_id, each) for each in tables]
+
+    def _note_copying(self, table_id: int, rows: int) -> None:
+        self._copying = (table_id, rows)
+        if rows and not self._claim.row.is_failed:
+            self._claim.defer(why="")
+
+    def _note_progress(self) -> None:
+        if self._failures or self._claim.row.why:
+            self._failures = 0
+            self._claim.defer(why="", is_failed=False)
+
+    async def _back_off(self, error: SqlError) -> None:
+        """Store why an attempt has failed, and wait for the next one."""
+        row, needs_help, was_copying = self._claim.row, not is_passing(error), self._copying is not None
+        self._applier = self._copying = None
+        is_enabled = not (needs_help and row.disables_on_error)
+        why = _described(error, row, is_enabled=is_enabled)
+        if why != row.why:
+            # The detail may show values of rows.
+            log.warning("subscription %s: %s; system.subscriptions has more", row.name, error.message)
+        counts = {"copy_errors": row.copy_errors + 1} if was_copying else {"apply_errors": row.apply_errors + 1}
+        self._claim.defer(why=why, is_failed=needs_help, is_enabled=is_enabled, **counts)
+        with suppress(PortError, SqlError):
+            await self._claim.store()
+        self._failures += 1
+        longest_s = COPY_RETRY_MAX_S if needs_help and was_copying else RETRY_MAX_S
+        await trio.sleep(min(RETRY_MIN_S * math.pow(2, min(self._failures - 1, 20)), longest_s) if is_enabled else 0)
+
+    async def _watch_source(self) -> None:
+        """Sample the end of the source's log, over a connection of its own: the stream tells only how far it has come itself."""
+        row = self._claim.row
+        while True:
+            with suppress(SqlError, trio.TooSlowError):
+                async with self._publishers.connect(row.conninfo, row.name, replicates=False) as source:
+                    while True:
+                        asked_us = self._services.now()
+                        with trio.fail_after(SAMPLE_S):
+                            self._lag.sample(*await source.present(), asked_us)
+                        await trio.sleep(REPORT_S)
+            self._lag.source_lsn = 0
+            await trio.sleep(RETRY_MAX_S)
+
+    async def _report(self) -> None:
+        """Write what the views show.  That also finds out whether the run has ended."""
+        while True:
+            await trio.sleep(REPORT_S / 2)
+            applier, (copying_id, copying_rows) = self._applier, self._copying or (0, 0)
+            report = Report(self._services.now(), copying_id=copying_id, copying_rows=copying_rows)
+            if applier is not None and self._target is not None:
+                # The applier meets the same failure.
+                with suppress(SourceError), trio.move_on_after(REPORT_S):
+                    await applier.confirm(wants_reply=True)
+                self._lag.reach(self._target.origin.lsn, applier.applied_us)
+                report = replace(report, received_lsn=applier.received_lsn, sent_us=applier.sent_us, received_us=applier.received_us)
+            with suppress(PortError, SqlError):
+                await self._claim.store(report=replace(report, current_us=self._lag.current_us, source_lsn=self._lag.source_lsn))
+
+
+def _described(error: SqlError, row: Subscription, *, is_enabled: bool) -> str:
+    """Return an error in one text: what has happened, where, and the next step."""
+    where = f"In {', of '.join(error.context.splitlines())}." if error.context else None
+    enable = f"ALTER SUBSCRIPTION {quoted_name(row.name)} ENABLE"
+    then = f"It is tried again by itself, and at once after {enable}." if is_enabled else f"Then run {enable}."
+    first = " ".join(filter(None, [f"{error.message.rstrip('.')}.", error.detail]))[:WHY_CHARS_MAX]
+    return " ".join(filter(None, [first, where, error.hint, None if is_passing(error) else then]))

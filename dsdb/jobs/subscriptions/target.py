@@ -1,0 +1,115 @@
+"""The session in which one run of a subscription writes: as its owner, as a replica, and only under its own epoch.
+
+Invariants:
+- Every transaction reads and writes the origin last.  So ALTER never waits for a long one, and that fails if ALTER came first.
+- `origin` is committed.  After a commit with an unknown outcome the target must be closed; the next one reads the truth.
+- The settings of the database and of the role do not apply, so values are read in the form in which the source was asked to write them.
+"""
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from contextlib import asynccontextmanager
+from functools import partial
+
+import trio
+from msgspec.structs import replace
+
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.jobs.subscriptions import Origin, SubscribedTable, Subscription, put_origin, put_row, read_origin
+from dsdb.sql.catalog.search_path import schema_name
+from dsdb.sql.errors import ObjectNotInStateError, SqlError
+from dsdb.sql.execute.connection.client_inputs import NO_INPUTS, InputStream, inputs_of
+from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.execute.context.services import Execution, Services
+from dsdb.sql.execute.plans.replicated_changes import ChangeWriter, RowChange
+from dsdb.sql.execute.statements.executor import StatementExecutor
+from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.parse.transfer.subscriptions import ReplicationStep
+from dsdb.sql.ports.cluster import process_id
+from dsdb.sql.text.names import quoted_name
+
+
+class SupersededError(SqlError):
+    """The subscription was altered or dropped, or another run has begun."""
+
+    sqlstate = "57000"
+
+
+class Target:
+    """Writes the tables of a subscription.  Its methods raise SqlErrors.  on_commit: is called after each commit."""
+
+    def __init__(
+        self, subscription: Subscription, origin: Origin, services: Services, executor: StatementExecutor, on_commit: Callable[[], None]
+    ) -> None:
+        catalog = services.catalogs.newest
+        database = None if catalog is None else catalog.database_by_id(subscription.database_id)
+        owner = None if catalog is None else catalog.role_by_id(subscription.owner_id)
+        if database is None or owner is None or not owner.is_superuser:
+            hint = "Run ALTER SUBSCRIPTION ... OWNER TO with one."
+            raise ObjectNotInStateError("the owner of the subscription is no superuser of its database", hint=hint)
+        self.subscription, self.origin = subscription, origin
+        self._services, self._executor, self._on_commit = services, executor, on_commit
+        self._session = SessionState(database=database.name, user=owner.name)
+        # With a process id, its commits wait for table locks.
+        self._session.locks.pid = process_id(services.catalogs.node_id, 0)
+        self._writer = ChangeWriter()
+
+    @asynccontextmanager
+    async def opened(self) -> AsyncIterator["Target"]:
+        """Begin the session, and roll back what is open at its end."""
+        try:
+            await self.run("SET session_replication_role = replica")
+            yield self
+        finally:
+            with trio.CancelScope(shield=True):
+                await self._executor.end(self._session)
+            self._session.end()
+
+    async def run(self, text: str, rows: InputStream | None = None) -> int:
+        """Run a statement, and return the number of its rows.  rows: for COPY."""
+        [statement] = self._executor.prepare(text)
+        self._session.inputs = NO_INPUTS if rows is None else inputs_of((), rows)
+        try:
+            return (await self._executor.run(self._session, statement, ())).row_count or 0
+        finally:
+            self._session.inputs = NO_INPUTS
+
+    async def begin(self) -> None:
+        """Begin a transaction."""
+        await self.run("BEGIN ISOLATION LEVEL SERIALIZABLE")
+
+    async def tables(self, table_ids: Sequence[int]) -> list[tuple[TableDescriptor, str]]:
+        """Return some tables as the open transaction sees them, each with its name for statements."""
+        found: list[tuple[TableDescriptor, str]] = []
+
+        async def find(execution: Execution) -> None:
+            tables = filter(None, map(execution.catalog.table_by_id, table_ids))
+            found[:] = [(each, f"{quoted_name(schema_name(execution.catalog, each))}.{quoted_name(each.name)}") for each in tables]
+
+        await self._step(table_ids, find)
+        return found
+
+    async def write(self, changes: Sequence[RowChange]) -> None:
+        """Write changes in the open transaction."""
+        if changes:
+            await self._step({change.table.table_id for change in changes}, partial(self._writer.write, changes))
+
+    async def commit(self, lsn: int, tables: Iterable[SubscribedTable] = ()) -> None:
+        """Commit the open transaction with the position that it reaches, and the rows of some tables.  Raises SupersededError."""
+        number = self.subscription.subscription_id
+        reached = self.origin if lsn == self.origin.lsn else replace(self.origin, lsn=lsn, at_us=self._services.now())
+
+        async def store(execution: Execution) -> None:
+            if await read_origin(execution.txn, number) != self.origin:
+                raise SupersededError("another run of the subscription has begun")
+            put_origin(execution.txn, number, reached)
+            for table in tables:
+                put_row(execution.txn, table)
+
+        await self._step((), store)
+        await self.run("COMMIT")
+        self.origin = reached
+        self._on_commit()
+
+    async def _step(self, table_ids: Iterable[int], work: Callable[[Execution], Awaitable[None]]) -> None:
+        step = ReplicationStep(table_ids=tuple(sorted(table_ids)), work=work)
+        await self._executor.run(self._session, ParsedStatement(text=f"changes of subscription {self.subscription.name}", tree=step), ())
