@@ -26,6 +26,7 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb",), "what `import dsdb` gives: the driver's names"),
     (("dsdb.node", "dsdb.driver"), "the two ends: a node's composition root, and the client library"),
     (("dsdb.session",), "the gateway: one session a client"),
+    (("dsdb.publishing",), "the stream of a replication slot, which a session sends"),
     (("dsdb.flow",), "stages of a query across nodes; runs below sessions, above the ranges that it reads"),
     (("dsdb.coordinator", "dsdb.jobs", "dsdb.backup", "dsdb.audit"), "decide what becomes of ranges, and run what outlives a session"),
     (("dsdb.txn",), "transactions: take timestamps from the oracle and send to ranges"),

@@ -3,7 +3,7 @@
     DROP, TRUNCATE ─▶ garbage row in the catalogue ─ no reader left ─▶ every range: raise the threshold, clear ─▶ delete the row
 
 It also ends resumable imports whose client has not continued for IMPORT_AGE_S, and drops the temporary tables of sessions whose node was
-killed: those of this node after its start, and those of nodes that have been dead for `version_age`.
+killed: those of this node after its start, and those of nodes that have been dead for `version_age`.  It runs `slot_watch` too.
 
 Invariants:
 - A range is cleared only after its garbage collection threshold has passed the drop.  A statement that still reads the table at an older
@@ -22,6 +22,7 @@ import trio
 
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
+from dsdb.jobs.slot_watch import SlotWatch
 from dsdb.jobs.version_holds import VersionHolds
 from dsdb.kv.errors import KvError
 from dsdb.kv.requests import ClearSpanReply, ClearSpanRequest, CollectGarbageReply, CollectGarbageRequest
@@ -81,6 +82,7 @@ class Cleanup:
         self._dead_since: dict[int, float] = {}
         """When this node first saw that another one is dead, by its clock."""
         self._interval_s = interval_s
+        self.slot_watch = SlotWatch(transactions.begin, holds, is_leader)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Check and clear until cancelled."""
@@ -92,6 +94,7 @@ class Cleanup:
             if not self._is_leader():
                 continue
             await self._tasks.attempt("dropped tables", "imports in parts", self._give_up_imports, expected=EXPECTED)
+            await self._tasks.attempt("dropped tables", "replication slots", self.slot_watch.step, expected=EXPECTED)
             await self._tasks.attempt("dropped tables", "list", self._step, expected=EXPECTED)
 
     async def _drop_temporary(self) -> None:

@@ -2,7 +2,7 @@
 
     threshold = the oldest of:  `version_age` ago
                                 the read timestamps and exported snapshots of open transactions and running statements, on all nodes
-                                `kept_since` of changefeeds, schedules of backups and copies of databases
+                                `kept_since` of changefeeds, replication slots, schedules of backups and copies of databases
 
 Both jobs that raise thresholds ask here: `garbage_collection` for old versions, and `cleanup` for dropped tables.
 
@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable
 
 from dsdb.sql.catalog.jobs.backup_schedules import backup_schedules
 from dsdb.sql.catalog.jobs.change_feeds import change_feeds
+from dsdb.sql.catalog.jobs.replication_slots import all_slots
 from dsdb.sql.catalog.temporary import all_listed
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp, from_milliseconds
@@ -49,7 +50,7 @@ class VersionHolds:
         """Return the oldest timestamp at which a job will read; MAX_TIMESTAMP if none will.  Raises PortError."""
         txn = self._begin()
         held = [feed.kept_since for feed in await change_feeds(txn)] + [schedule.kept_since for schedule in await backup_schedules(txn)]
-        held += [rows.kept_since for rows in await all_listed(txn)]
+        held += [rows.kept_since for rows in await all_listed(txn)] + [slot.kept_since for slot in await all_slots(txn)]
         too_old = _before(await txn.read_timestamp(), self.limit_s)
         return min([ts for ts in held if ts > too_old], default=MAX_TIMESTAMP)
 

@@ -31,6 +31,8 @@ class ChangesRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     only_first: bool = False
     """Return only the first version.  For the span of one key that is its newest one, so `after` may be below the threshold of garbage
     collection.  Older nodes ignore this: they return more versions, or BelowThreshold."""
+    within: tuple[Span, ...] = ()
+    """If there are any, return only the versions in these ascending spans.  Older nodes ignore this, and return all."""
 
 
 class ChangesReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

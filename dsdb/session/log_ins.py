@@ -55,7 +55,7 @@ class Client(msgspec.Struct, frozen=True, kw_only=True):
 
     user: of its certificate, the only one that it may log in as; None for any; needs_password: it has shown no certificate to a node that
     has one; binding: hash of the node's certificate; host: the client's address, without its port; ends: as in `SessionState`;
-    requires_quorum: it wants no session at a node that is cut off from the cluster.
+    requires_quorum: it wants no session at a node that is cut off from the cluster; is_replication: it wants a replication connection.
     """
 
     user: str | None = None
@@ -65,6 +65,7 @@ class Client(msgspec.Struct, frozen=True, kw_only=True):
     ends: tuple[tuple[str, int], ...] = ()
     requires_quorum: bool = False
     encryption: Encryption | None = None
+    is_replication: bool = False
 
 
 ANYBODY = Client()

@@ -29,7 +29,7 @@ from dsdb.session.native.answer import final_error
 from dsdb.session.native.greeting import greet_native
 from dsdb.session.port import StatementPort
 from dsdb.session.postgres.greeting import greet_postgres
-from dsdb.session.session import NEVER, Session, SessionStatistics
+from dsdb.session.session import NEVER, Publisher, Session, SessionStatistics
 from dsdb.session.slow_statements import SlowStatements
 from dsdb.session.statement_outcomes import StatementOutcomes
 from dsdb.session.statement_slots import StatementSlots
@@ -39,6 +39,8 @@ from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.errors import CannotConnectNowError, SqlError, TooManyConnectionsError
 from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.execute.context.replication_slots import check_may_replicate
+from dsdb.sql.execute.context.services import Services
 from dsdb.sql.execute.context.setting_changes import begin_settings
 from dsdb.sql.execute.locks.session_locks import SessionLocks
 from dsdb.sql.ports.audit import AuditSink
@@ -79,6 +81,8 @@ class SessionServer:
         """Passes a process id and a secret on to the session's node: behind a load balancer, a CancelRequest may reach any."""
         self.check_quorum: Callable[[bool], Awaitable[bool]] | None = None
         """Takes `Client.requires_quorum`, and tells whether the node knows a session's defaults.  Raises CannotConnectNowError."""
+        self.publisher: Publisher | None = None
+        """None if the node has no replication connections."""
         self.counters = Counters(lambda: 0)
         """The node replaces them with its own."""
         self.slow_statements = SlowStatements()
@@ -105,6 +109,10 @@ class SessionServer:
         # Set while the sweep sleeps because no statement runs.
         self._sweep_asleep: trio.Event | None = None
         self._session_ended = trio.Event()
+
+    def offer_replication(self, services: Services, cluster_id: str) -> None:
+        """Accept replication connections."""
+        self.publisher = Publisher(services, cluster_id)
 
     def statistics(self) -> SessionStatistics:
         """Return the number of sessions and statements."""
@@ -301,6 +309,8 @@ class SessionServer:
         has_defaults = self.check_quorum is None or await self.check_quorum(client.requires_quorum)
         try:
             role = await self.log_ins.check(user, client, prove)
+            if client.is_replication:
+                check_may_replicate(role)
             catalog = await self.log_ins.check_database(database, role)
             session = self._admit(user, database, (catalog and catalog.role_by_id(role.role_id)) or role, catalog, settings)
             session.state.host, session.state.ends, session.encryption = client.host, client.ends, client.encryption

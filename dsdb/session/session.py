@@ -15,7 +15,7 @@ Not here: reading and answering a client's messages (`connection`), and the swee
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 import msgspec
 import trio
@@ -43,8 +43,9 @@ from dsdb.sql.errors.timeouts import IdleSessionError, TransactionTimeoutError
 from dsdb.sql.execute.connection.client_inputs import NO_INPUTS
 from dsdb.sql.execute.connection.result import Parameter
 from dsdb.sql.execute.connection.session_state import SessionState
+from dsdb.sql.execute.context.services import Services
 from dsdb.sql.passwords.hiding import without_passwords
-from dsdb.sql.ports.cluster import Encryption, OpenTransactionInfo, SessionInfo
+from dsdb.sql.ports.cluster import Encryption, OpenTransactionInfo, SenderInfo, SessionInfo
 from dsdb.sql.ports.counters import Counters
 from dsdb.sql.ports.transaction_status import TransactionStatus
 
@@ -82,6 +83,13 @@ class RunningStatements(Protocol):
         """Record the end of a statement that ran so many times, and took so long."""
 
 
+class Publisher(NamedTuple):
+    """What replication connections need of their node."""
+
+    services: Services
+    cluster_id: str
+
+
 class Admission(Protocol):
     """Opens sessions for clients of all protocols."""
 
@@ -89,6 +97,7 @@ class Admission(Protocol):
     log_ins: LogIns
     node_id: int
     server_version: str
+    publisher: Publisher | None
 
     async def open(
         self, *, user: str, database: str, settings: Mapping[str, str], client: Client = ANYBODY, prove: Prove | None = None
@@ -144,6 +153,8 @@ class Session:
         self._idle_since = self._opened
         self.times = SessionTimes(self._opened)
         self.encryption: Encryption | None = None
+        self.sender: SenderInfo | None = None
+        """How far it is, while it streams from a replication slot."""
         # Why `scope` was cancelled; None if the client has disconnected.
         self._interruption: SqlError | None = None
         self.cancel_secret: int | None = None
@@ -253,12 +264,13 @@ class Session:
             statement_began_us=began_us if self._statement else None,
             port=self.state.ends[0][1] if self.state.ends else None,
             encryption=self.encryption,
+            sender=self.sender,
         )
 
     def describe(self, node_id: int, now_us: int) -> OpenTransactionInfo | None:
         """Describe the open transaction, or the statement that runs outside one; None without either.  now_us: the wall clock."""
         transaction, is_running = self.state.transaction, bool(self.running_id)
-        if transaction is None and not is_running:
+        if transaction is None and (not is_running or self.sender is not None):
             return None
         txn = self.state.statement_txn if transaction is None else transaction.txn
         done = None if txn is None else txn.describe()
@@ -301,6 +313,14 @@ class Session:
             self.times.idle_in_transaction_s += self._began - self._idle_since
         self._set_deadline(self._began, timeout_ms)
         self._running_statements.statement_began(self)
+
+    def begin_stream(self, sender: SenderInfo) -> None:
+        """Record that the running statement streams from a replication slot, which has no time limit."""
+        self.sender, self._deadline, self._transaction_deadline = sender, NEVER, NEVER
+
+    def end_stream(self) -> None:
+        """Record the end of a stream.  Its time is no latency of a statement."""
+        self.sender, self._began = None, self._now()
 
     def restart_timeout(self) -> None:
         """Give the next statement of a text its own time, by the setting as it is now."""

@@ -5,8 +5,10 @@ Invariants:
 - The reads need no refresh at the commit, because versions at or below an issued timestamp never change.
 """
 
-from collections.abc import AsyncGenerator
+from bisect import bisect_left, bisect_right
+from collections.abc import AsyncGenerator, Sequence
 from functools import partial
+from operator import attrgetter
 from typing import NamedTuple
 
 from dsdb.kv.change_requests import ChangesReply, ChangesRequest
@@ -27,15 +29,27 @@ class ChangesAsked(NamedTuple):
     until: Timestamp
     with_base: bool
     only_first: bool = False
-    """As in `ChangesRequest`."""
+    within: Sequence[Span] = ()
+    """Both as in `ChangesRequest`.  A range that has none of these spans is not asked."""
+
+    def overlapping(self, span: Span) -> tuple[Span, ...]:
+        """Return those of `within` that overlap a span."""
+        begin = bisect_right(self.within, span.start, key=attrgetter("end"))
+        return tuple(self.within[begin : bisect_left(self.within, span.end, begin, key=attrgetter("start"))])
+
+    def narrowed(self, span: Span) -> Span:
+        """Return the part of a span from its first to its last wanted key, which may be empty."""
+        if not self.within:
+            return span
+        spans = self.overlapping(span)
+        return span.clipped(Span(spans[0].start, spans[-1].end)) if spans else Span(span.end, span.end)
 
 
 async def read_changes(sender: Sender, span: Span, asked: ChangesAsked) -> AsyncGenerator[VersionBatch]:
     """Yield the changes of a span.  Raises KvError."""
     rest, below = span, None
     cuts = 0
-    while not rest.is_empty:
-        parts = await _first_parts(sender, rest)
+    while parts := await _first_parts(sender, rest, asked):
         replies = await sender.round([partial(_ask, sender, part, asked, below if part is parts[0] else None) for part in parts])
         for part, reply in zip(parts, replies):
             while not isinstance(reply, KvError):
@@ -56,19 +70,18 @@ async def read_changes(sender: Sender, span: Span, asked: ChangesAsked) -> Async
                 break
 
 
-async def _first_parts(sender: Sender, span: Span) -> list[Span]:
+async def _first_parts(sender: Sender, span: Span, asked: ChangesAsked) -> list[Span]:
     """Return the parts of a span in its first ranges."""
     parts: list[Span] = []
-    while not span.is_empty and len(parts) < RANGES_AT_ONCE:
+    while not (span := asked.narrowed(span)).is_empty and len(parts) < RANGES_AT_ONCE:
         entry = await sender.lookup(span.start)
-        parts.append(span.clipped(entry.desc.span))
+        parts.append(asked.narrowed(span.clipped(entry.desc.span)))
         span = Span(parts[-1].end, span.end)
     return parts
 
 
 async def _ask(sender: Sender, part: Span, asked: ChangesAsked, below: Timestamp | None) -> ChangesReply:
-    reply = await sender.send(
-        part.start, lambda desc: ChangesRequest(desc.range_id, part, asked.after, asked.until, below, asked.with_base, asked.only_first)
-    )
+    fields = (asked.after, asked.until, below, asked.with_base, asked.only_first, asked.overlapping(part))
+    reply = await sender.send(part.start, lambda desc: ChangesRequest(desc.range_id, part, *fields))
     assert isinstance(reply, ChangesReply)
     return reply

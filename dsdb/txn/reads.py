@@ -487,9 +487,11 @@ class TxnReads(TxnWrites, eq=False):
         finally:
             self._buffer.marks.remove(mark)
 
-    def changes(self, span: Span, after: Timestamp, until: Timestamp, *, with_base: bool = False) -> AsyncGenerator[VersionBatch]:
+    def changes(
+        self, span: Span, after: Timestamp, until: Timestamp, *, with_base: bool = False, within: Sequence[Span] = ()
+    ) -> AsyncGenerator[VersionBatch]:
         """Read the versions of a span with after < ts ≤ until."""
-        return self._versions(span, ChangesAsked(after, until, with_base))
+        return self._versions(span, ChangesAsked(after, until, with_base, within=within))
 
     async def version_of(self, key: bytes) -> Timestamp | None:
         """Return the commit timestamp of a key's row."""

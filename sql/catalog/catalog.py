@@ -17,6 +17,7 @@ import msgspec
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import types_within, with_each_type
+from dsdb.sql.catalog.code.publications import PublicationDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import (
     IMPLICIT_DATABASE,
@@ -252,6 +253,10 @@ class Catalog:
         """List the members of a database in the order of `tables`."""
         return self._members([number for ids in self._in_schemas(_MEMBER, database_id) for number in ids])
 
+    def publications(self, database_id: int) -> Sequence[PublicationDescriptor]:
+        """List the publications of a database, oldest first."""
+        return tuple([self._by_id[_MEMBER][number] for number in self._mentioned.get(("publication", database_id, ""), ())])
+
     def routines(self, database_id: int, schema_id: int, name: str) -> Sequence[RoutineDescriptor]:
         """Find the routines of a name in a schema.  schema_id: 0, or the id of the database, for `public`."""
         return [each for each in self.members_named(schema_id or database_id, name) if isinstance(each, RoutineDescriptor)]
@@ -429,7 +434,9 @@ def _remove_name(named: dict[str, Any], old: AnyDescriptor) -> None:
 
 
 def _mentions(descriptor: AnyDescriptor | None) -> set[_Mention]:
-    """Return the names of a table's indexes and row constraints and the ids of its row types and children, or a sequence's table."""
+    """Return the names of a table's indexes and row constraints, the ids of its row types and children, or what another kind belongs to."""
+    if isinstance(descriptor, PublicationDescriptor):
+        return {("publication", descriptor.database_id, "")}
     if isinstance(descriptor, SequenceDescriptor) and descriptor.owner_table_id is not None:
         return {("owner", descriptor.owner_table_id, "")}
     if not isinstance(descriptor, TableDescriptor):

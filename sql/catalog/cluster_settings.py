@@ -233,7 +233,7 @@ CLUSTER_SETTINGS = {
             least=10.0,
             most=30 * 86_400.0,
             is_off_at_zero=True,
-            description="How long changefeeds and schedules of backups keep the old versions that they still need; 0: not at all.",
+            description="How long changefeeds, replication slots and schedules of backups keep old versions that they need; 0: not at all.",
         ),
         ClusterSetting(
             name="version",

@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.member import Member
+from dsdb.sql.catalog.code.publications import PublicationDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import RoleDescriptor
 
@@ -144,6 +145,10 @@ class RecordingCatalog(Catalog):
     def members(self, database_id: int) -> Sequence[Member]:
         """List the members of a database."""
         return self._recorded(super().members(database_id), "members", database_id)
+
+    def publications(self, database_id: int) -> Sequence[PublicationDescriptor]:
+        """List the publications of a database."""
+        return self._recorded(super().publications(database_id), "publications", database_id)
 
 
 def record_columns(catalog: object, table: TableDescriptor, positions: Iterable[int]) -> None:

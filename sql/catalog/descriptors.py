@@ -322,7 +322,7 @@ class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     audited: tuple[str, ...] = ()
     """`read` and `write`, if the audit log has statements that do that."""
     parameters: tuple[str, ...] = ()
-    """Storage parameters, each as `name=value`.  Like the next two fields, they have no effect, except for those of views."""
+    """Storage parameters, each as `name=value`.  They have no effect, except for those of views."""
     is_unlogged: bool = False
     replica_identity: str = "d"
     """As in pg_class.relreplident."""

@@ -243,6 +243,8 @@ def _check_public(changes: Changes, applied: Catalog) -> None:
 
 def is_in_public(held: InSchema) -> bool:
     """Tell whether an object is in schema `public`."""
+    if isinstance(held, Member) and not held.IS_IN_SCHEMA:
+        return False
     return not held.schema_id and not (isinstance(held, ExtensionDescriptor) and held.is_in_catalog)
 
 

@@ -113,6 +113,11 @@ def policy_oid(table: TableDescriptor, policy: PolicyDescriptor) -> int:
     return _POLICIES_FROM + (table.table_id * _POLICIES_OF_TABLE + table.policies.index(policy)) % _KIND_OIDS
 
 
+def listed_oid(publication_id: int, listed_id: int) -> int:
+    """Return the oid of the row that names a table or schema in a publication.  It shares the range of policies."""
+    return _POLICIES_FROM + (publication_id * 65_537 + listed_id) % _KIND_OIDS
+
+
 def trigger_oid(table: TableDescriptor, trigger: TriggerDescriptor) -> int:
     """Return the oid of a trigger, and of its constraint.  It changes if a trigger with an earlier name is added or dropped."""
     return _TRIGGERS_FROM + (table.table_id * TRIGGERS_MAX + table.triggers.index(trigger)) % _KIND_OIDS

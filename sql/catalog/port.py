@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from dsdb.sql.catalog.code.member import Member
+from dsdb.sql.catalog.code.publications import PublicationDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, IndexDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import RoleDescriptor
@@ -79,6 +80,9 @@ class CatalogSnapshot(Protocol):
 
     def members(self, database_id: int) -> Sequence[Member]:
         """List the members of a database."""
+
+    def publications(self, database_id: int) -> Sequence[PublicationDescriptor]:
+        """List the publications of a database."""
 
     def members_named(self, schema_id: int, name: str) -> Sequence[Member]:
         """Return the members of exactly this name."""

@@ -102,6 +102,8 @@ class RoleDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Of root: whether a role has been dropped.  Then users without a role stay refused, even if root is the only role left."""
     database_settings: tuple[tuple[int, str, str], ...] = ()
     """Settings of its new sessions in one database, each with the database's id.  Those of a dropped database have no effect."""
+    replicates: bool = False
+    """Whether it may use replication slots, as superusers may."""
 
     def settings_in(self, database_id: int) -> tuple[tuple[str, str], ...]:
         """Return the settings of ALTER ROLE … IN DATABASE."""

@@ -22,6 +22,7 @@ from dsdb.sql.parse.schema import (
     domains,
     indexes,
     objects,
+    publications,
     routines,
     sequences,
     tables,
@@ -105,6 +106,7 @@ _OWN_ACTIONS: dict[str, Callable[[Parser, ObjectName], Command]] = {
     "DOMAIN": domains.parse_alter_domain,
     "EXTENSION": databases.parse_alter_extension,
     "POLICY": policies.parse_alter_policy,
+    "PUBLICATION": publications.parse_alter_publication,
     "TYPE": user_types.parse_alter_type,
     **dict.fromkeys(("FUNCTION", "PROCEDURE", "ROUTINE"), routines.parse_alter_routine),
 }
@@ -137,6 +139,7 @@ _SINGLE_HEADS: dict[str, _Production] = {
     "CREATE INDEX": indexes.parse_create_index,
     "CREATE MATERIALIZED VIEW": views.parse_create_materialized,
     "CREATE POLICY": policies.parse_create_policy,
+    "CREATE PUBLICATION": publications.parse_create_publication,
     "CREATE SCHEDULE": backups.parse_create_schedule,
     "CREATE SCHEMA": databases.parse_create_schema,
     "CREATE SUBSCRIPTION": subscriptions.parse_create,
@@ -186,7 +189,7 @@ _MISSING_STATEMENTS = (
 )
 _MISSING_KINDS = (
     "ACCESS METHOD, AGGREGATE, CAST, CONVERSION, EVENT TRIGGER, FOREIGN DATA WRAPPER, FOREIGN TABLE, LANGUAGE, LARGE OBJECT, OPERATOR, "
-    "PROCEDURAL LANGUAGE, PUBLICATION, RULE, SERVER, STATISTICS, TABLESPACE, TEXT SEARCH DICTIONARY, TEXT SEARCH PARSER, "
+    "PROCEDURAL LANGUAGE, RULE, SERVER, STATISTICS, TABLESPACE, TEXT SEARCH DICTIONARY, TEXT SEARCH PARSER, "
     "TEXT SEARCH TEMPLATE, TRANSFORM"
 )
 _HINTS = {

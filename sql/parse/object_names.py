@@ -29,7 +29,7 @@ class Naming(enum.Enum):
 CONFIGURATION = "TEXT SEARCH CONFIGURATION"
 NAMINGS = {
     CONFIGURATION: Naming.DOTTED,
-    **dict.fromkeys(("DATABASE", "SCHEMA", "ROLE"), Naming.PLAIN),
+    **dict.fromkeys(("DATABASE", "SCHEMA", "ROLE", "PUBLICATION"), Naming.PLAIN),
     **dict.fromkeys(("TABLE", "VIEW", "MATERIALIZED VIEW", "SEQUENCE", "TYPE", "DOMAIN", "EXTENSION", "COLLATION"), Naming.DOTTED),
     **dict.fromkeys(("FUNCTION", "PROCEDURE", "ROUTINE"), Naming.SIGNATURE),
     **dict.fromkeys(("POLICY", "TRIGGER"), Naming.ON_TABLE),

@@ -18,7 +18,7 @@ from dsdb.sql.ports.counters import Counters, CountsRequest, NodeCounts
 from dsdb.sql.ports.placement_constraints import Constraints
 from dsdb.sql.ports.transactions import LockStrength, PortError
 from dsdb.storage.keys import Span
-from dsdb.storage.timestamp import Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 
 
 class RefusedError(PortError):
@@ -215,6 +215,21 @@ class Encryption(msgspec.Struct, frozen=True, array_like=True):
     issuer: str | None = None
 
 
+class SenderInfo(msgspec.Struct, frozen=True, kw_only=True):
+    """A session that streams from a replication slot.  written, flushed, applied: the positions that its consumer has confirmed, or 0."""
+
+    slot: str
+    sent: Timestamp
+    is_behind: bool = True
+    """Whether it has not reached the present yet."""
+    written: Timestamp = MIN_TIMESTAMP
+    flushed: Timestamp = MIN_TIMESTAMP
+    applied: Timestamp = MIN_TIMESTAMP
+    replied_at: Timestamp = MIN_TIMESTAMP
+    reply_us: int | None = None
+    """When the last confirmation came: by the oracle, and by the wall clock."""
+
+
 class SessionInfo(msgspec.Struct, frozen=True, kw_only=True):
     """A client's session.
 
@@ -239,6 +254,7 @@ class SessionInfo(msgspec.Struct, frozen=True, kw_only=True):
     """The client's port; None if unknown."""
     encryption: Encryption | msgspec.UnsetType | None = msgspec.UNSET
     """None without TLS.  Older nodes do not say."""
+    sender: SenderInfo | None = None
 
     @property
     def pid(self) -> int:

@@ -251,10 +251,13 @@ class Transaction(Protocol):
         While it is open, the writes so far must not be rolled back, and `flush` raises FeatureNotSupportedError beside older nodes.
         """
 
-    def changes(self, span: Span, after: Timestamp, until: Timestamp, *, with_base: bool = False) -> AsyncIterator[VersionBatch]:
+    def changes(
+        self, span: Span, after: Timestamp, until: Timestamp, *, with_base: bool = False, within: Sequence[Span] = ()
+    ) -> AsyncIterator[VersionBatch]:
         """Read the committed versions of a span with after < ts ≤ until, in pieces of some MiB.  No later commit adds any.
 
         until: an issued timestamp.  with_base: also return the value of each changed key at `after`, as a version with this timestamp.
+        within: ascending parts of the span, if only these are wanted.
         The transaction's own writes are not included, and it needs no read timestamp.  Raises InvalidParameterError if versions after
         `after` are no longer kept; RangeUnavailableError.
         """

@@ -15,6 +15,7 @@ from dsdb.sql.types.builtin import (  # noqa: F401
     macaddr,
     networks,
     numeric,
+    pg_lsn,
     pseudo,
     ranges,
     records,

@@ -102,6 +102,7 @@ class TypeName(enum.IntEnum):
     REGOPER = 84
     REGOPERATOR = 85
     REGCOLLATION = 86
+    PG_LSN = 87
 
     @property
     def since(self) -> int:

@@ -321,6 +321,7 @@ WITHOUT_IDS = {
     "DomainDescriptor": "validations",
     "DomainName": "validations",
     "ViewReference": "columns",
+    "ListedTable": "columns",
     "Grant": "rights grantable column_id",
     "SequenceDescriptor": "increment start minimum maximum cache owner_column_id generation",
 }

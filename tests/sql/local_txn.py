@@ -286,11 +286,14 @@ class LocalTransaction:
         found.update((key, value) for key, value in self.writes.items() if span.contains(key))
         return [(key, value) for key, value in sorted(found.items()) if value is not None]
 
-    async def changes(self, span: Span, after: Timestamp, until: Timestamp, *, with_base: bool = False) -> AsyncIterator[VersionBatch]:
+    async def changes(
+        self, span: Span, after: Timestamp, until: Timestamp, *, with_base: bool = False, within: Sequence[Span] = ()
+    ) -> AsyncIterator[VersionBatch]:
         engine = self.store.engine
         found = [
             (key[:-8], decode_version(key, value)) for key, value in changed_versions(Blocks(engine), span, after, View(until)) if value
         ]
+        found = [pair for pair in found if not within or any(each.contains(pair[0]) for each in within)]
         for key, versions in itertools.groupby(found, key=lambda pair: pair[0]):
             batch = [(key, version.ts, version.value) for _, version in versions]
             [base] = mvcc.get_many(engine, [key], View(after))

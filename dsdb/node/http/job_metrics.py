@@ -1,6 +1,6 @@
-"""The metrics of backups, their schedules, changefeeds and subscriptions.
+"""The metrics of backups, their schedules, changefeeds, subscriptions and replication slots.
 
-All but the first have values only at the node that leads the system range, which reads their rows every second anyway (`JobLoop`).
+All but backups have values only at the node that leads the system range, which reads their rows anyway (`JobLoop`, `SlotWatch`).
 
 Invariants:
 - Nothing here reads the database or waits.
@@ -14,6 +14,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 
 from dsdb.backup.outcomes import BackupOutcomes
 from dsdb.jobs.job_loop import Listing
+from dsdb.jobs.slot_watch import WatchedSlot
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed, FeedState
 from dsdb.sql.catalog.jobs.subscriptions import Progress, SubscriptionState
@@ -30,6 +31,7 @@ def job_metrics(parts: "NodeParts") -> Iterator[Metric]:
     yield from _schedules(parts.schedules.listing)
     yield from _feeds(parts.change_feeds.listing)
     yield from _subscriptions(parts.subscriptions.progress, parts.subscriptions.listing.wall_ms * 1000)
+    yield from _slots(parts.cleanup.slot_watch.slots)
 
 
 def _backups(outcomes: BackupOutcomes) -> Iterator[Metric]:
@@ -87,3 +89,17 @@ def _subscriptions(listed: Sequence[Progress], now_us: int) -> Iterator[Metric]:
         for state in SubscriptionState:
             states.add_metric([*labels, state.value], float(state is found.state))
     yield from (lag, lag_bytes, states)
+
+
+def _slots(slots: Sequence[WatchedSlot]) -> Iterator[Metric]:
+    def gauge(name: str, text: str) -> GaugeMetricFamily:
+        return GaugeMetricFamily(f"dsdb_replication_slot_{name}", text, labels=["slot"])
+
+    lag = gauge("lag_seconds", "Age of the position that the consumer of a replication slot has confirmed")
+    active = gauge("active", "1 if a session uses a replication slot")
+    lost = gauge("lost", "1 if the changes that a replication slot needs are no longer kept")
+    for slot, is_active, retention in slots:
+        lag.add_metric([slot.name], max(to_milliseconds(retention.now) - to_milliseconds(slot.position), 0) / 1000)
+        active.add_metric([slot.name], float(is_active))
+        lost.add_metric([slot.name], float(not retention.left(slot)))
+    yield from (lag, active, lost)

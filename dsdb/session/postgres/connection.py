@@ -95,7 +95,7 @@ from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, are_heavy, r
 from dsdb.sql.text.scanner import masked
 from dsdb.sql.types.sql_type import UNKNOWN
 
-_QUERY, _EXTENDED, _SYNC = 1, 2, 3
+QUERY, _EXTENDED, _SYNC = 1, 2, 3
 """Numbers of running statements: of a Query, of an Execute, and the COMMIT of a Sync."""
 _ENDING_VERBS = (Verb.COMMIT, Verb.ROLLBACK, Verb.ROLLBACK_TO)
 _TEXT_ERROR_CLASSES = ("0A", "22", "3F", "42")
@@ -311,14 +311,14 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             await self.session.executor.run(self._state, statement, ())
 
     async def _query(self, message: Query) -> None:
-        self.session.begin_statement(_QUERY, message.text)
+        self.session.begin_statement(QUERY, message.text)
         self._statements.remove("")
         if "" in self._portals:
             await self._close_portal("")
         self._unchecked = None
         statements = await self._prepare(message.text)
         if not statements:
-            await self._commit_implicit(_QUERY)
+            await self._commit_implicit(QUERY)
             self.queue(EMPTY_QUERY)
         for left, statement in zip(range(len(statements) - 1, -1, -1), statements):
             if isinstance(statement, CopyCommand):
@@ -331,7 +331,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                 # They may all run without waiting, so let other tasks run in between.
                 await trio.lowlevel.checkpoint()
             elif self._is_implicit:
-                await self._commit_implicit(_QUERY)
+                await self._commit_implicit(QUERY)
             self.queue(command_complete(tag))
 
     async def _answer(self, result: Result, binary: tuple[bool, ...], *, is_described: bool) -> str:

@@ -32,9 +32,11 @@ from dsdb.protocol.postgres.messages import (
     negotiate_version,
     offer_mechanisms,
 )
+from dsdb.protocol.postgres.replication_commands import physical_replication
 from dsdb.session.link import read_some, send_last
 from dsdb.session.log_ins import Client
 from dsdb.session.postgres.connection import PostgresConnection
+from dsdb.session.postgres.replication import ReplicationConnection
 from dsdb.session.session import Admission, Session
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
@@ -95,16 +97,29 @@ async def _open(stream: trio.abc.Stream, data: bytes, admission: Admission, clie
     name = first.parameters.get("user", "")
     if not name:
         raise InvalidAuthorizationError("no PostgreSQL user name specified in startup packet")
-    if first.parameters.get("replication", "false").lower() not in ("false", "off", "no", "0"):
-        raise FeatureNotSupportedError("replication connections are not supported")
+    client = msgspec.structs.replace(client, is_replication=_is_replication(first.parameters.get("replication", "false"), admission))
     database = first.parameters.get("database") or name
     session = await _log_in(stream, data, admission, client, user=name, database=database, settings=_settings(first.parameters))
     session.cancel_secret = secrets.randbits(32)
     reader = MessageReader(message_bytes_max=admission.limits.request_bytes_max, droppable=bytes(DROPPABLE.keys()))
-    connection = PostgresConnection(stream, session, admission.limits, reader=reader)
+    if client.is_replication and admission.publisher is not None:
+        connection: PostgresConnection = ReplicationConnection(stream, session, admission.limits, reader, admission.publisher)
+    else:
+        connection = PostgresConnection(stream, session, admission.limits, reader=reader)
     greeting = [AUTHENTICATION_OK, connection.all_settings(), backend_key(session.state.pid, session.cancel_secret)]
     connection.begin(b"".join(greeting), b"" if client.needs_password else data)
     return connection
+
+
+def _is_replication(value: str, admission: Admission) -> bool:
+    """Tell whether the parameter `replication` asks for logical replication.  Raises SqlErrors for what the node does not offer."""
+    if value == "database" and admission.publisher is None:
+        raise FeatureNotSupportedError("replication connections are not supported")
+    if value != "database" and value.lower() not in BOOLEANS:
+        raise InvalidParameterError(f'invalid value for parameter "replication": "{value}"', hint="Write database.")
+    if BOOLEANS.get(value.lower()):
+        raise physical_replication()
+    return value == "database"
 
 
 async def _log_in(

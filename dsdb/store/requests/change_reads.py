@@ -8,6 +8,7 @@ Invariants:
 """
 
 from collections.abc import Sequence
+from itertools import chain
 from typing import NamedTuple
 
 import trio
@@ -101,7 +102,9 @@ class ChangeReads:
         until, bytes_max = clock.now() + PIECE_S, config.scan_read_bytes_max
         found = _Found([], [], [])
         size, place = 0, b""
-        for number, (engine_key, stored) in enumerate(changed_versions(self._context.blocks_of(snapshot), span, request.after, view)):
+        blocks, spans = self._context.blocks_of(snapshot), [span.clipped(each) for each in request.within or (span,)]
+        versions = chain.from_iterable(changed_versions(blocks, each, request.after, view) for each in spans)
+        for number, (engine_key, stored) in enumerate(versions):
             key, is_version = engine_key[:-SUFFIX_BYTES], stored != PAUSE
             is_next = bool(found.keys) and (key != found.keys[-1] or engine_key == _end_of(key))
             if is_version and found.keys and (size >= bytes_max or len(found.keys) >= config.scan_rows_max or clock.now() > until):

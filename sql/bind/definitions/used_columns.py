@@ -58,11 +58,16 @@ def with_renamed_table(table: TableDescriptor, new: str) -> TableDescriptor:
 def _rewritten(renamed: Mapping[str, str], stored: StoredText) -> str:
     if stored.use in (Use.POLICY, Use.TRIGGER, Use.QUERY):
         return stored.text  # they have their columns by id
-    tree = exp.Paren(this=parse_expression(stored.text))
+    return with_renamed_columns(stored.text, renamed)
+
+
+def with_renamed_columns(text: str, renamed: Mapping[str, str]) -> str:
+    """Return the stored text of an expression with new names, by old ones, for some columns."""
+    tree = exp.Paren(this=parse_expression(text))
     found = [column for column in own_columns(tree) if column.table or column.name in renamed]
     for column in found:
         column.replace(exp.Column(this=identifier(renamed.get(column.name, column.name))))
-    return exact_text(tree) if found else stored.text
+    return exact_text(tree) if found else text
 
 
 def columns_in_order(text: str) -> list[str]:

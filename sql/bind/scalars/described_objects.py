@@ -21,7 +21,8 @@ from dsdb.sql.errors import SqlError, UndefinedFunctionError
 from dsdb.sql.functions.domains import RULE, TESTED_VALUE
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
-from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, OID, TEXT, SqlType, array_of, row_of
+from dsdb.sql.types.builtin.pg_lsn import PG_LSN
+from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, NAME, OID, TEXT, SqlType, array_of, row_of
 
 _ROWS: dict[str, tuple[str, dict[str, SqlType]]] = {
     "pg_get_object_address": ("ADDRESS_OF", {"classid": OID, "objid": OID, "objsubid": INT}),
@@ -34,6 +35,8 @@ _ROWS: dict[str, tuple[str, dict[str, SqlType]]] = {
     ),
 }
 """The function that returns the texts of a row's fields, and their types."""
+_SLOT_ROWS = {"pg_create_logical_replication_slot": ("CREATE_SLOT", "lsn"), "pg_replication_slot_advance": ("ADVANCE_SLOT", "end_lsn")}
+"""The function that has the effect, and the name of the position.  It returns the text of the row, so that it is called once."""
 _RENAMED = {
     "_pg_char_max_length": ("TYPE_SIZE", "characters"),
     "_pg_char_octet_length": ("TYPE_SIZE", "octets"),
@@ -70,6 +73,12 @@ def _bind_row(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.
     return make_row(values, row_of(list(fields), fields.values()))
 
 
+def _bind_slot_row(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+    function, position = _SLOT_ROWS[node.name]
+    row = row_of(["slot_name", position], [NAME, PG_LSN])
+    return cast(_call(node, list(map(binder.bind, arguments)), function), row, explicit=True)
+
+
 def _bind_renamed(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
     return _call(node, list(map(binder.bind, arguments)), *_RENAMED[node.name])
 
@@ -101,6 +110,7 @@ def with_information_check(value: exp.Expr, domain: InformationDomain) -> exp.Ex
 
 OBJECT_CALLS: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
     **dict.fromkeys(_ROWS, _bind_row),
+    **dict.fromkeys(_SLOT_ROWS, _bind_slot_row),
     **dict.fromkeys(_RENAMED, _bind_renamed),
     **dict.fromkeys(_TRUE_FIELDS, _bind_true_field),
 }

@@ -45,6 +45,7 @@ from dsdb.sql.types.sql_type import (
     BIGINT,
     BOOL,
     INT,
+    INT2VECTOR,
     INTERVAL,
     JSON,
     JSONB,
@@ -327,6 +328,7 @@ def unpacked_texts(rows: exp.Expr, width: int) -> list[exp.Expr]:
 _TEXTS = array_of(TEXT)
 _SEARCH_PARTS: dict[str, tuple[str, dict[str, SqlType]]] = {
     UNNEST: ("LEXEMES", {"lexeme": TEXT, "positions": array_of(SMALLINT), "weights": _TEXTS}),
+    "pg_get_publication_tables": ("PUBLICATION_TABLES", {"relid": OID, "attrs": INT2VECTOR, "qual": TEXT}),
     "ts_token_type": ("TS_TOKEN_TYPE", {"tokid": INT, "alias": TEXT, "description": TEXT}),
     "ts_parse": ("TS_PARSE", {"tokid": INT, "token": TEXT}),
     "ts_debug": (

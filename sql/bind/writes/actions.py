@@ -19,6 +19,7 @@ from dsdb.sql.bind.relational import Modify, Output, Query, Select, ValuesList
 from dsdb.sql.bind.rewriting import column_names, with_scalars_rewritten
 from dsdb.sql.bind.writes.assignments import assigned, assignments, generated_always, is_default
 from dsdb.sql.bind.writes.bound_write import Action, Check, Numbered, Write
+from dsdb.sql.bind.writes.replica_identity import check_replica_identity
 from dsdb.sql.bind.writes.row_versions import RowVersions, may_use_versions
 from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target, bind_writer, check_default
 from dsdb.sql.bind.writes.triggers import bind_triggers
@@ -158,6 +159,7 @@ class WriteBinder:
         names, conflict = tuple(self.relation.source.positions), more.get("conflict")
         performed = [*actions, *([conflict.update] if conflict is not None and conflict.update is not None else [])]
         positions = [position for action in performed if action.command == UPDATE for position in action.assigned]
+        check_replica_identity(self.table, [action.command for action in performed], self.binder.catalog)
         write = Write(
             command=command,
             target=self.target,

@@ -28,6 +28,8 @@ class Member(msgspec.Struct, frozen=True, kw_only=True, tag_field="KIND", tag=la
     """The field that has its id."""
     NAME_SPACE: ClassVar[str]
     """Kinds with the same one cannot share a name: `routine` or `type`.  Default privileges go by it too."""
+    IS_IN_SCHEMA: ClassVar[bool] = True
+    """False if it belongs to its database alone.  Its schema_id is then 0."""
 
     database_id: int
     name: str

@@ -2,7 +2,7 @@
 
 Invariants:
 - They show the session's database at the statement's version of the catalogue.
-- A table about something that dsdb lacks, such as pg_publication, exists and is empty.
+- A table about something that dsdb lacks, such as pg_foreign_server, exists and is empty.
 - A user's table of the same name comes first, unless the schema is named.
 
 Not here: their rows (`execute.pg_catalog`), the oids of what users create (`object_ids`).
@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.virtual.information_schema import described, virtual_table_of
 from dsdb.sql.catalog.virtual.statistics_views import STATISTICS_VIEWS
+from dsdb.sql.types.builtin.pg_lsn import PG_LSN
 from dsdb.sql.types.sql_type import (
     BIGINT,
     BOOL,
@@ -59,6 +60,7 @@ _TYPES = {
     "oid": OID,
     "oid[]": array_of(OID),
     "oidvector": OIDVECTOR,
+    "pg_lsn": PG_LSN,
     "regproc": REGPROC,
     "regtype": REGTYPE,
     "regtype[]": array_of(REGTYPE),
@@ -180,10 +182,10 @@ _COLUMNS = {
     "pg_range 3541": """
         rngtypid:oid rngsubtype:oid rngmultitypid:oid rngcollation:oid rngsubopc:oid rngcanonical:regproc rngsubdiff:regproc""",
     "pg_replication_origin 6000": "roident:oid roname",
-    "pg_replication_origin_status 12332": "local_id:oid external_id remote_lsn local_lsn",
+    "pg_replication_origin_status 12332": "local_id:oid external_id remote_lsn:pg_lsn local_lsn:pg_lsn",
     "pg_replication_slots 12257": """
         slot_name:name plugin:name slot_type datoid:oid database:name temporary:bool active:bool active_pid:int4 xmin:int8
-        catalog_xmin:int8 restart_lsn confirmed_flush_lsn wal_status safe_wal_size:int8 two_phase:bool""",
+        catalog_xmin:int8 restart_lsn:pg_lsn confirmed_flush_lsn:pg_lsn wal_status safe_wal_size:int8 two_phase:bool""",
     "pg_rewrite 2618": "oid:oid rulename:name ev_class:oid ev_type:char ev_enabled:char is_instead:bool ev_qual ev_action",
     "pg_roles 12000": """
         rolname:name rolsuper:bool rolinherit:bool rolcreaterole:bool rolcreatedb:bool rolcanlogin:bool rolreplication:bool

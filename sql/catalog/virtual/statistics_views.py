@@ -69,8 +69,8 @@ STATISTICS_VIEWS = {
         block_distance:int4 io_depth:int4""",
     "pg_stat_replication 12227": """
         pid:int4 usesysid:oid usename:name application_name client_addr client_hostname client_port:int4 backend_start:timestamptz
-        backend_xmin:int8 state sent_lsn write_lsn flush_lsn replay_lsn write_lag:interval flush_lag:interval replay_lag:interval
-        sync_priority:int4 sync_state reply_time:timestamptz""",
+        backend_xmin:int8 state sent_lsn:pg_lsn write_lsn:pg_lsn flush_lsn:pg_lsn replay_lsn:pg_lsn write_lag:interval
+        flush_lag:interval replay_lag:interval sync_priority:int4 sync_state reply_time:timestamptz""",
     "pg_stat_replication_slots 12262": """
         slot_name spill_txns:int8 spill_count:int8 spill_bytes:int8 stream_txns:int8 stream_count:int8 stream_bytes:int8
         total_txns:int8 total_bytes:int8 stats_reset:timestamptz""",

@@ -22,14 +22,16 @@ OF_SERVER = {
     "Arguments of a function that tools should use.": "max_function_args:integer=100",
     "All extensions are built in.": """
         shared_preload_libraries:string=pg_stat_statements""",
-    "Raft replicates the data, so there are no standbys, archives, slots or subscriptions.": """
+    "Raft replicates the data, so there are no standbys, archives or subscriptions.": """
         archive_cleanup_command:string= archive_command:string= archive_library:string= archive_mode:enum=off
         archive_timeout:integer:s=0 hot_standby:bool=off hot_standby_feedback:bool=off max_logical_replication_workers:integer=0
-        max_replication_slots:integer=0 max_sync_workers_per_subscription:integer=0 max_wal_senders:integer=0 primary_conninfo:string=
+        max_sync_workers_per_subscription:integer=0 primary_conninfo:string=
         primary_slot_name:string= promote_trigger_file:string= recovery_end_command:string= recovery_min_apply_delay:integer:ms=0
         recovery_prefetch:enum=off recovery_target:string= recovery_target_lsn:string= recovery_target_name:string=
         recovery_target_time:string= recovery_target_xid:string= restore_command:string= synchronous_standby_names:string=
-        vacuum_defer_cleanup_age:integer=0 wal_keep_size:integer:MB=0 wal_level:enum=minimal wal_receiver_create_temp_slot:bool=off""",
+        vacuum_defer_cleanup_age:integer=0 wal_keep_size:integer:MB=0 wal_receiver_create_temp_slot:bool=off""",
+    "Publications and replication slots are always available.": """
+        max_replication_slots:integer=100 max_wal_senders:integer=100 wal_level:enum=logical""",
     "There are no prepared transactions.": "max_prepared_transactions:integer=0",
     "There is no shared memory.": """
         huge_page_size:integer:kB=0 huge_pages:enum=off min_dynamic_shared_memory:integer:MB=0 shared_buffers:integer:8kB=0
@@ -63,7 +65,7 @@ OF_SERVER = {
         trace_recovery_messages:enum=log unix_socket_permissions:integer=511 wal_block_size:integer=8192
         wal_decode_buffer_size:integer:B=524288 wal_log_hints:bool=off wal_receiver_status_interval:integer:s=10
         wal_receiver_timeout:integer:ms=60000 wal_retrieve_retry_interval:integer:ms=5000 wal_segment_size:integer:B=16777216
-        wal_writer_delay:integer:ms=200 wal_writer_flush_after:integer:8kB=128""",
+        wal_writer_delay:integer:ms=200 wal_writer_flush_after:integer:8kB=128 data_directory_mode:integer=0700""",
 }
 """Constants that no session can set, by their description.  A gateway gives its sessions their own values of the first three."""
 
@@ -114,5 +116,5 @@ HINTS = """
     vacuum_freeze_min_age:integer=50000000/0,1000000000 vacuum_freeze_table_age:integer=150000000/0,2000000000
     vacuum_multixact_failsafe_age:integer=1600000000/0,2100000000 vacuum_multixact_freeze_min_age:integer=5000000/0,1000000000
     vacuum_multixact_freeze_table_age:integer=150000000/0,2000000000 wal_compression:enum=off/pglz,lz4,zstd,on,off
-    wal_sender_timeout:integer:ms=60000/0,2147483647 wal_skip_threshold:integer:kB=2048/0,2147483647 xmlbinary:enum=base64/base64,hex"""
+    wal_skip_threshold:integer:kB=2048/0,2147483647 xmlbinary:enum=base64/base64,hex"""
 """Settings that take all of PostgreSQL's values, without an effect.  After the slash stand the bounds of a number, or an enum's words."""

@@ -323,6 +323,9 @@ SETTINGS: Mapping[str, Setting] = {
     "seq_page_cost": _cost("1"),
     "temp_buffers": _count("1024", unit="8kB", least=100, most=INTEGER_MAX // 2),
     "vacuum_cost_delay": _cost("0", unit="ms", most=100),
+    "wal_sender_timeout": Setting(
+        "60000", "Time after which a stream from a replication slot ends if its consumer is silent; 0: never.", "integer", unit="ms"
+    ),
     "work_mem": _count("4096", unit="kB", least=64),
     **dict.fromkeys(("geqo", "synchronize_seqscans", *[f"enable_{way}" for way in _WAYS.split()]), _tuning("on", type="bool")),
     **dict.fromkeys(("enable_partitionwise_aggregate", "enable_partitionwise_join"), _tuning("off", type="bool")),

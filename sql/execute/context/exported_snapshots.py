@@ -4,7 +4,8 @@
     importer   finds the timestamp among all open transactions ▸ reads the catalogue of that moment ▸ reads rows AS OF it
 
 Invariants:
-- Only a snapshot of an open transaction is imported, so its versions are still kept, and no name opens tables that were dropped long ago.
+- Only a snapshot of an open transaction, or of a replication slot that has not advanced, is imported.  So its versions are still kept,
+  and no name opens tables that were dropped long ago.
 - An exporter is not replayed, and its reads do not move on after a lock, because others rely on what it has seen.
 - An importer only reads.
 """
@@ -13,6 +14,7 @@ import re
 from copy import copy
 
 from dsdb.sql.catalog.catalog_rows import load_catalog
+from dsdb.sql.catalog.jobs.replication_slots import all_slots
 from dsdb.sql.errors import ActiveTransactionError, FeatureNotSupportedError, InvalidParameterError, ProgramLimitError
 from dsdb.sql.execute.connection.open_transaction import OpenTransaction
 from dsdb.sql.execute.connection.session_state import SessionState
@@ -39,19 +41,38 @@ async def export_snapshot(execution: Execution) -> str:
             raise ProgramLimitError(f"a transaction can export {SNAPSHOTS_MAX} snapshots at most")
         transaction.snapshots += (ts,)
         transaction.journal.close()
+    return snapshot_name(ts)
+
+
+def snapshot_name(ts: Timestamp) -> str:
+    """Return the name of the snapshot at a timestamp."""
     return f"{ts >> 32:08X}-{ts % 2**32:08X}-1"
 
 
 async def import_snapshot(name: str, session: SessionState, transaction: OpenTransaction, services: Services) -> None:
     """Let a new transaction read the rows and tables of a snapshot.  Raises SqlErrors, PortError."""
-    if transaction.has_queried or transaction.savepoints or transaction.is_historical:
-        raise ActiveTransactionError("SET TRANSACTION SNAPSHOT must be called before any query")
-    if session.settings.isolation_of(transaction.shown_level(session.settings)) is Isolation.READ_COMMITTED:
-        raise FeatureNotSupportedError("a snapshot-importing transaction must have isolation level SERIALIZABLE or REPEATABLE READ")
+    check_may_import("SET TRANSACTION SNAPSHOT", session, transaction)
     ts = Timestamp(int(name[:-2].replace("-", ""), 16)) if _NAME.fullmatch(name) else None
     others, gaps = await services.cluster.transactions()
-    if ts is None or not any(ts in other.snapshots for other in others):
+    if ts is None or not (any(ts in other.snapshots for other in others) or await _is_of_slot(ts, services)):
         raise InvalidParameterError(f'invalid snapshot identifier: "{name}"', detail=" ".join(gaps) or None)
+    await read_snapshot(ts, session, transaction, services)
+
+
+async def _is_of_slot(ts: Timestamp, services: Services) -> bool:
+    return any(slot.snapshot == ts and not slot.is_lost for slot in await all_slots(services.begin()))
+
+
+def check_may_import(command: str, session: SessionState, transaction: OpenTransaction) -> None:
+    """Check that a command may give a transaction a snapshot.  Raises ActiveTransactionError, FeatureNotSupportedError."""
+    if transaction.has_queried or transaction.savepoints or transaction.is_historical:
+        raise ActiveTransactionError(f"{command} must be called before any query")
+    if session.settings.isolation_of(transaction.shown_level(session.settings)) is Isolation.READ_COMMITTED:
+        raise FeatureNotSupportedError("a snapshot-importing transaction must have isolation level SERIALIZABLE or REPEATABLE READ")
+
+
+async def read_snapshot(ts: Timestamp, session: SessionState, transaction: OpenTransaction, services: Services) -> None:
+    """Let such a transaction read at a timestamp whose versions are kept.  Raises PortError."""
     txn = services.begin(read_ts=ts)
     catalog = copy(await load_catalog(txn, services.catalogs.newest))
     # A fence of that moment belongs to a transaction that had not committed yet.

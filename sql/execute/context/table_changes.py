@@ -24,7 +24,7 @@ from dsdb.sql.bind.queries.change_functions import with_change
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.stored.collation_versions import has_other_version
 from dsdb.sql.execute.context.services import TransactionStart
-from dsdb.sql.ports.transactions import LeafStage, StageRunner
+from dsdb.sql.ports.transactions import LeafStage, StageRunner, VersionBatch
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.encoding.row_arrow import array_to_datums, arrow_type
@@ -52,7 +52,7 @@ class ChangedRows(NamedTuple):
     key_at: Callable[[int], bytes] | None = None
 
 
-class _Change(NamedTuple):
+class StoredChange(NamedTuple):
     """A row's change between two stored values.  At most one of them is None."""
 
     key: bytes
@@ -123,22 +123,9 @@ class TableChanges:
         """
         if after >= until:
             return
-        pending: list[tuple[Timestamp, bytes | None]] = []
-        last_key = b""
         async with aclosing(begin().changes(self._span_from(start), after, until, with_base=True)) as pieces:  # type: ignore[type-var]
-            async for piece in pieces:
-                found: list[_Change] = []
-                for key, ts, value in zip(*piece):
-                    if key != last_key:
-                        _add_key(found, last_key, pending, after, is_net=is_net)
-                        pending, last_key = [], key
-                    pending.append((ts, value))
-                if found:
-                    yield self._decoded(found)
-        found = []
-        _add_key(found, last_key, pending, after, is_net=is_net)
-        if found:
-            yield self._decoded(found)
+            async for found in stored_changes(pieces, after, is_net=is_net):
+                yield self._decoded(found)
 
     def _span_from(self, start: bytes) -> Span:
         return Span(max(start, self._rows.span.start), self._rows.span.end)
@@ -147,13 +134,13 @@ class TableChanges:
         arrays = [scanned.column(place).slice(at, 1) for place in self._key_places]
         return self._rows.key_of([array_to_datums(*each)[0] for each in zip(self._key_columns, arrays)])
 
-    def _decoded(self, found: list[_Change]) -> ChangedRows:
+    def _decoded(self, found: list[StoredChange]) -> ChangedRows:
         if self._splits_respelled:
             found = self._split_respelled(found)
         batch = decode_batches([each.value or each.previous or b"" for each in found], self._layouts, self._scan.columns, self._initials)
         return self._changed(batch, [each.kind for each in found], [each.ts for each in found], lambda at: found[at].key)
 
-    def _split_respelled(self, found: list[_Change]) -> list[_Change]:
+    def _split_respelled(self, found: list[StoredChange]) -> list[StoredChange]:
         """Replace each update that changes the spelling of its key by a delete and an insert."""
         updates = {at: (each.previous, each.value) for at, each in enumerate(found) if each.previous and each.value}
         if not updates:
@@ -164,7 +151,7 @@ class TableChanges:
             return found
         olds, news = [map(repr, zip(*map(array_to_datums, self._key_columns, batch.columns))) for batch in (old, new)]
         respelled = {at for at, before, after in zip(updates, olds, news) if before != after}
-        split: list[_Change] = []
+        split: list[StoredChange] = []
         for at, each in enumerate(found):
             split += [each._replace(value=None), each._replace(previous=None)] if at in respelled else [each]
         return split
@@ -178,8 +165,29 @@ class TableChanges:
         return ChangedRows(pa.RecordBatch.from_arrays(typed, schema=self.schema), row_ids, key_at)
 
 
+async def stored_changes(
+    pieces: AsyncIterator[VersionBatch], after: Timestamp, *, is_net: bool = False
+) -> AsyncIterator[list[StoredChange]]:
+    """Pair each version with the one before it.  pieces: those since `after`, with their bases.  Raises their errors."""
+    pending: list[tuple[Timestamp, bytes | None]] = []
+    last_key = b""
+    async for piece in pieces:
+        found: list[StoredChange] = []
+        for key, ts, value in zip(*piece):
+            if key != last_key:
+                _add_key(found, last_key, pending, after, is_net=is_net)
+                pending, last_key = [], key
+            pending.append((ts, value))
+        if found:
+            yield found
+    found = []
+    _add_key(found, last_key, pending, after, is_net=is_net)
+    if found:
+        yield found
+
+
 def _add_key(
-    found: list[_Change], key: bytes, versions: Sequence[tuple[Timestamp, bytes | None]], after: Timestamp, *, is_net: bool
+    found: list[StoredChange], key: bytes, versions: Sequence[tuple[Timestamp, bytes | None]], after: Timestamp, *, is_net: bool
 ) -> None:
     """Add the changes of one key.  versions: the newest first; the last one may be its value at `after`."""
     if not versions:
@@ -188,9 +196,9 @@ def _add_key(
     if is_net:
         ts, value = versions[0]
         if value != previous:
-            found.append(_Change(key, value, previous, ts))
+            found.append(StoredChange(key, value, previous, ts))
         return
     for ts, value in reversed(versions):
         if ts > after and (value is not None or previous is not None):
-            found.append(_Change(key, value, previous, ts))
+            found.append(StoredChange(key, value, previous, ts))
             previous = value

@@ -188,6 +188,12 @@ def put_queue(txn: Transaction, target: Target, queue: Queue) -> None:
         txn.delete(target.key)
 
 
+async def read_queue(txn: Transaction, target: Target) -> Queue:
+    """Read the claims on one target."""
+    [stored] = await txn.get([target.key])
+    return () if stored is None else _decode_queue(stored).claims
+
+
 async def read_queues(txn: Transaction) -> dict[Target, Queue]:
     """Read the queues of all targets."""
     rows = [_decode_queue(value) for _, value in await txn.scan(prefix_span(system_key("lock")))]

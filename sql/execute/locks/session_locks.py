@@ -10,6 +10,7 @@ Invariants:
 - A session that may have lost a lock runs no further statement, and commits nothing.
 """
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
@@ -67,6 +68,8 @@ class SessionLocks:
         """How often each session lock was taken and not released."""
         self._counts_before: dict[Lock, int] = {}
         """The counts that the running statement has changed, as they were before."""
+        self._pinned = Counter[Lock]()
+        """Locks that the session has for dsdb itself.  No statement of the user releases them."""
         self._doubtful: dict[Lock, None] = {}
         """Locks whose claims may no longer be needed."""
         self._keeper: LockKeeper | None = None
@@ -137,6 +140,19 @@ class SessionLocks:
         else:
             self.of_transaction[lock] = None
 
+    def pin(self, lock: Lock) -> None:
+        """Keep a granted lock until `unpin` was called as often, or the session ends."""
+        self._pinned[lock] += 1
+
+    def unpin(self, lock: Lock) -> None:
+        """Undo one `pin`."""
+        self._pinned -= Counter([lock])
+        self._doubt(lock)
+
+    def is_pinned(self, lock: Lock) -> bool:
+        """Tell whether a lock is pinned."""
+        return lock in self._pinned
+
     def unlock(self, lock: Lock) -> bool:
         """Release a session lock once.  Return whether the session had it."""
         if lock not in self._counts:
@@ -173,7 +189,7 @@ class SessionLocks:
         """Release the claims that the session no longer needs, in the background."""
         for lock in [lock for lock in self._doubtful if lock not in besides]:
             del self._doubtful[lock]
-            if lock in self.claims and lock not in self._counts and lock not in self.of_transaction:
+            if lock in self.claims and lock not in self._counts and lock not in self.of_transaction and lock not in self._pinned:
                 assert self._keeper is not None, "it has made the claim"
                 self._keeper.release(self.claims.pop(lock), after=self._unknown_until)
                 self._keeper.store_soon()
@@ -198,6 +214,8 @@ class SessionLocks:
 
     async def end(self) -> None:
         """Release all locks.  Never raises."""
+        for lock in list(self._pinned.elements()):
+            self.unpin(lock)
         self.unlock_all()
         self.keep_first(0)
         await self.settle()

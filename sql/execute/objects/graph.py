@@ -20,6 +20,7 @@ from dsdb.sql.execute.objects.containers import Database, PublicSchema, Schema
 from dsdb.sql.execute.objects.domains import Domain, DomainConstraint
 from dsdb.sql.execute.objects.extensions import InstalledExtension
 from dsdb.sql.execute.objects.members import Routine
+from dsdb.sql.execute.objects.publications import Publication, PublicationSchema, PublicationTable
 from dsdb.sql.execute.objects.range_types import RangeType
 from dsdb.sql.execute.objects.relation_index import RelationDescriptor, RelationIndex
 from dsdb.sql.execute.objects.relations import Sequence, Table, relation_object
@@ -53,6 +54,9 @@ KINDS: tuple[type[CatalogObject], ...] = (
     Policy,
     Trigger,
     Ttl,
+    Publication,
+    PublicationSchema,
+    PublicationTable,
 )
 """The kinds of objects in a database.  Dumps have them in this order, as far as dependencies allow."""
 _NAMED_KINDS: tuple[type[CatalogObject], ...] = (Database, *KINDS)

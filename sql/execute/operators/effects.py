@@ -13,6 +13,7 @@ from dsdb.sql.execute.context.administration import cancel_session, reset_counts
 from dsdb.sql.execute.context.advisory_locks import ADVISORY_FUNCTIONS
 from dsdb.sql.execute.context.exported_snapshots import export_snapshot
 from dsdb.sql.execute.context.notifications import notify
+from dsdb.sql.execute.context.replication_slots import SLOT_FUNCTIONS
 from dsdb.sql.execute.context.row_versions import row_version
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.context.setting_changes import change_setting
@@ -88,6 +89,7 @@ EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
     # Each read of a view gets the present counts.
     **dict.fromkeys(("pg_stat_clear_snapshot", "pg_stat_force_next_flush"), partial(_sleep, seconds=0)),
     **ADVISORY_FUNCTIONS,
+    **SLOT_FUNCTIONS,
 }
 """By name.  Each takes the execution and the values of its arguments."""
 REPEATED = frozenset(

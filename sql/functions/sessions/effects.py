@@ -30,6 +30,14 @@ _SIGNATURES = """
     pg_terminate_backend(int8, int8) -> bool since=4
     pg_advisory_unlock_all() -> void
     pg_export_snapshot() -> text since=3
+    CREATE_SLOT(text, text) -> text since=4
+    CREATE_SLOT(text, text, bool) -> text since=4
+    CREATE_SLOT(text, text, bool, bool) -> text since=4
+    ADVANCE_SLOT(text, pg_lsn) -> text
+    pg_drop_replication_slot(text) -> void since=4
+    pg_current_wal_lsn() -> pg_lsn
+    pg_current_wal_flush_lsn() -> pg_lsn
+    pg_current_wal_insert_lsn() -> pg_lsn
     pg_stat_statements_reset() -> void
     pg_stat_reset() -> void since=4
     pg_stat_reset_single_table_counters(oid) -> void since=4

@@ -1,27 +1,33 @@
-"""Positions in a write-ahead log, as texts such as `16/B374D848`.  Monitoring tools compute the lag of standbys with them.
+"""The arithmetic of PG_LSN, and the ages of transaction ids.  Monitoring tools compute the lag of replication with the first.
 
-Each range has a log of its own, so the cluster has no position: the functions that ask for it give NULL.  The same tools watch the ages
-of ids such as `datfrozenxid`.  No id wraps around, so these are 0, and so are their ages.
+The same tools watch the ages of ids such as `datfrozenxid`.  No id wraps around, so these are 0, and so are their ages.
+
+Not here: the present position, and the functions of slots (`effects`).
 """
 
-import re
-from decimal import Decimal
+from decimal import ROUND_HALF_UP, Decimal
 
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError
 from dsdb.sql.functions.registry import Volatility, define
+from dsdb.sql.types.builtin.numeric import EXACT
+from dsdb.sql.types.builtin.pg_lsn import lsn_number, lsn_text
 
-_POSITION = re.compile(r"([0-9a-fA-F]{1,8})/([0-9a-fA-F]{1,8})")
+
+def _position(number: Decimal) -> str:
+    if not number.is_finite():
+        raise FeatureNotSupportedError(f"cannot convert {number} to pg_lsn")
+    whole = int(number.to_integral_value(ROUND_HALF_UP))
+    if not 0 <= whole < 2**64:
+        raise InvalidParameterError("pg_lsn out of range")
+    return lsn_text(whole)
 
 
-def _offset(text: str) -> int:
-    found = _POSITION.fullmatch(text)
-    if found is None:
-        raise InvalidTextError(f'invalid input syntax for type pg_lsn: "{text}"')
-    return int(found[1], 16) << 32 | int(found[2], 16)
+def _sum(position: str, distance: Decimal) -> str:
+    return _position(EXACT.add(lsn_number(position), distance))
 
 
 def _difference(later: str, earlier: str) -> Decimal:
-    return Decimal(_offset(later) - _offset(earlier))
+    return Decimal(lsn_number(later) - lsn_number(earlier))
 
 
 def _age(transaction_id: int) -> int:
@@ -32,7 +38,10 @@ def _age(transaction_id: int) -> int:
 
 for _name in ("age", "mxid_age"):
     define(f"{_name}(int8) -> int4", engine="{udf}", evaluate=_age, volatility=Volatility.STABLE, since=4)
-define("pg_lsn(text) -> text", engine="{udf}", evaluate=lambda text: "{:X}/{:X}".format(*divmod(_offset(text), 1 << 32)), since=4)
-define("pg_wal_lsn_diff(text, text) -> numeric", engine="{udf}", evaluate=_difference, since=4)
-for _name in ("pg_current_wal_lsn", "pg_current_wal_flush_lsn", "pg_current_wal_insert_lsn"):
-    define(f"{_name}() -> text", engine="CAST(NULL AS VARCHAR)", evaluate=lambda: None, volatility=Volatility.STABLE, since=4)
+for _name in ("-", "pg_wal_lsn_diff"):
+    define(f"{_name}(pg_lsn, pg_lsn) -> numeric", engine="{udf}", evaluate=_difference)
+define("pg_lsn(numeric) -> pg_lsn", engine="{udf}", evaluate=_position)
+define("pg_lsn(text) -> pg_lsn", engine="{udf}", evaluate=lambda text: lsn_text(lsn_number(text)))
+define("+(pg_lsn, numeric) -> pg_lsn", engine="{udf}", evaluate=_sum)
+define("+(numeric, pg_lsn) -> pg_lsn", engine="{udf}", evaluate=lambda distance, position: _sum(position, distance))
+define("-(pg_lsn, numeric) -> pg_lsn", engine="{udf}", evaluate=lambda position, distance: _sum(position, distance.copy_negate()))

@@ -14,6 +14,7 @@ _SIGNATURES = """
     INTERVAL_FIELDS(oid, int4) -> text
     OBJECT_ADDRESS(oid, oid, int4) -> text[]
     OBJECT_IDENTITY(oid, oid, int4) -> text[]
+    PUBLICATION_TABLES(text) -> text
     SEQUENCE_PARAMETERS(oid) -> text[]
     TABLESPACE_DATABASES(oid) -> oid[]
     TYPE_SIZE(oid, int4, text) -> int4
@@ -40,8 +41,8 @@ _SIGNATURES = """
     pg_index_has_property(regclass, text) -> bool
     pg_indexam_has_property(oid, text) -> bool
     pg_jit_available() -> bool
-    pg_last_wal_receive_lsn() -> text
-    pg_last_wal_replay_lsn() -> text
+    pg_last_wal_receive_lsn() -> pg_lsn
+    pg_last_wal_replay_lsn() -> pg_lsn
     pg_last_xact_replay_timestamp() -> timestamptz
     pg_partition_root(regclass) -> regclass
     pg_relation_filenode(regclass) -> oid

@@ -17,6 +17,7 @@ _FLAGS = {
     "CREATEROLE": "creates_roles",
     "INHERIT": "inherits",
     "BYPASSRLS": "bypasses_policies",
+    "REPLICATION": "replicates",
 }
 """Option ▸ field of `RoleDescriptor`.  With NO before it, an option turns the field off."""
 
@@ -128,7 +129,7 @@ def _options(parser: Parser, *, is_new: bool) -> RoleOptions:
 
 
 def _option(parser: Parser) -> tuple[str, object]:
-    """Return a flag or a field of `RoleOptions` with its value.  NOREPLICATION and SYSID are neither, and have no effect."""
+    """Return a flag or a field of `RoleOptions` with its value.  SYSID is neither, and has no effect."""
     if (field := _FLAGS.get(parser.peek().removeprefix("NO"))) is not None:
         return field, not parser.word().startswith("no")
     if parser.take("CONNECTION", "LIMIT"):
@@ -137,10 +138,6 @@ def _option(parser: Parser) -> tuple[str, object]:
         return "password", None if parser.take("NULL") else parser.string()
     if parser.take("VALID", "UNTIL"):
         return "valid_until", parser.string()
-    if parser.take("NOREPLICATION"):
-        return "replication", False
-    if parser.take("REPLICATION"):
-        raise FeatureNotSupportedError("there are no replication connections")
     if parser.take("SYSID"):
         return "sysid", parser.integer()
     if parser.take("IN", "ROLE") or parser.take("IN", "GROUP"):

@@ -40,10 +40,6 @@ CREATE ROLE twice LOGIN NOLOGIN;
 ---
 42601 conflicting or redundant options
 
-CREATE ROLE sender REPLICATION;
----
-0A000 there are no replication connections
-
 SELECT rolname, rolsuper, rolcanlogin, rolconnlimit, rolpassword, rolvaliduntil FROM pg_roles WHERE rolname !~ '^pg_' ORDER BY rolname;
 ---
 rolname | rolsuper | rolcanlogin | rolconnlimit | rolpassword | rolvaliduntil

@@ -6,7 +6,7 @@ max_connections
 1000
 SHOW
 wal_level
-minimal
+logical
 SHOW
 max_wal_size
 1GB

@@ -141,12 +141,12 @@ CREATE ROLE ann; SET ROLE ann; SELECT pg_stat_reset();
 hint: It takes a superuser.
 
 # Exporters ask for the lag of standbys, and for sizes.
-RESET ROLE; SELECT pg_current_wal_lsn(), pg_wal_lsn_diff('1/0A', pg_lsn('0/00ff')), pg_database_size('postgres') > 0 AS has_size;
+RESET ROLE; SELECT pg_current_wal_lsn() > '0/0' AS has_position, pg_wal_lsn_diff('1/0A', pg_lsn('0/00ff')), pg_database_size('postgres') > 0 AS has_size;
 SELECT pg_wal_lsn_diff(pg_current_wal_lsn(), replay_lsn)::float FROM pg_stat_replication;
 ---
 RESET
-pg_current_wal_lsn | pg_wal_lsn_diff | has_size
-NULL | 4294967051 | t
+has_position | pg_wal_lsn_diff | has_size
+t | 4294967051 | t
 SELECT 1
 pg_wal_lsn_diff
 SELECT 0

@@ -139,3 +139,14 @@ groups:
         annotations:
           summary: "Subscription {{ $labels.subscription }} is more than five minutes behind"
           description: "Its source does not answer, or writes faster than it applies. system.subscriptions has the last error."
+      - alert: DsdbReplicationSlotLags
+        expr: max by (job, slot) (dsdb_replication_slot_lag_seconds unless dsdb_replication_slot_lost > 0) > 900
+        for: 5m
+        annotations:
+          summary: "Replication slot {{ $labels.slot }} is more than 15 minutes behind"
+          description: "Its consumer is gone, slow or stuck, and old versions of rows pile up. Drop the slot if nobody needs it."
+      - alert: DsdbReplicationSlotLost
+        expr: max by (job, slot) (dsdb_replication_slot_lost) == 1
+        annotations:
+          summary: "Replication slot {{ $labels.slot }} is lost"
+          description: "It fell further behind than version_hold allows. Drop it, and let its consumer copy the tables again."

@@ -148,7 +148,7 @@ def _activity_of(info: SessionInfo, transactions: Transactions) -> Fields:
         "wait_event": event,
         "state": info.state,
         "query": info.statement,
-        "backend_type": "client backend",
+        "backend_type": "client backend" if info.sender is None else "walsender",
     }
 
 

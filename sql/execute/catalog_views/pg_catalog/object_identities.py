@@ -175,6 +175,7 @@ _KINDS: dict[str, tuple[str, Callable[[Shown, _Row], Identity]]] = {
             ("pg_extension", "extension", "extname"),
             ("pg_language", "language", "lanname"),
             ("pg_namespace", "schema", "nspname"),
+            ("pg_publication", "publication", "pubname"),
             ("pg_tablespace", "tablespace", "spcname"),
         )
     },

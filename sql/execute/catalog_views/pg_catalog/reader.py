@@ -22,6 +22,7 @@ from dsdb.sql.execute.catalog_views.pg_catalog.domain_rows import domain_check_d
 from dsdb.sql.execute.catalog_views.pg_catalog.has_privilege import has_privilege, has_role
 from dsdb.sql.execute.catalog_views.pg_catalog.names import OBJECT_KINDS, read_object, relation_id, write_object
 from dsdb.sql.execute.catalog_views.pg_catalog.object_functions import OBJECT_FUNCTIONS
+from dsdb.sql.execute.catalog_views.pg_catalog.publication_rows import publication_tables
 from dsdb.sql.execute.catalog_views.pg_catalog.routine_rows import ROUTINE_FUNCTIONS
 from dsdb.sql.execute.catalog_views.pg_catalog.search_rows import configuration_is_visible
 from dsdb.sql.execute.catalog_views.pg_catalog.sequence_functions import current_value, last_value
@@ -268,6 +269,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "pg_ts_config_is_visible": configuration_is_visible,
     "pg_table_is_visible": _is_visible,
     "pg_type_is_visible": _type_is_visible,
+    "PUBLICATION_TABLES": publication_tables,
     **OBJECT_FUNCTIONS,
     **ROUTINE_FUNCTIONS,
     **SIZE_FUNCTIONS,

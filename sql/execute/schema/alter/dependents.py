@@ -13,6 +13,7 @@ from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.objects.catalog_object import CatalogObject
 from dsdb.sql.execute.objects.graph import ObjectGraph, place_of
 from dsdb.sql.execute.objects.members import Routine
+from dsdb.sql.execute.objects.publications import PublicationTable
 from dsdb.sql.execute.objects.relations import Table
 from dsdb.sql.execute.objects.table_parts import Column
 from dsdb.sql.execute.objects.table_rules import Policy
@@ -91,7 +92,7 @@ def _readers(alteration: Alteration, column: ColumnDescriptor) -> list[CatalogOb
     """Return the objects whose stored queries read a column of the table."""
     graph = _graph(alteration)
     users = {each.key: each for each, _ in graph.dependents(Column(graph.place, alteration.table, column))}
-    readers = [each for each in users.values() if isinstance(each, Table | Routine | Policy)]
+    readers = [each for each in users.values() if isinstance(each, Table | Routine | Policy | PublicationTable)]
     # A policy's own columns are not in a query.
     return [each for each in readers if not isinstance(each, Policy) or _reads(each, alteration.table, column)]
 
@@ -166,6 +167,8 @@ def check_no_view_uses(alteration: Alteration, column: ColumnDescriptor) -> None
     for reader in _readers(alteration, column):
         if isinstance(reader, Table):
             where, what = "by a view or rule", f"rule _RETURN on {reader.description}"
+        elif isinstance(reader, PublicationTable):
+            where, what = "by a publication", reader.description
         else:
             where, what = "in a policy definition" if isinstance(reader, Policy) else "by a function or procedure", reader.description
         raise FeatureNotSupportedError(f"cannot alter type of a column used {where}", detail=f'{what} depends on column "{column.name}"')

@@ -12,6 +12,7 @@ from dsdb.sql.execute.schema.objects.domains import DomainPlan
 from dsdb.sql.execute.schema.objects.enum_types import plan_alter_type, plan_create_type
 from dsdb.sql.execute.schema.objects.extensions import plan_extension
 from dsdb.sql.execute.schema.objects.kind_plans import plan_alter, plan_comment, plan_drop
+from dsdb.sql.execute.schema.objects.publications import plan_publication
 from dsdb.sql.execute.schema.objects.range_types import plan_range_type
 from dsdb.sql.execute.schema.objects.routines import CreateRoutinePlan, plan_alter_routine
 from dsdb.sql.execute.schema.objects.schemas import (
@@ -33,6 +34,7 @@ from dsdb.sql.parse.schema.databases import (
 )
 from dsdb.sql.parse.schema.domains import DomainStatement
 from dsdb.sql.parse.schema.objects import AlterObject, CommentOnObject, Definition, DropObjects
+from dsdb.sql.parse.schema.publications import PublicationStatement
 from dsdb.sql.parse.schema.routines import AlterRoutineStatement, CreateRoutineStatement
 from dsdb.sql.parse.schema.tables import TruncateStatement
 from dsdb.sql.parse.schema.text_rules import CollationStatement, CreateConfigurationStatement, MappingStatement
@@ -51,6 +53,7 @@ PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
     CreateConfigurationStatement: plan_create_configuration,
     MappingStatement: plan_mapping,
     ExtensionStatement: plan_extension,
+    PublicationStatement: plan_publication,
     CreateTriggerStatement: plan_create_trigger,
     AlterRoutineStatement: plan_alter_routine,
 }

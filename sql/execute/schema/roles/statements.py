@@ -311,15 +311,15 @@ class _RoleChange:
         return changed
 
     def _check_may_change(self, role: RoleDescriptor) -> None:
-        if self._present.is_superuser or (self._present.creates_roles and not role.is_superuser):
+        if self._present.is_superuser or (self._present.creates_roles and not role.is_superuser and not role.replicates):
             return
         raise InsufficientPrivilegeError(f'permission denied to change role "{role.name}"')
 
     def _changed(self, role: RoleDescriptor, options: RoleOptions) -> RoleDescriptor:
         """Return a role with the options of a statement."""
-        for flag in ("is_superuser", "bypasses_policies"):
+        for flag in ("is_superuser", "bypasses_policies", "replicates"):
             if flag in options.flags and options.flags[flag] != getattr(role, flag) and not self._present.is_superuser:
-                raise InsufficientPrivilegeError("must be superuser to create superusers, or roles that bypass policies")
+                raise InsufficientPrivilegeError("must be superuser to create superusers, or roles that replicate or bypass policies")
         changed = msgspec.structs.replace(role, **options.flags)
         if isinstance(options.connections_max, int):
             if options.connections_max < -1:

@@ -1,0 +1,287 @@
+"""Reads the transactions that have changed the tables of some publications, step by step, in the order of their commits.
+
+    resolved ──────────── step ───────────▶│ C │──────── step ───────▶ goal, a fresh timestamp
+             the catalogue before C         step: the transaction that has changed a published table, or a publication
+
+A step reads all versions within a span of time, as a changefeed does, with one request for each range that has published rows.  That also
+keeps later commits out of this time.  The versions with one timestamp are one transaction.
+
+Invariants:
+- A consumer that begins at position P, with the published rows as they were just before P, and applies the stream in order, has after
+  each Commit exactly the published rows at that transaction's timestamp.  So no transaction is missing, divided, repeated or out of order.
+- The transactions follow from the stored versions alone, so any node gives the same ones from any position.
+- A step reads with the catalogue of its time, so it needs no lease.
+- A step sends nothing before it has read everything.  So a failed read is simply repeated, and a gap is an error.
+"""
+
+import logging
+from collections import deque
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from contextlib import aclosing
+from typing import NamedTuple, NoReturn, TypeVar
+
+import trio
+
+from dsdb.protocol.postgres.replication_commands import StartReplication
+from dsdb.publishing.relations import Relation, ValueForms
+from dsdb.publishing.rewrites import add_all_rows, add_differences, is_rewritten
+from dsdb.publishing.sorted_changes import Kind, SortedChanges, change_of
+from dsdb.publishing.sources import Source, sources_of
+from dsdb.publishing.transactions import Messages, Tables, TransactionEncoder
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.catalog_rows import VERSION_KEY, load_catalog
+from dsdb.sql.catalog.jobs.subscriptions import ORIGINS
+from dsdb.sql.errors import (
+    CannotConnectNowError,
+    InvalidCatalogNameError,
+    InvalidParameterError,
+    ObjectNotInStateError,
+    UndefinedObjectError,
+)
+from dsdb.sql.execute.connection.setting_values import Settings
+from dsdb.sql.execute.context.services import Services
+from dsdb.sql.execute.context.table_changes import stored_changes
+from dsdb.sql.ports.transactions import PortError, VersionBatch
+from dsdb.sql.types.builtin.pg_lsn import lsn_text
+from dsdb.storage.keys import Span, decode_index_prefix, index_prefix, point_span, prefix_span
+from dsdb.storage.timestamp import Timestamp, after, before, from_milliseconds
+
+log = logging.getLogger("dsdb.publishing")
+
+T = TypeVar("T")
+
+BUSY_PAUSE_S, IDLE_PAUSE_S = 0.1, 0.2
+"""Pause after a round with changes, and after one without.  A commit waits for two pauses at most."""
+SLOW_PAUSE_S = 0.4
+"""If a round takes long although it finds nothing, the pause is as long, up to this."""
+RETRY_S, PATIENCE_S = 0.2, 60.0
+"""Pause after a failed read, and the time after which the consumer gets the error."""
+WINDOW_MIN_MS, WINDOW_FIRST_MS, WINDOW_MAX_MS = 1_000, 10_000, 3_600_000
+"""The time that one step of a backlog covers.  It grows until the changes no longer fit into memory."""
+
+
+class VersionsGoneError(ObjectNotInStateError):
+    """Garbage collection has removed versions that the stream needs."""
+
+
+class _Version(NamedTuple):
+    """A version of the catalogue, and what is published in it.  names: of the publications that exist."""
+
+    catalog: Catalog
+    database: str
+    names: frozenset[str]
+    sources: dict[int, Source]
+
+
+class _Step(NamedTuple):
+    """What was read up to a timestamp."""
+
+    until: Timestamp
+    version: _Version
+    tables: Tables
+
+
+class CommitStream:
+    """The stream of one consumer, from a position on.  settings: of its session."""
+
+    def __init__(self, services: Services, database_id: int, command: StartReplication, settings: Settings, position: Timestamp) -> None:
+        self._services, self._database_id, self._names = services, database_id, command.publications
+        self._forms = ValueForms(services, settings, is_binary=command.is_binary)
+        self._encoder = TransactionEncoder(services.engine.spill_directory, is_local_only=command.is_local_only)
+        self._resolved = before(position)
+        """All transactions up to here were sent."""
+        self._version: _Version
+        """That of `_resolved`."""
+        self._relations = _Relations(self._forms)
+        self._versions: deque[Timestamp] = deque()
+        self._versions_until = self._resolved
+        """When the later versions of the catalogue were committed, as far as that was read."""
+        self._window_ms = WINDOW_FIRST_MS
+        self.is_behind = True
+        """Whether it has not reached the present yet."""
+
+    async def open(self, present: Catalog) -> None:
+        """Read the catalogue at the first position.  Raises UndefinedObjectError if a publication exists neither then nor now."""
+
+        async def read() -> _Version:
+            await self._read_versions(await self._fresh())
+            return await self._version_at(self._resolved, None)
+
+        self._version = await self._patiently(read)
+        known = self._version.names | {each.name for each in present.publications(self._database_id)}
+        if missing := [name for name in self._names if name not in known]:
+            raise UndefinedObjectError(f'publication "{missing[0]}" does not exist')
+
+    async def run(self, send: Callable[[Messages, Timestamp | None], Awaitable[None]]) -> NoReturn:
+        """Send the stream until cancelled.  Raises VersionsGoneError, and other SqlErrors.
+
+        send: takes the next messages; and at the end of a step the position before which all transactions were sent, else None.
+        """
+        goal = await self._patiently(self._fresh)
+        while True:
+            began, has_changes = trio.current_time(), False
+            while self._resolved < goal:
+                has_changes |= await self._step(goal, send)
+            self.is_behind, busy_s = False, trio.current_time() - began
+            # A read at a fresh timestamp would make the commits that are under way take later ones, and check their reads again.
+            goal = await self._patiently(self._fresh)
+            await trio.sleep(BUSY_PAUSE_S if has_changes else min(max(IDLE_PAUSE_S, busy_s), SLOW_PAUSE_S))
+
+    async def _fresh(self) -> Timestamp:
+        return await self._services.begin().read_timestamp()
+
+    async def _patiently(self, read: Callable[[], Awaitable[T]]) -> T:
+        """Repeat a read while the cluster fails to answer.  Raises VersionsGoneError, CannotConnectNowError."""
+        end = trio.current_time() + PATIENCE_S
+        while True:
+            try:
+                return await read()
+            except InvalidParameterError as error:
+                raise VersionsGoneError(error.message) from error
+            except (PortError, CannotConnectNowError) as error:
+                if trio.current_time() > end:
+                    raise CannotConnectNowError(f"the changes cannot be read now: {error}") from error
+                log.info("a stream of changes reads again: %s", error)
+            await trio.sleep(RETRY_S)
+
+    async def _step(self, goal: Timestamp, send: Callable[[Messages, Timestamp | None], Awaitable[None]]) -> bool:
+        """Send the transactions up to a timestamp, or the first ones.  Return whether there were changes."""
+        until = min(goal, Timestamp(self._resolved + from_milliseconds(self._window_ms)))
+        with SortedChanges(self._services.engine.spill_directory) as changes:
+            step = await self._patiently(lambda: self._read(changes, until))
+            for messages in self._encoder.pieces(changes, step.tables):
+                await send(messages, None)
+                await trio.lowlevel.checkpoint()
+            self._resolved, self._version = step.until, step.version
+            if changes.has_spilled:
+                self._window_ms = max(self._window_ms // 2, WINDOW_MIN_MS)
+            elif step.until == until < goal:
+                self._window_ms = min(self._window_ms * 2, WINDOW_MAX_MS)
+            await send([], after(step.until))
+            return not changes.is_empty
+
+    # ---- Reading ----
+
+    async def _read(self, changes: SortedChanges, until: Timestamp) -> _Step:
+        """Read up to a timestamp, up to just before the next change of what is published, or else that change."""
+        changes.close()
+        await self._read_versions(until)
+        old = new = self._version
+        while self._versions and (ts := self._versions[0]) <= until:
+            if ts > self._resolved:
+                new = await self._version_at(ts, old.catalog)
+            if (new.sources, new.names) != (old.sources, old.names):
+                is_next = before(ts) == self._resolved
+                until, new = (ts, new) if is_next else (before(ts), old)
+                break
+            # It means the same for all rows, so it can also stand for the version before it.
+            old = self._version = new
+            self._versions.popleft()
+        if dropped := sorted(old.names - new.names):
+            hint = f"To go on without it, skip this change: pg_replication_slot_advance to {lsn_text(until + 1)}."
+            raise UndefinedObjectError(f'publication "{dropped[0]}" does not exist', detail="It was dropped or renamed.", hint=hint)
+        self._forms.use(new.catalog, new.database)
+        self._relations.use(new.sources)
+        tables, moved = (Tables(self._relations), set[int]()) if new is old else await self._read_new_indexes(changes, old, new, until)
+        await self._read_rows(changes, self._relations.spans(moved), until)
+        if not changes.is_empty:
+            await self._read_origins(changes, until)
+        return _Step(until, new, tables)
+
+    async def _read_versions(self, until: Timestamp) -> None:
+        if until > self._versions_until:
+            async with self._changes([point_span(VERSION_KEY)], self._versions_until, until) as batches:
+                self._versions += sorted([ts async for batch in batches for ts in batch.timestamps])
+            self._versions_until = until
+
+    async def _version_at(self, ts: Timestamp, known: Catalog | None) -> _Version:
+        catalog = await load_catalog(self._services.begin(read_ts=ts), known)
+        database = catalog.descriptor("database", self._database_id)
+        if database is None:
+            raise InvalidCatalogNameError("the database of the replication slot was dropped")
+        publications = [each for each in catalog.publications(self._database_id) if each.name in self._names]
+        names = frozenset([each.name for each in publications])
+        return _Version(catalog, database.name, names, sources_of(publications, catalog, self._database_id))
+
+    async def _read_new_indexes(self, changes: SortedChanges, old: _Version, new: _Version, ts: Timestamp) -> tuple[Tables, set[int]]:
+        """Read the tables that a transaction has created, emptied or written anew.  Also return their ids."""
+        begin, moved, former, truncated, restarts = self._services.begin, set[int](), dict[int, Relation](), list[int](), False
+        for table_id, source in new.sources.items():
+            table, was = source.table, old.catalog.table_by_id(table_id)
+            if was is not None and was.primary.index_id == table.primary.index_id:
+                continue
+            moved.add(table_id)
+            if was is None or not is_rewritten(was, table):
+                await add_all_rows(changes, table, ts, begin)
+                if was is not None and "truncate" in source.filters:
+                    truncated.append(table_id)
+                    restarts |= _has_restarted(table_id, old.catalog, new.catalog)
+            elif table_id in old.sources:
+                self._forms.use(old.catalog, old.database)
+                former[table_id] = Relation(old.sources[table_id], self._forms)
+                self._forms.use(new.catalog, new.database)
+                await add_differences(
+                    changes, former[table_id], self._relations[table_id], ts, begin, self._services.engine.spill_directory
+                )
+        if truncated:
+            changes.add(change_of(ts, Kind.TRUNCATE))
+        return Tables(self._relations, former, truncated, restarts), moved
+
+    async def _read_rows(self, changes: SortedChanges, spans: Sequence[Span], until: Timestamp) -> None:
+        prefix, table_id = b"\xff", 0
+        if not spans:
+            return
+        async with self._changes(spans, self._resolved, until, with_base=True) as batches:
+            async for found in stored_changes(batches, self._resolved):
+                for key, value, previous, ts in found:
+                    if not key.startswith(prefix):
+                        _, table_id, _, length = decode_index_prefix(key)
+                        prefix = key[:length]
+                    kind = Kind.DELETE if value is None else Kind.INSERT if previous is None else Kind.UPDATE
+                    changes.add(change_of(ts, kind, table_id, previous, value))
+                await trio.lowlevel.checkpoint()
+
+    async def _read_origins(self, changes: SortedChanges, until: Timestamp) -> None:
+        """Mark the transactions in which a subscription has stored its position."""
+        async with self._changes([ORIGINS], self._resolved, until) as batches:
+            async for batch in batches:
+                for key, ts, value in zip(*batch):
+                    if value is not None:
+                        changes.add(change_of(ts, Kind.ORIGIN, 0, key, value))
+
+    def _changes(
+        self, spans: Sequence[Span], since: Timestamp, until: Timestamp, *, with_base: bool = False
+    ) -> "aclosing[AsyncIterator[VersionBatch]]":  # type: ignore[type-var]
+        whole, within = Span(spans[0].start, spans[-1].end), spans if len(spans) > 1 else ()
+        return aclosing(self._services.begin().changes(whole, since, until, with_base=with_base, within=within))  # type: ignore[type-var]
+
+
+class _Relations(dict[int, Relation]):
+    """The published tables by id.  Each is compiled when its first row comes."""
+
+    def __init__(self, forms: ValueForms) -> None:
+        self._forms = forms
+        self._sources: dict[int, Source] = {}
+        self._spans: list[tuple[Span, int]] = []
+
+    def use(self, sources: dict[int, Source]) -> None:
+        if sources is not self._sources:
+            for table_id in [table_id for table_id, relation in self.items() if sources.get(table_id) != relation.source]:
+                del self[table_id]
+            tables = [each.table for each in sources.values()]
+            spans = [(prefix_span(index_prefix(each.database_id, each.table_id, each.primary.index_id)), each.table_id) for each in tables]
+            self._sources, self._spans = sources, sorted(spans)
+
+    def spans(self, without: Collection[int]) -> list[Span]:
+        """Return the spans of the rows of all tables but some, ascending."""
+        return [span for span, table_id in self._spans if table_id not in without]
+
+    def __missing__(self, table_id: int) -> Relation:
+        relation = self[table_id] = Relation(self._sources[table_id], self._forms)
+        return relation
+
+
+def _has_restarted(table_id: int, old: Catalog, new: Catalog) -> bool:
+    """Tell whether a sequence of a table has started again."""
+    generations = {each.sequence_id: each.generation for each in old.owned_sequences(table_id)}
+    return any(generations.get(each.sequence_id, each.generation) != each.generation for each in new.owned_sequences(table_id))

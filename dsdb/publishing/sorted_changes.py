@@ -1,0 +1,129 @@
+"""Sorts any number of changes in bounded memory: ranges give them by key, and a consumer needs them by transaction.
+
+    changes ─▶ memory ─ full ─▶ a sorted run in a file ─▶ all runs, merged, with one chunk of each in memory
+
+Invariants:
+- Changes that sort equally keep their order.
+- The file has no name, so it disappears when it is closed, or when the process ends.
+"""
+
+import enum
+import heapq
+import os
+import tempfile
+from collections.abc import Iterator
+from operator import itemgetter
+from pathlib import Path
+from typing import IO, Self, TypeAlias
+
+import msgspec
+
+from dsdb.sql.errors.files import temporary_file_error
+
+RUN_BYTES = 16 << 20
+"""Memory of the changes that are sorted at once, which takes some ten milliseconds."""
+CHANGE_BYTES = 300
+"""Memory of a change besides its values."""
+CHUNK_BYTES = 128 << 10
+"""The same for the part of a run that is read at once."""
+
+
+class Kind(enum.IntEnum):
+    """What a change is.  A transaction has them in this order, but updates and inserts go table by table."""
+
+    ORIGIN = 0
+    """Its first value is the key of a subscription's position, and its second one the stored position."""
+    TRUNCATE = 1
+    """Stands for all tables that the transaction has emptied."""
+    REPLACED = 2
+    """A row of the table before it was written anew, which no later row equals."""
+    DELETE = 3
+    UPDATE = 4
+    INSERT = 5
+
+
+Change: TypeAlias = tuple[int, int, int, int, bytes | None, bytes | None]
+"""Commit timestamp, rank within the transaction, `Kind`, table id, and the row's stored values before and after."""
+
+_order = itemgetter(0, 1)
+_encode = msgspec.msgpack.Encoder().encode
+_decode = msgspec.msgpack.Decoder(list[Change]).decode
+_TABLES = 1 << 40
+
+
+def change_of(ts: int, kind: Kind, table_id: int = 0, old: bytes | None = None, new: bytes | None = None) -> Change:
+    """Return a change with its rank.
+
+    Deletes come first, because they free unique values.  Older tables are mostly the parents, so they lose rows last and get them first.
+    """
+    rank = kind * _TABLES - table_id if kind < Kind.UPDATE else Kind.UPDATE * _TABLES + 2 * table_id + (kind is Kind.INSERT)
+    return ts, rank, kind, table_id, old, new
+
+
+class SortedChanges:
+    """Collects changes, and yields them by their first two fields.  directory: for its file."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._changes: list[Change] = []
+        self._bytes = 0
+        self._file: IO[bytes] | None = None
+        self._runs: list[list[tuple[int, int]]] = []
+        """Offset and length of each chunk."""
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether it has no change."""
+        return not self._changes and not self._runs
+
+    @property
+    def has_spilled(self) -> bool:
+        """Whether its changes did not fit into memory."""
+        return bool(self._runs)
+
+    def add(self, change: Change) -> None:
+        """Add a change.  Raises DiskFullError and its like."""
+        self._changes.append(change)
+        self._bytes += _size(change)
+        if self._bytes >= RUN_BYTES:
+            try:
+                self._spill()
+            except OSError as error:
+                raise temporary_file_error("for sorting changes", error) from error
+
+    def _spill(self) -> None:
+        changes, self._changes, self._bytes = sorted(self._changes, key=_order), [], 0
+        file = self._file = self._file or tempfile.TemporaryFile(dir=self._directory, prefix="changes-")  # noqa: SIM115  # see `close`
+        run, begin, size = [], 0, 0
+        for end, change in enumerate(changes, start=1):
+            size += _size(change)
+            if size >= CHUNK_BYTES or end == len(changes):
+                run.append((file.tell(), file.write(_encode(changes[begin:end]))))
+                begin, size = end, 0
+        file.flush()
+        self._runs.append(run)
+
+    def __iter__(self) -> Iterator[Change]:
+        self._changes.sort(key=_order)
+        return heapq.merge(*map(self._read, self._runs), self._changes, key=_order) if self._runs else iter(self._changes)
+
+    def _read(self, run: list[tuple[int, int]]) -> Iterator[Change]:
+        assert self._file is not None, "it has the run"
+        for offset, length in run:
+            yield from _decode(os.pread(self._file.fileno(), length, offset))
+
+    def close(self) -> None:
+        """Forget all changes."""
+        if self._file is not None:
+            self._file.close()
+        self._changes, self._bytes, self._file, self._runs = [], 0, None, []
+
+
+def _size(change: Change) -> int:
+    return CHANGE_BYTES + len(change[4] or b"") + len(change[5] or b"")

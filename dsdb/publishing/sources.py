@@ -1,0 +1,49 @@
+"""Decides, for one version of the catalogue, which changes of which tables some publications send together."""
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from dsdb.sql.bind.definitions.publications import row_filter
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.code.publications import COMMANDS, PublicationDescriptor
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.published_tables import Published, published_by
+from dsdb.sql.catalog.search_path import schema_name
+from dsdb.sql.errors import FeatureNotSupportedError
+
+
+class Source(NamedTuple):
+    """A published table.  If two are equal, the same stored rows give the same messages."""
+
+    table: TableDescriptor
+    """Has the rows."""
+    shown: TableDescriptor
+    """Gives them their name, columns and replica identity."""
+    schema: str
+    columns: tuple[str, ...]
+    filters: Mapping[str, tuple[str, ...]]
+    """For each published command, stored texts of which a row must satisfy one; none if all rows are published."""
+    is_local_only: bool
+    """Whether transactions that a subscription has applied are left out."""
+
+
+def sources_of(publications: Sequence[PublicationDescriptor], catalog: Catalog, database_id: int) -> dict[int, Source]:
+    """Return the published tables by id.  Raises FeatureNotSupportedError if the column lists of a table differ."""
+    sources: dict[int, Source] = {}
+    for table in catalog.tables(database_id) if publications else ():
+        found = [(each, published) for each in publications if (published := published_by(each, table, catalog)) is not None]
+        if found:
+            sources[table.table_id] = _source(table, found, catalog)
+    return sources
+
+
+def _source(table: TableDescriptor, found: Sequence[tuple[PublicationDescriptor, Published]], catalog: Catalog) -> Source:
+    shown = found[0][1].shown
+    lists = {tuple([column.name for column in published.columns]) for _, published in found}
+    if len(lists) > 1:
+        raise FeatureNotSupportedError(f'cannot use different column lists for table "{shown.name}" in different publications')
+    filters: dict[str, tuple[str, ...]] = {}
+    for command in COMMANDS:
+        if texts := [row_filter(published.listed, shown) for each, published in found if command in each.commands]:
+            filters[command] = () if None in texts else tuple(filter(None, texts))
+    return Source(table, shown, schema_name(catalog, shown), lists.pop(), filters, all(each.is_local_only for each, _ in found))

@@ -1,0 +1,181 @@
+"""Encodes sorted changes as transactions of pgoutput.
+
+    Begin ▸ Origin ▸ Truncate ▸ all deletes ▸ for each table: its updates (`update_order`), then its inserts ▸ Commit
+
+A transaction that has committed at timestamp T has the position T, and ends at T + 1.
+
+Invariants:
+- A transaction without a published change is left out.
+- The latest Relation message of a table fits each of its rows.
+- Memory is bounded, however large a transaction is.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import groupby
+from operator import itemgetter
+from pathlib import Path
+from typing import NamedTuple, TypeAlias
+
+from dsdb.protocol.postgres.replication_messages import begin_message, commit_message, origin_message, truncate_message
+from dsdb.publishing.relations import Header, Relation
+from dsdb.publishing.sorted_changes import CHANGE_BYTES, Change, Kind, SortedChanges
+from dsdb.publishing.update_order import Step, in_safe_order, moves_entries
+from dsdb.sql.catalog.jobs.subscriptions import origin_of
+from dsdb.sql.table.table_rows import Row
+from dsdb.storage.timestamp import COUNTER_BITS
+
+Messages: TypeAlias = list[tuple[int, bytes]]
+"""Messages of pgoutput, each with its position."""
+
+PIECE_BYTES = 64 << 10
+PIECE_CHANGES = 256
+"""Messages, or changes, after which the encoder pauses."""
+ORDERED_BYTES_MAX = 2 << 20
+"""Memory for the updates of unique columns in one table and transaction.  Beyond it, each is sent as a delete and an insert."""
+_FIRST_ID, _IDS = 3, 2**32 - 3
+"""PostgreSQL's transaction ids have 32 bits, and the first three are special."""
+
+
+class Tables(NamedTuple):
+    """What the changes of one read refer to.  Only a transaction that has changed the catalogue has more than `relations`."""
+
+    relations: Mapping[int, Relation]
+    former: Mapping[int, Relation] = {}
+    """The tables that were written anew, as they were before."""
+    truncated: Sequence[int] = ()
+    restarts_identity: bool = False
+
+
+class TransactionEncoder:
+    """Encodes the stream of one consumer.  is_local_only: it wants no transaction that a subscription has applied."""
+
+    def __init__(self, directory: Path, *, is_local_only: bool) -> None:
+        self._directory, self._is_local_only = directory, is_local_only
+        self._headers: dict[int, Header] = {}
+        """The latest that was sent, by oid."""
+        self._messages: Messages = []
+        self._bytes = 0
+        self._ts = 0
+        self._has_begun = False
+        self._origin: bytes | None = None
+
+    def pieces(self, changes: Iterable[Change], tables: Tables) -> Iterator[Messages]:
+        """Yield the messages for some whole transactions, a few at a time.  A piece may be empty.  Raises SqlErrors."""
+        for count, _ in enumerate(self._encode(changes, tables), start=1):
+            if self._bytes >= PIECE_BYTES or count % PIECE_CHANGES == 0:
+                yield self._take()
+        yield self._take()
+
+    def _take(self) -> Messages:
+        messages, self._messages, self._bytes = self._messages, [], 0
+        return messages
+
+    def _encode(self, changes: Iterable[Change], tables: Tables) -> Iterator[None]:
+        """Add the messages, and yield after each change."""
+        for (ts, kind, table_id), group in groupby(changes, itemgetter(0, 2, 3)):
+            if ts != self._ts:
+                self._commit()
+                self._ts, self._origin = ts, None
+            if kind == Kind.ORIGIN:
+                *_, key, value = next(group)
+                self._origin = origin_message(*origin_of(key or b"", value or b""))
+            elif kind == Kind.TRUNCATE:
+                self._truncate(tables)
+            elif self._is_left_out(relation := (tables.former if kind == Kind.REPLACED else tables.relations)[table_id]):
+                yield from (None for _ in group)
+            elif kind == Kind.UPDATE:
+                yield from self._updates(relation, group)
+            else:
+                for *_, old, new in group:
+                    row = relation.decode(old or new or b"")
+                    if relation.publishes("insert" if old is None else "delete", row):
+                        self._step(relation, (None, row) if old is None else (row, None))
+                    yield
+        self._commit()
+
+    def _is_left_out(self, relation: Relation) -> bool:
+        return self._origin is not None and (self._is_local_only or relation.source.is_local_only)
+
+    def _truncate(self, tables: Tables) -> None:
+        headers = [each.header for each in map(tables.relations.__getitem__, tables.truncated) if not self._is_left_out(each)]
+        for header in headers:
+            self._announce(header)
+        if headers:
+            self._add(truncate_message(list(dict.fromkeys([each.oid for each in headers])), restarts_identity=tables.restarts_identity))
+
+    def _updates(self, relation: Relation, changes: Iterator[Change]) -> Iterator[None]:
+        """Add the updates of one table.  Those of unique columns wait for the others, to be put in order."""
+        waiting, size = list[tuple[Row, Row]](), 0
+        for *_, before, after in changes:
+            assert before is not None and after is not None  # noqa: PT018
+            old, new = relation.decode(before), relation.decode(after)
+            if relation.constraints and moves_entries(old, new, relation.constraints):
+                waiting.append((old, new))
+                size += CHANGE_BYTES + len(before) + len(after)
+                if size > ORDERED_BYTES_MAX:
+                    yield from self._split_updates(relation, waiting, changes)
+                    return
+            elif not relation.is_fill(old, new):
+                self._update(relation, (old, new))
+            yield
+        for step in in_safe_order(waiting, relation.constraints) if waiting else ():
+            self._update(relation, step)
+            yield
+
+    def _split_updates(self, relation: Relation, first: Sequence[tuple[Row, Row]], changes: Iterator[Change]) -> Iterator[None]:
+        """Add too many updates of unique columns as deletes, and then as inserts."""
+        for old, _ in first:
+            self._update(relation, (old, None))
+            yield
+        with SortedChanges(self._directory) as later:
+            for ts, rank, kind, table_id, before, after in changes:
+                old, new = relation.decode(before or b""), relation.decode(after or b"")
+                is_split = moves_entries(old, new, relation.constraints)
+                self._update(relation, (old, None if is_split else new))
+                if is_split:
+                    later.add((ts, rank, kind, table_id, None, after))
+                yield
+            for _, new in first:
+                self._update(relation, (None, new))
+                yield
+            for *_, after in later:
+                self._update(relation, (None, relation.decode(after or b"")))
+                yield
+
+    def _update(self, relation: Relation, step: Step) -> None:
+        """Add an update, or a half of one.  A row that enters the row filter is inserted, and one that leaves it is deleted."""
+        old, new = [row if row is not None and relation.publishes("update", row) else None for row in step]
+        self._step(relation, (old, new))
+
+    def _step(self, relation: Relation, step: Step) -> None:
+        old, new = step
+        if old is not None:
+            self._announce(relation.old_header)
+            self._add(relation.delete(old) if new is None else relation.update(old, new))
+        elif new is not None:
+            self._announce(relation.header)
+            self._add(relation.insert(new))
+
+    def _announce(self, header: Header) -> None:
+        if not self._has_begun:
+            self._has_begun = True
+            self._add(begin_message(self._ts, self._time_us, _FIRST_ID + self._ts % _IDS))
+            if self._origin is not None:
+                self._add(self._origin)
+        if self._headers.get(header.oid) != header:
+            self._headers[header.oid] = header
+            for message in header.messages:
+                self._add(message)
+
+    def _add(self, message: bytes) -> None:
+        self._messages.append((self._ts, message))
+        self._bytes += len(message)
+
+    def _commit(self) -> None:
+        if self._has_begun:
+            self._has_begun = False
+            self._messages.append((self._ts + 1, commit_message(self._ts, self._ts + 1, self._time_us)))
+
+    @property
+    def _time_us(self) -> int:
+        return self._ts * 1000 >> COUNTER_BITS
