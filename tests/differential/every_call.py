@@ -13,6 +13,7 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
+from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION
 from dsdb.sql.functions import OVERLOADS, FunctionKind, Overload, Volatility
 from dsdb.sql.functions.casts import cast_context
 from dsdb.sql.functions.registry import TYPE_CODES
@@ -167,6 +168,8 @@ def _calls_of(overload: Overload) -> Iterator[Case]:
         return  # scripts compare functions of arrays, enums, paths and the catalogue with PostgreSQL
     if overload.name.startswith(("pg_lsn", "pg_wal_lsn")):
         return  # they have text where PostgreSQL has pg_lsn
+    if EXTENSION_OF_FUNCTION.get(overload.name) == "fuzzystrmatch":
+        return  # `test_fuzzy_strings` has words for them
     if codes and {"any", "each"} & set(codes):
         for code in COLUMN_TYPES:
             if code != "few":
