@@ -150,6 +150,7 @@ _ALL = (
             gist_float8_ops gist_inet_ops gist_int2_ops gist_int4_ops gist_int8_ops gist_interval_ops gist_macaddr8_ops
             gist_macaddr_ops gist_numeric_ops gist_oid_ops gist_text_ops gist_time_ops gist_timestamp_ops gist_timestamptz_ops
             gist_timetz_ops gist_uuid_ops gist_vbit_ops""",
+    ),
     Extension(
         _OPTIONAL_FROM + 13,
         "fuzzystrmatch",
