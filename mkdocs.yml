@@ -49,6 +49,7 @@ nav:
       - Functions and operators: sql-functions.md
       - Routines and triggers: routines.md
       - Collations: collations.md
+      - Large objects: large-objects.md
       - SQL/JSON: json.md
       - Text search: search.md
       - Vectors: vectors.md

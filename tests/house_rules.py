@@ -43,6 +43,7 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.sql.execute",), "runs statements; sql knows no node, range or socket"),
     (("dsdb.sql.execute.statements",), "takes a statement through planning, attempts and the commit"),
     (("dsdb.sql.execute.admin",), "SHOW, ANALYZE, schedules, changefeeds and commands for the cluster"),
+    (("dsdb.sql.execute.large_objects",), "the functions and statements of large objects"),
     (("dsdb.sql.execute.schema",), "changes of schemas, roles and rights"),
     (("dsdb.sql.execute.routines",), "the bodies of functions and procedures in SQL, PL/pgSQL and Python"),
     (("dsdb.sql.execute.plans",), "compiles and runs the plans of queries, writes, COPY and cursors"),

@@ -22,6 +22,7 @@ import trio
 from dsdb.backup.definitions import Definitions, Part, id_of, needed_by
 from dsdb.backup.existing_members import check_domain, check_routine
 from dsdb.backup.new_ids import ROLE_FIELDS, NewIds, ids_in
+from dsdb.sql.catalog import large_objects
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
@@ -40,6 +41,7 @@ from dsdb.sql.catalog.stored.texts import with_new_labels
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     DuplicateTableError,
+    InsufficientPrivilegeError,
     InvalidParameterError,
     InvalidSchemaNameError,
     UndefinedColumnError,
@@ -293,6 +295,9 @@ class Placing:
         role = self._access.role
         if role.is_superuser:
             return part
+        if isinstance(part, SchemaDescriptor) and part.name == large_objects.SCHEMA:
+            # Their functions use these tables as root, so no other role may decide what is in them.
+            raise InsufficientPrivilegeError("must be superuser to restore a database that has had large objects")
         if isinstance(part, RoutineDescriptor):
             self._access.check_language(part.language)
             part = _replace(part, is_leakproof=False)

@@ -2,6 +2,7 @@
 
     DIR/schema.sql          all CREATE statements (`SHOW CREATE DATABASE`): for people and other databases; `load` does not read it
     DIR/1.parquet …         the rows of each table
+    DIR/large_objects.…     the bytes of large objects (`large_object_dump`)
     DIR/manifest.json       the tables, with their files and numbers of rows; written last
 
 Invariants:
@@ -26,6 +27,7 @@ import msgspec
 
 from dsdb.backup import old_statements
 from dsdb.backup.old_statements import OldTable
+from dsdb.cli.large_object_dump import DumpedObjects, dump_bytes, load_bytes, read_objects
 from dsdb.cli.row_progress import counted
 from dsdb.driver.copying import copy_in, copy_out
 from dsdb.driver.errors import DatabaseError, DataError, OperationalError, ProgrammingError
@@ -116,6 +118,8 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """Statements about policies, owners and rights, after the others of the transaction."""
     locale: str = ""
     """The options of CREATE DATABASE that give the order of its texts; empty for that of code points."""
+    object_files: tuple[str, ...] = ()
+    """The files with the bytes of large objects, which `before` creates."""
 
 
 class Statement(NamedTuple):
@@ -165,13 +169,16 @@ def dump(connection: "Connection", directory: str, file_format: str) -> Iterator
             )
             yield table.name, rows
         counters, locale = _counters(connection), _locale(connection)
+        objects = DumpedObjects() if _is_early_release(connection) else read_objects(connection)
+        object_files = dump_bytes(connection, objects.oids, folder, written)
         connection.execute("COMMIT")
         written.append(SCHEMA)
         folder.write(SCHEMA, "".join(f"{each.text};\n\n" for each in statements).encode())
         manifest = Manifest(version=1, database=connection.database, format=file_format, tables=tuple(tables), counters=tuple(counters))
-        manifest = msgspec.structs.replace(manifest, locale=locale)
-        if any(each.kind not in _PLAIN or each.schema != _PUBLIC for each in statements):
+        if objects.oids or any(each.kind not in _PLAIN or each.schema != _PUBLIC for each in statements):
             manifest = _with_statements(manifest, statements)
+        before, rights = (*objects.created, *manifest.before), (*manifest.rights, *objects.rights)
+        manifest = msgspec.structs.replace(manifest, locale=locale, object_files=object_files, before=before, rights=rights)
         folder.write(MANIFEST, json.dumps(msgspec.to_builtins(manifest), indent=1, ensure_ascii=False).encode())
     except BaseException:
         for file in written:
@@ -237,6 +244,7 @@ def load(
             warn(f"texts get the order of this database, which has another locale: CREATE DATABASE ... {wanted} gives that of the dump")
         for statement in manifest.before:
             connection.execute(statement)
+        load_bytes(connection, folder, manifest.object_files)
         for table in manifest.tables:
             paths.enter(table.schema)
             for statement in (*table.before, table.create):
@@ -323,16 +331,21 @@ def _use_settings(connection: "Connection") -> None:
     """Let the statements of this transaction mean the same, whatever the role, the database or the connection have set."""
     connection.execute(f"SET LOCAL search_path = {_PUBLIC}")
     connection.execute("SET LOCAL TimeZone = 'UTC'")
-    # Released versions allowed indexes that depend on the time zone.  Their nodes do not know the setting.
-    if connection.execute("SELECT current_setting('check_immutability', true)").fetchall() != [(None,)]:
+    # Released versions allowed indexes that depend on the time zone.
+    if not _is_early_release(connection):
         connection.execute("SET LOCAL check_immutability = off")
         connection.execute("SET LOCAL check_function_bodies = off")
 
 
+def _is_early_release(connection: "Connection") -> bool:
+    """Tell whether the node lacks the setting check_immutability, and with it much of pg_catalog."""
+    return connection.execute("SELECT current_setting('check_immutability', true)").fetchall() == [(None,)]
+
+
 def _locale(connection: "Connection") -> str:
     """Return `Manifest.locale` of the connection's database."""
-    if connection.execute("SELECT current_setting('check_immutability', true)").fetchall() == [(None,)]:
-        return ""  # a released version, which may lack these columns
+    if _is_early_release(connection):
+        return ""
     query = "SELECT datcollate, daticulocale FROM pg_database WHERE datname = current_database() AND datcollversion IS NOT NULL"
     for collate, icu_locale in connection.execute(query).fetchall():
         return f"LOCALE {quoted_text(collate)}" if icu_locale is None else f"LOCALE_PROVIDER icu ICU_LOCALE {quoted_text(icu_locale)}"

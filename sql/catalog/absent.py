@@ -2,9 +2,9 @@
 
 `absent.txt` has a paragraph for each reason:
 
-    dsdb has no large objects.
-    functions: lo_close lo_creat
-        lo_create
+    dsdb has no XML.
+    functions: xmlagg xmlcomment
+        xpath
 
 Not here: the comparison with PostgreSQL, which keeps the list true (`tests/differential/completeness.py`).
 """

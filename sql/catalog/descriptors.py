@@ -19,6 +19,7 @@ from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, TYPE_GRANTS, DefaultGrant, Grant, Right
 from dsdb.sql.types.collation import Locale
+from dsdb.sql.types.default_order import with_default_order
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.encoding.row_codec import RowLayout
@@ -522,7 +523,7 @@ class DatabaseDescriptor(msgspec.Struct, frozen=True, kw_only=True):
         if self.locale is None:
             return type_
         item = type_.element or type_
-        return type_.with_default_order(self.locale.of_keys if item.is_text else None)
+        return with_default_order(type_, self.locale.of_keys if item.is_text else None)
 
     def grants_of_type(self, type_id: int) -> tuple[Grant, ...]:
         """Return the grants on an enum type."""

@@ -57,6 +57,11 @@ def role_oid(role_id: int) -> int:
     return ROOT_OID if role_id == ROOT_ID else 0 if role_id == PUBLIC_ID else object_oid(role_id)
 
 
+def role_id_of_oid(oid: int) -> int:
+    """Undo `role_oid`."""
+    return ROOT_ID if oid == ROOT_OID else PUBLIC_ID if oid == 0 else descriptor_id(oid)
+
+
 def type_oid(type_: SqlType) -> int:
     """Return the oid of a type.  Those of a user's type and of its arrays follow from its id."""
     if type_.domain is not None:

@@ -51,6 +51,7 @@ Some have their own syntax:
 | sequences | `nextval`, `setval`, `currval`, `lastval`, `pg_sequence_last_value` |
 | [advisory locks](sql.md#advisory-locks) | `pg_advisory_[xact_]lock`, `pg_try_advisory_[xact_]lock`, `pg_advisory_unlock`; `…_shared` |
 | [notifications](sql.md#notifications) | `pg_notify`, `pg_listening_channels`, `pg_notification_queue_usage` |
+| [large objects](large-objects.md) | `lo_create`, `lo_open`, `loread`, `lowrite`, `lo_get`, `lo_put`, `lo_unlink` and the others |
 | other effects | `set_config`, `pg_sleep[_for]`, `pg_cancel_backend`, `pg_terminate_backend`, `setseed` (which no `DEFAULT` follows) |
 | catalogue | PostgreSQL's functions for clients: `format_type`, `pg_get_…def`, `obj_description`, `to_regclass`, `has_…_privilege`, … |
 | | `pg_describe_object`, `pg_identify_object`, `pg_index_has_property`, `information_schema._pg_…`, `pg_get_keywords`, … |

@@ -21,6 +21,7 @@ from dsdb.sql.parse.schema import (
     databases,
     domains,
     indexes,
+    large_objects,
     objects,
     publications,
     routines,
@@ -67,6 +68,7 @@ Command: TypeAlias = (
     | grants.RightsStatement
     | indexes.DropIndexStatement
     | indexes.ReindexStatement
+    | large_objects.LargeObjectStatement
     | loads.CopyStatement
     | loads.ImportStatement
     | notifications.ChannelStatement
@@ -115,6 +117,7 @@ _SINGLE_HEADS: dict[str, _Production] = {
     "ALTER BACKUP SCHEDULE": partial(backups.parse_change_schedule, verb="ALTER"),
     "ALTER CLUSTER CONFIGURE": ranges.parse_configure,
     "ALTER DEFAULT PRIVILEGES": grants.parse_default_privileges,
+    "ALTER LARGE OBJECT": large_objects.parse_alter,
     "ALTER GROUP": roles.parse_alter_group,
     "ALTER NODE": cluster.parse_alter_node,
     "ALTER RANGE": cluster.parse_alter_range,
@@ -131,6 +134,7 @@ _SINGLE_HEADS: dict[str, _Production] = {
     "CHECKPOINT": lambda _: checkpoint.CheckpointStatement(),
     "CLOSE": cursors.parse_close,
     "COMMENT ON CONSTRAINT": domains.parse_constraint_comment,
+    "COMMENT ON LARGE OBJECT": large_objects.parse_comment,
     "COPY": loads.parse_copy,
     "CREATE COLLATION": text_rules.parse_create_collation,
     "CREATE DATABASE": databases.parse_create_database,
@@ -188,7 +192,7 @@ _MISSING_STATEMENTS = (
     "IMPORT FOREIGN SCHEMA, LOAD, PRAGMA, ROLLBACK PREPARED, SECURITY LABEL, USE"
 )
 _MISSING_KINDS = (
-    "ACCESS METHOD, AGGREGATE, CAST, CONVERSION, EVENT TRIGGER, FOREIGN DATA WRAPPER, FOREIGN TABLE, LANGUAGE, LARGE OBJECT, OPERATOR, "
+    "ACCESS METHOD, AGGREGATE, CAST, CONVERSION, EVENT TRIGGER, FOREIGN DATA WRAPPER, FOREIGN TABLE, LANGUAGE, OPERATOR, "
     "PROCEDURAL LANGUAGE, RULE, SERVER, STATISTICS, TABLESPACE, TEXT SEARCH DICTIONARY, TEXT SEARCH PARSER, "
     "TEXT SEARCH TEMPLATE, TRANSFORM"
 )

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 from sqlglot.tokenizer_core import TokenType
 
-from dsdb.sql.errors import SqlSyntaxError
+from dsdb.sql.errors import NumericOutOfRangeError, SqlSyntaxError
 from dsdb.sql.parse.dialect.cursor import NO_FUNCTION, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.text.keywords import RESERVED
@@ -131,3 +131,12 @@ def switch_of(option: str, value: str) -> bool:
 def repeated_option(position: int | None = None) -> SqlSyntaxError:
     """Return the error for an option that a statement has twice."""
     return SqlSyntaxError("conflicting or redundant options", position=position)
+
+
+def take_oid(parser: Parser) -> int:
+    """Take the number of a large object."""
+    if not parser.peek().isdecimal():
+        raise parser.error()
+    if (oid := parser.integer()) >= 2**32:
+        raise NumericOutOfRangeError(f'value "{oid}" is out of range for type oid')
+    return oid

@@ -37,12 +37,12 @@ import msgspec
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError
 from dsdb.sql.text.names import quoted_name, quoted_text
-from dsdb.sql.types.collation import DEFAULT_OID, Collation, named
+from dsdb.sql.types.collation import Collation, named
 from dsdb.sql.types.encodings import decode_value
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.styles.formats import Formats
 from dsdb.sql.types.times.time_zone import TimeZone
-from dsdb.sql.types.type_entry import read_entry
+from dsdb.sql.types.type_entry import TypeSizes, read_entry
 from dsdb.sql.types.type_name import TypeName as TypeName
 from dsdb.storage.datum import Datum, Kind
 
@@ -218,6 +218,11 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
         return DEFINITIONS[self.name].is_text
 
     @property
+    def is_name(self) -> bool:
+        """Return whether the type, or that of its items, is NAME, whose own collation is "C"."""
+        return (self.element or self).name is TypeName.NAME
+
+    @property
     def shown(self) -> "SqlType":
         """The type that clients receive: names of objects as TEXT, also in arrays and rows; others as they are."""
         if self.element is not None:
@@ -262,16 +267,6 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
     def named_collation(self) -> Collation | None:
         """The same as users know it: None for the default, whatever its order is."""
         return named(self.item_collation)
-
-    def with_default_order(self, order: Collation | None) -> "SqlType":
-        """Return the type in which all texts with the default collation have one form of that, also those in rows and JSONB."""
-        if self.element is not None:
-            return msgspec.structs.replace(self, element=self.element.with_default_order(order))
-        if self.fields is not None:
-            types = tuple([each.with_default_order(order) for each in self.fields.types])
-            return msgspec.structs.replace(self, fields=msgspec.structs.replace(self.fields, types=types))
-        takes_default = self.definition.entry.collation == DEFAULT_OID or self.name is TypeName.JSONB
-        return msgspec.structs.replace(self, collation=order) if takes_default and named(self.collation) is None else self
 
     def with_collation(self, collation: Collation | None) -> "SqlType":
         """Return the type with another collation, if it can have one."""
@@ -332,18 +327,6 @@ Conversion: TypeAlias = Callable[[Any], Any]
 """A function of a value that is not NULL."""
 LENGTH_BYTES = 4
 """PostgreSQL adds them to lengths and precisions in modifiers."""
-
-
-class TypeSizes(NamedTuple):
-    """What information_schema says of a type, from character_maximum_length to interval_type."""
-
-    characters: int | None = None
-    octets: int | None = None
-    precision: int | None = None
-    radix: int | None = None
-    scale: int | None = None
-    second_digits: int | None = None
-    interval_fields: str | None = None
 
 
 class TypeDefinition:

@@ -1,4 +1,6 @@
-"""A type's row in pg_type."""
+"""What the catalogues say of a type: its row in pg_type, and its sizes in information_schema."""
+
+from typing import NamedTuple
 
 import msgspec
 
@@ -23,6 +25,18 @@ class TypeEntry(msgspec.Struct, frozen=True):
     writer: int
     receiver: int
     sender: int
+
+
+class TypeSizes(NamedTuple):
+    """What information_schema says of a type, from character_maximum_length to interval_type."""
+
+    characters: int | None = None
+    octets: int | None = None
+    precision: int | None = None
+    radix: int | None = None
+    scale: int | None = None
+    second_digits: int | None = None
+    interval_fields: str | None = None
 
 
 def read_entry(line: str) -> TypeEntry:

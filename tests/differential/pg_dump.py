@@ -75,11 +75,11 @@ def installed_tools() -> list[Tools]:
     return [tools for tools in found.values() if tools.version >= OLDEST_VERSION]
 
 
-def new_database(server: str, name: str) -> str:
+def new_database(server: str, name: str, options: str = "") -> str:
     """Create a database anew, and return its connection string."""
     with psycopg.connect(server, autocommit=True) as connection:
         connection.execute(f"DROP DATABASE IF EXISTS {name}")
-        connection.execute(f"CREATE DATABASE {name}")
+        connection.execute(f"CREATE DATABASE {name} {options}")
     return make_conninfo(server, dbname=name)
 
 

@@ -12,7 +12,7 @@ from psycopg.conninfo import make_conninfo
 import dsdb
 from dsdb.cli.dump import dump, load
 from dsdb.testing.server import Server
-from tests.differential.pg_dump import entries, installed_tools
+from tests.differential.pg_dump import entries, installed_tools, new_database
 from tests.differential.postgres import NoPostgresError, run_postgres
 from tests.sql.test_database_locales import LOCALE, SCRIPT
 
@@ -23,12 +23,6 @@ pytestmark = pytest.mark.long
 def server() -> Iterator[Server]:
     with Server() as found:
         yield found
-
-
-def created(server: str, name: str, options: str) -> str:
-    with psycopg.connect(server, autocommit=True) as connection:
-        connection.execute(f"CREATE DATABASE {name} {options}")
-    return make_conninfo(server, dbname=name)
 
 
 def answer(connection: psycopg.Connection, statements: str) -> object:
@@ -44,7 +38,7 @@ def test_the_script_and_its_dump_equal_those_of_postgresql(server: Server) -> No
             postgres = exits.enter_context(run_postgres())
         except NoPostgresError as error:
             pytest.skip(str(error))
-        targets = [created(each, "german", f"{LOCALE} LOCALE 'C.UTF-8'") for each in (postgres, server.url)]
+        targets = [new_database(each, "german", f"{LOCALE} LOCALE 'C.UTF-8'") for each in (postgres, server.url)]
         connections = [exits.enter_context(psycopg.connect(target, autocommit=True)) for target in targets]
         blocks = ["SHOW lc_collate", *[block.split("\n---\n")[0] for block in SCRIPT.read_text().strip().split("\n\n")]]
         codes = ["\n".join(line for line in block.split("\n") if not line.startswith("#")) for block in blocks if "EXPLAIN" not in block]
@@ -61,15 +55,15 @@ def test_copies_keep_the_order(server: Server, tmp_path: Path) -> None:
         CREATE TABLE t (word text PRIMARY KEY, v text UNIQUE); CREATE INDEX ON t (v text_pattern_ops); CREATE INDEX ON t (v) WHERE v < 'B';
         INSERT INTO t SELECT w || n, w || n FROM unnest('{B,a}'::text[]) w, generate_series(1, 1500) n"""
     query = "SELECT min(word), count(*) FILTER (WHERE v < 'B'), (SELECT count(*) FROM t WHERE v LIKE 'a1%') FROM t"
-    with psycopg.connect(created(server.url, "english", "LOCALE 'en_US.UTF-8'"), autocommit=True) as connection:
+    with psycopg.connect(new_database(server.url, "english", "LOCALE 'en_US.UTF-8'"), autocommit=True) as connection:
         connection.execute(made)
         connection.execute(f"BACKUP DATABASE english INTO '{tmp_path}/backup'")
         connection.execute(f"RESTORE DATABASE english FROM '{tmp_path}/backup' INTO restored")
-    created(server.url, "cloned", "TEMPLATE english LOCALE 'en_US.utf8'")
+    new_database(server.url, "cloned", "TEMPLATE english LOCALE 'en_US.utf8'")
     with pytest.raises(psycopg.errors.InvalidParameterValue, match="differs from that of template"):
-        created(server.url, "other", "TEMPLATE english LOCALE 'C'")
+        new_database(server.url, "other", "TEMPLATE english LOCALE 'C'")
     for name, options in (("loaded", "LOCALE 'en_US.UTF-8'"), ("plain", "")):
-        created(server.url, name, options)
+        new_database(server.url, name, options)
     with psycopg.connect(server.url, autocommit=True) as connection, pytest.raises(psycopg.Error, match="need another locale"):
         connection.execute(f"RESTORE TABLE english.public.t FROM '{tmp_path}/backup' INTO plain")
     own_url, warnings = server.url.replace("postgresql:", "dsdb:").rpartition("/")[0], list[str]()

@@ -54,6 +54,10 @@ CATALOGUE = {
         SELECT nspname, relname, tgname, tgtype, tgenabled, tgargs, obj_description(g.oid, 'pg_trigger') AS comment,
                CASE WHEN tgqual IS NULL THEN pg_get_triggerdef(g.oid) END AS definition
         FROM {_RELATIONS} JOIN pg_trigger g ON tgrelid = c.oid WHERE NOT tgisinternal""",
+    "pg_largeobject": "SELECT oid, md5(lo_get(oid)), obj_description(oid, 'pg_largeobject') FROM pg_largeobject_metadata",
+    "pg_largeobject_metadata": """
+        SELECT oid, lomowner::regrole::text, grantee::regrole::text, privilege_type
+        FROM pg_largeobject_metadata CROSS JOIN aclexplode(coalesce(lomacl, acldefault('L', lomowner)))""",
     "pg_default_acl": "SELECT pg_get_userbyid(defaclrole), defaclnamespace::regnamespace::text, defaclobjtype FROM pg_default_acl",
     "pg_depend": f"""
         SELECT DISTINCT nspname, relname, refobjid::regclass::text FROM {_RELATIONS} JOIN pg_rewrite r ON ev_class = c.oid
@@ -72,7 +76,7 @@ CATALOGUE = {
         FROM information_schema.table_privileges WHERE table_schema {_OWN}""",
 }
 """Queries whose answers equal PostgreSQL's.  Expressions are left out: dsdb prints them with other casts and parentheses."""
-_OF_COPIES = ("pg_attribute", "pg_constraint", "pg_enum", "pg_proc", "pg_default_acl", "table_privileges")
+_OF_COPIES = ("pg_attribute", "pg_constraint", "pg_enum", "pg_largeobject", "pg_proc", "pg_default_acl", "table_privileges")
 """Those that copies are compared by, besides the statements that create the database."""
 
 

@@ -54,7 +54,9 @@ class Author:
         self._session = SESSIONS[0]
 
     def begin(self) -> None:
-        """Connect each driver to another node, and create the first objects."""
+        """Connect each driver to another node, and create the first objects.  Every third database has a locale."""
+        if self._seed % 3 == 2:
+            self._life.run(call("locale", "de"))
         for place, name in enumerate(SESSIONS):
             self._life.run(call("connect", name, DRIVERS[place], (self._seed + place) % NODES + 1))
         for number, name in enumerate(YOUTH):

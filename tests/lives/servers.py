@@ -46,6 +46,8 @@ class Servers:
         self.launcher = (*python, "-m", _NODE_MODULE if has_small_sizes else "dsdb.cli")
         self.is_spoilt = False
         """Whether the next life needs a new cluster."""
+        self.locale = ""
+        """The options of CREATE DATABASE for the present life and its copies."""
         self._reported: set[str] = set()
         self.cluster = self._start_cluster()
         with psycopg.connect(postgres, autocommit=True) as connection:
@@ -103,21 +105,22 @@ class Servers:
         ended = [f"{node!r} has ended:\n" + "".join(node.lines[-60:]) for node in self.cluster.nodes if not node.is_running]
         return "\n".join([*sorted(found)[:3], *ended])
 
-    def renew(self) -> None:
+    def renew(self, locale: str = "") -> None:
         """Remove what the last life has left, and create its database again."""
+        self.locale = locale
         with psycopg.connect(self.postgres, autocommit=True) as connection:
-            _renew(connection, "postgres", " WITH (FORCE)")
+            _renew(connection, "postgres", locale, " WITH (FORCE)")
         if not self.is_spoilt:
             try:
                 with self.deadline(), dsdb.connect(self.cluster.url, autocommit=True) as connection:
-                    _renew(connection, "defaultdb")
+                    _renew(connection, "defaultdb", locale)
                 return
             except dsdb.Error as error:
                 print(f"a new cluster replaces one that cannot drop its databases and roles: {error}", file=sys.stderr)
         self.cluster.kill()
         self.cluster, self.is_spoilt = self._start_cluster(), False
         with dsdb.connect(self.cluster.url, autocommit=True) as connection:
-            _renew(connection, "defaultdb")
+            _renew(connection, "defaultdb", locale)
 
 
 def connect(address: str, driver: str, database: str = DATABASE, options: str = "") -> Client:
@@ -128,13 +131,13 @@ def connect(address: str, driver: str, database: str = DATABASE, options: str = 
     return PsycopgClient(f"host={host} port={port} sslmode=disable gssencmode=disable", database, driver, options)
 
 
-def _renew(connection: psycopg.Connection | Connection, own: str, force: str = "") -> None:
+def _renew(connection: psycopg.Connection | Connection, own: str, locale: str, force: str = "") -> None:
     for (name,) in connection.execute("SELECT datname FROM pg_database WHERE NOT datistemplate").fetchall():
         if name not in (own, "postgres"):
             connection.execute(f'DROP DATABASE "{name}"{force}')
     for (name,) in connection.execute("SELECT rolname FROM pg_roles WHERE rolname !~ '^(pg_|root$|postgres$)'").fetchall():
         connection.execute(f'DROP ROLE "{name}"')
-    connection.execute(f"CREATE DATABASE {DATABASE}" + (" OWNER root" if force else ""))
+    connection.execute(f"CREATE DATABASE {DATABASE} {locale}" + (" OWNER root" if force else ""))
 
 
 @contextlib.contextmanager

@@ -17,11 +17,13 @@ SEED = 1
 RULES = 60
 
 COPIES = r"""
+\locale de
 \connect a psycopg 3
 \connect b native 2
 a> CREATE TYPE mood AS ENUM ('calm', 'open')
 a> CREATE TABLE "Order" (id serial PRIMARY KEY, m mood DEFAULT 'open', at timestamptz CHECK (at < now()))
 b> INSERT INTO "Order" (id, at) SELECT i, '2020-03-01' FROM generate_series(1, 20) AS series (i)
+a> SELECT lo_from_bytea(1, 'large')
 \bounds SPLIT 2
 \backup CLUSTER
 \feed 'public."Order"' 0

@@ -9,6 +9,8 @@
                                                        at the end: ReadyForQuery
     Parse Bind Describe Execute Sync  ────────────▶
                                    ◀───────────────    ParseComplete BindComplete RowDescription DataRow* CommandComplete ReadyForQuery
+    FunctionCall                   ───────────────▶
+                                   ◀───────────────    FunctionCallResponse ReadyForQuery
     Terminate                      ───────────────▶
 
 An ErrorResponse ends a Query, or makes the node skip all messages up to the next Sync.
@@ -124,6 +126,13 @@ class Close(msgspec.Struct, frozen=True, kw_only=True):
     is_portal: bool
 
 
+class FunctionCall(msgspec.Struct, frozen=True, kw_only=True):
+    """Calls a function by its oid.  arguments: in the form of a Bind, with one format for the result."""
+
+    oid: int
+    arguments: Bind
+
+
 class Flush(msgspec.Struct, frozen=True):
     """Asks for all answers so far."""
 
@@ -167,7 +176,7 @@ class NotUtf8(msgspec.Struct, frozen=True, kw_only=True):
 
 
 _WITH_TEXTS: dict[int, type] = dict(zip(b"QPBDECf", (Query, Parse, Bind, Describe, Execute, Close, CopyFail)))
-DROPPABLE: dict[int, type] = {ord("Q"): Query, ord("P"): Parse, ord("B"): Bind, ord("d"): CopyData}
+DROPPABLE: dict[int, type] = {ord("Q"): Query, ord("P"): Parse, ord("B"): Bind, ord("d"): CopyData, ord("F"): FunctionCall}
 """The messages whose size depends on the user's statement or data, by type."""
 
 _BIND, _COPY_DATA = b"Bd"
@@ -177,7 +186,21 @@ CACHED_MAX, CACHED_BYTES_MAX = 1_024, 4_096
 
 FirstMessage: TypeAlias = Startup | CancelRequest | EncryptionRequest
 ClientMessage: TypeAlias = (
-    Query | Parse | Bind | Describe | Execute | Close | Flush | Sync | Terminate | CopyData | CopyDone | CopyFail | TooLarge | NotUtf8
+    Query
+    | Parse
+    | Bind
+    | Describe
+    | Execute
+    | Close
+    | FunctionCall
+    | Flush
+    | Sync
+    | Terminate
+    | CopyData
+    | CopyDone
+    | CopyFail
+    | TooLarge
+    | NotUtf8
 )
 
 
@@ -279,6 +302,12 @@ def _is_portal(fields: Fields) -> bool:
     return kind == b"P"
 
 
+def _function_call(fields: Fields) -> FunctionCall:
+    oid, rest = fields.int32() & 0xFFFFFFFF, fields.rest()
+    # After two empty names, a Bind has the same fields, except that it counts the formats of its result.
+    return FunctionCall(oid=oid, arguments=_bind(b"".join([b"\0\0", rest[:-2], b"\0\1", rest[-2:]])))
+
+
 def _copy_data(fields: Fields) -> CopyData:
     return CopyData(data=fields.rest())
 
@@ -290,6 +319,7 @@ _DECODERS: dict[int, Callable[[Fields], ClientMessage]] = {
     ord("D"): lambda fields: Describe(is_portal=_is_portal(fields), name=fields.text()),
     ord("E"): lambda fields: Execute(portal=fields.text(), rows_max=fields.int32()),
     ord("C"): lambda fields: Close(is_portal=_is_portal(fields), name=fields.text()),
+    ord("F"): _function_call,
     ord("H"): lambda fields: Flush(),
     ord("S"): lambda fields: Sync(),
     ord("X"): lambda fields: Terminate(),
@@ -430,6 +460,11 @@ def copy_row(values: Sequence[bytes | None]) -> bytes:
 def command_complete(tag: str) -> bytes:
     """Encode the end of a statement."""
     return message(b"C", text_field(tag))
+
+
+def function_result(value: bytes | None) -> bytes:
+    """Encode the answer to a FunctionCall."""
+    return message(b"V", _NULL) if value is None else message(b"V", _LENGTH.pack(len(value)), value)
 
 
 def copy_response(*, is_from_client: bool, columns: int, is_binary: bool) -> bytes:

@@ -22,6 +22,7 @@ from dsdb.protocol.postgres.messages import (
     Describe,
     Execute,
     Flush,
+    FunctionCall,
     NotUtf8,
     Parse,
     Query,
@@ -43,7 +44,7 @@ class Phase(enum.Enum):
 
 
 _READY, _SKIPPING, _COPYING, _CLOSED = Phase.READY, Phase.SKIPPING, Phase.COPYING, Phase.CLOSED
-_REQUESTS = (Query, Parse, Bind, Describe, Execute, Close, Flush, Sync)
+_REQUESTS = (Query, Parse, Bind, Describe, Execute, Close, FunctionCall, Flush, Sync)
 _ROWS = (CopyData, CopyDone, CopyFail)
 
 TRANSITIONS: dict[tuple[Phase, type], tuple[Phase, bool]] = {

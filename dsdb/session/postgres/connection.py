@@ -36,6 +36,7 @@ from dsdb.protocol.postgres.messages import (
     Describe,
     Execute,
     Flush,
+    FunctionCall,
     NotUtf8,
     Parse,
     Query,
@@ -56,6 +57,7 @@ from dsdb.session.connection import ClientConnection, ClientGoneError
 from dsdb.session.limits import SessionLimits
 from dsdb.session.link import send_last
 from dsdb.session.postgres.copying import CopyServer
+from dsdb.session.postgres.function_calls import FunctionCalls
 from dsdb.session.postgres.portals import (
     PART_ROWS,
     PORTALS_MAX,
@@ -100,7 +102,7 @@ QUERY, _EXTENDED, _SYNC = 1, 2, 3
 _ENDING_VERBS = (Verb.COMMIT, Verb.ROLLBACK, Verb.ROLLBACK_TO)
 _TEXT_ERROR_CLASSES = ("0A", "22", "3F", "42")
 """Classes of the errors that planning a statement may raise."""
-_ENDS_GROUP = (Query, Sync)
+_ENDS_GROUP = (Query, FunctionCall, Sync)
 _MAY_READ = (Query, Execute)
 """They may run a COPY, which reads further messages, also Terminate."""
 _HAS_COPY = re.compile(r"(?:\A|;)\s*copy\b", re.IGNORECASE)
@@ -136,7 +138,8 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             Describe: self._describe,
             Execute: self._execute,
             Close: self._close,
-            Sync: lambda _: self._commit_implicit(_SYNC),
+            FunctionCall: FunctionCalls(self, QUERY).run,
+            Sync: lambda _: self.commit_implicit(_SYNC),
             Flush: lambda _: self._flush(),
             TooLarge: self._refuse,
             NotUtf8: self._refuse,
@@ -197,7 +200,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             if self._unchecked is not None:
                 await self._fail_parse(shown)
             self.queue(error_response(shown))
-            is_group = is_group or (isinstance(message, TooLarge | NotUtf8) and message.instead_of is Query)
+            is_group = is_group or (isinstance(message, TooLarge | NotUtf8) and message.instead_of in _ENDS_GROUP)
             self._side.fail(is_extended=not is_group)
         if self.session.running_id:
             self.session.end_statement()
@@ -298,7 +301,8 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             self.queue(notice_response(notice))
         return result
 
-    async def _commit_implicit(self, running_id: int) -> None:
+    async def commit_implicit(self, running_id: int) -> None:
+        """Commit the transaction that the connection has begun by itself, if there is one."""
         if self._is_implicit and self._state.status is TransactionStatus.ACTIVE:
             if not self.session.running_id:
                 self.session.begin_statement(running_id, "COMMIT")
@@ -318,7 +322,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         self._unchecked = None
         statements = await self._prepare(message.text)
         if not statements:
-            await self._commit_implicit(QUERY)
+            await self.commit_implicit(QUERY)
             self.queue(EMPTY_QUERY)
         for left, statement in zip(range(len(statements) - 1, -1, -1), statements):
             if isinstance(statement, CopyCommand):
@@ -331,7 +335,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                 # They may all run without waiting, so let other tasks run in between.
                 await trio.lowlevel.checkpoint()
             elif self._is_implicit:
-                await self._commit_implicit(QUERY)
+                await self.commit_implicit(QUERY)
             self.queue(command_complete(tag))
 
     async def _answer(self, result: Result, binary: tuple[bool, ...], *, is_described: bool) -> str:

@@ -34,6 +34,7 @@ from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.stored.notes import JoinedColumn, UsingPair, note_since, sighting_of
 from dsdb.sql.bind.stored.references import reference_of
+from dsdb.sql.catalog import large_objects
 from dsdb.sql.catalog.dependencies import whole_database
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import SELECT
@@ -63,7 +64,7 @@ from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.builtin.tid import TID
 from dsdb.sql.types.collation import C_COLLATION
-from dsdb.sql.types.sql_type import DOUBLE, TypeName
+from dsdb.sql.types.sql_type import DOUBLE
 
 NO_FROM = FromItem(tree=None, relations=(), visible=(), filterable=())
 """The item of a query without FROM."""
@@ -203,6 +204,8 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
     table = state.table(node) if reference is None else _referenced(state, reference)
     if table.is_view or is_given(table) or is_virtual(table):
         refuse_clauses(node, "this", "db", "catalog", "alias", "joins", "only")
+    if is_virtual(table) and not node.args.get("only"):
+        table = large_objects.as_view(table, state.catalog, state.database_id) or table
     if table.is_view:
         return _bind_view(state, node, table, reference)
     if not table.is_populated and not state.is_definition:
@@ -242,7 +245,7 @@ def base_source(state: QueryState, table: TableDescriptor) -> BaseSource:
         RelationColumn(
             name=column.name,
             engine_name=engine_name,
-            type=column.type.with_collation(C_COLLATION) if is_in_c and column.type.name is not TypeName.NAME else column.type,
+            type=column.type.with_collation(C_COLLATION) if is_in_c and not column.type.is_name else column.type,
             nullable=column.nullable,
             ordinal=position,
             hidden=column.hidden and not is_virtual(table),
@@ -284,7 +287,10 @@ def _referenced(state: QueryState, reference: ViewReference) -> TableDescriptor:
 
 def _bind_view(state: QueryState, node: exp.Table, view: TableDescriptor, reference: ViewReference | None) -> FromItem:
     bound = bind_view(state, view)
-    relation = _named_relation(state, node, view, bound.columns, reference)
+    columns = tuple(
+        [msgspec.structs.replace(each, is_system=True) if own.hidden else each for each, own in zip(bound.columns, view.columns)]
+    )
+    relation = _named_relation(state, node, view, columns, reference)
     return FromItem(tree=state.derived(bound.tree), relations=(relation,), visible=relation.columns, filterable=bound.filterable)
 
 
@@ -315,7 +321,7 @@ def _named_relation(
     return Relation(alias=name, columns=columns, qualifier=qualifier, row_type=table, table=table if is_stored else None)
 
 
-_OF_SUPERUSERS = {"pg_authid": "table", "pg_shadow": "view"}
+_OF_SUPERUSERS = {"pg_authid": "table", "pg_largeobject": "table", "pg_shadow": "view"}
 """Relations of pg_catalog that PostgreSQL shows only to superusers and pg_read_all_data."""
 
 

@@ -58,6 +58,7 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.parse.values_cells import CELLS
 from dsdb.sql.parse.writes import WRITES
+from dsdb.sql.types.default_order import with_default_order
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType, TypeName
 
 
@@ -338,7 +339,7 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
     # The step can return more digits than the start.
     has_digits = [found.type.name is TypeName.DECIMAL or found.type.has_second_digits for found in start.columns]
     types = [found.type.plain if has else found.type for found, has in zip(start.columns, has_digits)]
-    start = cast_query(state, start, [type_.with_default_order(None) for type_ in types])
+    start = cast_query(state, start, [with_default_order(type_, None) for type_ in types])
     columns = _named_columns(node, start.columns)
     names, parsed_step = [found.name for found in columns], query.expression
     if clauses_of(node):
@@ -355,7 +356,7 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
                 f'recursive query "{name}" column {index + 1} has another collation in its non-recursive term than overall',
                 hint="Use the COLLATE clause to set the collation of the non-recursive term.",
             )
-        if common_type([ours.type, theirs.type.with_default_order(None).with_collation(None)]) != ours.type:
+        if common_type([ours.type, with_default_order(theirs.type, None).with_collation(None)]) != ours.type:
             raise DatatypeMismatchError(
                 f'recursive query "{name}" column {index + 1} has type {ours.type} in non-recursive term but type {theirs.type} overall',
                 hint="cast the output of the non-recursive term to the correct type",

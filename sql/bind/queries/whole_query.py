@@ -21,12 +21,14 @@ from dsdb.sql.bind.queries.state import Environment, QueryState, UserName
 from dsdb.sql.bind.relational import Modify, Query, Select
 from dsdb.sql.bind.rewriting import column_names, find_relations, nodes_in, with_children
 from dsdb.sql.bind.scalars.binder import BindContext
+from dsdb.sql.catalog import large_objects
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.catalog.dependencies import record_columns
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.functions import OVERLOADS, Volatility
+from dsdb.sql.functions.sessions.large_objects import LARGE_OBJECT_FUNCTIONS
 from dsdb.sql.rows.result_columns import Origin, ResultColumn
 from dsdb.sql.types.sql_type import BIGINT, SqlType
 
@@ -41,7 +43,7 @@ class Effects(msgspec.Struct, frozen=True, kw_only=True):
     calls_with_effect: bool = False
     """Whether it calls a function such as nextval(), or a volatile one of a user."""
     routines: tuple[RoutineCall, ...] = ()
-    """The users' functions that it calls, except inlined ones."""
+    """The functions that it calls and that run statements: those of users, except inlined ones, and those of large objects."""
     has_routines: bool = False
     """Whether it calls a user's function, inlined or not."""
     has_domains: bool = False
@@ -159,14 +161,15 @@ def _effects(state: QueryState, bound: BoundQuery) -> Effects:
     scalars = [*(state.computed or ()), *(each for source in state.sources for each in source.scalars())]
     nodes = [*nodes_in(bound.tree), *(node for scalar in scalars for node in nodes_in(scalar))]
     calls = [OVERLOADS[key] for key in map(call_of, nodes) if key is not None]
+    built_in = [large_objects.ROUTINE] * any(call.name in LARGE_OBJECT_FUNCTIONS for call in calls)
     return Effects(
         reads=tuple([source.table for source in state.sources]),
         writes=bool(find_relations(bound.tree, Modify)),
         locks=any(select.locks for select in find_relations(bound.tree, Select)),
         calls=frozenset(call.name for call in calls),
         calls_with_effect=any(call.has_effect and call.volatility is Volatility.VOLATILE for call in calls),
-        routines=tuple(filter(None, map(routine_of, nodes))),
-        has_routines=bool(state.context.called),
+        routines=(*filter(None, map(routine_of, nodes)), *built_in),
+        has_routines=bool(state.context.called or built_in),
         has_domains=any(IS_CHECKED.is_on(node) for node in nodes),
     )
 

@@ -156,7 +156,7 @@ def to_domain(node: exp.Expr, target: SqlType, convert: Callable[[exp.Expr, SqlT
 def _keeping_collation(source: SqlType, target: SqlType) -> SqlType:
     """Return the type of a cast, which keeps the collation of its value unless its target has one."""
     target = target.unkeyed
-    if target.item_collation is not None or ((target.element or target).name is TypeName.NAME and source.item_collation is None):
+    if target.item_collation is not None or (target.is_name and source.item_collation is None):
         return target
     return target.with_collation(collation_of_type(source))
 

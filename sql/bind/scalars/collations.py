@@ -21,7 +21,7 @@ from dsdb.sql.bind.relational import SubQuery
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.trees import walk
 from dsdb.sql.types.collation import C_COLLATION, DEFAULT_NAME, INDETERMINATE, Collation, Locale, merged, named
-from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.sql_type import SqlType
 
 _locale: ContextVar[Locale | None] = ContextVar("locale of the database", default=None)
 present_locale = _locale.get
@@ -45,8 +45,7 @@ def in_locale(locale: Locale | None) -> Iterator[None]:
 
 def collation_of_type(type_: SqlType) -> Collation | None:
     """Return the collation of a type's values.  NAME has "C", which only a database with a locale must tell from the default."""
-    is_name = (item := type_.element or type_).name is TypeName.NAME and item.collation is None
-    return C_COLLATION if is_name and present_locale() is not None else type_.item_collation
+    return type_.item_collation or (C_COLLATION if type_.is_name and present_locale() is not None else None)
 
 
 def collation_of(node: exp.Expr) -> Collation | None:

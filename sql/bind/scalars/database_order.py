@@ -18,6 +18,7 @@ from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.scalars.coerce import relabelled
 from dsdb.sql.bind.scalars.collations import common_collation, present_locale
 from dsdb.sql.types.collation import Collation, named
+from dsdb.sql.types.default_order import with_default_order
 from dsdb.sql.types.sql_type import SqlType
 
 
@@ -38,7 +39,7 @@ def in_database_order(nodes: Sequence[exp.Expr], operands: Sequence[exp.Expr] = 
 
 
 def _ordered(type_: SqlType, order: Collation) -> SqlType:
-    return type_.with_collation(order) if type_.is_collatable else type_.with_default_order(order)
+    return type_.with_collation(order) if type_.is_collatable else with_default_order(type_, order)
 
 
 def sorted_value(node: exp.Expr) -> exp.Expr:
@@ -48,12 +49,12 @@ def sorted_value(node: exp.Expr) -> exp.Expr:
 
 def unordered(node: exp.Expr) -> exp.Expr:
     """Return a value without the database's order, for a test of equality."""
-    return node if database_order() is None else relabelled(node, type_of(node).with_default_order(None))
+    return node if database_order() is None else relabelled(node, with_default_order(type_of(node), None))
 
 
 def before_ordering(node: exp.Expr) -> exp.Expr:
     """Return the value that `in_database_order` has made a node of; any other node as it is."""
-    if isinstance(node, exp.Cast) and (type_ := type_of(node)) != (own := type_of(node.this)) and type_.with_default_order(None) == own:
+    if isinstance(node, exp.Cast) and (type_ := type_of(node)) != (own := type_of(node.this)) and with_default_order(type_, None) == own:
         inner: exp.Expr = node.this
         return inner
     return node

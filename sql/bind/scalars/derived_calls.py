@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import case_of, column, constant, mark, type_of
+from dsdb.sql.bind.bound import case_of, column, constant, constant_of, is_constant, mark, type_of
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, with_blanks
 from dsdb.sql.bind.scalars.collations import collation_of
@@ -19,6 +19,7 @@ from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import DatatypeMismatchError, SqlSyntaxError, UndefinedColumnError, UndefinedFunctionError, UndefinedTableError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.draws import DRAWN
+from dsdb.sql.functions.sessions import large_objects
 from dsdb.sql.functions.texts.trigrams import SIMILARITY_THRESHOLD
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, find_all
@@ -140,6 +141,14 @@ def _bind_sleep(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> ex
     return make_call("pg_sleep", [make_call("-", list(map(_seconds, moments)), position)], position)
 
 
+def _bind_description(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+    """Bind obj_description().  The comments on large objects are in rows, so their look-up must be awaited."""
+    bound, position = [binder.bind(argument) for argument in arguments], position_of(node)
+    if len(bound) == 2 and is_constant(bound[1]) and constant_of(bound[1]) == "pg_largeobject":
+        return make_call(large_objects.COMMENT, bound[:1], position)
+    return make_call(node.name, bound, position)
+
+
 def _seconds(time: exp.Expr) -> exp.Expr:
     return make_call("date_part", [constant("epoch", TEXT), time], None)
 
@@ -154,6 +163,7 @@ DERIVED_CALLS: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]]
     "pg_input_error_info": bind_error_info,
     **dict.fromkeys(("show_limit", "set_limit"), _bind_trigram_limit),
     **dict.fromkeys(("pg_sleep_for", "pg_sleep_until"), _bind_sleep),
+    "obj_description": _bind_description,
     "pg_collation_for": _bind_collation_for,
     "pg_column_size": _bind_column_size,
     **dict.fromkeys(("quote_literal", "quote_nullable"), _bind_quoting),

@@ -55,6 +55,7 @@ from dsdb.sql.functions.registry import type_of_code
 from dsdb.sql.functions.texts.letter_cases import IN_ASCII, IN_LOCALE
 from dsdb.sql.parse.trees import at_position
 from dsdb.sql.types.collation import CODE_POINTS, INDETERMINATE, Collation, named, order_of, sort_key_of
+from dsdb.sql.types.default_order import with_default_order
 from dsdb.sql.types.sql_type import NUMERIC, TEXT, UNKNOWN, SqlType, TypeName, array_of
 
 
@@ -216,7 +217,7 @@ def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None) ->
     if is_collated and common is not None:
         fitted = in_order_of(collation, fitted)
     if name in _ORDERING and common is not None and named(collation) is None and (order := database_order()) is not None:
-        fitted, common, collation = in_database_order(fitted, arguments), common.with_default_order(order), order
+        fitted, common, collation = in_database_order(fitted, arguments), with_default_order(common, order), order
     zone = session_zone()
     if zone is not None and (zoned := call_in_zone(overload.key, fitted, zone, lambda name, nodes: make_call(name, nodes, position))):
         return zoned

@@ -87,3 +87,9 @@ def assignment_to(target: SqlType) -> NestedStatement:
     """Return the query that converts its parameter as PL/pgSQL does: by an assignment cast, or else through its text."""
     parsed = ParsedStatement(text=f"SELECT $1::{target}", tree=assignment_query(target), parameters=1, key=("assignment", target))
     return NestedStatement(parsed, (("$1",),))
+
+
+@lru_cache(maxsize=64)
+def own_statement(text: str) -> NestedStatement:
+    """Return a statement that a built-in function runs.  Its parameters have the numbers that its text gives them."""
+    return NestedStatement(parse_general(text)[0], ())

@@ -232,8 +232,9 @@ def is_virtual(table: TableDescriptor) -> bool:
 
 
 def virtual_schema(table: TableDescriptor) -> str:
-    """Return the schema of a virtual table; empty for a sequence that is read as a table."""
-    return next((schema for schema, tables in _TABLES.items() if tables.get(table.name) == table), "")
+    """Return the schema of a virtual table; empty for a sequence that is read as a table.  It may be bound as a view."""
+    named = ((schema, tables[table.name]) for schema, tables in _TABLES.items() if table.name in tables)
+    return next((schema for schema, own in named if (own.table_id, own.columns) == (table.table_id, table.columns)), "")
 
 
 def shows_catalog(table: TableDescriptor) -> bool:

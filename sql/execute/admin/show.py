@@ -9,6 +9,7 @@ from dsdb.sql.bind.definitions.showing.table_text import constraints_of, create_
 from dsdb.sql.bind.definitions.stored_texts import without_path
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.large_objects import users_own
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.catalog.virtual.system_tables import RANGE_NOTE_COLUMNS, STATISTICS_COLUMNS, SYSTEM_SCHEMA, SYSTEM_TABLES, system_table
@@ -80,14 +81,14 @@ def _databases(statement: ShowStatement, execution: Execution) -> _Table:
 
 def _schemas(statement: ShowStatement, execution: Execution) -> _Table:
     database = current_database(execution.catalog, execution.session)
-    own = [schema.name for schema in execution.catalog.schemas(database.database_id)]
+    own = [schema.name for schema in users_own(execution.catalog, database.database_id, execution.catalog.schemas(database.database_id))]
     own += [PUBLIC_SCHEMA] if database.has_public else []
     return [("schema_name", TEXT)], [(name,) for name in sorted([SYSTEM_SCHEMA, *own])]
 
 
 def _tables(statement: ShowStatement, execution: Execution) -> _Table:
     database = current_database(execution.catalog, execution.session)
-    tables = execution.catalog.tables(database.database_id)
+    tables = users_own(execution.catalog, database.database_id, execution.catalog.tables(database.database_id))
     return [("schema_name", TEXT), ("table_name", TEXT)], [(schema_name(execution.catalog, table), table.name) for table in tables]
 
 

@@ -34,6 +34,7 @@ from dsdb.sql.bind.definitions.showing.trigger_text import trigger_texts
 from dsdb.sql.bind.definitions.stored_texts import without_path
 from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
+from dsdb.sql.catalog.large_objects import users_own
 from dsdb.sql.catalog.options.storage_parameters import parameter_texts
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
@@ -137,7 +138,7 @@ class _Writer:
     def __init__(self, place: Place) -> None:
         self._place = place
         catalog = self._catalog = place.catalog
-        stored = catalog.tables(place.database.database_id)
+        stored = users_own(catalog, place.database.database_id, catalog.tables(place.database.database_id))
         self._tables = {table.table_id: _with_sorted_checks(table) for table in stored if table.query is None}
         self._declared = {
             sequence.sequence_id: table

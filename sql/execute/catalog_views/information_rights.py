@@ -11,6 +11,7 @@ import msgspec
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.large_objects import users_own
 from dsdb.sql.catalog.rights import EVERY_RIGHT, InSchema, all_roles, role_ids
 from dsdb.sql.catalog.roles import OWNER_ID, PUBLIC_ID, Grant, Right
 from dsdb.sql.catalog.search_path import schema_name
@@ -56,7 +57,8 @@ def _usage_privileges(shown: ShownDatabase) -> Iterator[Row]:
 def _type_privileges(shown: ShownDatabase) -> Iterator[Row]:
     """Yield the rights on composite types, and on the row types of tables, which everybody may use."""
     held: list[InSchema] = [each for each in shown.catalog.members(shown.database_id) if isinstance(each, CompositeDescriptor)]
-    tables = [each for each in shown.catalog.relations(shown.database_id) if isinstance(each, TableDescriptor)]
+    relations = users_own(shown.catalog, shown.database_id, shown.catalog.relations(shown.database_id))
+    tables = [each for each in relations if isinstance(each, TableDescriptor)]
     held += [msgspec.structs.replace(each, grants=(Grant(PUBLIC_ID, Right.USAGE),)) for each in tables]
     for each in held:
         for grantor, grantee, _, is_grantable in granted_rights(shown, each, 0, (Right.USAGE,)):

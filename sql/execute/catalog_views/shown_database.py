@@ -10,6 +10,7 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
+from dsdb.sql.catalog.large_objects import users_own
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.catalog.roles import PUBLIC_ID
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
@@ -34,7 +35,7 @@ class ShownDatabase:
     @cached_property
     def schemas(self) -> dict[str, int]:
         """The id of each schema's owner, by name."""
-        owners = {found.name: found.owner_id for found in self.catalog.schemas(self.database_id)}
+        owners = {found.name: found.owner_id for found in users_own(self.catalog, self.database_id, self.catalog.schemas(self.database_id))}
         return owners | ({PUBLIC_SCHEMA: self.shown.public_owner_id} if self.shown.database.has_public else {})
 
     @cached_property
@@ -45,7 +46,9 @@ class ShownDatabase:
     @cached_property
     def sequences(self) -> list[SequenceDescriptor]:
         """The sequences that the user may see."""
-        return [found for found in self.catalog.sequences(self.database_id) if self._may_see(found)]
+        return [
+            found for found in users_own(self.catalog, self.database_id, self.catalog.sequences(self.database_id)) if self._may_see(found)
+        ]
 
     def _may_see(self, found: TableDescriptor | SequenceDescriptor) -> bool:
         """Tell whether the user has any right on a relation or its columns.  Others are not shown, as in PostgreSQL."""

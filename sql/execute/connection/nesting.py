@@ -1,6 +1,7 @@
 """What the routines of one client's statement, and their nested statements, have in common."""
 
-from typing import Protocol
+from collections.abc import Mapping
+from typing import NamedTuple, Protocol
 
 import msgspec
 
@@ -19,6 +20,14 @@ class RunningCall(Protocol):
 
     def stack(self) -> list[str]:
         """Return the lines of an error's context for this call and for those around it."""
+
+
+class OpenObject(NamedTuple):
+    """A descriptor of a large object."""
+
+    oid: int
+    can_write: bool
+    position: int = 0
 
 
 class Nesting(msgspec.Struct, eq=False):
@@ -52,8 +61,10 @@ class Nesting(msgspec.Struct, eq=False):
     is_writing: bool = False
     tables: set[int] = set()
     """Ids of the tables in the nested statements."""
+    open_objects: Mapping[int, OpenObject] | None = None
+    """The descriptors of large objects as this run of the statement has left them; None until it uses one."""
 
     def begin_transaction(self) -> None:
         """Forget what the statements of an ended transaction have done."""
         self.has_newer_reads, self.is_writing, self.tables = False, False, set()
-        self.has_just_begun = True
+        self.has_just_begun, self.open_objects = True, {}

@@ -24,6 +24,7 @@ from dsdb.sql.catalog.grants.present_rights import with_rights_of
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import ActiveTransactionError, UndefinedSavepointError
 from dsdb.sql.execute.connection.journal import Journal
+from dsdb.sql.execute.connection.nesting import OpenObject
 from dsdb.sql.execute.connection.result import Notice
 from dsdb.sql.execute.connection.setting_values import Settings, level_of_mode
 from dsdb.sql.execute.connection.trigger_queue import DeferredQueue
@@ -128,6 +129,8 @@ class OpenTransaction(msgspec.Struct, eq=False):
     """The constraints and triggers that wait for COMMIT."""
     own_sequences: OwnSequences = msgspec.field(default_factory=OwnSequences)
     """Values of the sequences that it has created."""
+    open_objects: Mapping[int, OpenObject] = {}
+    """Its descriptors of large objects, by number."""
     transaction_id: int | None = None
     """Value of txid_current(); None until a statement asks."""
     has_rows: bool = False

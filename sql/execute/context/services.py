@@ -111,6 +111,8 @@ class Services:
     """Whether the node is about to end, so that others should continue its schema changes."""
     publishers: Publishers | None = None
     """Connects to the sources of subscriptions.  Their job sets it."""
+    call_large_objects: Callable[..., Awaitable[Any]]
+    """`large_objects.functions.call_function`, for the operators.  The executor sets it."""
     catalog_rows_made = 0
     """Counts the rows of pg_catalog and information_schema that have been made."""
 

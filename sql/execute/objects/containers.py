@@ -9,6 +9,7 @@ from dsdb.sql.bind.definitions.named_types import migrate_types
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE, DatabaseDescriptor, SchemaDescriptor
 from dsdb.sql.catalog.grants.chains import with_new_owner
+from dsdb.sql.catalog.large_objects import users_own
 from dsdb.sql.catalog.object_ids import PUBLIC_OID
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right
@@ -85,7 +86,10 @@ class Schema(DescribedObject[SchemaDescriptor]):
     @classmethod
     def every(cls, place: Place) -> Iterable[Self]:
         """List the schemas."""
-        return [cls(place, each) for each in place.catalog.schemas(place.database.database_id)]
+        return [
+            cls(place, each)
+            for each in users_own(place.catalog, place.database.database_id, place.catalog.schemas(place.database.database_id))
+        ]
 
     @classmethod
     def find(cls, name: ObjectName, place: Place) -> Self | None:

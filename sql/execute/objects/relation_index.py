@@ -10,6 +10,7 @@ from typing import NamedTuple, TypeAlias
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.large_objects import users_own
 
 DATABASES_MAX = 16
 """Databases for which an index keeps its state, and so their descriptors."""
@@ -36,7 +37,10 @@ class RelationIndex:
         self, catalog: Catalog, database_id: int, keys_of: Callable[[RelationDescriptor], Iterable[int]]
     ) -> Callable[[int], list[RelationDescriptor]]:
         """Return a function that lists the relations with a key, oldest first.  keys_of: must look at the descriptor alone."""
-        known, relations = self._states.get(database_id, _State()), catalog.unordered_relations(database_id)
+        known, relations = (
+            self._states.get(database_id, _State()),
+            users_own(catalog, database_id, catalog.unordered_relations(database_id)),
+        )
         held, keys, by_key = dict(zip(map(id, relations), relations)), dict(known.keys), dict(known.by_key)
         toggled: dict[int, list[int]] = {}
         for number in known.held.keys() - held.keys():

@@ -9,6 +9,7 @@ from dsdb.sql.bind.definitions.showing.table_text import create_sequence_text
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.named_types import named_types_of
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.large_objects import users_own
 from dsdb.sql.catalog.rights import kind_of_owned
 from dsdb.sql.catalog.search_path import refuse_system
 from dsdb.sql.catalog.sequence_owners import owning_column
@@ -101,7 +102,8 @@ class Table(Relation[TableDescriptor]):
 
 def tables_of(place: Place) -> list[TableDescriptor]:
     """List the descriptors of the tables and views."""
-    return [each for each in place.catalog.relations(place.database.database_id) if isinstance(each, TableDescriptor)]
+    catalog, number = place.catalog, place.database.database_id
+    return [each for each in users_own(catalog, number, catalog.relations(number)) if isinstance(each, TableDescriptor)]
 
 
 class Sequence(Relation[SequenceDescriptor]):
@@ -113,7 +115,8 @@ class Sequence(Relation[SequenceDescriptor]):
     @classmethod
     def every(cls, place: Place) -> Iterable[Self]:
         """List the sequences."""
-        return [cls(place, each) for each in place.catalog.sequences(place.database.database_id)]
+        catalog, number = place.catalog, place.database.database_id
+        return [cls(place, each) for each in users_own(catalog, number, catalog.sequences(number))]
 
     @classmethod
     def find(cls, name: ObjectName, place: Place) -> Self | None:

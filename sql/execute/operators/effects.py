@@ -17,6 +17,7 @@ from dsdb.sql.execute.context.replication_slots import SLOT_FUNCTIONS
 from dsdb.sql.execute.context.row_versions import row_version
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.context.setting_changes import change_setting
+from dsdb.sql.functions.sessions.large_objects import LARGE_OBJECT_FUNCTIONS
 from dsdb.sql.functions.sessions.seeded_random import seeded_values
 from dsdb.storage.datum import Datum
 
@@ -69,6 +70,10 @@ async def _cursor_key(execution: Execution, name: str | None, table_id: int, tab
     return execution.session.cursors.find(name).current_key(name, table_id, table)[place]
 
 
+def _of_large_objects(name: str, execution: Execution, *values: Datum) -> Awaitable[Any]:
+    return execution.services.call_large_objects(execution, name, values)
+
+
 EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
     "nextval": next_value,
     "setval": set_value,
@@ -90,10 +95,12 @@ EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
     **dict.fromkeys(("pg_stat_clear_snapshot", "pg_stat_force_next_flush"), partial(_sleep, seconds=0)),
     **ADVISORY_FUNCTIONS,
     **SLOT_FUNCTIONS,
+    **{name: partial(_of_large_objects, name) for name in LARGE_OBJECT_FUNCTIONS},
 }
 """By name.  Each takes the execution and the values of its arguments."""
 REPEATED = frozenset(
     {"nextval", "setval", "set_config", "pg_notify", "pg_export_snapshot", "pg_sequence_last_value", "CURSOR_KEY", "ROW_VERSION"}
+    | LARGE_OBJECT_FUNCTIONS
 )
 """Functions that run again with their statement, because they record their effects themselves, or have none outside the attempt."""
 

@@ -29,6 +29,7 @@ from dsdb.sql.plan.operators import Distinct, Filter, Limit, Project, Values, su
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.table.table_rows import Row, picker
+from dsdb.sql.types.default_order import with_default_order
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
 
@@ -144,7 +145,7 @@ def through(source: Producer, step: Step, *, is_lazy: bool) -> Producer:
 
 def equality_key(types: Sequence[SqlType]) -> Callable[[Row], object]:
     """Return a function whose results are equal for rows that DISTINCT takes for the same."""
-    keys = [comparison_key(type_.with_default_order(None)) for type_ in types]
+    keys = [comparison_key(with_default_order(type_, None)) for type_ in types]
     if not any(keys):
         return tuple
     return lambda row: tuple([value if key is None or value is None else key(value) for key, value in zip(keys, row)])

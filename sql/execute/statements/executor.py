@@ -52,6 +52,7 @@ from dsdb.sql.execute.context.catalog_moves import adopt
 from dsdb.sql.execute.context.counts import count_error, count_transaction, report_committed
 from dsdb.sql.execute.context.port_failures import CATALOG_ERROR_CLASSES, FencedTableError, tables_in, to_sql_error
 from dsdb.sql.execute.context.services import Execution, Plan, Services
+from dsdb.sql.execute.large_objects.functions import call_function
 from dsdb.sql.execute.plans.fetched_rows import FetchedRows
 from dsdb.sql.execute.routines.invoke import call_routine
 from dsdb.sql.execute.schema.table_changes.rewrite import BlockNeededError
@@ -107,6 +108,7 @@ class StatementExecutor:
         self._transactions = SessionTransactions(services, self._planner)
         computed_calls.COMPUTERS[:] = [computer]
         services.nested, services.call_routine = NestedStatements(self._planner), call_routine
+        services.call_large_objects = call_function
         services.catalogs.before_lease, services.catalogs.has_writers = partial(adopt, services), services.watches.has_writers
         services.catalogs.has_locks = services.watches.has_locks
         services.run_alone = self._transactions.run_alone

@@ -52,6 +52,7 @@ from dsdb.sql.execute.context.services import Plan
 from dsdb.sql.execute.context.session_roles import follow_roles
 from dsdb.sql.execute.context.setting_changes import SetPlan
 from dsdb.sql.execute.context.table_locks import LockPlan
+from dsdb.sql.execute.large_objects.statements import DropRolePlan, LargeObjectPlan, OwnedPlan
 from dsdb.sql.execute.locks.lock_rows import table_lock
 from dsdb.sql.execute.plans.copy_from import CopyPlan, UpsertPlan
 from dsdb.sql.execute.plans.cursor_statements import ClosePlan, DeclarePlan, FetchPlan
@@ -84,11 +85,12 @@ from dsdb.sql.parse.admin.ranges import ConfigureStatement, SplitAtStatement
 from dsdb.sql.parse.admin.show import ShowStatement
 from dsdb.sql.parse.commands import Command, ObjectStatement, SessionCommand
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.parse.rights.grants import RightsStatement
+from dsdb.sql.parse.rights.grants import OwnedStatement, RightsStatement
 from dsdb.sql.parse.rights.policies import PolicyStatement
-from dsdb.sql.parse.rights.roles import RoleStatement
+from dsdb.sql.parse.rights.roles import DropRoleStatement, RoleStatement
 from dsdb.sql.parse.schema.alter_table import AlterStatement
 from dsdb.sql.parse.schema.indexes import DropIndexStatement, ReindexStatement
+from dsdb.sql.parse.schema.large_objects import LargeObjectStatement
 from dsdb.sql.parse.schema.objects import CommentStatement, Definition
 from dsdb.sql.parse.schema.sequences import AlterSequenceStatement, CreateSequenceStatement
 from dsdb.sql.parse.schema.views import CreateViewStatement, RefreshStatement
@@ -375,12 +377,25 @@ def _plan_command(command: Command, binder: StatementBinder, session: SessionSta
             return RefreshPlan(command, binder)
         case _ if isinstance(command, ObjectStatement):
             return plan_object(command, binder)
-        case _ if isinstance(command, RoleStatement | RightsStatement):
-            return plan_role(command)
+        case _ if isinstance(command, RoleStatement | RightsStatement | LargeObjectStatement):
+            return _plan_rights(command)
         case _ if isinstance(command, PolicyStatement):
             return plan_policy(command, binder)
         case _:
             return _plan_of_session(command, binder)
+
+
+def _plan_rights(command: RoleStatement | RightsStatement | LargeObjectStatement) -> Plan:
+    """Plan a statement about roles and their rights, which the catalogue and the rows of large objects have."""
+    match command:
+        case OwnedStatement():
+            return OwnedPlan(command, plan_role(command))
+        case DropRoleStatement():
+            return DropRolePlan(command, plan_role(command))
+        case _ if isinstance(command, LargeObjectStatement):
+            return LargeObjectPlan(command)
+        case _:
+            return plan_role(command)
 
 
 def _plan_of_session(command: SessionCommand, binder: StatementBinder) -> Plan:

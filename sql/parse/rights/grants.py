@@ -10,7 +10,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, InvalidGrantError, SqlErro
 from dsdb.sql.parse.dialect.cursor import NO_OPTIONAL_NAME
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import ObjectName, take_object_names
-from dsdb.sql.parse.phrases import NO_ROLE, take_cascade, take_columns, take_roles
+from dsdb.sql.parse.phrases import NO_ROLE, take_cascade, take_columns, take_oid, take_roles
 from dsdb.sql.parse.rights.roles import GrantRoleStatement, parse_membership
 
 
@@ -26,6 +26,7 @@ class GrantedKind(enum.Enum):
     ROUTINE = "ROUTINE"
     TYPE = "TYPE"
     DOMAIN = "DOMAIN"
+    LARGE_OBJECT = "LARGE OBJECT"
 
 
 COLUMN_RIGHTS = Right.SELECT | Right.INSERT | Right.UPDATE | Right.REFERENCES
@@ -37,9 +38,10 @@ RIGHTS_OF = {
     GrantedKind.DATABASE: Right.CONNECT | Right.TEMPORARY | Right.CREATE,
     **dict.fromkeys((GrantedKind.FUNCTION, GrantedKind.PROCEDURE, GrantedKind.ROUTINE), Right.EXECUTE),
     **dict.fromkeys((GrantedKind.TYPE, GrantedKind.DOMAIN), Right.USAGE),
+    GrantedKind.LARGE_OBJECT: Right.SELECT | Right.UPDATE,
 }
 """The rights that each kind of object has."""
-_MISSING_KINDS = ("LANGUAGE", "LARGE", "TABLESPACE", "FOREIGN", "PARAMETER")
+_MISSING_KINDS = ("LANGUAGE", "TABLESPACE", "FOREIGN", "PARAMETER")
 
 
 class GrantStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -60,6 +62,12 @@ class GrantStatement(msgspec.Struct, frozen=True, kw_only=True):
     with_option: bool = False
     cascade: bool = False
     grantor: str | None = None
+
+
+class GrantOnLargeObjects(msgspec.Struct, frozen=True):
+    """GRANT or REVOKE on large objects, which changes rows, and not the catalogue.  Its names are their oids."""
+
+    grant: GrantStatement
 
 
 class DefaultPrivilegesStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -83,9 +91,12 @@ _Written: TypeAlias = tuple[str, tuple[str, ...]]
 """The name of a right, and its columns."""
 
 
-def parse_grant(parser: Parser, *, is_revoked: bool) -> GrantStatement | GrantRoleStatement:
+def parse_grant(parser: Parser, *, is_revoked: bool) -> GrantStatement | GrantOnLargeObjects | GrantRoleStatement:
     """Parse GRANT or REVOKE, of rights or of roles."""
-    return _grant(parser, is_revoked=is_revoked) if "ON" in parser.words else parse_membership(parser, is_revoked=is_revoked)
+    if "ON" not in parser.words:
+        return parse_membership(parser, is_revoked=is_revoked)
+    grant = _grant(parser, is_revoked=is_revoked)
+    return GrantOnLargeObjects(grant) if grant.kind is GrantedKind.LARGE_OBJECT else grant
 
 
 def parse_default_privileges(parser: Parser) -> DefaultPrivilegesStatement:
@@ -160,8 +171,11 @@ def _objects(parser: Parser, *, is_default: bool) -> tuple[GrantedKind, bool, tu
         kind = parser.expect_one("TABLES", "SEQUENCES", "FUNCTIONS", "PROCEDURES", "ROUTINES")[:-1]
         parser.expect("IN", "SCHEMA")
         return GrantedKind(kind), True, tuple([ObjectName(kind=kind, parts=each.parts) for each in take_object_names(parser, "SCHEMA")])
+    if parser.take("LARGE", "OBJECT"):
+        oids = dict.fromkeys(parser.listed(lambda: take_oid(parser)))
+        return GrantedKind.LARGE_OBJECT, False, tuple([ObjectName(kind="LARGE OBJECT", parts=(str(oid),)) for oid in oids])
     # The word for a kind may also be the name of a table.
-    kind = (parser.is_name(("TO", "FROM"), 1) and parser.take_one(*GrantedKind.__members__, *_MISSING_KINDS)) or "TABLE"
+    kind = (parser.is_name(("TO", "FROM"), 1) and parser.take_one(*[each.value for each in GrantedKind], *_MISSING_KINDS)) or "TABLE"
     if kind in _MISSING_KINDS:
         raise FeatureNotSupportedError(f"rights on {kind} are not supported")
     return GrantedKind(kind), False, take_object_names(parser, kind)

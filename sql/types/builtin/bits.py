@@ -8,7 +8,8 @@ from typing import Any
 from dsdb.sql.errors import BitLengthError, InvalidTextError, NumericOutOfRangeError, StringTruncationError
 from dsdb.sql.types.builtin.integers import INTEGER_BOUNDS
 from dsdb.sql.types.builtin.strings import with_length
-from dsdb.sql.types.sql_type import Cast, CastContext, Conversion, SqlType, TypeDefinition, TypeName, TypeSizes, define_casts, define_types
+from dsdb.sql.types.sql_type import Cast, CastContext, Conversion, SqlType, TypeDefinition, TypeName, define_casts, define_types
+from dsdb.sql.types.type_entry import TypeSizes
 from dsdb.storage.datum import Datum
 
 

@@ -9,9 +9,10 @@ from typing import Any
 
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.types.builtin.integers import casts_of_numbers
-from dsdb.sql.types.sql_type import Conversion, SqlType, TypeDefinition, TypeName, TypeSizes, define_casts, define_types, invalid_text
+from dsdb.sql.types.sql_type import Conversion, SqlType, TypeDefinition, TypeName, define_casts, define_types, invalid_text
 from dsdb.sql.types.styles.formats import Formats
 from dsdb.sql.types.times.time_fields import BLANKS
+from dsdb.sql.types.type_entry import TypeSizes
 from dsdb.storage.datum import Datum, Kind
 
 REAL_MAX = 3.4028235677973366e38

@@ -17,12 +17,12 @@ from dsdb.sql.types.sql_type import (
     SqlType,
     TypeDefinition,
     TypeName,
-    TypeSizes,
     define_casts,
     define_types,
     invalid_text,
 )
 from dsdb.sql.types.times.time_fields import BLANKS
+from dsdb.sql.types.type_entry import TypeSizes
 from dsdb.storage.datum import Datum, Kind
 
 INTEGER_BOUNDS = {TypeName.SMALLINT: 2**15, TypeName.INT: 2**31, TypeName.BIGINT: 2**63}

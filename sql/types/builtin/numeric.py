@@ -23,12 +23,12 @@ from dsdb.sql.types.sql_type import (
     SqlType,
     TypeDefinition,
     TypeName,
-    TypeSizes,
     define_casts,
     define_types,
     invalid_text,
 )
 from dsdb.sql.types.times.time_fields import BLANKS
+from dsdb.sql.types.type_entry import TypeSizes
 from dsdb.storage.datum import Datum, Kind
 
 DIGITS_MAX = 1_000

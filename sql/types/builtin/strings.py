@@ -9,7 +9,8 @@ from dsdb.sql.errors import CharacterError, InvalidParameterError, StringTruncat
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.collation import collation_key, order_of
 from dsdb.sql.types.encodings import decode_value
-from dsdb.sql.types.sql_type import LENGTH_BYTES, TEXT, Conversion, SqlType, TypeDefinition, TypeName, TypeSizes, define_types
+from dsdb.sql.types.sql_type import LENGTH_BYTES, TEXT, Conversion, SqlType, TypeDefinition, TypeName, define_types
+from dsdb.sql.types.type_entry import TypeSizes
 from dsdb.storage.datum import Datum
 
 LENGTH_MAX = 10_485_760

@@ -23,7 +23,6 @@ from dsdb.sql.types.sql_type import (
     SqlType,
     TypeDefinition,
     TypeName,
-    TypeSizes,
     define_casts,
     define_types,
 )
@@ -43,6 +42,7 @@ from dsdb.sql.types.times.time_format import (
     parse_timestamp,
     round_seconds,
 )
+from dsdb.sql.types.type_entry import TypeSizes
 from dsdb.storage.datum import CALENDAR_BOUNDS, DAY_MICROSECONDS, INFINITIES, INT32_MAX, INT64_MAX, INT64_MIN, MONTH_DAYS, Datum, Kind
 
 _DAYS_TO_2000 = 10_957

@@ -23,7 +23,6 @@ from dsdb.sql.types.sql_type import (
     SqlType,
     TypeDefinition,
     TypeName,
-    TypeSizes,
     define_casts,
     define_types,
 )
@@ -31,6 +30,7 @@ from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 from dsdb.sql.types.times.calendar import HOUR_MICROSECONDS, SECOND_MICROSECONDS, is_infinite_timestamp
 from dsdb.sql.types.times.time_format import format_time, read_time, rounded
 from dsdb.sql.types.times.time_zone import UTC, TimeZone, offset_text
+from dsdb.sql.types.type_entry import TypeSizes
 from dsdb.storage.datum import DAY_MICROSECONDS, Datum
 
 TIMETZ = SqlType(TypeName.TIMETZ)

@@ -203,7 +203,7 @@ def dump(life: Life, file_format: str) -> None:
     folder, address = str(life.directory / f"dump{len(life.script)}"), life.servers.cluster.nodes[len(life.script) % 3].address
     _run_dsdb(life, "dump", folder, "--format", file_format, "--url", f"dsdb://{address}/{DATABASE}")
     with copy_of(life):
-        life.ask(f"CREATE DATABASE {COPY}")
+        life.ask(f"CREATE DATABASE {COPY} {life.servers.locale}")
         _run_dsdb(life, "import", "--dump", folder, "--url", f"dsdb://{address}/{COPY}")
         # As with pg_dump, materialized views are computed anew, and views may read them.
         _compare_copy(life, _without_failing_refreshes(life, _moment(life)), "rS" if life.schema().of_kind("m") else "rvS")

@@ -1,9 +1,19 @@
-"""Collations, which are created, given to columns, moved and dropped.  PostgreSQL needs ICU for them."""
+"""Collations, which are created, given to columns, moved and dropped, and the locale of a database.  PostgreSQL needs ICU for them."""
 
 from tests.lives.draw import Draw, kind
+from tests.lives.life import Life, Session, command
 from tests.lives.schema import quoted
 
 NAMES = ("german", "By Number")
+
+
+@command
+def locale(life: Life, name: str) -> None:
+    """Create the database again, with a locale of ICU.  It must be the first step."""
+    assert not life.sessions, "they would be ended"
+    life.inspector.close()
+    life.servers.renew(f"TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE '{name}'")
+    life.inspector = Session(life.servers, "psycopg", 1)
 
 
 @kind()

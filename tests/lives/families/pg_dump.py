@@ -53,7 +53,7 @@ def _ours(life: Life, database: str) -> str:
 
 def _through(life: Life, tools: Tools, script: str, options: list[str]) -> str:
     with copy_of(life):
-        life.ask(f"CREATE DATABASE {COPY}")
+        life.ask(f"CREATE DATABASE {COPY} {life.servers.locale}")
         tools.load(_ours(life, COPY), script, *["-1"] * (len(life.script) % 2))
         return tools.dump(_ours(life, COPY), *options)
 
@@ -61,7 +61,7 @@ def _through(life: Life, tools: Tools, script: str, options: list[str]) -> str:
 def _arrived(life: Life, script: str) -> dict[str, str]:
     """Load a dump into PostgreSQL, and return the entries of that database."""
     server = make_conninfo(life.servers.postgres, user="root", options=_SETTING)
-    tools, target = _versions()[0], new_database(server, COPY)
+    tools, target = _versions()[0], new_database(server, COPY, life.servers.locale)
     try:
         tools.load(target, script)
         return entries(tools.dump(target))

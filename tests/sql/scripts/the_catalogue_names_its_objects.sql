@@ -75,10 +75,10 @@ SELECT 1
 
 # What dsdb lacks is refused with the reason.
 
-SELECT lo_create(1);
+SELECT lo_import('/nowhere');
 ---
-0A000 the function lo_create is not supported
-detail: dsdb has no large objects. Use bytea.
+0A000 the function lo_import is not supported
+detail: Nodes give no role their files. Use \lo_import and \lo_export of psql, or lo_from_bytea and lo_get.
 
 SELECT * FROM information_schema.sql_features;
 ---

@@ -33,7 +33,8 @@ from dsdb.sql.execute.catalog_views.pg_catalog.sequence_functions import usable_
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, attribute_numbers
 from dsdb.sql.execute.catalog_views.show_sequences import type_of_sequence
 from dsdb.sql.execute.catalog_views.virtual_tables import rows_with
-from dsdb.sql.types.sql_type import DEFINITIONS, SqlType, TypeSizes
+from dsdb.sql.types.sql_type import DEFINITIONS, SqlType
+from dsdb.sql.types.type_entry import TypeSizes
 from dsdb.storage.datum import Datum
 
 _NAME_BYTES_MAX = 63

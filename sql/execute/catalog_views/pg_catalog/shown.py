@@ -24,6 +24,7 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
+from dsdb.sql.catalog.large_objects import users_own
 from dsdb.sql.catalog.object_ids import (
     DATABASE_OWNER,
     FIRST_OID,
@@ -254,7 +255,7 @@ class Shown:
         yield from ((oid, name) for name, oid in SCHEMA_OIDS.items())
         if self.database.has_public:
             yield PUBLIC_OID, PUBLIC_SCHEMA
-        for schema in self.catalog.schemas(self.database_id):
+        for schema in users_own(self.catalog, self.database_id, self.catalog.schemas(self.database_id)):
             yield object_oid(schema.schema_id), schema.name
 
     @property
@@ -297,7 +298,8 @@ class Shown:
     def relations(self) -> Iterator[Relation]:
         """Yield the listed tables, views and sequences."""
         listed = (*self.catalog.relations(self.database_id), *_VIRTUAL.values()) if self._only is None else self._only
-        return (each for each in listed if not isinstance(each, SequenceDescriptor) or not self.is_hidden(each))
+        own = users_own(self.catalog, self.database_id, listed)
+        return (each for each in own if not isinstance(each, SequenceDescriptor) or not self.is_hidden(each))
 
     def tables(self) -> Iterator[TableDescriptor]:
         """Do the same, without sequences."""

@@ -8,6 +8,7 @@ Invariants:
 
 import copy
 from collections.abc import Sequence
+from typing import Protocol
 
 import msgspec
 
@@ -39,12 +40,35 @@ PRESENT_USER = frozenset({"current_user", "session_user", "current_role"})
 """Words for the user in place of a role's name."""
 
 
+class Granted(Protocol):
+    """An object with grants: one of the catalogue, or a large object."""
+
+    @property
+    def noun(self) -> str:
+        """What it is, as messages name it."""
+
+    @property
+    def name(self) -> str:
+        """Its name in messages."""
+
+    @property
+    def owner_id(self) -> int | None:
+        """See `CatalogObject`."""
+
+    @property
+    def grants(self) -> tuple[Grant, ...]:
+        """The rights of roles other than the owner."""
+
+    def column_id(self, name: str) -> int | None:
+        """Return the id of a column; None if it has no such column."""
+
+
 def plan_grant(statement: GrantStatement) -> DdlPlan:
     """Plan GRANT or REVOKE."""
 
     def start(execution: Execution) -> Edit:
         async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
-            return _GrantChange(statement, editor, execution.session).run()
+            return GrantChange(statement, editor, execution.session).run()
 
         return edit
 
@@ -63,7 +87,7 @@ def role_id_of(name: str, editor: CatalogEditor, session: Session) -> int:
     return role.role_id
 
 
-class _GrantChange:
+class GrantChange:
     """One GRANT or REVOKE."""
 
     def __init__(self, statement: GrantStatement, editor: CatalogEditor, session: SessionState) -> None:
@@ -93,7 +117,7 @@ class _GrantChange:
         found = [each for each in every if each.schema_id == (0 if schema is None else schema.schema_id)]
         return [each for each in found if name.kind in ("TABLE", "ROUTINE", each.noun.upper())]
 
-    def _fitted(self, held: CatalogObject) -> "_GrantChange":
+    def _fitted(self, held: CatalogObject) -> "GrantChange":
         """Return the change with the rights that an object has whose kind the statement does not tell.  Raises InvalidGrantError."""
         if not isinstance(held, Relation):
             return self
@@ -108,7 +132,13 @@ class _GrantChange:
         return fitted
 
     def _change(self, held: CatalogObject) -> tuple[Notice, ...]:
-        """Change the grants of an object, as far as the user may."""
+        changed, notices = self.applied_to(held)
+        held.change(self._editor, grants=changed)
+        self._editor.excused.add(held.stored_in)
+        return notices
+
+    def applied_to(self, held: Granted) -> tuple[tuple[Grant, ...], tuple[Notice, ...]]:
+        """Return the grants of an object, changed as far as the user may, and notices."""
         statement, grants = self._statement, held.grants
         wanted = [(0, statement.rights), *self._columns(held)]
         grantor_id = self._grantor_id(held, grants, wanted)
@@ -130,17 +160,15 @@ class _GrantChange:
             if left != changed and not statement.cascade:
                 raise DependentObjectsError("dependent privileges exist", hint="Use CASCADE to revoke them too.")
             changed = left
-        held.change(self._editor, grants=changed)
-        self._editor.excused.add(held.stored_in)
         if statement.is_revoked and grantor_id == OWNER_ID and held.owner_id in self._role_ids:
-            return (Notice(f'the owner of "{held.name}" keeps all privileges on it', "01006", "WARNING"),)
-        return self._shortfall(held, wanted, allowed)
+            return changed, (Notice(f'the owner of "{held.name}" keeps all privileges on it', "01006", "WARNING"),)
+        return changed, self._shortfall(held, wanted, allowed)
 
-    def _owner_id(self, held: CatalogObject) -> int:
+    def _owner_id(self, held: Granted) -> int:
         """Return an object's owner.  For an enum without one, that is the owner of the database."""
         return self._place.database.owner_id if held.owner_id is None else held.owner_id
 
-    def _grantor_id(self, held: CatalogObject, grants: tuple[Grant, ...], wanted: Sequence[tuple[int, Right]]) -> int:
+    def _grantor_id(self, held: Granted, grants: tuple[Grant, ...], wanted: Sequence[tuple[int, Right]]) -> int:
         """Return the role in whose name the user grants or revokes: the one that may grant most of the rights, in doubt the user's own."""
         if self._access.owns(self._owner_id(held)):
             return OWNER_ID
@@ -151,9 +179,7 @@ class _GrantChange:
         own = self._access.role.role_id
         return max(sorted(self._access.ids), key=lambda role_id: (count(role_id), role_id == own))
 
-    def _shortfall(
-        self, held: CatalogObject, wanted: Sequence[tuple[int, Right]], allowed: Sequence[tuple[int, Right]]
-    ) -> tuple[Notice, ...]:
+    def _shortfall(self, held: Granted, wanted: Sequence[tuple[int, Right]], allowed: Sequence[tuple[int, Right]]) -> tuple[Notice, ...]:
         """Return a warning if the user may not grant all that the statement names.  ALL names only what he may."""
         verb, code = ("could be revoked", "01006") if self._statement.is_revoked else ("were granted", "01007")
         if not any(rights for _, rights in allowed):
@@ -162,7 +188,7 @@ class _GrantChange:
             return ()
         return (Notice(f'not all privileges {verb} for "{held.name}"', code, "WARNING"),)
 
-    def _columns(self, held: CatalogObject) -> list[tuple[int, Right]]:
+    def _columns(self, held: Granted) -> list[tuple[int, Right]]:
         found: list[tuple[int, Right]] = []
         for name, rights in self._statement.column_rights:
             column_id = held.column_id(name)
