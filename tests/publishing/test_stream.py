@@ -1,0 +1,317 @@
+"""What a replication slot sends, and who may use it, on a node in simulated time."""
+
+import random
+from collections.abc import Awaitable, Callable
+
+import msgspec
+import pytest
+import trio
+
+from dsdb.env import Address
+from dsdb.node.http.job_metrics import job_metrics
+from dsdb.publishing import sorted_changes, transactions
+from dsdb.sql.catalog.jobs.subscriptions import ORIGINS, Origin
+from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.table.table_rows import rows_of
+from dsdb.sql.types.builtin.pg_lsn import lsn_number, lsn_text
+from dsdb.storage.keys import encode_id
+from dsdb.store.requests.change_reads import ChangeReads
+from tests.node.hosts import Host, Hosts, simulate
+from tests.publishing.consumer import Connection, Consumer, RefusedError, connect
+from tests.session.postgres_client import query
+
+
+class Scene:
+    """A node, a session, and a consumer of publication `p`."""
+
+    def __init__(self, hosts: Hosts, host: Host, sql: Connection, patch: pytest.MonkeyPatch) -> None:
+        self.hosts, self.host, self.sql, self.patch = hosts, host, sql, patch
+
+    def replication(self, **settings: str) -> Awaitable[Connection]:
+        return connect(self.hosts.network, self.host.address, replication="database", **settings)
+
+    async def follow(self, schema: str, options: str = "publication_names 'p'", **unique: tuple[str, ...]) -> None:
+        await self.sql.rows(schema)
+        self.consumer, self.sender = Consumer(unique), await self.replication()
+        await self.sender.rows("CREATE_REPLICATION_SLOT s LOGICAL pgoutput (SNAPSHOT 'nothing')")
+        await self.consumer.start(self.sender, "s", options)
+
+    async def sent(self, *transactions: str) -> list[list[str]]:
+        """Run some transactions, and return what the consumer gets."""
+        for text in transactions:
+            await self.sql.rows(text)
+        return await self.consumer.until(await self.sql.position())
+
+    async def check_copy(self, table: str) -> None:
+        assert self.consumer.copy_of(table) == sorted(await self.sql.rows(f"TABLE {table}"))
+
+
+def on_a_node(test: Callable[..., Awaitable[None]]) -> Callable[..., None]:
+    def run(monkeypatch: pytest.MonkeyPatch) -> None:
+        async def body(hosts: Hosts) -> None:
+            host = await hosts.start(Host("a", Address("10.0.0.1", 7432)))
+            with trio.fail_after(600):
+                await test(Scene(hosts, host, await connect(hosts.network, host.address), monkeypatch))
+
+        simulate(body)
+
+    return run
+
+
+def refused(sqlstate: str) -> pytest.RaisesExc[RefusedError]:
+    return pytest.raises(RefusedError, match=sqlstate)
+
+
+@on_a_node
+async def test_transactions_have_the_net_changes_of_published_rows(scene: Scene) -> None:
+    await scene.follow(
+        """CREATE TYPE mood AS ENUM ('glad'); CREATE TABLE t (id INT PRIMARY KEY, m mood, r REGCLASS); CREATE TABLE other (id INT);
+        CREATE TABLE keyless (n INT); ALTER TABLE keyless REPLICA IDENTITY FULL; CREATE TABLE log (n INT);
+        CREATE TABLE part (id INT PRIMARY KEY, code INT NOT NULL UNIQUE, secret TEXT);
+        ALTER TABLE part REPLICA IDENTITY USING INDEX part_code_key;
+        CREATE PUBLICATION p FOR TABLE t, keyless, part (id, code) WHERE (code > 10);
+        CREATE PUBLICATION "Q" FOR TABLE log WITH (publish = insert)""",
+        """publication_names 'P, "Q"'""",
+    )
+    assert await scene.sent(
+        "INSERT INTO keyless VALUES (1), (1); INSERT INTO t VALUES (1, 'glad', 't'), (2, NULL, NULL); DELETE FROM t WHERE id = 2",
+        "INSERT INTO other VALUES (1)",
+        "BEGIN; INSERT INTO t VALUES (7); ROLLBACK",
+        "UPDATE t SET m = NULL; UPDATE keyless SET n = 2",
+        "UPDATE t SET id = 3; INSERT INTO log VALUES (1)",
+        "DELETE FROM log; TRUNCATE log",
+    ) == [
+        ["type public.mood", "relation t d *id m r", "insert t 1,glad,public.t", "relation keyless f *n", *["insert keyless 1"] * 2],
+        ["update t 1,,public.t", *["update keyless 1 > 2"] * 2],
+        ["delete t 1,,", "insert t 3,,public.t", "relation log d n", "insert log 1"],
+    ]
+    assert await scene.sent(
+        "INSERT INTO part VALUES (1, 1, 'x'), (2, 20, 'x')", "UPDATE part SET code = code + 10", "UPDATE part SET code = 2 WHERE id = 2"
+    ) == [["relation part i id *code", "insert part 2,20"], ["insert part 1,11", "update part ,20 > 2,30"], ["delete part ,30"]]
+
+
+@on_a_node
+async def test_schema_changes_lose_no_row(scene: Scene) -> None:
+    await scene.follow("CREATE TABLE t (id SERIAL PRIMARY KEY, n INT); CREATE PUBLICATION p FOR ALL TABLES")
+    assert await scene.sent(
+        "INSERT INTO t (n) VALUES (1), (2)",
+        "ALTER TABLE t ADD m INT; UPDATE t SET m = 5 WHERE id = 1",
+        "CREATE INDEX ON t (n)",
+        "BEGIN; ALTER TABLE t ALTER id TYPE BIGINT, ALTER m TYPE TEXT; COMMIT",
+        "BEGIN; UPDATE t SET n = 3 WHERE id = 2; ALTER TABLE t ALTER n TYPE TEXT; COMMIT",
+        "BEGIN; ALTER TABLE t ADD k SERIAL; COMMIT",
+        "TRUNCATE t RESTART IDENTITY; INSERT INTO t (n) VALUES ('a')",
+        "CREATE TABLE u AS SELECT 1 AS one",
+        "ALTER TABLE u ADD PRIMARY KEY (one)",
+        "ALTER TABLE u RENAME TO v; INSERT INTO v VALUES (2)",
+        "DROP TABLE v",
+    ) == [
+        ["relation t d *id n", "insert t 1,1", "insert t 2,2"],
+        ["relation t d *id n m", "update t 1,1,5"],
+        ["relation t d *id n m", "delete t 2,,", "relation t d *id n m", "insert t 2,3,"],
+        ["relation t d *id n m k", "update t 1,1,5,1", "update t 2,3,,2"],
+        ["truncate t restart", "insert t 1,a,,1"],
+        ["relation u d one", "insert u 1"],
+        ["relation v d *one", "insert v 2"],
+    ]
+    await scene.sql.rows("ALTER PUBLICATION p SET (publish = insert)")
+    with refused("55000"):
+        await scene.sent("BEGIN; ALTER TABLE t ALTER n TYPE TEXT USING upper(n); COMMIT")
+
+
+@on_a_node
+async def test_a_column_that_a_job_fills_changes_no_row(scene: Scene) -> None:
+    await scene.follow("CREATE TABLE t (id INT PRIMARY KEY); CREATE PUBLICATION p FOR TABLE t")
+    await scene.sent("INSERT INTO t SELECT generate_series(1, 3000)")
+    assert await scene.sent("ALTER TABLE t ADD r FLOAT8 DEFAULT random()", "INSERT INTO t VALUES (0, 0.5)") == [
+        ["relation t d *id r", "insert t 0,0.5"]
+    ]
+
+
+@on_a_node
+async def test_a_publication_counts_from_its_commit(scene: Scene) -> None:
+    await scene.follow("CREATE TABLE t (id INT PRIMARY KEY); CREATE TABLE keyless (n INT); CREATE PUBLICATION p")
+    early = await connect(scene.hosts.network, scene.host.address)
+    await scene.sql.rows("INSERT INTO keyless VALUES (1)")
+    await early.rows("BEGIN; UPDATE keyless SET n = 2")
+    scene.consumer.tables["keyless"] = [{"n": "1"}]
+    added = "ALTER PUBLICATION p ADD TABLE t, keyless; INSERT INTO t VALUES (2)"
+    assert await scene.sent("INSERT INTO t VALUES (1)", added) == [["relation t d *id", "insert t 2"]]
+    await early.rows("COMMIT")
+    assert await scene.sent("ALTER PUBLICATION p DROP TABLE t", "INSERT INTO t VALUES (3)") == [
+        ["relation keyless f *n", "update keyless 1 > 2"]
+    ]
+    with refused("42704"):
+        await scene.sent("DROP PUBLICATION p")
+
+
+@on_a_node
+async def test_unique_values_pass_between_rows(scene: Scene) -> None:
+    await scene.follow(
+        "CREATE TABLE t (id INT PRIMARY KEY, a INT UNIQUE, b INT); CREATE UNIQUE INDEX ON t ((b + 1)); CREATE PUBLICATION p FOR TABLE t",
+        t=("id", "a", "b"),
+    )
+    await scene.sent("INSERT INTO t VALUES (1, 1, 1), (2, 2, 2), (3, 3, 3)")
+    assert await scene.sent("UPDATE t SET a = a + 1", "UPDATE t SET b = 3 - b WHERE b < 3") == [
+        ["update t 3,4,3", "update t 2,3,2", "update t 1,2,1"],
+        ["delete t 1,,", "update t 2,3,1", "insert t 1,2,2"],
+    ]
+    chance = random.Random(1)
+    for number in range(20):
+        if number == 14:
+            scene.patch.setattr(transactions, "ORDERED_BYTES_MAX", 700)
+            scene.patch.setattr(sorted_changes, "RUN_BYTES", 1_000)
+        rows = zip(*[chance.sample(range(1, 10), 7) for _ in range(3)])
+        await scene.sent(f"DELETE FROM t; INSERT INTO t VALUES {', '.join(map(str, rows))}")
+        await scene.check_copy("t")
+
+
+@on_a_node
+async def test_a_backlog_and_blocks_pass_through_files(scene: Scene) -> None:
+    scene.patch.setattr(sorted_changes, "RUN_BYTES", 20_000)
+    scene.patch.setattr(sorted_changes, "CHUNK_BYTES", 3_000)
+    scene.patch.setattr(bulk_limits, "ROWS_ONE_BY_ONE_MAX", 50)
+    scene.patch.setattr(bulk_limits, "BLOCK_ROWS_MIN", 50)
+    await scene.follow("CREATE TABLE t (id INT PRIMARY KEY, n INT); CREATE PUBLICATION p FOR TABLE t")
+    await scene.consumer.stop()
+    await scene.sql.rows("INSERT INTO t SELECT generate_series(1, 300), 0")
+    for number in range(1, 6):
+        await scene.sql.rows(f"UPDATE t SET n = {number} WHERE id % {number} = 0")
+        await trio.sleep(4)
+    await scene.consumer.start(scene.sender, "s")
+    assert [len(changes) for changes in await scene.sent("DELETE FROM t WHERE id > 200")] == [301, 300, 150, 100, 75, 60, 100]
+    await scene.check_copy("t")
+
+
+@on_a_node
+async def test_a_round_costs_no_request_for_each_table(scene: Scene) -> None:
+    tables = "".join([f"CREATE TABLE t{number} (id INT PRIMARY KEY, n INT UNIQUE);" for number in range(12)])
+    await scene.follow(f"{tables} CREATE PUBLICATION p FOR TABLE {', '.join([f't{number}' for number in range(0, 12, 2)])}")
+    keys: list[int] = []
+    read = ChangeReads._read
+
+    async def counting(*arguments):
+        reply = await read(*arguments)
+        keys.append(len(reply.keys))
+        return reply
+
+    await scene.sent()
+    scene.patch.setattr(ChangeReads, "_read", counting)
+    await scene.sql.rows("; ".join([f"INSERT INTO t{number} VALUES (1, 1)" for number in range(12)]))
+    for _ in range(10):
+        await scene.consumer.next()
+    assert sum(keys) == 6
+    assert len(keys) <= 2 * 10 + 1
+
+
+@on_a_node
+async def test_changes_of_a_subscription_have_an_origin(scene: Scene) -> None:
+    await scene.follow("CREATE TABLE t (id INT PRIMARY KEY); CREATE PUBLICATION p FOR TABLE t")
+    await scene.sql.rows("CREATE PUBLICATION q FOR TABLE t WITH (origin = none)")
+    await scene.sql.rows("SELECT pg_create_logical_replication_slot(name, 'pgoutput') FROM unnest('{asked,given}'::text[]) AS name")
+    catalog = scene.host.parts.leases.newest
+    rows, txn = rows_of(catalog.table(1, "t")), scene.host.parts.transactions.begin()
+    txn.put(rows.key((1,)), rows.value((1,)))
+    txn.put(ORIGINS.start + encode_id(7), msgspec.msgpack.encode(Origin(lsn=99)))
+    await txn.commit()
+    assert await scene.sent("INSERT INTO t VALUES (2)") == [["origin pg_16391 99", "relation t d *id", "insert t 1"], ["insert t 2"]]
+    for slot, options in (("asked", "publication_names 'p', origin 'none'"), ("given", "publication_names 'q'")):
+        await (consumer := Consumer()).start(await scene.replication(), slot, options)
+        assert await consumer.until(await scene.sql.position()) == [["relation t d *id", "insert t 2"]]
+
+
+@on_a_node
+async def test_a_slot_has_one_consumer_and_remembers_its_position(scene: Scene) -> None:
+    await scene.sql.rows("ALTER DATABASE defaultdb SET statement_timeout = '1s'")
+    await scene.follow("CREATE TABLE t (id INT PRIMARY KEY); CREATE PUBLICATION p FOR TABLE t")
+    other = await scene.replication()
+    for text in ("DROP_REPLICATION_SLOT s", "SELECT pg_replication_slot_advance('s', 'F/0')"):
+        with refused("55006"):
+            await other.rows(text)
+    with refused("55006"):
+        await Consumer().start(other, "s")
+    await scene.sent("INSERT INTO t VALUES (1)", "SELECT pg_sleep(3)")
+    assert await scene.sql.rows(
+        "SELECT state, flush_lsn = confirmed_flush_lsn FROM pg_stat_replication, pg_replication_slots WHERE pid = active_pid"
+    ) == ["streaming t"]
+    # A consumer cannot confirm what it was not sent.
+    await scene.consumer.confirm(2**63)
+    await scene.consumer.stop()
+    await scene.sql.rows("INSERT INTO t VALUES (2)")
+    scene.consumer = Consumer()
+    await scene.consumer.start(other, "s")
+    assert await scene.sent() == [["relation t d *id", "insert t 2"]]
+    await scene.sender.stream.send_all(query("SET statement_timeout = 0") + query("DROP_REPLICATION_SLOT s WAIT"))
+    await scene.sql.rows("SELECT pg_sleep(1), pg_terminate_backend(active_pid) FROM pg_replication_slots")
+    assert [(await scene.sender.ask())[-2] for _ in range(2)] == ["C SET", "C DROP_REPLICATION_SLOT"]
+
+
+@on_a_node
+async def test_a_snapshot_ends_where_the_stream_begins(scene: Scene) -> None:
+    await scene.sql.rows("CREATE TABLE t (id INT PRIMARY KEY); CREATE PUBLICATION p FOR TABLE t; INSERT INTO t VALUES (1)")
+    sender, scene.consumer = await scene.replication(), Consumer()
+    await sender.rows("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")
+    await sender.rows("CREATE_REPLICATION_SLOT own TEMPORARY LOGICAL pgoutput USE_SNAPSHOT")
+    await scene.sql.rows("INSERT INTO t VALUES (2)")
+    assert await sender.rows("TABLE t; COMMIT") == ["1"]
+    await scene.consumer.start(sender, "own")
+    assert await scene.sent() == [["relation t d *id", "insert t 2"]]
+    await sender.stream.aclose()
+    await trio.sleep(1)
+    assert await scene.sql.rows("SELECT count(*) FROM pg_replication_slots") == ["0"]
+    assert await scene.sql.rows("SELECT slot_name FROM pg_create_logical_replication_slot('own', 'pgoutput')") == ["own"]
+
+
+@on_a_node
+async def test_a_forgotten_slot_holds_versions_until_it_is_lost(scene: Scene) -> None:
+    await scene.follow("CREATE TABLE t (id INT PRIMARY KEY); CREATE PUBLICATION p FOR TABLE t", "publication_names 'p'")
+    holds, state = scene.host.parts.version_holds, "SELECT active, wal_status FROM pg_replication_slots"
+    await scene.sql.rows("SET CLUSTER SETTING version_age = '10s'")
+    await scene.sql.rows("SET CLUSTER SETTING version_hold = '90s'")
+    # The node ends the stream of a silent consumer.
+    await trio.sleep(65)
+    assert await scene.sql.rows(state) == ["f extended"]
+    [position] = await scene.sql.rows("SELECT restart_lsn FROM pg_replication_slots")
+    assert await holds.oldest_of_jobs() == lsn_number(position) - 1
+    await trio.sleep(50)
+    await scene.sql.rows("SET CLUSTER SETTING version_hold = '1h'")
+    assert await scene.sql.rows(state) == ["f lost"]
+    assert await holds.oldest_of_jobs() > lsn_number(position)
+    samples = {sample.name: sample.value for metric in job_metrics(scene.host.parts) for sample in metric.samples}
+    assert (samples["dsdb_replication_slot_lost"], samples["dsdb_replication_slot_active"]) == (1, 0)
+    with refused("55000"):
+        await Consumer().start(await scene.replication(), "s")
+
+
+@on_a_node
+async def test_wrong_commands_are_refused(scene: Scene) -> None:
+    await scene.sql.rows("CREATE PUBLICATION p; CREATE ROLE plain LOGIN; CREATE ROLE sender LOGIN REPLICATION")
+    await scene.sql.rows("CREATE DATABASE other")
+    sender, start = await scene.replication(user="sender"), "START_REPLICATION SLOT s LOGICAL"
+    assert (await sender.rows("IDENTIFY_SYSTEM;"))[0].endswith(" defaultdb")
+    await sender.rows('CREATE_REPLICATION_SLOT "s" LOGICAL "pgoutput" ( SNAPSHOT \'export\', TWO_PHASE false)')
+    for text, sqlstate in {
+        "BASE_BACKUP": "0A000",
+        "CREATE_REPLICATION_SLOT x PHYSICAL": "0A000",
+        "CREATE_REPLICATION_SLOT s LOGICAL pgoutput": "42710",
+        "CREATE_REPLICATION_SLOT x LOGICAL pgoutput (SNAPSHOT 'use')": "25P01",
+        "CREATE_REPLICATION_SLOT x LOGICAL pgoutput (SNAPSHOT 'use'": "42601",
+        "CREATE_REPLICATION_SLOT x LOGICAL pgoutput USE_SNAPSHOT EXPORT_SNAPSHOT": "42601",
+        "DROP_REPLICATION_SLOT": "42601",
+        "DROP_REPLICATION_SLOT x": "42704",
+        "START_REPLICATION 0/0": "0A000",
+        f"{start} 0/0 (publication_names 'p')": "0A000",
+        f"{start} 0/0 (proto_version '1')": "22023",
+        f"{start} 0/0 (proto_version '1', publication_names 'p,')": "42602",
+        f"{start} 0/0 (proto_version '1', publication_names 'missing')": "42704",
+        f"{start} 0/0 (proto_version '1', publication_names 'p', colour 'red')": "22023",
+        f"{start} {lsn_text(2**63)} (proto_version '1', publication_names 'p')": "22023",
+    }.items():
+        with refused(sqlstate):
+            await sender.rows(text)
+    with refused("55000"):
+        await Consumer().start(await scene.replication(database="other"), "s")
+    with refused("42601"):
+        await scene.sql.rows("IDENTIFY_SYSTEM")
+    with pytest.raises(AssertionError, match="42501"):
+        await scene.replication(user="plain")
