@@ -4,6 +4,7 @@ import { h, leavePage, logIn } from "./page.js";
 import { jobsPage, nodesPage } from "./cluster.js";
 import { graphsPage } from "./graphs.js";
 import { rangesPage } from "./ranges.js";
+import { replicationPage } from "./replication.js";
 import { sqlPage } from "./sql.js";
 import { statementsPage } from "./statements.js";
 import { tablesPage } from "./tables.js";
@@ -17,6 +18,7 @@ const PAGES = {
   ranges: ["Ranges", rangesPage],
   statements: ["Statements", statementsPage],
   jobs: ["Jobs & events", jobsPage],
+  replication: ["Replication", replicationPage],
   tables: ["Tables", tablesPage],
   sql: ["SQL", sqlPage],
 };
