@@ -17,6 +17,7 @@ _COMMANDS = {
     "import": ("dsdb.cli.import_export", "import_command"),
     "export": ("dsdb.cli.import_export", "export_command"),
     "dump": ("dsdb.cli.import_export", "dump_command"),
+    "migrate": ("dsdb.cli.migrate.command", "migrate_command"),
     "node": ("dsdb.cli.node_commands", "node_command"),
     "range": ("dsdb.cli.range_commands", "range_command"),
     "cert": ("dsdb.cli.cert", "cert_command"),

@@ -1,0 +1,14 @@
+"""`dsdb migrate`: moves a running PostgreSQL database to dsdb by logical replication, and back.  It uses only SQL on both servers.
+
+    command, actions       the options, and the steps that each one runs
+    check, values          what would not move
+    loading                roles, database and schema, from `definitions` and `schema`
+    stream                 a publication, its slot and its subscription
+    uncarried              what logical replication does not carry: sequences, large objects, materialized views, unlogged tables
+    checksums              compares tables while one side is being written
+    switch, fence          moves the writes from one server to the other; keeps writers out of a database
+    migration, servers     the state, which the target database keeps; connections
+    relations, progress    lists of tables and columns; bars
+
+The *leader* is the server that applications write to, and the *follower* is the other one.  PostgreSQL leads until the switch.
+"""

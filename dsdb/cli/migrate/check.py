@@ -1,0 +1,281 @@
+"""Finds all that would not move, each with its remedy.
+
+Invariants:
+- The source is only read.
+- The target tries the real statements, in a transaction that is rolled back.  Only if it has no empty database for that, one is created
+  and dropped.
+"""
+
+import contextlib
+import re
+from collections.abc import Iterator, Sequence
+
+import msgspec
+
+from dsdb.cli.migrate import definitions
+from dsdb.cli.migrate.migration import Migration
+from dsdb.cli.migrate.progress import progress
+from dsdb.cli.migrate.relations import MATERIALIZED_VIEW, SEQUENCE, TABLE, Relation, is_empty, relations_of
+from dsdb.cli.migrate.schema import shown
+from dsdb.cli.migrate.servers import OWN_NAME, Server, ServerError
+from dsdb.cli.migrate.values import Sample, scan_extremes
+from dsdb.sql.resources.limits import ROW_BYTES_MAX
+from dsdb.sql.text.names import quoted_text
+from dsdb.sql.text.plurals import counted
+
+VERSION_MIN = 12
+_SLOTS = 2
+"""One for the changes, and one for the snapshot of the first copy."""
+_SCRATCH = f"{OWN_NAME}_check"
+_OF_MISSING_OBJECTS = ("42P01", "42703", "42704", "42883", "3F000")
+_MISSING_NAME = re.compile(r'"(?:[^"]*\.)?([^"]+)"|(\w+)\(')
+_BY_CODE_POINT = re.compile(r"(C|POSIX)(\..*)?")
+_NAMES_MAX = 10
+
+
+class Finding(msgspec.Struct, frozen=True):
+    """Something that would not move, or not by itself.  is_blocking: the migration does not begin."""
+
+    problem: str
+    remedy: str
+    is_blocking: bool = True
+
+
+def check(migration: Migration, schema: Sequence[str]) -> list[Finding]:
+    """Return the findings, the blocking ones first.  schema: the source's dump.  Raises MigrationError."""
+    source = migration.source
+    if source.version < VERSION_MIN:
+        return [Finding(f"the source is PostgreSQL {source.version}", f"Upgrade it to {VERSION_MIN} or later, or copy it with pg_dump.")]
+    relations = [relation for relation in relations_of(source) if not migration.is_skipped(f"CREATE TABLE {relation.name} (")]
+    findings = [
+        *_of_server(source, migration.state.name),
+        *_of_rights(source, relations),
+        *of_identities(source, relations),
+        *_of_uncarried(source, relations),
+        *_of_roles(migration),
+    ]
+    user = migration.cluster.parameters["user"]
+    if migration.cluster.value(f"SELECT rolsuper FROM pg_roles WHERE rolname = {quoted_text(user)}"):
+        findings += _of_target(migration, schema, relations)
+    else:
+        findings.append(Finding(f"{user} is not a superuser of dsdb, so the schema was not tried", "Connect to TARGET as root."))
+    return sorted(findings, key=lambda finding: not finding.is_blocking)
+
+
+def _listed(names: Sequence[str]) -> str:
+    return ", ".join(names[:_NAMES_MAX]) + (f" and {len(names) - _NAMES_MAX} more" if len(names) > _NAMES_MAX else "")
+
+
+def _of_server(source: Server, name: str) -> Iterator[Finding]:
+    if source.value("SELECT pg_is_in_recovery()"):
+        yield Finding("the source is a standby", "Name its primary as SOURCE.")
+    if (level := source.value("SHOW wal_level")) != "logical":
+        yield Finding(f"wal_level is {level}", "Run ALTER SYSTEM SET wal_level = logical, and restart PostgreSQL.")
+    for setting, used in (("max_replication_slots", "pg_replication_slots"), ("max_wal_senders", "pg_stat_replication")):
+        [(limit, count)] = source.rows(f"SELECT current_setting('{setting}')::int, count(*) FROM {used}")
+        if count + _SLOTS > limit:
+            remedy = f"Run ALTER SYSTEM SET {setting} = {count + _SLOTS}, and restart PostgreSQL."
+            yield Finding(f"{setting} is {limit}, with {count} in use, and the migration needs {_SLOTS}", remedy)
+    if source.rows(
+        f"SELECT FROM pg_replication_slots WHERE slot_name = '{name}' UNION SELECT FROM pg_publication WHERE pubname = '{name}'"
+    ):
+        remedy = "If it is over, remove them with --give-up. Otherwise give the target database another name."
+        yield Finding(f"the slot or publication {name} belongs to another migration to a database of this name", remedy)
+    if names := source.column(f"SELECT pubname FROM pg_publication WHERE pubname !~ '^{OWN_NAME}' ORDER BY 1"):
+        remedy = "After the switch, create them in dsdb, and point their subscribers there."
+        yield Finding(f"publications do not move: {_listed(names)}", remedy, is_blocking=False)
+    if names := foreign_subscriptions(source):
+        remedy = "Disable them before the switch, and create them in dsdb."
+        yield Finding(f"subscriptions write to the source, and do not move: {_listed(names)}", remedy, is_blocking=False)
+
+
+def foreign_subscriptions(server: Server) -> list[str]:
+    """Return the enabled subscriptions of a database that no migration has made."""
+    return server.column(f"""
+        SELECT subname FROM pg_subscription s JOIN pg_database d ON d.oid = subdbid
+        WHERE datname = current_database() AND subenabled AND subname !~ '^{OWN_NAME}' ORDER BY 1""")
+
+
+def _of_rights(source: Server, relations: Sequence[Relation]) -> Iterator[Finding]:
+    [(user, is_superuser, replicates, owns_database, ends_sessions)] = source.rows("""
+        SELECT quote_ident(rolname), rolsuper,
+            rolreplication OR EXISTS (SELECT FROM pg_roles g WHERE g.rolname = 'rds_replication' AND pg_has_role(g.oid, 'USAGE')),
+            (SELECT pg_has_role(datdba, 'USAGE') FROM pg_database WHERE datname = current_database()),
+            pg_has_role('pg_signal_backend', 'USAGE')
+        FROM pg_roles WHERE rolname = current_user""")
+    if is_superuser:
+        return
+    superuser = "Or connect as a superuser."
+    if not replicates:
+        yield Finding(f"{user} may not replicate", f"Run ALTER ROLE {user} REPLICATION. {superuser}")
+    if not owns_database:
+        yield Finding(f"{user} does not own the database, and so cannot make it read-only", f"Grant its owner to {user}. {superuser}")
+    if not ends_sessions:
+        yield Finding(f"{user} may not end sessions at the switch", f"Run GRANT pg_signal_backend TO {user}. {superuser}")
+    foreign = set(source.column("SELECT oid FROM pg_class WHERE NOT pg_has_role(relowner, 'USAGE')"))
+    if names := [relation.name for relation in relations if relation.oid in foreign]:
+        yield Finding(f"{user} does not own {_listed(names)}", f"Grant their owners to {user}. {superuser}")
+    filtered = set(source.column("SELECT oid FROM pg_class WHERE relrowsecurity AND row_security_active(oid)"))
+    if names := [relation.name for relation in relations if relation.oid in filtered]:
+        yield Finding(f"policies hide rows of {_listed(names)} from {user}", f"Run ALTER ROLE {user} BYPASSRLS. {superuser}")
+    if source.value("SELECT NOT has_table_privilege('pg_largeobject', 'SELECT') AND EXISTS (SELECT FROM pg_largeobject_metadata)"):
+        yield Finding(f"{user} may not read all large objects", "Connect as a superuser.")
+    yield Finding(f"the way back needs a superuser, and {user} is none", f"Switch with --no-way-back. {superuser}", is_blocking=False)
+
+
+def of_identities(source: Server, relations: Sequence[Relation]) -> Iterator[Finding]:
+    """Yield the tables whose UPDATEs and DELETEs PostgreSQL would refuse as soon as they are published."""
+    keyless = dict(
+        source.rows("""
+        SELECT oid, relreplident = 'f' FROM pg_class
+        WHERE relkind = 'r' AND (relreplident = 'f' OR pg_get_replica_identity_index(oid) IS NULL)""")
+    )
+    with_json = set(source.column("SELECT attrelid FROM pg_attribute WHERE atttypid IN ('json'::regtype, 'json[]'::regtype)"))
+    for table in relations:
+        if not table.is_replicated or table.oid not in keyless:
+            continue
+        if not keyless[table.oid]:
+            yield Finding(
+                f"{table.name} has no replica identity: publishing it would make its UPDATEs and DELETEs fail at the source",
+                f"Give it a primary key that is not deferrable, or run ALTER TABLE {table.name} REPLICA IDENTITY FULL.",
+            )
+        elif table.oid in with_json:
+            problem = f"on the way back, PostgreSQL cannot find the changed rows of {table.name}, because it cannot compare json"
+            yield Finding(problem, "Identify its rows by a primary key, or use jsonb.", is_blocking=False)
+
+
+def _of_uncarried(source: Server, relations: Sequence[Relation]) -> Iterator[Finding]:
+    if names := [one.name for one in relations if one.kind == TABLE and not one.is_logged]:
+        remedy = "The switch copies them while writes pause. If they are large, run ALTER TABLE ... SET LOGGED first."
+        yield Finding(f"unlogged tables are not followed: {_listed(names)}", remedy, is_blocking=False)
+    if names := [one.name for one in relations if one.kind == MATERIALIZED_VIEW]:
+        remedy = "The switch refreshes them from the tables, shortly before writes pause."
+        yield Finding(f"materialized views are not followed: {_listed(names)}", remedy, is_blocking=False)
+    if names := [one.name for one in relations if one.kind == SEQUENCE]:
+        yield Finding(f"sequences are not followed: {_listed(names)}", "The switch sets them.", is_blocking=False)
+    if count := source.value("SELECT count(*) FROM pg_largeobject_metadata"):
+        remedy = "The switch copies them. It reads all once more while writes pause, so gigabytes of them need a higher --pause-limit."
+        yield Finding(f"large objects are not followed, and there are {count}", remedy, is_blocking=False)
+
+
+def _of_roles(migration: Migration) -> Iterator[Finding]:
+    names, existing = definitions.role_names(migration.source), definitions.role_names(migration.cluster)
+    hashes = definitions.password_hashes(migration.source)
+    remedy = "Set them in dsdb with ALTER ROLE ... PASSWORD before the switch."
+    if hashes is None:
+        yield Finding("passwords do not move, because only a superuser may read their hashes", remedy, is_blocking=False)
+    elif weak := [name for name in names if name in hashes and not definitions.is_scram(hashes[name]) and name not in existing]:
+        yield Finding(f"passwords that are stored as MD5 do not move: {_listed(weak)}", remedy, is_blocking=False)
+    if kept := [name for name in names if name in existing]:
+        remedy = "Check that their passwords and rights suit the application."
+        yield Finding(f"these roles exist in dsdb, and stay as they are: {_listed(kept)}", remedy, is_blocking=False)
+
+
+def _of_target(migration: Migration, schema: Sequence[str], relations: Sequence[Relation]) -> Iterator[Finding]:
+    source, database = migration.source, definitions.database_row(migration.source)
+    if migration.has_target_database():
+        if not is_empty(migration.target):
+            yield Finding(f"the database {migration.database} exists in dsdb, and is not empty", "Drop it, or name another in TARGET.")
+        elif definitions.locale_options(definitions.database_row(migration.target)) != definitions.locale_options(database):
+            problem = f"the empty database {migration.database} exists in dsdb, with another locale than the source's"
+            yield Finding(problem, "Drop it, unless you want its order of texts.", is_blocking=False)
+    if database["encoding"] == "SQL_ASCII":
+        problem = "the encoding is SQL_ASCII, and the copy stops at a text that is not UTF-8"
+        yield Finding(problem, "Convert such texts at the source.", is_blocking=False)
+    unreadable = set(source.column("SELECT oid FROM pg_class WHERE NOT has_table_privilege(oid, 'SELECT') OR row_security_active(oid)"))
+    samples: list[Sample] = []
+    for found in scan_extremes(source, [one for one in relations if one.kind == TABLE and one.oid not in unreadable]):
+        samples += found.samples
+        if found.row_bytes > ROW_BYTES_MAX:
+            problem = f"{found.table} has a row of {found.row_bytes:,} bytes, and dsdb holds {ROW_BYTES_MAX:,} at most"
+            yield Finding(problem, "Split such values, or make them large objects.")
+    roles = definitions.role_statements(source, definitions.role_names(migration.cluster))
+    with _empty_database(migration) as trial, trial.transaction(is_trial=True):
+        if not migration.has_target_database():
+            yield from _of_locale(trial, definitions.locale_options(database))
+        yield from _of_values(trial, samples)
+        statements = [*roles, *definitions.database_statements(source, trial.parameters["dbname"]), *schema]
+        yield from _of_statements(trial, [one for one in statements if not migration.is_skipped(one)])
+
+
+@contextlib.contextmanager
+def _empty_database(migration: Migration) -> Iterator[Server]:
+    for name in ("postgres", "defaultdb"):
+        with contextlib.closing(migration.cluster.another(name)) as candidate:
+            if is_empty(candidate):
+                yield candidate
+                return
+    drop = f"DROP DATABASE IF EXISTS {_SCRATCH} WITH (FORCE)"
+    migration.cluster.rows(drop)  # a killed check may have left it
+    migration.cluster.rows(f"CREATE DATABASE {_SCRATCH}")
+    try:
+        with contextlib.closing(migration.cluster.another(_SCRATCH)) as scratch:
+            yield scratch
+    finally:
+        migration.cluster.rows(drop)
+
+
+def _refusal(trial: Server, text: str) -> ServerError | None:
+    """Run a text in a savepoint, and return its error."""
+    trial.rows("SAVEPOINT trial")  # by itself, because a syntax error refuses all statements of its text
+    try:
+        trial.rows(f"{text}; RELEASE trial")
+    except ServerError as error:
+        if error.is_lost:
+            raise
+        trial.rows("ROLLBACK TO trial; RELEASE trial")
+        return error
+    return None
+
+
+def _of_locale(trial: Server, options: dict[str, str]) -> Iterator[Finding]:
+    locale = options.get("ICU_LOCALE", options["LC_COLLATE"])
+    if _BY_CODE_POINT.fullmatch(locale):
+        return
+    name, provider = f"public.{OWN_NAME}_locale", options.get("LOCALE_PROVIDER", "libc")
+    if error := _refusal(trial, f"CREATE COLLATION {name} (provider = {provider}, locale = {quoted_text(locale)}); DROP COLLATION {name}"):
+        yield Finding(f"dsdb lacks the locale {locale}: {error.reason}", "Create the empty target database yourself, with a similar one.")
+    elif provider == "libc":
+        problem = f"dsdb orders texts of the locale {locale} by ICU, which may place blanks and punctuation otherwise than the C library"
+        yield Finding(problem, "Check the queries that sort or page by such texts.", is_blocking=False)
+
+
+def _of_values(trial: Server, samples: Sequence[Sample]) -> Iterator[Finding]:
+    def refusal(some: Sequence[Sample]) -> ServerError | None:
+        table, rows = f"public.{OWN_NAME}_values", ", ".join(f"({quoted_text(sample.text)})" for sample in some)
+        return _refusal(trial, f"CREATE TABLE {table} (value {some[0].type}); INSERT INTO {table} VALUES {rows}; DROP TABLE {table}")
+
+    by_type: dict[str, dict[str, list[Sample]]] = {}
+    for sample in samples:
+        by_type.setdefault(sample.type, {}).setdefault(sample.column, []).append(sample)
+    for columns in by_type.values():
+        if refusal([sample for of_column in columns.values() for sample in of_column]) is None:
+            continue
+        for column, of_column in columns.items():
+            for sample in of_column:
+                if error := refusal([sample]):
+                    problem = f"{column} has a value that dsdb cannot hold, such as {shown(sample.text)}: {error.reason}"
+                    yield Finding(problem, f"Change such values at the source. {error.hint}".strip())
+                    break
+
+
+def _of_statements(trial: Server, statements: Sequence[str]) -> Iterator[Finding]:
+    """Try statements.  One that only misses the object of a refused one is counted with that."""
+    refused: list[tuple[str, ServerError, list[str]]] = []
+    with progress("Trying the schema") as report:
+        for done, statement in enumerate(statements):
+            report(done, len(statements), "")
+            if (error := _refusal(trial, statement)) is None:
+                continue
+            named = _MISSING_NAME.search(error.reason) if error.sqlstate in _OF_MISSING_OBJECTS else None
+            creates = re.compile(rf'CREATE [^(]*?[ ."]{re.escape(named[1] or named[2])}\b') if named else None
+            cause = next((after for first, _, after in refused if creates and any(map(creates.match, (first, *after)))), None)
+            if cause is None:
+                refused.append((statement, error, []))
+            else:
+                cause.append(statement)
+    for statement, error, dependents in refused:
+        also = f" (and with it {counted(len(dependents), 'dependent statement')})" if dependents else ""
+        change = "Drop the extension at the source" if statement.startswith("CREATE EXTENSION") else "Change it at the source"
+        remedy = f"{change}, or leave it out with --skip REGEX. {error.hint}".strip()
+        yield Finding(f"dsdb refuses {shown(statement)}{also}: {error.reason}", remedy)

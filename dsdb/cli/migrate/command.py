@@ -1,0 +1,129 @@
+"""`dsdb migrate`: the options of the command, and its errors."""
+
+import contextlib
+import re
+import signal
+import sys
+import threading
+from collections.abc import Iterator
+from typing import NoReturn
+
+import click
+
+from dsdb.cli.certs_option import certs_dir_option
+from dsdb.cli.migrate import actions
+from dsdb.cli.migrate.migration import Migration
+from dsdb.cli.migrate.servers import MigrationError, Server, ServerError, libpq_form
+from dsdb.cli.operator_session import EXIT_INTERRUPTED, EXIT_NO_ANSWER, EXIT_REFUSED
+from dsdb.driver.errors import InterfaceError
+from dsdb.sql.errors import SqlError
+
+PAUSE_LIMIT_S = 5.0
+_ACTIONS = ("check", "follow", "switch", "switch_back", "finish", "give_up")
+_WITH_PASSWORD = re.compile(r"://[^/@]*:[^/]*@|password\s*=")
+
+
+def _patterns(_: click.Context, __: click.Parameter, patterns: tuple[str, ...]) -> tuple[str, ...]:
+    for pattern in patterns:
+        try:
+            if re.search(pattern, ""):
+                raise click.BadParameter(f"{pattern!r} matches every statement")
+        except re.error as error:
+            raise click.BadParameter(f"{pattern!r} is not a regular expression: {error}") from None
+    return patterns
+
+
+@click.command("migrate")
+@click.argument("source")
+@click.argument("target")
+@click.option("--check", is_flag=True, help="Change nothing, and list all that would not move.")
+@click.option("--follow", is_flag=True, help="After the comparison, show the lag until Ctrl-C.")
+@click.option("--switch", is_flag=True, help="Move the writes to dsdb.")
+@click.option("--switch-back", is_flag=True, help="Move the writes to PostgreSQL again.")
+@click.option("--finish", is_flag=True, help="After the switch: end the way back.")
+@click.option("--give-up", is_flag=True, help="While PostgreSQL has the writes: remove the slot and the publication.")
+@click.option("--force", is_flag=True, help="With --give-up: also after the switch. Changes that have not reached PostgreSQL are lost.")
+@click.option("--way-back/--no-way-back", default=True, show_default=True, help="After a switch, the other server follows.")
+@click.option(
+    "--pause-limit",
+    type=click.FloatRange(min=0, min_open=True, max=86_400),
+    default=PAUSE_LIMIT_S,
+    show_default=True,
+    metavar="SECONDS",
+    help="A switch that would stop writes for longer is undone.",
+)
+@click.option("--skip", multiple=True, callback=_patterns, metavar="REGEX", help="Leave out the statements of the schema that match.")
+@click.option("--accept-schema", is_flag=True, help="Go on although the two schemas differ.")
+@click.option("--source-from-target", metavar="URL", help="How dsdb's nodes reach PostgreSQL.  [default: SOURCE]")
+@click.option("--target-from-source", metavar="URL", help="How PostgreSQL reaches dsdb, for the way back.  [default: TARGET]")
+@certs_dir_option
+def migrate_command(
+    source: str,
+    target: str,
+    force: bool,
+    way_back: bool,
+    pause_limit: float,
+    skip: tuple[str, ...],
+    accept_schema: bool,
+    source_from_target: str | None,
+    target_from_source: str | None,
+    **flags: bool,
+) -> None:
+    """Move a running PostgreSQL database to dsdb, with a way back.
+
+    SOURCE is postgresql://user@host/database, and TARGET dsdb://root@host:7432[/database].  Without options, the command copies roles,
+    schema and rows, compares the tables, and leaves dsdb following.  After any interruption, run it again.
+
+    Passwords come from ~/.pgpass, PGPASSWORD, DSDB_PASSWORD or the terminal.
+    """
+    chosen = [name for name in _ACTIONS if flags[name]]
+    if len(chosen) > 1:
+        raise click.UsageError(f"{' and '.join('--' + name.replace('_', '-') for name in chosen)} cannot be combined")
+    if force and not flags["give_up"]:
+        raise click.UsageError("--force belongs to --give-up")
+    if any(_WITH_PASSWORD.search(url or "") for url in (source, target, source_from_target, target_from_source)):
+        click.echo("WARNING: other users of this machine can see a password in an argument. Put it into ~/.pgpass.", err=True)
+    with _reported_errors(), contextlib.ExitStack() as exits:
+        postgres = exits.enter_context(contextlib.closing(Server(libpq_form(source), is_dsdb=False, seen_by_peer=source_from_target)))
+        dsdb = Server(libpq_form(target), is_dsdb=True, seen_by_peer=target_from_source and libpq_form(target_from_source))
+        migration = exits.enter_context(contextlib.closing(Migration(postgres, dsdb, skip)))
+        if flags["check"]:
+            actions.check_only(migration)
+            return
+        with migration.locked():
+            if flags["switch"] or flags["switch_back"]:
+                actions.switch(
+                    migration, to_dsdb=flags["switch"], has_way_back=way_back, pause_limit_s=pause_limit, accepts_schema=accept_schema
+                )
+            elif flags["finish"]:
+                actions.finish(migration)
+            elif flags["give_up"]:
+                actions.give_up(migration, is_forced=force)
+            else:
+                actions.copy_and_compare(migration, accepts_schema=accept_schema)
+        if flags["follow"]:
+            actions.watch(migration)
+
+
+@contextlib.contextmanager
+def _reported_errors() -> Iterator[None]:
+    """End the process with a message for an error.  SIGTERM and SIGHUP act as Ctrl-C, so that they undo a switch too."""
+    is_main = threading.current_thread() is threading.main_thread()
+    numbers = [getattr(signal, name) for name in ("SIGTERM", "SIGHUP") if is_main and hasattr(signal, name)]
+    before = {number: signal.signal(number, signal.default_int_handler) for number in numbers if signal.getsignal(number) is signal.SIG_DFL}
+    try:
+        yield
+    except KeyboardInterrupt:
+        _end("\nInterrupted. Run the same command again to go on.", None, EXIT_INTERRUPTED)
+    except (MigrationError, SqlError, InterfaceError) as error:
+        is_lost = isinstance(error, ServerError) and error.is_lost
+        message = str(error) if isinstance(error, MigrationError) else error.message
+        _end(f"ERROR: {message}", error.hint, EXIT_NO_ANSWER if is_lost else EXIT_REFUSED)
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+
+
+def _end(message: str, hint: str | None, code: int) -> NoReturn:
+    click.echo(f"{message}\nHINT: {hint}" if hint else message, err=True)
+    sys.exit(code)

@@ -1,0 +1,147 @@
+"""A migration: its two databases, and its state.
+
+The state is a setting of the target database, so it commits together with the schema, and any machine can resume the migration.
+Everything else is read from the servers: which roles, publications, slots and subscriptions exist, and how far they are.
+
+    no state ─ load ─▶ PostgreSQL leads ─ switch ─▶ dsdb leads ─ finish ─▶ no state
+                          │       ◀──── switch back ───┘
+                          └─ give up ─▶ no state
+"""
+
+import contextlib
+import hashlib
+import re
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+import msgspec
+
+from dsdb.cli.migrate.relations import Relation, relations_of
+from dsdb.cli.migrate.servers import OWN_NAME, MigrationError, Server, ServerError
+from dsdb.sql.text.names import quoted_name, quoted_text
+
+_STATE_SETTING = f"{OWN_NAME}.state"
+_LOCK_WAIT_MS = 3_000
+"""Time for the session of a killed command to end."""
+_LOCK_NOT_AVAILABLE = "55P03"
+
+
+class State(msgspec.Struct, frozen=True, kw_only=True):
+    """What a migration remembers."""
+
+    name: str
+    """Of its publications, slots and subscriptions.  It identifies the source."""
+    dsdb_leads: bool = False
+    is_followed: bool = True
+    """Whether the follower gets the leader's changes.  False after a switch without a way back."""
+    is_switching: bool = False
+    """A switch has begun, and `settle` has not yet run to its end."""
+    is_decided: bool = False
+    """That switch has stored the new leader.  It still counts as undone if the old leader was opened again."""
+    is_read_only: bool = False
+    """Whether the source was read-only by default before the migration.  The leader keeps that."""
+    skipped: tuple[str, ...] = ()
+    """Regular expressions for the statements that were left out."""
+    loaded_schema: str = ""
+    """Digest of the statements that were loaded."""
+    known_differences: tuple[str, ...] | None = None
+    """Digests of the statements that only one server's dump has, although the schemas agree.  None until they are compared."""
+
+
+def digest(text: str) -> str:
+    """Return a short hash of a text."""
+    return hashlib.sha256(text.encode()).hexdigest()[:12]
+
+
+def database_settings(server: Server, database: str) -> dict[str, str]:
+    """Return what ALTER DATABASE has set."""
+    query = "SELECT unnest(setconfig) FROM pg_db_role_setting s JOIN pg_database d ON d.oid = setdatabase WHERE setrole = 0 AND datname = "
+    return dict(setting.split("=", 1) for setting in server.column(query + quoted_text(database)))
+
+
+class Migration:
+    """The move of one database."""
+
+    def __init__(self, source: Server, target: Server, skipped: Sequence[str] = ()) -> None:
+        """Connect to the source.  The target database gets the source's name unless it has one.  Raises MigrationError."""
+        self.source, self.target = source, target
+        if "dsdb" in source.value("SELECT version()"):
+            raise MigrationError(f"SOURCE is a database of dsdb: {source}", hint="Name PostgreSQL first, also for --switch-back.")
+        self.database = target.parameters.setdefault("dbname", source.parameters["dbname"])
+        """The name of the target database."""
+        self.cluster = target.another("defaultdb")
+        """A session at dsdb for the time in which the target database does not exist."""
+        identity = source.value(
+            "SELECT system_identifier || '/' || d.oid FROM pg_control_system(), pg_database d WHERE datname = current_database()"
+        )
+        self.state = State(name=f"{OWN_NAME}_{digest(f'{identity}/{self.database}')}", skipped=tuple(skipped))
+        self.has_begun = False
+        """Whether the target has the schema and the state."""
+
+    def read_state(self) -> None:
+        """Read the state from the target.  Raises MigrationError."""
+        if "dsdb" not in self.cluster.value("SELECT version()"):
+            raise MigrationError(f"TARGET is not a cluster of dsdb: {self.target}")
+        if "password" in self.cluster.parameters:
+            self.target.parameters["password"] = self.cluster.parameters["password"]
+        stored = database_settings(self.cluster, self.database).get(_STATE_SETTING)
+        self.has_begun = stored is not None
+        if stored is None:
+            return
+        state = msgspec.json.decode(stored, type=State)
+        if state.name != self.state.name:
+            hint = "Name the same SOURCE as before, or another TARGET."
+            raise MigrationError(f"{self.target} belongs to the migration of another database", hint=hint)
+        self.state = msgspec.structs.replace(state, skipped=tuple(dict.fromkeys((*state.skipped, *self.state.skipped))))
+
+    def save(self, **changes: Any) -> None:
+        """Change fields of the state, and store it."""
+        state = msgspec.structs.replace(self.state, **changes)
+        text = quoted_text(msgspec.json.encode(state).decode())
+        self.target.rows(f"ALTER DATABASE {quoted_name(self.database)} SET {_STATE_SETTING} = {text}")
+        self.state = state
+
+    def forget(self) -> None:
+        """Remove the state."""
+        self.target.rows(f"ALTER DATABASE {quoted_name(self.database)} RESET {_STATE_SETTING}")
+        self.has_begun = False
+
+    @property
+    def leader(self) -> Server:
+        """The server that applications write to."""
+        return self.target if self.state.dsdb_leads else self.source
+
+    @property
+    def follower(self) -> Server:
+        """The other server."""
+        return self.source if self.state.dsdb_leads else self.target
+
+    def has_target_database(self) -> bool:
+        """Tell whether the target database exists."""
+        return bool(self.cluster.rows(f"SELECT 1 FROM pg_database WHERE datname = {quoted_text(self.database)}"))
+
+    def is_skipped(self, text: str) -> bool:
+        """Tell whether the user wants a statement to be left out."""
+        return any(re.search(pattern, text) for pattern in self.state.skipped)
+
+    def shared_relations(self) -> list[Relation]:
+        """Return the leader's relations that the follower has too."""
+        names = {relation.name for relation in relations_of(self.follower)}
+        return [relation for relation in relations_of(self.leader) if relation.name in names]
+
+    @contextlib.contextmanager
+    def locked(self) -> Iterator[None]:
+        """Keep other commands away from this migration.  The lock ends with its session.  Raises MigrationError."""
+        with contextlib.closing(self.source.another()) as holder:
+            try:
+                holder.rows(f"SET lock_timeout = {_LOCK_WAIT_MS}; SELECT pg_advisory_lock({int(digest(self.state.name), 16)})")
+            except ServerError as error:
+                if error.sqlstate != _LOCK_NOT_AVAILABLE:
+                    raise
+                raise MigrationError("another dsdb migrate works on these databases", hint="Wait until it ends, or stop it.") from None
+            yield
+
+    def close(self) -> None:
+        """End all sessions."""
+        for server in (self.source, self.target, self.cluster):
+            server.close()

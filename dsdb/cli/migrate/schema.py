@@ -1,0 +1,124 @@
+"""Reads schemas with pg_dump, and notices when those of the two servers no longer agree.
+
+dsdb spells a few definitions otherwise than PostgreSQL, mostly views.  So the first comparison, right after the load, records which
+statements differ.  Later ones report only further differences: a change that was made on both servers passes.
+"""
+
+import os
+import re
+import shutil
+import subprocess
+from collections.abc import Sequence
+
+from dsdb.cli.migrate.migration import Migration, digest
+from dsdb.cli.migrate.relations import is_users_schema
+from dsdb.cli.migrate.servers import OWN_NAME, MigrationError, Server
+from dsdb.sql.passwords.hiding import without_passwords
+from dsdb.sql.text.scanner import statement_spans
+
+_OPTIONS = (
+    "--schema-only",
+    "--no-blobs",
+    "--no-publications",
+    "--no-subscriptions",
+    "--no-tablespaces",
+    "--encoding=UTF8",
+    "--no-password",
+)
+_RESTRICT = re.compile(r"^\\restrict (\w+)$", re.MULTILINE)
+"""A command for psql, which the dump ends with `\\unrestrict` and the same key."""
+_OF_MIGRATION = re.compile(rf"(?:SCHEMA|FUNCTION|TRIGGER) {OWN_NAME}\b")
+_OF_SESSION = re.compile(r"SET |SELECT pg_catalog\.set_config")
+_SHOWN_CHARS_MAX = 160
+_SHOWN_DIFFERENCES_MAX = 10
+
+
+def find_pg_dump(server: Server) -> str:
+    """Return the path of a pg_dump that can read a server.  Raises MigrationError."""
+    hint = f"Install PostgreSQL's client programs, version {server.version} or later, and put them on PATH."
+    program = shutil.which("pg_dump")
+    if program is None:
+        raise MigrationError("pg_dump was not found; it reads the schema", hint=hint)
+    said = subprocess.run([program, "--version"], capture_output=True, text=True, check=False).stdout
+    found = re.search(r"\) (\d+)", said)
+    if found is None or int(found[1]) < server.version:
+        raise MigrationError(f"{program} is too old for {server.name} {server.version}: it is {said.strip() or 'unknown'}", hint=hint)
+    return program
+
+
+def dump_schema(server: Server) -> list[str]:
+    """Return the statements that create a database's schema, without the objects of migrations.  Raises MigrationError."""
+    program = find_pg_dump(server)
+    # Other users of the machine can read arguments, but not the environment.
+    environment = os.environ | {"PGPASSWORD": server.parameters.get("password", ""), "PGAPPNAME": OWN_NAME}
+    conninfo = server.conninfo(without=("password", "sslpassword", "target_session_attrs"))
+    done = subprocess.run([program, *_OPTIONS, "--dbname", conninfo], env=environment, capture_output=True, check=False)
+    if done.returncode:
+        raise MigrationError(f"pg_dump could not read {server}: {server.hidden(done.stderr.decode(errors='replace').strip())}")
+    text = done.stdout.decode()
+    if restricted := _RESTRICT.search(text):
+        text = text.replace(restricted[0], "", 1).replace(f"\\unrestrict {restricted[1]}", "")
+    return [text[start:end] for start, end in statement_spans(text) if not _OF_MIGRATION.search(text, start, end)]
+
+
+def shown(statement: str) -> str:
+    """Return the beginning of a statement in one line, without passwords."""
+    text = " ".join(without_passwords(statement).split())
+    return text if len(text) <= _SHOWN_CHARS_MAX else f"{text[:_SHOWN_CHARS_MAX]} ..."
+
+
+def schema_digest(statements: Sequence[str]) -> str:
+    """Return a hash of a dump."""
+    return digest("\n".join(statements))
+
+
+def compare_schemas(migration: Migration, *, accept: bool = False, is_recorded: bool = True) -> list[str]:
+    """Check that the schemas agree, and return the leader's statements.  Raises MigrationError.
+
+    accept: take the present differences as intended.  is_recorded: False leaves the state as it is.
+    """
+    dumps = {server.name: dump_schema(server) for server in (migration.source, migration.target)}
+    here, there = ({one for one in dump if not _OF_SESSION.match(one) and not migration.is_skipped(one)} for dump in dumps.values())
+    differences = {
+        f"{name[0]}{digest(one)}": f"only {name} has: {shown(one)}"
+        for name, own in zip(dumps, (here - there, there - here))
+        for one in sorted(own)
+    }
+    known = migration.state.known_differences
+    is_as_loaded = known is None and schema_digest(dumps[migration.source.name]) == migration.state.loaded_schema
+    if not accept and not is_as_loaded:
+        _refuse_new(differences, known or ())
+    if is_recorded and tuple(differences) != known:
+        migration.save(known_differences=tuple(differences))
+    return dumps[migration.leader.name]
+
+
+def _refuse_new(differences: dict[str, str], known: Sequence[str]) -> None:
+    """Raise MigrationError for new differences, and for a known one that only one server has dropped."""
+    new = [text for key, text in differences.items() if key not in known]
+    sides_of_dropped = [key[0] for key in known if key not in differences]
+    is_one_sided = bool(differences) and 2 * sides_of_dropped.count("P") != len(sides_of_dropped)
+    if new or is_one_sided:
+        lines = new or list(differences.values())
+        more = [f"and {len(lines) - _SHOWN_DIFFERENCES_MAX} more"] if len(lines) > _SHOWN_DIFFERENCES_MAX else []
+        raise MigrationError(
+            "\n  ".join(["the schema has changed, and logical replication does not carry that:", *lines[:_SHOWN_DIFFERENCES_MAX], *more]),
+            hint="Make the same change on the other server, after SET default_transaction_read_only = off, and run this again. "
+            "If the difference is intended, add --accept-schema.",
+        )
+
+
+def outline(server: Server) -> str:
+    """Return a hash that changes with most definitions.  It is far quicker than a dump, and comparable only on one server."""
+    schemas = f"(SELECT n.oid FROM pg_namespace n WHERE {is_users_schema(server)})"
+    relations = f"(SELECT oid FROM pg_class WHERE relnamespace IN {schemas})"
+    parts = (
+        f"oid, relname, relacl FROM pg_class WHERE relnamespace IN {schemas}",
+        f"attrelid, attname, atttypid, atttypmod, attnotnull FROM pg_attribute WHERE attnum > 0 AND attrelid IN {relations}",
+        f"oid, conname FROM pg_constraint WHERE connamespace IN {schemas}",
+        f"oid, md5(prosrc) FROM pg_proc WHERE pronamespace IN {schemas}",
+        f"tgrelid, tgname FROM pg_trigger WHERE tgname <> '{OWN_NAME}' AND tgrelid IN {relations}",
+        "enumtypid, enumlabel FROM pg_enum",
+        "polrelid, polname FROM pg_policy",
+    )
+    return digest("\n".join(sorted(repr(row) for part in parts for row in server.rows(f"SELECT {part}"))))

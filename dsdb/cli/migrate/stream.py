@@ -1,0 +1,204 @@
+"""One direction of logical replication: a publication and a slot at one server, and a subscription at the other, all of one name.
+
+Invariants:
+- Every step may be repeated, also after it was interrupted.
+- The publication lists its tables.  With FOR ALL TABLES, a new table without a key would refuse its UPDATEs.
+"""
+
+import time
+from collections.abc import Sequence
+
+import msgspec
+
+from dsdb.cli.migrate.progress import Report, progress
+from dsdb.cli.migrate.relations import Relation, qualified
+from dsdb.cli.migrate.servers import OWN_NAME, MigrationError, Server, ServerError
+from dsdb.sql.text.names import quoted_text
+from dsdb.sql.text.plurals import counted
+
+PATIENCE_S = 60.0
+"""How long a subscription may have a passing error, or a server may not answer, before a wait fails."""
+FAILURE_PATIENCE_S = 12.0
+"""The same for a conflict.  dsdb shows one until its next attempt, also if the cause is gone."""
+_POLL_S_MIN, _POLL_S_MAX = 0.02, 0.5
+_OBJECT_IN_USE = "55006"
+
+
+class Status(msgspec.Struct, frozen=True, kw_only=True):
+    """How far a subscription is.  applied: a position of the publisher.  problem: why it does not advance now, if that is known."""
+
+    applied: int = 0
+    problem: str = ""
+    has_failed: bool = False
+    is_copying: bool = False
+    copied_rows: int = 0
+    copied_tables: int = 0
+
+
+def _position(text: str | None) -> int:
+    high, _, low = (text or "0/0").partition("/")
+    return int(high, 16) << 32 | int(low, 16)
+
+
+def position_of(server: Server) -> int:
+    """Return a position in a server's log that is at or after every transaction that has committed so far."""
+    if not server.is_dsdb:
+        # PostgreSQL sends only what is on disk.  This commit changes no row, and flushes those with synchronous_commit = off.
+        server.rows(f"SELECT pg_logical_emit_message(true, '{OWN_NAME}', '')")
+    return _position(server.value("SELECT pg_current_wal_lsn()::text"))
+
+
+class Stream:
+    """The changes of one database on their way to the other."""
+
+    def __init__(self, name: str, *, publisher: Server, subscriber: Server) -> None:
+        self._name, self._publisher, self._subscriber = name, publisher, subscriber
+        self._troubled_since: float | None = None
+        """When the present series of problems began."""
+
+    def start(self, tables: Sequence[Relation]) -> None:
+        """Begin with a copy of the tables, or go on.  Tables that are new are added and copied."""
+        has_changed = self._publish(tables)
+        if not self._is_subscribed():
+            self._drop_slot()  # an interrupted CREATE SUBSCRIPTION may have left it
+            self._subscribe("")
+            return
+        self.enable()
+        subscribed = f"SELECT count(*) FROM pg_subscription_rel JOIN pg_subscription s ON s.oid = srsubid WHERE subname = '{self._name}'"
+        if has_changed or self._subscriber.value(subscribed) != len(tables):
+            self._subscriber.rows(f"ALTER SUBSCRIPTION {self._name} REFRESH PUBLICATION")
+
+    def prepare(self, tables: Sequence[Relation]) -> None:
+        """Create all three parts for tables that are equal already.  Nothing flows until `enable`."""
+        self.remove()
+        self._publish(tables)
+        self._publisher.rows(f"SELECT pg_create_logical_replication_slot('{self._name}', 'pgoutput')")
+        self._subscribe(f" WITH (create_slot = false, slot_name = '{self._name}', copy_data = false, enabled = false)")
+
+    def skip_to_present(self) -> None:
+        """Leave out all changes so far.  They came from the subscriber, and must not return to it."""
+        position = position_of(self._publisher)
+        self._publisher.rows(f"SELECT pg_replication_slot_advance('{self._name}', '{position >> 32:X}/{position & 0xFFFFFFFF:X}')")
+
+    def enable(self) -> None:
+        """Let changes flow, also after an error has stopped them."""
+        self._subscriber.rows(f"ALTER SUBSCRIPTION {self._name} ENABLE")
+
+    def remove(self) -> None:
+        """Drop all three parts."""
+        self.remove_subscription()
+        self.remove_publication()
+
+    def remove_subscription(self) -> None:
+        """Drop the subscription without asking the publisher, which may be out of its reach."""
+        if self._is_subscribed():
+            for statement in ("ALTER SUBSCRIPTION {} DISABLE", "ALTER SUBSCRIPTION {} SET (slot_name = NONE)", "DROP SUBSCRIPTION {}"):
+                self._subscriber.rows(statement.format(self._name))
+
+    def remove_publication(self) -> None:
+        """Drop the slot and the publication."""
+        self._drop_slot()
+        self._publisher.rows(f"DROP PUBLICATION IF EXISTS {self._name}")
+
+    def _is_subscribed(self) -> bool:
+        return bool(self._subscriber.rows(f"SELECT 1 FROM pg_subscription WHERE subname = '{self._name}'"))
+
+    def _publish(self, tables: Sequence[Relation]) -> bool:
+        """Make the publication list some tables, and return whether it has changed."""
+        publisher, names = self._publisher, [table.name for table in tables]
+        if not publisher.rows(f"SELECT 1 FROM pg_publication WHERE pubname = '{self._name}'"):
+            publisher.rows(f"CREATE PUBLICATION {self._name}{' FOR TABLE ' if names else ''}{', '.join(names)}")
+            return True
+        if (listed := self.published()) != set(names):
+            change = f"SET TABLE {', '.join(names)}" if names else f"DROP TABLE {', '.join(sorted(listed))}"
+            publisher.rows(f"ALTER PUBLICATION {self._name} {change}")
+        return listed != set(names)
+
+    def published(self) -> set[str]:
+        """Return the names of the publication's tables."""
+        query = f"SELECT schemaname, tablename FROM pg_publication_tables WHERE pubname = '{self._name}'"
+        return {qualified(*row) for row in self._publisher.rows(query)}
+
+    def _subscribe(self, options: str) -> None:
+        conninfo = quoted_text(self._publisher.conninfo_for_peer())
+        try:
+            self._subscriber.rows(f"CREATE SUBSCRIPTION {self._name} CONNECTION {conninfo} PUBLICATION {self._name}{options}")
+        except ServerError as error:
+            option = "--target-from-source" if self._publisher.is_dsdb else "--source-from-target"
+            hint = f"If {self._subscriber.name} must reach {self._publisher.name} otherwise than this command does, add {option} URL."
+            raise MigrationError(self._publisher.hidden(str(error)), hint=f"{error.hint} {hint}".strip()) from None
+
+    def _drop_slot(self) -> None:
+        deadline = time.monotonic() + PATIENCE_S
+        while self._publisher.rows(f"SELECT 1 FROM pg_replication_slots WHERE slot_name = '{self._name}'"):
+            try:
+                self._publisher.rows(f"SELECT pg_drop_replication_slot('{self._name}')")
+            except ServerError as error:
+                # The publisher notices only after a moment that its subscriber has gone.
+                if error.sqlstate != _OBJECT_IN_USE or time.monotonic() > deadline:
+                    raise
+                time.sleep(_POLL_S_MAX / 5)
+
+    def wait_copied(self, tables: Sequence[Relation]) -> int:
+        """Wait for the end of the first copy, and return its number of rows.  Raises MigrationError."""
+        estimate, pause_s = sum(table.estimated_rows for table in tables), _POLL_S_MIN
+        with progress("Copying rows") as report:
+            while (status := self._patient_status()).is_copying or status.problem:
+                done = f"{status.copied_rows:,} rows, {status.copied_tables} of {counted(len(tables), 'table')}"
+                report(status.copied_rows, estimate and max(estimate, status.copied_rows), status.problem or done)
+                time.sleep(pause_s := min(2 * pause_s, _POLL_S_MAX))
+        return status.copied_rows
+
+    def catch_up(self, report: Report | None = None, *, deadline: float | None = None) -> float:
+        """Wait until the subscriber has all that is committed now, and return the seconds that this took: the lag.
+
+        Raises MigrationError, and TimeoutError at the deadline, which is a time of `time.monotonic`.
+        """
+        began, position, first = time.monotonic(), position_of(self._publisher), 0
+        while (status := self._patient_status() if deadline is None else self._status()).applied < position or status.is_copying:
+            waited_s, first = time.monotonic() - began, first or status.applied
+            if deadline is not None and time.monotonic() > deadline:
+                raise TimeoutError
+            if report is not None:
+                report(status.applied - first, position - first, status.problem or f"the lag is above {waited_s:.0f} s")
+            time.sleep(min(max(waited_s / 20, _POLL_S_MIN), _POLL_S_MAX))
+        return time.monotonic() - began
+
+    def _patient_status(self) -> Status:
+        """Return the status.  A server that restarts, or a passing error, is a problem in it at first, and later an error."""
+        try:
+            status = self._status()
+        except ServerError as error:
+            status = Status(problem=str(error))
+        now = time.monotonic()
+        self._troubled_since = (self._troubled_since or now) if status.problem else None
+        if now - (self._troubled_since or now) > (FAILURE_PATIENCE_S if status.has_failed else PATIENCE_S):
+            hint = "Remove the cause, and run dsdb migrate without options."
+            raise MigrationError(f"the subscription of {self._subscriber.name} does not advance: {status.problem}", hint=hint)
+        return status
+
+    def _status(self) -> Status:
+        subscriber = self._subscriber
+        if subscriber.is_dsdb:
+            columns = "state, error, applied_lsn::text, copied_rows, copied_tables, tables"
+            found = subscriber.rows(f"SELECT {columns} FROM system.subscriptions WHERE name = '{self._name}'")
+        else:
+            found = subscriber.rows(f"""
+                SELECT CASE WHEN NOT subenabled THEN 'disabled' WHEN w.pid IS NULL THEN 'retrying' ELSE 'following' END,
+                    'its worker does not run; the log of PostgreSQL says why', w.latest_end_lsn::text, 0,
+                    count(r.srrelid) FILTER (WHERE r.srsubstate IN ('s', 'r')), count(r.srrelid)
+                FROM pg_subscription s LEFT JOIN pg_stat_subscription w ON w.subid = s.oid AND w.relid IS NULL
+                LEFT JOIN pg_subscription_rel r ON r.srsubid = s.oid WHERE s.subname = '{self._name}' GROUP BY 1, 3""")
+        if not found:
+            raise MigrationError(f"{subscriber} has no subscription {self._name}", hint="Run dsdb migrate without options.")
+        state, error, applied, rows, copied_tables, tables = found[0]
+        if state == "disabled":
+            raise MigrationError(f"the subscription of {subscriber.name} is disabled", hint="Run dsdb migrate without options.")
+        return Status(
+            applied=_position(applied),
+            problem=error if state in ("retrying", "failed") else "",
+            has_failed=state == "failed",
+            is_copying=state == "copying" or copied_tables < tables,
+            copied_rows=rows,
+            copied_tables=copied_tables,
+        )

@@ -1,0 +1,69 @@
+"""Finds values that dsdb cannot hold: it scans each table of the source once for its extremes, and tries to store those."""
+
+from collections.abc import Iterator, Sequence
+
+import msgspec
+
+from dsdb.cli.migrate.progress import progress
+from dsdb.cli.migrate.relations import Relation
+from dsdb.cli.migrate.servers import Server
+from dsdb.sql.text.names import quoted_name
+
+_RANGE = ("min({0})", "max({0})")
+_TIME_OF_INTERVAL = "({0} - date_trunc('day', {0})) FILTER (WHERE isfinite({0}))"
+_EXTREMES = {
+    "numeric": (*_RANGE, "'0.' || repeat('1', max(scale({0})))"),
+    "interval": (*_RANGE, f"min{_TIME_OF_INTERVAL}", f"max{_TIME_OF_INTERVAL}"),
+    "date": _RANGE,
+    "timestamp": _RANGE,
+    "timestamptz": _RANGE,
+}
+"""Types whose range is smaller in dsdb, or may be, with the aggregates that find the values to try."""
+_WITH_LENGTH = ("text", "varchar", "bpchar", "bytea")
+"""PostgreSQL knows the length of these without reading the value."""
+_COLUMNS = """
+    WITH RECURSIVE typed AS (
+        SELECT attname, atttypid AS type, atttypmod AS modifier FROM pg_attribute WHERE attrelid = %s AND attnum > 0 AND NOT attisdropped
+        UNION ALL SELECT attname, typbasetype, typtypmod FROM typed JOIN pg_type t ON t.oid = type WHERE typtype = 'd')
+    SELECT attname, typname, format_type(type, modifier), typlen < 0 FROM typed JOIN pg_type t ON t.oid = type
+    WHERE typtype <> 'd' ORDER BY 1"""
+
+
+class Sample(msgspec.Struct, frozen=True):
+    """An extreme value of a column, as text."""
+
+    column: str
+    type: str
+    text: str
+
+
+class Extremes(msgspec.Struct, frozen=True):
+    """The result of one scan.  row_bytes: about the size of the largest row."""
+
+    table: str
+    row_bytes: int
+    samples: list[Sample]
+
+
+def scan_extremes(source: Server, tables: Sequence[Relation]) -> Iterator[Extremes]:
+    """Scan tables."""
+    with progress("Checking values") as report:
+        for done, table in enumerate(tables):
+            report(done, len(tables), table.name)
+            yield _scan(source, table)
+
+
+def _scan(source: Server, table: Relation) -> Extremes:
+    lengths: list[str] = []
+    tried: list[tuple[str, str, str]] = []
+    for name, base, type_, has_length in source.rows(_COLUMNS, [table.oid]):
+        column = quoted_name(name)
+        tried += [(column, type_, aggregate.format(column)) for aggregate in _EXTREMES.get(base, ())]
+        if has_length:
+            lengths.append(f"coalesce(octet_length({column}{'' if base in _WITH_LENGTH else '::text'}), 0)::bigint")
+    if not lengths and not tried:
+        return Extremes(table.name, 0, [])
+    aggregates = ", ".join(f"({aggregate})::text" for _, _, aggregate in tried)
+    [(row_bytes, texts)] = source.rows(f"SELECT max({' + '.join(lengths) or 0}), ARRAY[{aggregates}]::text[] FROM ONLY {table.name}")
+    samples = [Sample(f"{table.name}.{column}", type_, text) for (column, type_, _), text in zip(tried, texts) if text is not None]
+    return Extremes(table.name, row_bytes or 0, samples)
