@@ -7,7 +7,7 @@ STAMP := $(VENV)/.installed
 # If set, every node process would compile all of dsdb at its start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo docs test test-long lint platforms oldest model sim sim-many mutants differential scripts lives concurrent-lives cliffs regress isolation applications bench everyday migrations crash damage chaos failover ranges nodes limits ingest upgrade bench-tpch grammar fuzz fuzz-wire lag sqlalchemy-suite clean
+.PHONY: setup demo docs test test-long lint platforms oldest model sim sim-many mutants differential scripts lives concurrent-lives cliffs regress isolation applications bench everyday migrations crash damage chaos chain moving-site failover ranges nodes limits ingest upgrade bench-tpch grammar fuzz fuzz-wire lag sqlalchemy-suite clean
 
 setup: $(STAMP)
 
@@ -111,6 +111,14 @@ chaos: $(STAMP)
 	$(BIN)/python -m tests.faults.chaos --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(NODES),--nodes $(NODES)) \
 		$(if $(NETWORK),--network $(NETWORK)) $(if $(ELASTIC),--elastic) $(if $(TLS),--tls) $(if $(PICTURE),--picture $(PICTURE)) \
 		$(if $(ISOLATION),--isolation $(ISOLATION))
+
+# make chain [ROUNDS=2] [SEED=1] [RATE=100]: PostgreSQL ▸ three nodes ▸ PostgreSQL under pgbench, while each of the five is killed in turn
+chain: $(STAMP)
+	$(BIN)/python -m tests.migrate.chain $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SEED),--seed $(SEED)) $(if $(RATE),--rate $(RATE))
+
+# make moving-site [NODES=3] [SECONDS=10]: a Django site under load moves from PostgreSQL to dsdb and back
+moving-site: $(STAMP)
+	$(BIN)/python -m tests.migrate.moving_site $(if $(NODES),--nodes $(NODES)) $(if $(SECONDS),--seconds $(SECONDS))
 
 # make ranges [RANGES=10000]: the cost of very many ranges
 ranges: $(STAMP)
