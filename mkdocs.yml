@@ -23,6 +23,7 @@ nav:
   - Tutorial: tutorial.md
   - Coming from PostgreSQL: postgresql.md
   - Guides:
+      - Applications and tools: applications.md
       - Django: guides/django.md
       - SQLAlchemy: guides/sqlalchemy.md
       - Data frames: guides/data-frames.md

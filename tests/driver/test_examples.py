@@ -17,6 +17,7 @@ import os
 import re
 import shlex
 import socket
+import string
 import subprocess
 import sys
 import time
@@ -173,7 +174,7 @@ class Terminal:
             assert done.returncode == 0, f"{line}: {done.stdout}{done.stderr}"
             self.output.write(done.stdout + done.stderr)
         else:
-            self._command(words)
+            self._command([string.Template(word).safe_substitute(self._variables) for word in words])
 
     def _kill(self, port: str) -> None:
         deadline = time.monotonic() + PATIENCE_S
@@ -282,7 +283,7 @@ def test_a_database_comes_from_postgresql_and_goes_back(terminal: Callable[..., 
         find_programs()
     except NoPostgresError as error:
         pytest.skip(str(error))
-    with run_postgres() as postgres:
+    with run_postgres(settings={"wal_level": "logical"}) as postgres:
         with psycopg.connect(postgres, autocommit=True) as connection:
             connection.execute("CREATE DATABASE shop")
         with psycopg.connect(postgres, dbname="shop") as connection:
