@@ -3,7 +3,7 @@
 Invariants:
 - They cover every key that was read, also where no row was found.  They may cover more.
 - A key in `present` must only keep a row (rule 38).  Once the transaction writes it, it becomes a span.
-- Their number is limited.  If there are too many, neighbours are joined, which may cause a needless restart, never a missed conflict.
+- Their number is limited.  If there are too many, the nearest are joined, which may cause a needless restart, never a missed conflict.
 
 Sans-I/O.
 """
@@ -74,8 +74,9 @@ class ReadSpans(msgspec.Struct, eq=False):
 
     def _merge(self) -> None:
         spans, self._keys = merge([*self._spans, *map(point_span, self._keys)]), []
-        while len(spans) > SPANS_MAX:
-            spans = [Span(spans[at].start, spans[min(at + 1, len(spans) - 1)].end) for at in range(0, len(spans), 2)]
+        if len(spans) > SPANS_MAX:
+            # Not in pairs: a span from one table to another would cover rows that always change, such as the leases of nodes.
+            spans = list(condense(spans, SPANS_MAX // 2))
         self._spans, self._is_merged = spans, True
 
 

@@ -11,7 +11,7 @@ import dsdb
 from dsdb.sql.errors import ProgramLimitError
 from dsdb.storage.keys import Span, key_after
 from dsdb.txn.buffer import BUFFER_BYTES_MAX, WriteBuffer
-from dsdb.txn.read_spans import merge, spans_outside
+from dsdb.txn.read_spans import SPANS_MAX, ReadSpans, merge, spans_outside
 from tests.sim.simulated_time import run_in_simulated_time
 from tests.txn.fake_ranges import FakeCluster, Gateway, Link
 
@@ -77,6 +77,14 @@ def test_spans_are_merged_and_cut_without_loss(spans: list[tuple[int, int]], who
     parts = spans_outside(merged, home)
     assert covered(parts) == covered(merged) - covered([home])
     assert not any(part.is_empty for part in parts)
+
+
+def test_too_many_reads_of_one_table_are_not_joined_with_those_of_another() -> None:
+    reads, many = ReadSpans(), [b"\x10rows%08d" % number for number in range(2 * SPANS_MAX)]
+    reads.add_keys([b"\x03catalog", *many, b"\x11other"])
+    first, *between, last = reads.merged()
+    assert (first, last) == (Span(b"\x03catalog", key_after(b"\x03catalog")), Span(b"\x11other", key_after(b"\x11other")))
+    assert len(between) < SPANS_MAX and merge([*between, *[Span(key, key_after(key)) for key in many]]) == between
 
 
 def test_what_was_replaced_counts_until_it_is_rolled_back() -> None:
