@@ -84,7 +84,8 @@ def test_too_many_reads_of_one_table_are_not_joined_with_those_of_another() -> N
     reads.add_keys([b"\x03catalog", *many, b"\x11other"])
     first, *between, last = reads.merged()
     assert (first, last) == (Span(b"\x03catalog", key_after(b"\x03catalog")), Span(b"\x11other", key_after(b"\x11other")))
-    assert len(between) < SPANS_MAX and merge([*between, *[Span(key, key_after(key)) for key in many]]) == between
+    assert len(between) < SPANS_MAX
+    assert merge([*between, *[Span(key, key_after(key)) for key in many]]) == between
 
 
 def test_what_was_replaced_counts_until_it_is_rolled_back() -> None:
