@@ -146,7 +146,7 @@ def history(rng: random.Random) -> tuple[dict[int, list[bytes]], dict[int, list[
 def test_a_stream_that_breaks_anywhere_leaves_whole_transactions_once(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     rng = random.Random(seed)
     transactions, states = history(rng)
-    monkeypatch.setattr(applier, "BATCH_BYTES", 3_000)
+    monkeypatch.setattr(applier, "BATCH_BYTES", 7_000)
     for pause in ("PAUSE_S", "IDLE_PAUSE_S"):
         monkeypatch.setattr(applier, pause, 0 if seed else float("inf"))
 

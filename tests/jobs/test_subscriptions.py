@@ -154,7 +154,7 @@ def test_all_kinds_of_tables_and_values_are_copied_and_followed(pair: Pair) -> N
         pair.source.execute(text)
     pair.catch_up(*tables)
     pair.source.execute("INSERT INTO keyed (n) VALUES (0); TRUNCATE keyed CASCADE; INSERT INTO keyed (n) VALUES (0)")
-    pair.source.execute("INSERT INTO child SELECT g FROM generate_series(1, 25000) g; UPDATE child SET id = -id WHERE id % 100 = 0")
+    pair.source.execute("INSERT INTO child SELECT g FROM generate_series(1, 15000) g; UPDATE child SET id = -id WHERE id % 100 = 0")
     pair.catch_up(*tables)
     pair.wait("lag_bytes = 0 AND lag_seconds < 60")
 

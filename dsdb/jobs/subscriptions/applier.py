@@ -19,17 +19,18 @@ import trio
 from dsdb.jobs.subscriptions.relations import Relations
 from dsdb.jobs.subscriptions.target import Target
 from dsdb.postgres_client import pgoutput
-from dsdb.sql.catalog.jobs.subscriptions import SubscribedTable, lsn_text
+from dsdb.sql.catalog.jobs.subscriptions import SubscribedTable
 from dsdb.sql.errors import ProtocolViolationError, SerializationError, SqlError
 from dsdb.sql.execute.plans.replicated_changes import RowChange
 from dsdb.sql.ports.publishers import SourceError
 from dsdb.sql.text.names import quoted_name
+from dsdb.sql.types.builtin.pg_lsn import lsn_text
 
 log = logging.getLogger("dsdb.jobs")
 
 BATCH_BYTES = 4 << 20
-MESSAGE_BYTES = 150
-"""Size of the changes that are written together, and what each message adds to its own length."""
+MESSAGE_BYTES = 400
+"""Size of the changes that are written together, and what each message adds to its own length: about 9,000 small changes."""
 PAUSE_S = 0.1
 """Time between two commits while little waits.  A commit costs as much as some hundred changes."""
 IDLE_PAUSE_S = 0.2
@@ -190,6 +191,7 @@ class Applier:
                 await self._target.begin()
             items, txn.items, txn.size, txn.is_begun = txn.items, [], 0, True
             await self._write(items)
+            await self._target.flush()
             if txn.end_lsn:
                 await self._commit([txn], txn.end_lsn)
         except SqlError as error:

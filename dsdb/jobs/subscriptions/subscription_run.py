@@ -21,7 +21,7 @@ from dsdb.jobs.subscriptions.first_copy import copy_tables
 from dsdb.jobs.subscriptions.lag import Lag
 from dsdb.jobs.subscriptions.target import Target
 from dsdb.postgres_client.publishers import PostgresPublisher, PostgresPublishers
-from dsdb.sql.catalog.jobs.subscriptions import Progress, Report, SubscribedTable, Subscription, lsn_text, put_origin, read_progress
+from dsdb.sql.catalog.jobs.subscriptions import Progress, Report, SubscribedTable, Subscription, put_origin, read_progress
 from dsdb.sql.catalog.node_lease import retried
 from dsdb.sql.errors import CannotConnectNowError, InternalError, ObjectNotInStateError, SqlError
 from dsdb.sql.execute.context.services import Services
@@ -29,6 +29,7 @@ from dsdb.sql.execute.statements.executor import StatementExecutor
 from dsdb.sql.ports.publishers import SourceError
 from dsdb.sql.ports.transactions import PortError
 from dsdb.sql.text.names import quoted_name
+from dsdb.sql.types.builtin.pg_lsn import lsn_text
 
 log = logging.getLogger("dsdb.jobs")
 
@@ -150,13 +151,13 @@ class SubscriptionRun:
         self._applier = self._copying = None
         is_enabled = not (needs_help and row.disables_on_error)
         why = _described(error, row, is_enabled=is_enabled)
-        if why != row.why:
-            # The detail may show values of rows.
-            log.warning("subscription %s: %s; system.subscriptions has more", row.name, error.message)
         counts = {"copy_errors": row.copy_errors + 1} if was_copying else {"apply_errors": row.apply_errors + 1}
         self._claim.defer(why=why, is_failed=needs_help, is_enabled=is_enabled, **counts)
         with suppress(PortError, SqlError):
             await self._claim.store()
+        if why != row.why:
+            # The detail may show values of rows.
+            log.warning("subscription %s: %s; system.subscriptions has more", row.name, error.message)
         self._failures += 1
         longest_s = COPY_RETRY_MAX_S if needs_help and was_copying else RETRY_MAX_S
         await trio.sleep(min(RETRY_MIN_S * math.pow(2, min(self._failures - 1, 20)), longest_s) if is_enabled else 0)

@@ -3,6 +3,8 @@
 Invariants:
 - Every transaction reads and writes the origin last.  So ALTER never waits for a long one, and that fails if ALTER came first.
 - `origin` is committed.  After a commit with an unknown outcome the target must be closed; the next one reads the truth.
+- Transactions write each row that they rely on, so snapshot isolation is enough.  It checks a row when that is flushed, where
+  SERIALIZABLE would check all rows at the commit, and for a large transaction that takes longer than a commit may.
 - The settings of the database and of the role do not apply, so values are read in the form in which the source was asked to write them.
 """
 
@@ -58,6 +60,7 @@ class Target:
         """Begin the session, and roll back what is open at its end."""
         try:
             await self.run("SET session_replication_role = replica")
+            await self.run("SET isolation_mode = 'postgres'")
             yield self
         finally:
             with trio.CancelScope(shield=True):
@@ -75,7 +78,7 @@ class Target:
 
     async def begin(self) -> None:
         """Begin a transaction."""
-        await self.run("BEGIN ISOLATION LEVEL SERIALIZABLE")
+        await self.run("BEGIN ISOLATION LEVEL REPEATABLE READ")
 
     async def tables(self, table_ids: Sequence[int]) -> list[tuple[TableDescriptor, str]]:
         """Return some tables as the open transaction sees them, each with its name for statements."""
@@ -92,6 +95,10 @@ class Target:
         """Write changes in the open transaction."""
         if changes:
             await self._step({change.table.table_id for change in changes}, partial(self._writer.write, changes))
+
+    async def flush(self) -> None:
+        """Store the writes of the open transaction as intents, so that they need no memory and no check at the commit."""
+        await self._step((), Execution.flush)
 
     async def commit(self, lsn: int, tables: Iterable[SubscribedTable] = ()) -> None:
         """Commit the open transaction with the position that it reaches, and the rows of some tables.  Raises SupersededError."""

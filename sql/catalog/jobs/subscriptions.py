@@ -12,14 +12,12 @@ Invariants:
 """
 
 import enum
-import re
 from typing import TypeAlias
 
 import msgspec
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.object_ids import object_oid
-from dsdb.sql.errors import InvalidTextError
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage.keys import decode_id, prefix_span, system_key
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
@@ -180,11 +178,6 @@ class Progress(msgspec.Struct, frozen=True):
         return max(source_lsn - self.origin.lsn, 0) if source_lsn and self.origin.lsn and self.is_reported(now_us) else None
 
 
-def lsn_text(lsn: int) -> str:
-    """Write a position as PostgreSQL does."""
-    return f"{lsn >> 32:X}/{lsn & 0xFFFFFFFF:X}"
-
-
 def origin_key(subscription_id: int) -> bytes:
     """Return the key of a subscription's position."""
     return system_key("replication origin", subscription_id)
@@ -240,11 +233,3 @@ def delete_rows(txn: Transaction, progress: Progress) -> None:
     """Delete all rows of a subscription."""
     for key in (progress.subscription.key, origin_key(progress.subscription.subscription_id), *[each.key for each in progress.tables]):
         txn.delete(key)
-
-
-def lsn_number(text: str) -> int:
-    """Read a position.  Raises InvalidTextError."""
-    found = re.fullmatch(r"([0-9a-fA-F]{1,8})/([0-9a-fA-F]{1,8})", text)
-    if found is None:
-        raise InvalidTextError(f'invalid input syntax for type pg_lsn: "{text}"')
-    return int(found[1], 16) << 32 | int(found[2], 16)

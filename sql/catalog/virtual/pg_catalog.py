@@ -233,7 +233,7 @@ _COLUMNS = {
     "pg_subscription 6100": """
         oid:oid subdbid:oid subskiplsn:pg_lsn subname:name subowner:oid subenabled:bool subbinary:bool substream:bool
         subtwophasestate:char subdisableonerr:bool subconninfo subslotname:name subsynccommit subpublications:text[]""",
-    "pg_subscription_rel 6102": "srsubid:oid srrelid:oid srsubstate:char srsublsn",
+    "pg_subscription_rel 6102": "srsubid:oid srrelid:oid srsubstate:char srsublsn:pg_lsn",
     "pg_tables 12033": """
         schemaname:name tablename:name tableowner:name tablespace:name hasindexes:bool hasrules:bool hastriggers:bool
         rowsecurity:bool""",

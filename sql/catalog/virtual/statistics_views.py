@@ -86,8 +86,8 @@ STATISTICS_VIEWS = {
         local_blks_written:int8 temp_blks_read:int8 temp_blks_written:int8 blk_read_time:float8 blk_write_time:float8
         temp_blk_read_time:float8 temp_blk_write_time:float8 wal_records:int8 wal_fpi:int8 wal_bytes:numeric""",
     "pg_stat_subscription 12244": """
-        subid:oid subname:name pid:int4 relid:oid received_lsn last_msg_send_time:timestamptz last_msg_receipt_time:timestamptz
-        latest_end_lsn latest_end_time:timestamptz""",
+        subid:oid subname:name pid:int4 relid:oid received_lsn:pg_lsn last_msg_send_time:timestamptz last_msg_receipt_time:timestamptz
+        latest_end_lsn:pg_lsn latest_end_time:timestamptz""",
     "pg_stat_subscription_stats 12336": """
         subid:oid subname:name apply_error_count:int8 sync_error_count:int8 stats_reset:timestamptz""",
     "pg_stat_wal 12293": """

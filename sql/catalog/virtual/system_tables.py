@@ -18,6 +18,7 @@ from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, INFO
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, PG_CATALOG
 from dsdb.sql.errors import InsufficientPrivilegeError, SqlError, UndefinedTableError, WrongObjectTypeError
 from dsdb.sql.text.names import hint_of_like
+from dsdb.sql.types.builtin.pg_lsn import PG_LSN
 from dsdb.sql.types.sql_type import BIGINT, BOOL, DOUBLE, TEXT, TIMESTAMPTZ, SqlType
 
 SYSTEM_SCHEMA = "system"
@@ -183,7 +184,7 @@ _COLUMNS: dict[str, tuple[tuple[str, SqlType], ...]] = {
     "subscriptions": (
         *(("name", TEXT), ("database", TEXT), ("state", TEXT), ("error", TEXT)),
         *(("copied_rows", BIGINT), ("tables", BIGINT), ("copied_tables", BIGINT)),
-        *(("applied_lsn", TEXT), ("lag_bytes", BIGINT), ("lag_seconds", DOUBLE)),
+        *(("applied_lsn", PG_LSN), ("lag_bytes", BIGINT), ("lag_seconds", DOUBLE)),
     ),
     "table_ranges": (
         *(("database_name", TEXT), ("schema_name", TEXT), ("table_name", TEXT)),

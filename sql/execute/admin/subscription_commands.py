@@ -20,8 +20,6 @@ from dsdb.sql.catalog.jobs.subscriptions import (
     SubscribedTable,
     Subscription,
     delete_rows,
-    lsn_number,
-    lsn_text,
     put_origin,
     put_row,
     read_progress,
@@ -49,6 +47,7 @@ from dsdb.sql.parse.transfer.subscriptions import SubscriptionStatement
 from dsdb.sql.ports.publishers import Publisher, SourceError
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.text.names import quoted_name
+from dsdb.sql.types.builtin.pg_lsn import lsn_number, lsn_text
 
 UNDO_S = 5.0
 """Time limit for dropping the slot of a CREATE that has failed."""

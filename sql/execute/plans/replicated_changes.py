@@ -18,6 +18,7 @@ from types import EllipsisType
 from typing import Any, NamedTuple, TypeAlias
 
 import msgspec
+import trio
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.implied_writes import ImpliedWrite, bind_load, bind_row_change
@@ -33,18 +34,22 @@ from dsdb.sql.execute.context.administration import check_superuser
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.plans.compiler import compile_operator
+from dsdb.sql.execute.plans.loads import Batches, Load, Loading
 from dsdb.sql.execute.plans.replicated_rows import RowFinder, row_finder
 from dsdb.sql.execute.writes.statement_end import run_queue
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep
 from dsdb.sql.resources.slices import pause, slices
+from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.violations import unique_violation
 from dsdb.sql.types.named_objects import object_conversion
 from dsdb.sql.types.text_format import text_reader
 from dsdb.storage.datum import Datum
 
+BLOCKS_FROM_ROWS = 4_096
+"""So many new rows of a table are written as COPY writes them."""
 SHOWN_CHARS_MAX = 64
 """Characters of each value of a row in errors."""
 _ALTER_HINT = "Make the same change to the table here."
@@ -206,6 +211,7 @@ class _TableChanges:
         _check_former(table, sent)
         target = Target(table, binder.database.name)
         self._insert = _Write(bind_load(target, binder, self._positions))
+        self._load = Load(target, binder, self._positions)
         self._update = _Write(bind_row_change(target, binder, self._positions))
         self._delete = _Write(bind_row_change(target, binder, None))
         self.has_triggers = any(each.compiled.triggers is not None for each in (self._insert, self._update, self._delete))
@@ -230,7 +236,17 @@ class _TableChanges:
         updated = [(slot.stored, slot.values) for slot in slots if slot.stored is not None and slot.values is not None]
         kept = [at for number, at in enumerate(self._positions) if at in self._indexed and _are_equal(updated, at, number)]
         await self._update.run([old for old, _ in updated], [(*old, *new) for old, new in updated], execution, kept)
-        await self._insert.run((), [tuple(slot.values) for slot in slots if slot.stored is None and slot.values is not None], execution)
+        inserted = [tuple(slot.values) for slot in slots if slot.stored is None and slot.values is not None]
+        if len(inserted) >= BLOCKS_FROM_ROWS and self._positions and not self.has_triggers:
+            await Loading(self._load, execution).write(self._batches(inserted))
+        else:
+            await self._insert.run((), inserted, execution)
+
+    async def _batches(self, rows: Sequence[Row]) -> Batches:
+        columns = [ResultColumn(self._table.columns[at].name, self._table.columns[at].type) for at in self._positions]
+        for begin in range(0, len(rows), BLOCKS_FROM_ROWS):
+            yield batch_of_rows(rows[begin : begin + BLOCKS_FROM_ROWS], columns)
+            await trio.lowlevel.checkpoint()
 
     async def _played(self, changes: Sequence[RowChange], readers: Sequence[Callable[[str], Datum]], execution: Execution) -> list[_Slot]:
         """Return each row that some changes concern, as it is before and after them."""

@@ -6,7 +6,7 @@ Invariants:
 
 from collections.abc import Awaitable, Callable, Mapping
 
-from dsdb.sql.catalog.jobs.subscriptions import Progress, all_progress, lsn_text, origin_name
+from dsdb.sql.catalog.jobs.subscriptions import Progress, all_progress, origin_name
 from dsdb.sql.catalog.object_ids import object_oid, role_oid
 from dsdb.sql.execute.catalog_views.hidden_values import HIDDEN
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
@@ -14,6 +14,7 @@ from dsdb.sql.execute.catalog_views.pg_catalog.shown import Shown, Wanted
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.ports.cluster import process_id
 from dsdb.sql.table.table_rows import Row
+from dsdb.sql.types.builtin.pg_lsn import lsn_text
 
 
 def _position(lsn: int) -> str | None:
