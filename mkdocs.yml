@@ -30,6 +30,7 @@ nav:
       - Slow queries: guides/slow-queries.md
       - Moving data: data.md
       - Changefeeds: changefeeds.md
+      - Subscriptions: subscriptions.md
       - Testing with pytest: guides/pytest.md
   - Deployment:
       - Starting nodes: deployment/README.md

@@ -19,6 +19,8 @@ from collections.abc import Awaitable, Mapping, Sequence
 from functools import partial
 from typing import TypeVar
 
+from msgspec.structs import replace
+
 from dsdb.kv.errors import KvError
 from dsdb.kv.intent_requests import TxnMeta
 from dsdb.kv.lock_requests import LockMode, LockWait, mode_of_write
@@ -165,7 +167,8 @@ class KvTransaction(TxnReads, eq=False):
         assert first_ts is not None
         meta = TxnMeta(self.attempt, anchor, first_ts, self.start_ts or first_ts)
         shared = self._services
-        return FlushedWrites(sender.router, sender.oracle, shared.counters, shared.cleaner, shared.heartbeats, shared.limits, meta)
+        limits = shared.limits if self.has_size_limit else replace(shared.limits, transaction_bytes_max=2**63)
+        return FlushedWrites(sender.router, sender.oracle, shared.counters, shared.cleaner, shared.heartbeats, limits, meta)
 
     # ---- Blocks ----
 

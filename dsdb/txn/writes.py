@@ -67,6 +67,8 @@ class TxnWrites(msgspec.Struct, eq=False):
     """Age of the transaction, from its first attempt or statement."""
     _sample: TxnSample | None = None
     """Records the keys, if this transaction is sampled."""
+    has_size_limit: bool = True
+    """Whether `TxnLimits.transaction_bytes_max` holds."""
     _buffer: WriteBuffer = msgspec.field(default_factory=WriteBuffer)
     _flushed: FlushedWrites | None = None
     """Intents laid before the commit, if any."""

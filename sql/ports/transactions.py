@@ -157,6 +157,8 @@ class Transaction(Protocol):
 
     isolation: Isolation
     """SERIALIZABLE, unless it is set before the first read or write.  REPEATABLE READ may become READ COMMITTED later."""
+    has_size_limit: bool
+    """True, unless it is reset before the first write.  Then it may write any number of bytes."""
 
     def begin_statement(self) -> None:
         """Under READ COMMITTED, let the next read take a new timestamp.  No read may be in progress."""

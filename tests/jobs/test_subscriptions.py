@@ -249,3 +249,26 @@ def test_passwords_are_shown_nowhere(pair: Pair) -> None:
     own = ("subscriptions", "jobs", "sessions", "statement_statistics", "slow_statements", "audit", "events")
     for table in ("pg_subscription", "pg_stat_statements", "pg_stat_activity", *[f"system.{name}" for name in own]):
         assert "s3cret" not in f"{pair.here.execute(f'SELECT * FROM {table}').fetchall()} {refusal.value}", table
+
+
+def test_two_databases_of_dsdb_follow_each_other_without_a_loop(server: Server) -> None:
+    databases = [server.create_database(), server.create_database()]
+    with psycopg.connect(databases[0].url, autocommit=True) as first, psycopg.connect(databases[1].url, autocommit=True) as second:
+
+        def wait_for_rows(rows: list[tuple[int, int]]) -> None:
+            for each in (first, second):
+                wait_for(lambda: sorted(each.execute("TABLE t")) == rows, lambda: each.execute("TABLE system.subscriptions").fetchall())  # noqa: B023
+
+        for each in (first, second):
+            each.execute("CREATE TABLE t (id int PRIMARY KEY, n int UNIQUE); CREATE PUBLICATION p FOR TABLE t")
+        first.execute("INSERT INTO t VALUES (1, 1), (2, 2)")
+        second.execute(f"CREATE SUBSCRIPTION forth CONNECTION '{databases[0].url}' PUBLICATION p WITH (origin = none)")
+        first.execute(f"CREATE SUBSCRIPTION back CONNECTION '{databases[1].url}' PUBLICATION p WITH (origin = none, copy_data = false)")
+        first.execute("UPDATE t SET n = 3 - n")
+        wait_for_rows([(1, 2), (2, 1)])
+        second.execute("INSERT INTO t VALUES (3, 3); DELETE FROM t WHERE id = 1")
+        wait_for_rows([(2, 1), (3, 3)])
+        first.execute("TRUNCATE t; INSERT INTO t VALUES (4, 4)")
+        wait_for_rows([(4, 4)])
+        first.execute("DROP SUBSCRIPTION back")
+        second.execute("DROP SUBSCRIPTION forth")

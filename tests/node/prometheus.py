@@ -112,7 +112,7 @@ class Prometheus:
 
 def _subject(labels: Labels) -> str:
     found = dict(labels)
-    return found.get("changefeed") or found.get("schedule") or found.get("instance") or "cluster"
+    return found.get("changefeed") or found.get("subscription") or found.get("schedule") or found.get("instance") or "cluster"
 
 
 def _written(labels: Labels) -> str:

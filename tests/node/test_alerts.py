@@ -13,6 +13,7 @@ import trio
 from dsdb.env import Address
 from dsdb.session.console import ConsoleRequest, ConsoleText
 from dsdb.session.web_client import WebClient
+from dsdb.sql.catalog.jobs.subscriptions import Report, Subscription, put_row
 from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import DiskFullError
@@ -190,6 +191,27 @@ async def test_feeds_that_lag_or_fail(host: Host, tmp_path: Path) -> None:
     await trio.sleep(70)
     prometheus.scrape()
     assert prometheus.firing() == {}
+
+
+@on_one_node
+async def test_subscriptions_that_lag_or_fail(host: Host, tmp_path: Path) -> None:
+    """The rows name another node, so this one connects nowhere."""
+    services = host.parts.services
+    now_us, txn = services.now(), services.begin()
+    old = Report(current_us=now_us - 400_000_000)
+    fields = {
+        "good": {"report": Report(at_us=now_us, current_us=now_us)},
+        "cut_off": {"report": old, "why": "no answer"},
+        "conflict": {"report": old, "why": "a duplicate", "is_failed": True},
+        "disabled": {"report": old, "is_enabled": False},
+    }
+    for number, (name, own) in enumerate(fields.items()):
+        put_row(txn, Subscription(number, 1, name, 0, "", "", ("p",), name, now_us, node_id=9, **own))
+    await txn.commit()
+    await trio.sleep(3)
+    prometheus = Prometheus([host])
+    prometheus.scrape(minutes=6)
+    assert prometheus.firing() == {"DsdbSubscriptionFailed": ["conflict"], "DsdbSubscriptionLags": ["cut_off"]}
 
 
 @on_one_node

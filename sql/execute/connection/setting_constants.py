@@ -22,16 +22,18 @@ OF_SERVER = {
     "Arguments of a function that tools should use.": "max_function_args:integer=100",
     "All extensions are built in.": """
         shared_preload_libraries:string=pg_stat_statements""",
-    "Raft replicates the data, so there are no standbys, archives or subscriptions.": """
+    "Raft replicates the data, so there are no standbys or archives.": """
         archive_cleanup_command:string= archive_command:string= archive_library:string= archive_mode:enum=off
-        archive_timeout:integer:s=0 hot_standby:bool=off hot_standby_feedback:bool=off max_logical_replication_workers:integer=0
-        max_sync_workers_per_subscription:integer=0 primary_conninfo:string=
+        archive_timeout:integer:s=0 hot_standby:bool=off hot_standby_feedback:bool=off
+        primary_conninfo:string=
         primary_slot_name:string= promote_trigger_file:string= recovery_end_command:string= recovery_min_apply_delay:integer:ms=0
         recovery_prefetch:enum=off recovery_target:string= recovery_target_lsn:string= recovery_target_name:string=
         recovery_target_time:string= recovery_target_xid:string= restore_command:string= synchronous_standby_names:string=
         vacuum_defer_cleanup_age:integer=0 wal_keep_size:integer:MB=0 wal_receiver_create_temp_slot:bool=off""",
     "Publications and replication slots are always available.": """
         max_replication_slots:integer=100 max_wal_senders:integer=100 wal_level:enum=logical""",
+    "Each subscription is one job, which needs no workers.": """
+        max_logical_replication_workers:integer=0 max_sync_workers_per_subscription:integer=0""",
     "There are no prepared transactions.": "max_prepared_transactions:integer=0",
     "There is no shared memory.": """
         huge_page_size:integer:kB=0 huge_pages:enum=off min_dynamic_shared_memory:integer:MB=0 shared_buffers:integer:8kB=0

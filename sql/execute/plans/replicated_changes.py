@@ -93,6 +93,8 @@ class StepPlan:
 
     async def run(self, execution: Execution) -> Result:
         """Do the work."""
+        # Nobody could cut a table's copy, or a transaction of the source, into smaller ones.
+        execution.txn.has_size_limit = False
         await self._work(execution)
         return Result("APPLY")
 

@@ -134,7 +134,7 @@ groups:
           summary: "Subscription {{ $labels.subscription }} has met a conflict or a changed table"
           description: "It applies nothing, and the log of its source piles up. system.subscriptions has the error and the next step."
       - alert: DsdbSubscriptionLags
-        expr: max by (job, subscription, oid) (dsdb_subscription_lag_seconds and ignoring (state) dsdb_subscription_state{state=~"following|retrying"} == 1) > 300
+        expr: max by (job, subscription, oid) (dsdb_subscription_lag_seconds) > 300 and max by (job, subscription, oid) (dsdb_subscription_state{state="following"}) + max by (job, subscription, oid) (dsdb_subscription_state{state="retrying"}) == 1
         for: 5m
         annotations:
           summary: "Subscription {{ $labels.subscription }} is more than five minutes behind"
