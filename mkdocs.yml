@@ -31,6 +31,7 @@ nav:
       - Moving data: data.md
       - Changefeeds: changefeeds.md
       - Subscriptions: subscriptions.md
+      - Publications: publications.md
       - Testing with pytest: guides/pytest.md
   - Deployment:
       - Starting nodes: deployment/README.md

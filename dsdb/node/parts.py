@@ -584,11 +584,8 @@ class NodeParts:
 
     def _lease_changed(self, range_id: RangeId, is_leaseholder: bool) -> None:
         self.lease_changes += 1
-        if is_leaseholder:
-            desc = self.store.descriptor(range_id)
-            if desc is not None:
-                self.router.cache.update(desc, self.identity.store_id)
-                self.meta.changed(desc)
+        if is_leaseholder and (desc := self.store.descriptor(range_id)) is not None:
+            self._descriptor_applied(desc, is_leaseholder)
         if range_id == SYSTEM_RANGE:
             self.coordinator.wake()
 

@@ -202,3 +202,6 @@ END;
 CREATE DOMAIN circular AS int;
 CREATE FUNCTION is_circular(circular) RETURNS bool LANGUAGE sql AS 'SELECT true';
 ALTER DOMAIN circular ADD CONSTRAINT round CHECK (is_circular(NULL));
+CREATE PUBLICATION everything FOR ALL TABLES WITH (publish = 'insert, truncate');
+CREATE PUBLICATION "Chosen" FOR TABLE tally (name, n) WHERE (n > 1 AND name LIKE 'a%') WITH (publish = 'insert');
+CREATE PUBLICATION of_schema FOR TABLES IN SCHEMA public WITH (publish = '', publish_via_partition_root);

@@ -54,6 +54,7 @@ CATALOGUE = {
         SELECT nspname, relname, tgname, tgtype, tgenabled, tgargs, obj_description(g.oid, 'pg_trigger') AS comment,
                CASE WHEN tgqual IS NULL THEN pg_get_triggerdef(g.oid) END AS definition
         FROM {_RELATIONS} JOIN pg_trigger g ON tgrelid = c.oid WHERE NOT tgisinternal""",
+    "pg_publication_tables": f"SELECT pubname, schemaname, tablename, rowfilter FROM pg_publication_tables WHERE schemaname {_OWN}",
     "pg_largeobject": "SELECT oid, md5(lo_get(oid)), obj_description(oid, 'pg_largeobject') FROM pg_largeobject_metadata",
     "pg_largeobject_metadata": """
         SELECT oid, lomowner::regrole::text, grantee::regrole::text, privilege_type

@@ -193,6 +193,21 @@ async def test_feeds_that_lag_or_fail(host: Host, tmp_path: Path) -> None:
     assert prometheus.firing() == {}
 
 
+@pytest.mark.long
+@on_one_node
+async def test_a_forgotten_replication_slot(host: Host, tmp_path: Path) -> None:
+    await run(host, "SELECT pg_create_logical_replication_slot('forgotten', 'pgoutput')")
+    await trio.sleep(930)
+    prometheus = Prometheus([host])
+    prometheus.scrape(minutes=6)
+    assert prometheus.firing() == {"DsdbReplicationSlotLags": ["forgotten"]}
+    for setting in ("version_age", "version_hold"):
+        await run(host, f"SET CLUSTER SETTING {setting} = '10min'")
+    await trio.sleep(45)
+    prometheus.scrape(minutes=6)
+    assert prometheus.firing() == {"DsdbReplicationSlotLost": ["forgotten"]}
+
+
 @on_one_node
 async def test_subscriptions_that_lag_or_fail(host: Host, tmp_path: Path) -> None:
     """The rows name another node, so this one connects nowhere."""

@@ -55,7 +55,7 @@ CHANGES = (
 @pytest.fixture(scope="module")
 def postgres() -> Iterator[PostgresServer]:
     programs = os.environ.get("DSDB_SUBSCRIBER")
-    settings = {"wal_retrieve_retry_interval": 100, "wal_writer_delay": 20}
+    settings = {"wal_level": "logical", "wal_retrieve_retry_interval": 100, "wal_writer_delay": 20}
     try:
         with PostgresServer(Path(programs) if programs else None, settings) as server:
             yield server
@@ -129,6 +129,23 @@ def test_a_subscriber_copies_and_follows(node: Server, postgres: PostgresServer,
             source.execute("SELECT pg_drop_replication_slot('copy')")
         target.execute("DROP SUBSCRIPTION copy")
         assert source.execute("SELECT slot_name FROM pg_replication_slots").fetchall() == []
+
+
+def test_changes_do_not_loop_between_two_subscriptions(node: Server, postgres: PostgresServer) -> None:
+    database = node.create_database()
+    with psycopg.connect(database.url, autocommit=True) as ours, psycopg.connect(postgres.conninfo, autocommit=True) as theirs:
+        ours.execute("CREATE TABLE words (word TEXT); CREATE PUBLICATION p FOR TABLE words WITH (origin = none)")
+        theirs.execute("CREATE TABLE words (word TEXT); CREATE PUBLICATION p FOR TABLE words")
+        subscribe = "CREATE SUBSCRIPTION {} CONNECTION '{}' PUBLICATION p WITH (copy_data = false{})".format
+        theirs.execute(subscribe("back", conninfo(database), "").encode())
+        ours.execute(subscribe("forth", postgres.conninfo, ", origin = none").encode())
+        # An echo would arrive before the next word.
+        for count, (writer, reader) in enumerate([(ours, theirs), (theirs, ours)] * 2, start=1):
+            writer.execute("INSERT INTO words VALUES (%s)", [str(count)])
+            wait_for(lambda: (f"({count})",) in rows(reader, "words"))  # noqa: B023
+            assert rows(ours, "words") == rows(theirs, "words") == [(f"({number + 1})",) for number in range(count)]
+        ours.execute("DROP SUBSCRIPTION forth")
+        theirs.execute("DROP SUBSCRIPTION back")
 
 
 def test_pg_recvlogical_reads_the_stream(node: Server, postgres: PostgresServer) -> None:

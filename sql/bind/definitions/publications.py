@@ -4,10 +4,14 @@ Invariants:
 - A row filter is immutable and uses only built-in functions and types, so a stream can compute it for any past row.
 """
 
+from collections.abc import Mapping
+
+import msgspec
+
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.expressions import stored_expression
 from dsdb.sql.bind.definitions.used_columns import columns_in, with_renamed_columns
-from dsdb.sql.catalog.code.publications import ListedTable
+from dsdb.sql.catalog.code.publications import COMMANDS, ListedTable, PublicationDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.stored.texts import Use, ids_in
@@ -16,13 +20,35 @@ from dsdb.sql.errors import (
     FeatureNotSupportedError,
     InvalidColumnReferenceError,
     InvalidObjectDefinitionError,
+    InvalidParameterError,
+    SqlSyntaxError,
     UndefinedColumnError,
 )
+from dsdb.sql.parse.phrases import switch_of
 from dsdb.sql.parse.schema.publications import TableItem
 from dsdb.sql.parse.trees import ParseTree
 
 FILTER_USE = Use.INDEX_PREDICATE
 """Row filters are bound as these are: the row alone decides their value."""
+
+
+def with_options(publication: PublicationDescriptor, options: Mapping[str, str]) -> PublicationDescriptor:
+    """Return a publication with the options of a statement.  Raises SqlSyntaxError, InvalidParameterError."""
+    for name, value in options.items():
+        if name == "publish":
+            words = [word.strip().lower() for word in value.split(",")] if value.strip() else []
+            if unknown := [word for word in words if word not in COMMANDS]:
+                raise SqlSyntaxError(f'unrecognized value for publication option "publish": "{unknown[0]}"')
+            publication = msgspec.structs.replace(publication, commands=tuple([command for command in COMMANDS if command in words]))
+        elif name == "publish_via_partition_root":
+            publication = msgspec.structs.replace(publication, is_via_root=switch_of(name, value))
+        elif name == "origin":
+            if value.lower() not in ("any", "none"):
+                raise InvalidParameterError(f'unrecognized origin value: "{value}"', hint="Write any or none.")
+            publication = msgspec.structs.replace(publication, is_local_only=value.lower() == "none")
+        else:
+            raise SqlSyntaxError(f'unrecognized publication parameter: "{name}"')
+    return publication
 
 
 def listed_table(item: TableItem, table: TableDescriptor, binder: StatementBinder) -> ListedTable:

@@ -11,10 +11,10 @@ from collections.abc import Mapping
 import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.definitions.publications import listed_table
+from dsdb.sql.bind.definitions.publications import listed_table, with_options
 from dsdb.sql.catalog.catalog import key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.code.publications import COMMANDS, ListedSchema, ListedTable, PublicationDescriptor
+from dsdb.sql.catalog.code.publications import ListedSchema, ListedTable, PublicationDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.published_tables import why_unpublishable
 from dsdb.sql.catalog.rights import denied
@@ -34,7 +34,6 @@ from dsdb.sql.execute.objects.graph import find_object, place_of
 from dsdb.sql.execute.objects.publications import Publication, check_name_is_free
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan
 from dsdb.sql.parse.object_names import ObjectName
-from dsdb.sql.parse.phrases import switch_of
 from dsdb.sql.parse.schema.publications import PublicationStatement, TableItem
 
 _replace = msgspec.structs.replace
@@ -46,7 +45,7 @@ def plan_publication(statement: PublicationStatement, binder: StatementBinder) -
     async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
         present = binder.for_catalog(editor.catalog)
         old = await _created(statement, present, editor) if statement.action == "CREATE" else _found(statement, present)
-        new = _with_options(old, statement.options)
+        new = with_options(old, statement.options)
         if statement.tables or statement.schemas:
             new = _with_objects(new, statement, present)
         editor.put(new)
@@ -78,24 +77,6 @@ def _found(statement: PublicationStatement, binder: StatementBinder) -> Publicat
     assert isinstance(found, Publication), found
     found.check_owner(binder.access)
     return found.held
-
-
-def _with_options(publication: PublicationDescriptor, options: Mapping[str, str]) -> PublicationDescriptor:
-    for name, value in options.items():
-        if name == "publish":
-            words = [word.strip().lower() for word in value.split(",")] if value.strip() else []
-            if unknown := [word for word in words if word not in COMMANDS]:
-                raise SqlSyntaxError(f'unrecognized value for publication option "publish": "{unknown[0]}"')
-            publication = _replace(publication, commands=tuple([command for command in COMMANDS if command in words]))
-        elif name == "publish_via_partition_root":
-            publication = _replace(publication, is_via_root=switch_of(name, value))
-        elif name == "origin":
-            if value.lower() not in ("any", "none"):
-                raise InvalidParameterError(f'unrecognized origin value: "{value}"', hint="Write any or none.")
-            publication = _replace(publication, is_local_only=value.lower() == "none")
-        else:
-            raise SqlSyntaxError(f'unrecognized publication parameter: "{name}"')
-    return publication
 
 
 def _with_objects(old: PublicationDescriptor, statement: PublicationStatement, binder: StatementBinder) -> PublicationDescriptor:
