@@ -9,7 +9,7 @@ from dsdb.sql.functions.json.engine import by_integer, number_of_part
 from dsdb.sql.functions.rows.general import ENGINE_ROW_CASTS
 from dsdb.sql.functions.short_decimals import of_fixed
 from dsdb.sql.types.engine_operands import once
-from dsdb.sql.types.sql_type import CASTS, NUMERIC, TEXT, VARBIT, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import CASTS, NUMERIC, TEXT, VARBIT, VECTORS, SqlType, TypeName, array_of
 
 
 def engine_type(type_: SqlType) -> str:
@@ -84,7 +84,7 @@ def _array_cast(text: str, source: SqlType, target: SqlType, explicit: bool, is_
         return _fit_length(engine_array_to_text(text, source), source, target, explicit)
     if source.element is None:
         plain = TEXT if target.element.labels is not None else SqlType(target.element.name)
-        text, source, is_flat = engine_text_to_array(text, plain), array_of(plain), False
+        text, source, is_flat = engine_text_to_array(text, plain, is_vector=target.name in VECTORS), array_of(plain), False
     assert source.element is not None
     item = engine_cast("i", source.element, target.element, explicit=explicit)
     if item == "i":

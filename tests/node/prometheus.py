@@ -112,7 +112,7 @@ class Prometheus:
 
 def _subject(labels: Labels) -> str:
     found = dict(labels)
-    return found.get("changefeed") or found.get("subscription") or found.get("schedule") or found.get("instance") or "cluster"
+    return next(filter(None, map(found.get, ("changefeed", "subscription", "slot", "schedule", "instance"))), "cluster")
 
 
 def _written(labels: Labels) -> str:

@@ -69,8 +69,10 @@ def engine_array_to_text(text: str, type_: SqlType) -> str:
     return f"{_TO_TEXT[_item(type_).name]}({_without_precision(text, type_)})"
 
 
-def engine_text_to_array(text: str, element: SqlType) -> str:
-    """Print the cast of a text to an array of a type without length or precision."""
+def engine_text_to_array(text: str, element: SqlType, *, is_vector: bool) -> str:
+    """Print the cast of a text to an array of a type without length or precision.  is_vector: it is written as `1 2`."""
+    if is_vector:
+        text = f"'{{' || regexp_replace(trim({text}), ' +', ',', 'g') || '}}'"
     return f"{_FROM_TEXT[element.name]}({text})"
 
 

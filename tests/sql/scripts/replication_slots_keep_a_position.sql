@@ -25,7 +25,7 @@ SELECT '1'::pg_lsn;
 # A slot begins at the present, and only goes forward.
 
 SELECT slot_name, lsn <= pg_current_wal_lsn() AS is_past FROM pg_create_logical_replication_slot('one', 'pgoutput');
-SELECT (pg_create_logical_replication_slot('own', 'pgoutput', true)).slot_name; SELECT pg_advisory_unlock_all();
+SELECT (pg_create_logical_replication_slot('own', 'pgoutput', true)).slot_name; SELECT pg_advisory_unlock_all() IS NULL AS done;
 SELECT slot_name, plugin, slot_type, database, temporary, active, wal_status, two_phase FROM pg_replication_slots ORDER BY 1;
 CREATE TABLE marks AS SELECT confirmed_flush_lsn AS lsn FROM pg_replication_slots WHERE slot_name = 'one';
 SELECT end_lsn > (SELECT lsn FROM marks) AS has_moved, end_lsn < 'FFFFFFFF/0' AS is_limited FROM pg_replication_slot_advance('one', 'FFFFFFFF/0');
@@ -37,8 +37,8 @@ SELECT 1
 slot_name
 own
 SELECT 1
-pg_advisory_unlock_all
-
+done
+f
 SELECT 1
 slot_name | plugin | slot_type | database | temporary | active | wal_status | two_phase
 one | pgoutput | logical | defaultdb | f | f | reserved | f
@@ -95,12 +95,12 @@ CREATE ROLE other REPLICATION;
 ---
 42501 must be superuser to create superusers, or roles that replicate or bypass policies
 
-SET ROLE sender; SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots; SELECT count(*) FROM pg_replication_slots;
+SET ROLE sender; SELECT pg_drop_replication_slot(slot_name) IS NULL AS done FROM pg_replication_slots; SELECT count(*) FROM pg_replication_slots;
 ---
 SET
-pg_drop_replication_slot
-
-
+done
+f
+f
 SELECT 2
 count
 0
