@@ -39,9 +39,9 @@ def _age(transaction_id: int) -> int:
 for _name in ("age", "mxid_age"):
     define(f"{_name}(int8) -> int4", engine="{udf}", evaluate=_age, volatility=Volatility.STABLE, since=4)
 for _name in ("-", "pg_wal_lsn_diff"):
-    define(f"{_name}(pg_lsn, pg_lsn) -> numeric", engine="{udf}", evaluate=_difference)
-define("pg_lsn(numeric) -> pg_lsn", engine="{udf}", evaluate=_position)
+    define(f"{_name}(pg_lsn, pg_lsn) -> numeric", engine="{python}", evaluate=_difference)
+define("pg_lsn(numeric) -> pg_lsn", engine="{python}", evaluate=_position)
 define("pg_lsn(text) -> pg_lsn", engine="{udf}", evaluate=lambda text: lsn_text(lsn_number(text)))
-define("+(pg_lsn, numeric) -> pg_lsn", engine="{udf}", evaluate=_sum)
-define("+(numeric, pg_lsn) -> pg_lsn", engine="{udf}", evaluate=lambda distance, position: _sum(position, distance))
-define("-(pg_lsn, numeric) -> pg_lsn", engine="{udf}", evaluate=lambda position, distance: _sum(position, distance.copy_negate()))
+define("+(pg_lsn, numeric) -> pg_lsn", engine="{python}", evaluate=_sum)
+define("+(numeric, pg_lsn) -> pg_lsn", engine="{python}", evaluate=lambda distance, position: _sum(position, distance))
+define("-(pg_lsn, numeric) -> pg_lsn", engine="{python}", evaluate=lambda position, distance: _sum(position, distance.copy_negate()))
