@@ -4,7 +4,7 @@
     its node has restarted, or is silent for SILENT_S ┴─▶ this node in the row ─▶ work, with signs of life ─▶ no node in the row
 
 Invariants:
-- Only the node that leads the system range starts jobs.  If that range moves, jobs go on where they are.
+- Only the node that leads the system range looks for jobs to start.  If that range moves, jobs go on where they are.
 - A job is taken from another node only after this one has seen no sign of life for SILENT_S, by its own clock.
 - Every write of a row reads it first.  A node that finds another one there, or none, ends its work.
 """

@@ -1,12 +1,19 @@
-"""Subscriptions to a real PostgreSQL: the first copy, changes of all kinds, failures, and the statements about them."""
+"""Subscriptions to a real PostgreSQL, over TLS with SCRAM: the first copy, changes of all kinds, and failures."""
 
+import datetime
 import itertools
+import os
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing
+from pathlib import Path
 
 import psycopg
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from dsdb.testing import Server
 from tests.differential.postgres import NoPostgresError, PostgresServer
@@ -18,6 +25,17 @@ PASSWORD = "tiger s3cret"
 _numbers = itertools.count(1)
 
 
+def write_certificate(folder: Path) -> None:
+    """Give a data folder a key, and a certificate that it has signed itself."""
+    key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name.from_rfc4514_string("CN=127.0.0.1")
+    days = datetime.datetime(2020, 1, 1), datetime.datetime(2120, 1, 1)
+    certificate = x509.CertificateBuilder(name, name, key.public_key(), 1, *days).sign(key, hashes.SHA256())
+    (folder / "server.crt").write_bytes(certificate.public_bytes(Encoding.PEM))
+    (folder / "server.key").write_bytes(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
+    (folder / "server.key").chmod(0o600)
+    os.chown(folder / "server.key", folder.stat().st_uid, -1)
+
+
 @pytest.fixture(scope="module")
 def postgres() -> Iterator[PostgresServer]:
     try:
@@ -26,10 +44,13 @@ def postgres() -> Iterator[PostgresServer]:
         pytest.skip(str(error))
     with server:
         rules = server.folder / "data" / "pg_hba.conf"
-        rules.write_text("host all reader 127.0.0.1/32 scram-sha-256\n" + rules.read_text())
+        rules.write_text("hostssl all reader 127.0.0.1/32 scram-sha-256\nhost all reader all reject\n" + rules.read_text())
+        write_certificate(rules.parent)
         with psycopg.connect(server.conninfo, autocommit=True) as connection:
             connection.execute(f"CREATE ROLE reader LOGIN REPLICATION PASSWORD '{PASSWORD}' IN ROLE pg_read_all_data")
-            connection.execute("SELECT pg_reload_conf()")
+            connection.execute("ALTER SYSTEM SET ssl = on")
+        server.kill()
+        server.start()
         yield server
 
 
@@ -54,7 +75,8 @@ class Pair:
         with psycopg.connect(postgres.conninfo, autocommit=True) as connection:
             connection.execute(f"CREATE DATABASE {self.name}")
         self._address = f"{postgres.conninfo} dbname={self.name}"
-        self.conninfo = f"{self._address} user=reader password=''{PASSWORD}''"
+        secure = f"sslmode=verify-full sslrootcert={postgres.folder}/data/server.crt channel_binding=require"
+        self.conninfo = f"{self._address} {secure} user=reader password=''{PASSWORD}''"
         self.connect_source()
         self.here = psycopg.connect(server.create_database().url, autocommit=True)
 
@@ -239,12 +261,26 @@ def test_it_survives_the_source_and_refuses_a_gap(pair: Pair, postgres: Postgres
     assert pair.value("SELECT array_agg(n ORDER BY n) FROM t") == [1, 2, 4]
 
 
+def test_a_copy_that_breaks_leaves_no_half_table_and_goes_on_from_another_snapshot(pair: Pair) -> None:
+    pair.both("CREATE TABLE a (n int); CREATE TABLE b (n int)")
+    pair.source.execute("INSERT INTO a VALUES (1); INSERT INTO b SELECT generate_series(1, 200000)")
+    pair.here.execute("ALTER TABLE b ADD CONSTRAINT not_last CHECK (n < 200000)")
+    pair.subscribe(options="disable_on_error")
+    assert "not_last" in pair.failure()
+    assert pair.value("SELECT ARRAY[(SELECT count(*) FROM a), (SELECT count(*) FROM b)]") == [1, 0]
+    pair.source.execute("INSERT INTO a VALUES (2); INSERT INTO b VALUES (0)")
+    pair.here.execute("ALTER TABLE b DROP CONSTRAINT not_last")
+    pair.alter("ENABLE")
+    pair.catch_up("a")
+    assert pair.value("SELECT count(*) FROM b") == 200_001
+
+
 def test_passwords_are_shown_nowhere(pair: Pair) -> None:
     pair.here.execute("SET log_min_duration_statement = 0")
     with pytest.raises(psycopg.OperationalError, match="password authentication failed") as refusal:
         pair.here.execute(f"CREATE SUBSCRIPTION x CONNECTION '{pair.conninfo.replace('tiger', 'lion')}' PUBLICATION p")
     pair.subscribe()
-    pair.alter(f"CONNECTION '{pair.conninfo} sslmode=prefer'")
+    pair.alter(f"CONNECTION '{pair.conninfo} connect_timeout=60'")
     pair.catch_up()
     own = ("subscriptions", "jobs", "sessions", "statement_statistics", "slow_statements", "audit", "events")
     for table in ("pg_subscription", "pg_stat_statements", "pg_stat_activity", *[f"system.{name}" for name in own]):

@@ -2,20 +2,23 @@
 
 from collections.abc import Callable, Sequence
 
+import trio
+
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.jobs.job_loop import Claim, JobLoop
 from dsdb.jobs.subscriptions.subscription_run import SubscriptionRun
 from dsdb.postgres_client.publishers import PostgresPublishers
 from dsdb.sql.catalog.jobs.subscriptions import Progress, Subscription, all_progress
+from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.context.services import Services
 from dsdb.sql.execute.statements.executor import StatementExecutor
 from dsdb.sql.ports.cluster import JobInfo
-from dsdb.sql.ports.transactions import Transaction
+from dsdb.sql.ports.transactions import PortError, Transaction
 
 
 class Subscriptions(JobLoop[Subscription]):
-    """Runs on every node.  The one that leads the system range starts subscriptions."""
+    """Runs on every node.  The one that leads the system range starts subscriptions, and so does one that has just altered any."""
 
     def __init__(
         self, services: Services, executor: StatementExecutor, clock: Clock, is_leader: Callable[[], bool], tasks: BackgroundTasks
@@ -23,12 +26,24 @@ class Subscriptions(JobLoop[Subscription]):
         super().__init__("subscription", services, clock, is_leader, tasks)
         self._executor = executor
         self._publishers = services.publishers = PostgresPublishers()
+        self._altered = trio.Event()
+        services.wake_subscriptions = lambda: self._altered.set()
         self._progress: Sequence[Progress] = ()
 
     @property
     def progress(self) -> Sequence[Progress]:
         """All rows as last read, like `listing`."""
         return self._progress if self.listing.rows else ()
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Start subscriptions until cancelled."""
+        async with trio.open_nursery() as nursery:
+            await nursery.start(super().run)
+            task_status.started()
+            while True:
+                await self._altered.wait()
+                self._altered = trio.Event()
+                await self._tasks.attempt("subscriptions", "list", self._step, nursery, expected=(PortError, SqlError))
 
     async def rows(self, txn: Transaction) -> Sequence[Subscription]:
         """Return all subscriptions."""

@@ -1,7 +1,7 @@
 """Runs one subscription at this node, until it is altered or dropped, or another node has taken it over.
 
     connect ▸ check the slot ▸ new epoch ▸ first copies ▸ apply … ─ failure ─▶ note why ▸ back off ▸ connect …
-    beside it, each second: sample the source's log ▸ report
+    beside it, all the time: sample the source's log; report
 
 Invariants:
 - Every attempt begins at the committed position.  It refuses a slot that has moved past it, because changes would be missing.
@@ -33,10 +33,10 @@ from dsdb.sql.types.builtin.pg_lsn import lsn_text
 
 log = logging.getLogger("dsdb.jobs")
 
-REPORT_S = 1.0
-"""Time between two samples, reports, and signs of life for the source."""
-SAMPLE_S = 5.0
-"""Time limit for a sample."""
+REPORT_S = 0.5
+"""Time between two reports, and signs of life for the source."""
+SAMPLE_S, SAMPLE_WAIT_S = 1.0, 5.0
+"""Time between two samples of the source's log, and the time limit for one."""
 RETRY_MIN_S, RETRY_MAX_S = 0.25, 5.0
 """Bounds of the back-off after a failure."""
 COPY_RETRY_MAX_S = 300.0
@@ -86,8 +86,6 @@ class SubscriptionRun:
                 tables = await self._with_copies(found.tables, self._target)
                 await source.begin_changes(row.slot_name, found.origin.lsn, row.publications)
                 log.info("subscription %s follows its source from %s", row.name, lsn_text(found.origin.lsn))
-                if not row.is_failed:
-                    self._note_progress()
                 self._applier = Applier(source, self._target, tables, self._services.now)
                 await self._applier.run()
 
@@ -170,16 +168,20 @@ class SubscriptionRun:
                 async with self._publishers.connect(row.conninfo, row.name, replicates=False) as source:
                     while True:
                         asked_us = self._services.now()
-                        with trio.fail_after(SAMPLE_S):
+                        with trio.fail_after(SAMPLE_WAIT_S):
                             self._lag.sample(*await source.present(), asked_us)
-                        await trio.sleep(REPORT_S)
+                        await trio.sleep(SAMPLE_S)
             self._lag.source_lsn = 0
             await trio.sleep(RETRY_MAX_S)
 
     async def _report(self) -> None:
         """Write what the views show.  That also finds out whether the run has ended."""
+        applier = None
         while True:
-            await trio.sleep(REPORT_S / 2)
+            await trio.sleep(REPORT_S)
+            if applier is not None and applier is self._applier and not self._claim.row.is_failed:
+                # The stream has lasted, also if it had nothing to commit.
+                self._note_progress()
             applier, (copying_id, copying_rows) = self._applier, self._copying or (0, 0)
             report = Report(self._services.now(), copying_id=copying_id, copying_rows=copying_rows)
             if applier is not None and self._target is not None:

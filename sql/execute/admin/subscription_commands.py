@@ -68,6 +68,8 @@ class SubscriptionPlan:
         await execution.check_and_release_catalog()
         command = _Command(self._statement, execution)
         await {"CREATE": command.create, "ALTER": command.alter, "DROP": command.drop}[self._statement.verb]()
+        if execution.services.wake_subscriptions is not None:
+            execution.services.wake_subscriptions()
         return Result(self._statement.tag)
 
 

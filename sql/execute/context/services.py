@@ -110,7 +110,8 @@ class Services:
     is_stopping = False
     """Whether the node is about to end, so that others should continue its schema changes."""
     publishers: Publishers | None = None
-    """Connects to the sources of subscriptions.  Their job sets it."""
+    wake_subscriptions: Callable[[], None] | None = None
+    """Connects to the sources of subscriptions; starts those that are due, without waiting.  Their job sets both."""
     call_large_objects: Callable[..., Awaitable[Any]]
     """`large_objects.functions.call_function`, for the operators.  The executor sets it."""
     catalog_rows_made = 0
