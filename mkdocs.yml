@@ -51,6 +51,7 @@ nav:
       - dsdb's own statements: statements.md
       - Functions and operators: sql-functions.md
       - Routines and triggers: routines.md
+      - Your own aggregates and operators: aggregates.md
       - Collations: collations.md
       - Large objects: large-objects.md
       - SQL/JSON: json.md

@@ -28,6 +28,7 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import with_each_type
+from dsdb.sql.catalog.code.operators import OperatorDescriptor, operation_text
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
@@ -54,6 +55,7 @@ from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.storage.formats import FORMAT_OF_TYPE_OWNERS
 
 _PartT = TypeVar("_PartT", bound=Part)
+_OVERLOADED = (RoutineDescriptor, OperatorDescriptor)
 _replace = msgspec.structs.replace
 
 
@@ -101,10 +103,10 @@ class Placing:
         definitions = self._definitions if self._only is None else self._without_outer_keys(self._only)
         needed = None if self._only is None else needed_by(definitions, self._only)
         wanted = [part for number, part in definitions.parts.items() if needed is None or number in needed]
-        # Routines come last, because the types of their arguments decide whether the target has them.
-        parts = await self._numbered([part for part in wanted if not isinstance(part, RoutineDescriptor)], editor)
+        # These come last, because the types of their arguments decide whether the target has them.
+        parts = await self._numbered([part for part in wanted if not isinstance(part, _OVERLOADED)], editor)
         types = await self._new_types([each for each in definitions.database.types if needed is None or each.type_id in needed], editor)
-        parts += await self._numbered([part for part in wanted if isinstance(part, RoutineDescriptor)], editor)
+        parts += await self._numbered([part for part in wanted if isinstance(part, _OVERLOADED)], editor)
         self._check_public(parts, types)
         database = definitions.database if self._only is None else None
         new_ids = NewIds(self.ids, self._roles(parts, database), self._access.role.role_id, self._replaced)
@@ -162,11 +164,15 @@ class Placing:
                 if part.mapping != existing.mapping:
                     message = f'{part.noun} "{part.name}" differs from that in the backup'
                     raise DatatypeMismatchError(message, hint="Rename it, or restore into another database.")
+            elif isinstance(part, OperatorDescriptor) and isinstance(existing, OperatorDescriptor):
+                if part.function is not None and new_ids.renumbered(part.function) != existing.function:
+                    message = f"operator {operation_text(part.name, existing.operands)} has another function than in the backup"
+                    raise DatatypeMismatchError(message, hint="Drop it, or restore into another database.")
             elif isinstance(part, RoutineDescriptor) and isinstance(existing, RoutineDescriptor):
                 # The columns that the backup's body reads need not exist.
                 saved = with_each_type(new_ids.renumbered(_replace(part, references=())), draft.present_type)
                 check_routine(saved, existing)
-                if (saved.language, saved.body) != (existing.language, existing.body):
+                if (saved.language, saved.body, saved.aggregate) != (existing.language, existing.body, existing.aggregate):
                     self.notices.append(warning(f"{existing.noun} {existing.signature} is kept, although the backup has another body"))
 
     def _with_types(self, types: Sequence[EnumLabels]) -> DatabaseDescriptor:
@@ -213,7 +219,7 @@ class Placing:
         place = self.ids.get(part.schema_id, self._target.database_id)
         if isinstance(part, Member):
             renumbered = NewIds(self.ids, {}, 0, self._replaced).renumbered
-            wanted = with_each_type(part, renumbered) if isinstance(part, RoutineDescriptor) else part
+            wanted = with_each_type(part, renumbered) if isinstance(part, _OVERLOADED) else part
             return next(filter(wanted.clashes_with, self._catalog.members_named(place, part.name)), None)
         if isinstance(part, SequenceDescriptor):
             sequence = None if part.owner_table_id is not None else self._catalog.sequence(place, part.name)

@@ -11,14 +11,17 @@ Invariants:
 Not here: virtual tables (`system_tables`).
 """
 
+import builtins
 import re
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
+from typing import TypeVar
 
 from dsdb.sql.catalog.code.collations import CollationDescriptor, of_stored_name
 from dsdb.sql.catalog.code.extensions import ExtensionDescriptor
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import id_of_type, named_type
+from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
@@ -52,6 +55,7 @@ TEMPORARY_SCHEMA = "pg_temp"
 """Another name for the session's schema of temporary objects.  It comes first in search_path unless that names it."""
 BUILT_IN_TYPE_NAMES = frozenset(each.entry.name for each in DEFINITIONS.values() if not each.extension)
 """A user's type with one of these names needs its schema, whatever search_path is."""
+_MemberT = TypeVar("_MemberT", bound=Member)
 _PATH = re.compile(r'\s*(?:"((?:[^"]|"")*)"|([^\s,"]+))\s*(?:,|$)')
 
 
@@ -255,10 +259,17 @@ class Names:
 
         As in PostgreSQL, a temporary routine is found only with its schema.
         """
-        found: list[RoutineDescriptor] = []
+        return self._overloads(parts, RoutineDescriptor)
+
+    def operators(self, parts: Sequence[str]) -> list[OperatorDescriptor]:
+        """Do the same for the operators of a symbol."""
+        return self._overloads(parts, OperatorDescriptor)
+
+    def _overloads(self, parts: Sequence[str], kind: builtins.type[_MemberT]) -> list[_MemberT]:
+        found: list[_MemberT] = []
         for schema_id in self._schema_ids(parts):
             if len(parts) > 1 or schema_id != self.catalog.temporary_schema_id:
-                named = [each for each in self.catalog.members_named(schema_id, parts[-1]) if isinstance(each, RoutineDescriptor)]
+                named = [each for each in self.catalog.members_named(schema_id, parts[-1]) if isinstance(each, kind)]
                 found += [each for each in named if not any(map(each.clashes_with, found))]
         return found
 

@@ -10,6 +10,7 @@ from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.extensions import ExtensionDescriptor
 from dsdb.sql.catalog.code.member import Member
+from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.code.publications import PublicationDescriptor
 from dsdb.sql.catalog.code.range_types import RangeTypeDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
@@ -22,6 +23,7 @@ _DESCRIPTORS: tuple[type[Member], ...] = (
     DomainDescriptor,
     ExtensionDescriptor,
     PublicationDescriptor,
+    OperatorDescriptor,
     RangeTypeDescriptor,
     RoutineDescriptor,
 )  # fmt: skip

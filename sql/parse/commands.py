@@ -17,6 +17,7 @@ from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import CONFIGURATION, NAMINGS, ObjectName
 from dsdb.sql.parse.rights import grants, policies, roles
 from dsdb.sql.parse.schema import (
+    aggregates,
     alter_table,
     databases,
     domains,
@@ -107,6 +108,7 @@ _OWN_ACTIONS: dict[str, Callable[[Parser, ObjectName], Command]] = {
     "DATABASE": databases.parse_alter_database,
     "DOMAIN": domains.parse_alter_domain,
     "EXTENSION": databases.parse_alter_extension,
+    "OPERATOR": aggregates.parse_alter_operator,
     "POLICY": policies.parse_alter_policy,
     "PUBLICATION": publications.parse_alter_publication,
     "TYPE": user_types.parse_alter_type,
@@ -142,6 +144,7 @@ _SINGLE_HEADS: dict[str, _Production] = {
     "CREATE EXTENSION": databases.parse_create_extension,
     "CREATE INDEX": indexes.parse_create_index,
     "CREATE MATERIALIZED VIEW": views.parse_create_materialized,
+    "CREATE OPERATOR": aggregates.parse_create_operator,
     "CREATE POLICY": policies.parse_create_policy,
     "CREATE PUBLICATION": publications.parse_create_publication,
     "CREATE SCHEDULE": backups.parse_create_schedule,
@@ -192,14 +195,12 @@ _MISSING_STATEMENTS = (
     "IMPORT FOREIGN SCHEMA, LOAD, PRAGMA, ROLLBACK PREPARED, SECURITY LABEL, USE"
 )
 _MISSING_KINDS = (
-    "ACCESS METHOD, AGGREGATE, CAST, CONVERSION, EVENT TRIGGER, FOREIGN DATA WRAPPER, FOREIGN TABLE, LANGUAGE, OPERATOR, "
+    "ACCESS METHOD, CAST, CONVERSION, EVENT TRIGGER, FOREIGN DATA WRAPPER, FOREIGN TABLE, LANGUAGE, "
     "PROCEDURAL LANGUAGE, RULE, SERVER, STATISTICS, TABLESPACE, TEXT SEARCH DICTIONARY, TEXT SEARCH PARSER, "
-    "TEXT SEARCH TEMPLATE, TRANSFORM"
+    "TEXT SEARCH TEMPLATE, OPERATOR CLASS, OPERATOR FAMILY, TRANSFORM"
 )
 _HINTS = {
-    "AGGREGATE": "Collect the values with array_agg(), and pass the array to a function.",
     "CAST": "Write a function that converts the value, and call it.",
-    "OPERATOR": "Write a function of the operands, and call it.",
     "RULE": "Use a trigger; on a view, an INSTEAD OF trigger.",
 }
 
@@ -220,6 +221,7 @@ def _families() -> Iterator[tuple[str, _Production]]:
         yield f"CREATE {words} TABLE", partial(tables.parse_create_table, persistence=persistence)
         yield f"CREATE {words} SEQUENCE", partial(sequences.parse_create_sequence, persistence=persistence)
     for verb, or_replace in (("CREATE", False), ("CREATE OR REPLACE", True)):
+        yield f"{verb} AGGREGATE", partial(aggregates.parse_create_aggregate, or_replace=or_replace)
         for kind in ("FUNCTION", "PROCEDURE"):
             yield f"{verb} {kind}", partial(routines.parse_create_routine, or_replace=or_replace, is_procedure=kind == "PROCEDURE")
         for kind in ("TRIGGER", "CONSTRAINT TRIGGER"):

@@ -10,7 +10,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.catalog.code.routines import ArgumentMode
-from dsdb.sql.errors import SqlSyntaxError
+from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.dialect.cursor import NO_FUNCTION, NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import take_dotted
@@ -23,6 +23,8 @@ class Naming(enum.Enum):
     DOTTED = enum.auto()
     SIGNATURE = enum.auto()
     """A dotted name, and perhaps arguments."""
+    OPERATOR = enum.auto()
+    """A symbol, perhaps with a schema, and the types of its operands."""
     ON_TABLE = enum.auto()
 
 
@@ -31,7 +33,8 @@ NAMINGS = {
     CONFIGURATION: Naming.DOTTED,
     **dict.fromkeys(("DATABASE", "SCHEMA", "ROLE", "PUBLICATION"), Naming.PLAIN),
     **dict.fromkeys(("TABLE", "VIEW", "MATERIALIZED VIEW", "SEQUENCE", "TYPE", "DOMAIN", "EXTENSION", "COLLATION"), Naming.DOTTED),
-    **dict.fromkeys(("FUNCTION", "PROCEDURE", "ROUTINE"), Naming.SIGNATURE),
+    **dict.fromkeys(("FUNCTION", "PROCEDURE", "ROUTINE", "AGGREGATE"), Naming.SIGNATURE),
+    "OPERATOR": Naming.OPERATOR,
     **dict.fromkeys(("POLICY", "TRIGGER"), Naming.ON_TABLE),
 }
 """By the words that name a kind in statements."""
@@ -79,6 +82,10 @@ def take_object_name(parser: Parser, kind: str) -> ObjectName:
             return ObjectName(kind=kind, parts=(parser.word(NO_FUNCTION),))
         case Naming.DOTTED:
             return ObjectName(kind=kind, parts=parser.name(NO_FUNCTION))
+        case Naming.OPERATOR:
+            return ObjectName(kind=kind, parts=parser.operator_name(), arguments=parser.wrapped(lambda: _take_operands(parser)))
+        case Naming.SIGNATURE if kind == "AGGREGATE":
+            return ObjectName(kind=kind, parts=parser.name(NO_FUNCTION), arguments=take_aggregate_arguments(parser))
         case Naming.SIGNATURE:
             parts = parser.name(NO_FUNCTION)
             arguments = take_arguments(parser, has_defaults=False) if parser.peek() == "(" else None
@@ -110,6 +117,27 @@ def take_arguments(parser: Parser, *, has_defaults: bool) -> tuple[Argument, ...
         return Argument(name=name, type=type_, type_text=text, mode=mode, default=default)
 
     return () if parser.take("(", ")") else tuple(parser.wrapped_list(argument))
+
+
+def take_aggregate_arguments(parser: Parser) -> tuple[Argument, ...]:
+    """Take `(*)`, or the arguments of an aggregate.  Raises FeatureNotSupportedError for those of an ordered set."""
+    if "ORDER" in parser.words[parser.index :]:
+        raise FeatureNotSupportedError("ordered-set aggregates are not supported", hint="Call a plain aggregate with ORDER BY.")
+    if parser.is_at("(", ")"):
+        parser.index += 1
+        raise parser.error()
+    return () if parser.take("(", "*", ")") else take_arguments(parser, has_defaults=False)
+
+
+def _take_operands(parser: Parser) -> tuple[Argument, ...]:
+    """Take `type | NONE, type`."""
+    left = () if parser.take("NONE") else (Argument(type=parser.type_name()),)
+    if parser.peek() == ")":
+        raise SqlSyntaxError("missing argument", hint="Use NONE to denote the missing argument of a unary operator.")
+    parser.expect(",")
+    if parser.peek() == "NONE":
+        raise SqlSyntaxError("postfix operators are not supported")
+    return (*left, Argument(type=parser.type_name()))
 
 
 def _take_mode(parser: Parser) -> ArgumentMode | None:

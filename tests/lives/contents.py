@@ -43,6 +43,9 @@ CATALOGUE = {
                has_function_privilege('public', p.oid, 'EXECUTE') AS is_open, obj_description(p.oid, 'pg_proc') AS comment
         FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
         WHERE nspname {_OWN} AND prolang <> {_LANGUAGE_C}""",
+    "pg_operator": f"""
+        SELECT nspname, oprname, oprrest::text, obj_description(o.oid, 'pg_operator') AS comment
+        FROM pg_operator o JOIN pg_namespace n ON n.oid = oprnamespace WHERE nspname {_OWN} AND oprname LIKE '@_@' AND oprcode::oid <> 0""",
     "pg_namespace": f"SELECT nspname, obj_description(oid, 'pg_namespace') FROM pg_namespace WHERE nspname {_OWN} AND nspname <> 'public'",
     "pg_sequences": f"""
         SELECT schemaname, sequencename, sequenceowner, data_type::text, start_value, min_value, max_value, increment_by, cycle

@@ -19,6 +19,7 @@ from dsdb.sql.bind.context.session import Session, current_database, names_of
 from dsdb.sql.bind.facts import KEEPS_OIDS
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.queries.whole_query import WholeQuery, bind_whole_query, query_state
+from dsdb.sql.bind.rewriting import has_effects
 from dsdb.sql.bind.scalars.binder import BindContext, Scope
 from dsdb.sql.bind.scalars.coerce import ParameterTypes, coerce, coerce_condition
 from dsdb.sql.bind.scalars.collations import in_locale
@@ -244,7 +245,7 @@ class StatementBinder:
 
     def computed(self, bound: exp.Expr) -> exp.Expr:
         """Return an expression whose calls of users' functions need not be awaited.  Raises FeatureNotSupportedError."""
-        return with_computed_calls(bound, self.catalog, self.session) if self.context.called else bound
+        return with_computed_calls(bound, self.catalog, self.session) if self.context.called or has_effects(bound) else bound
 
     def compile(self, bound: exp.Expr, columns: Mapping[str, int]) -> Compiled:
         """Compile a bound expression.  columns: position in the row by engine name.  Raises FeatureNotSupportedError."""

@@ -5,14 +5,18 @@ Such a function is inlined, or else *computed*: its body runs at once, without a
 Not here: how it runs (`dsdb.sql.execute.statements.nested.computed`).
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
+from functools import reduce
+from typing import Any
 
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import routine_of
+from dsdb.sql.bind.bound import constant_of, routine_of
 from dsdb.sql.bind.context.session import Session, names_of
 from dsdb.sql.bind.facts import COMPUTE, IS_FIXED, Compute
+from dsdb.sql.bind.reductions import Reduction, reduction_of
+from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.bind.stored.routine_names import dotted_name, routine_id_of
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
@@ -49,6 +53,8 @@ def with_computed_calls(bound: exp.Expr, catalog: Catalog, session: Session) -> 
     """Return a bound expression whose calls of users' functions the evaluator can make.  Raises FeatureNotSupportedError."""
     root = copy_of(bound)
     for node in walk(root):
+        if (reduction := reduction_of(node)) is not None and reduction.is_quantified:
+            COMPUTE.set(node, _quantified(reduction._replace(step=with_computed_calls(reduction.step, catalog, session))))
         if (called := routine_of(node)) is None:
             continue
         is_fixed = IS_FIXED.is_on(node)
@@ -56,6 +62,18 @@ def with_computed_calls(bound: exp.Expr, catalog: Catalog, session: Session) -> 
         _Check(catalog, None if is_fixed else names_of(catalog, session)).routine(called.routine)
         COMPUTE.set(node, COMPUTERS[0](called, catalog, None if is_fixed else session))
     return root
+
+
+def _quantified(reduction: Reduction) -> Compute:
+    """Compile ANY or ALL of a user's operator."""
+    step = compile_scalar(reduction.step, {name: at for at, name in enumerate(reduction.columns)})
+
+    def compute(operands: Sequence[Any], parameters: Sequence[Any]) -> Any:
+        items, other = operands
+        first = None if items is None else constant_of(reduction.initial)
+        return reduce(lambda state, item: step((state, item, other), parameters), items or (), first)
+
+    return compute
 
 
 class _Check:
@@ -71,6 +89,10 @@ class _Check:
         if routine.routine_id in self._seen:
             return
         self._seen.add(routine.routine_id)
+        if routine.aggregate is not None:
+            for called in filter(None, map(self._catalog.routine_by_id, routine.code_ids)):
+                self.routine(called)
+            return
         if routine.language not in ("sql", "plpgsql"):
             raise _refusal(routine, f"is written in {routine.language}")
         if len(routine.body) > BODY_CHARS_MAX:

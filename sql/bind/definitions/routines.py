@@ -94,7 +94,7 @@ def find_routine(name: ObjectName, names: Names) -> RoutineDescriptor:
         names.schema(name.parts[-2])
     known = names.routines(name.parts)
     if name.arguments is None:
-        found = [each for each in known if name.kind in ("ROUTINE", each.noun.upper())]
+        found = [each for each in known if name.kind in each.words]
         if not found:
             raise UndefinedFunctionError(f'could not find a {noun.replace("routine", "function")} named "{name}"')
     else:
@@ -103,12 +103,12 @@ def find_routine(name: ObjectName, names: Names) -> RoutineDescriptor:
         if name.kind != "FUNCTION" and all(each.mode is None for each in name.arguments):
             # As the standard has it, the list may also have the outputs of a procedure.
             found += [each for each in known if each.is_procedure and each not in found and each.takes(types, with_outputs=True)]
-        shown = f"{name}({', '.join(map(str, types))})"
+        shown = f"{name}({', '.join(map(str, types)) or '*' * (name.kind == 'AGGREGATE')})"
         if not found:
             hint = "Built-in functions cannot be changed or dropped." if name.parts[-1] in BY_NAME else None
             raise UndefinedFunctionError(f"{noun} {shown} does not exist", hint=hint)
-        if len(found) == 1 and name.kind not in ("ROUTINE", found[0].noun.upper()):
-            raise WrongObjectTypeError(f"{shown} is not a {noun}")
+        if len(found) == 1 and name.kind not in found[0].words:
+            raise WrongObjectTypeError(f"function {shown} is not an aggregate" if noun == "aggregate" else f"{shown} is not a {noun}")
     if len(found) > 1:
         noun = name.kind.lower()
         hint = f"Specify the argument list to select the {noun} unambiguously." if name.arguments is None else None
@@ -133,23 +133,34 @@ def signature_in(text: str, names: Names) -> tuple[tuple[str, ...], list[SqlType
 
 def bind_signature(statement: CreateRoutineStatement, binder: StatementBinder) -> tuple[tuple[RoutineArgument, ...], SqlType]:
     """Return the arguments and the result of a new routine.  Raises SqlErrors."""
-    arguments: list[RoutineArgument] = []
-    for written in statement.arguments:
-        argument = RoutineArgument(name=written.name, type=named_type(written.type, binder.names), mode=written.mode or ArgumentMode.IN)
-        _check_argument(argument, written, arguments, is_procedure=statement.is_procedure)
-        arguments.append(argument if written.default is None else _replace(argument, default=_default(written.default, argument, binder)))
-    inputs, outputs = [each for each in arguments if each.is_input], [each for each in arguments if each.is_output]
-    if len(inputs) > ARGUMENTS_MAX:
-        raise TooManyArgumentsError(f"functions cannot have more than {ARGUMENTS_MAX} arguments")
+    arguments = bind_arguments(statement.arguments, binder, is_procedure=statement.is_procedure)
+    inputs, outputs = [each.type for each in arguments if each.is_input], [each for each in arguments if each.is_output]
     result = _result(statement, outputs, binder.names)
     for type_ in (result, *[each.type for each in outputs]):
-        for listed, family in _FAMILIES.items():
-            if type_.name in family and not any(each.type.name in family for each in inputs):
-                detail = f"A result of type {type_} requires at least one input of type {listed}."
-                raise InvalidFunctionDefinitionError("cannot determine result data type", detail=detail)
-    if statement.standard_body is not None and any(each.type.name in _POLYMORPHIC for each in inputs):
+        check_decided(type_, inputs, "result data type")
+    if statement.standard_body is not None and any(each.name in _POLYMORPHIC for each in inputs):
         raise InvalidFunctionDefinitionError("SQL function with unquoted function body cannot have polymorphic arguments")
-    return tuple(arguments), result
+    return arguments, result
+
+
+def bind_arguments(listed: Sequence[Argument], binder: StatementBinder, *, is_procedure: bool = False) -> tuple[RoutineArgument, ...]:
+    """Return the arguments of a new routine.  Raises SqlErrors."""
+    arguments: list[RoutineArgument] = []
+    for written in listed:
+        argument = RoutineArgument(name=written.name, type=named_type(written.type, binder.names), mode=written.mode or ArgumentMode.IN)
+        _check_argument(argument, written, arguments, is_procedure=is_procedure)
+        arguments.append(argument if written.default is None else _replace(argument, default=_default(written.default, argument, binder)))
+    if sum(each.is_input for each in arguments) > ARGUMENTS_MAX:
+        raise TooManyArgumentsError(f"functions cannot have more than {ARGUMENTS_MAX} arguments")
+    return tuple(arguments)
+
+
+def check_decided(type_: SqlType, inputs: Sequence[SqlType], what: str) -> None:
+    """Check that the inputs of each call decide a type, if it is polymorphic.  Raises InvalidFunctionDefinitionError."""
+    for listed, family in _FAMILIES.items():
+        if type_.name in family and not any(each.name in family for each in inputs):
+            detail = f"A result of type {type_} requires at least one input of type {listed}."
+            raise InvalidFunctionDefinitionError(f"cannot determine {what}", detail=detail)
 
 
 def _check_argument(new: RoutineArgument, written: Argument, earlier: Sequence[RoutineArgument], *, is_procedure: bool) -> None:

@@ -29,7 +29,7 @@ from dsdb.sql.bind.stored.notes import Notes, noting
 from dsdb.sql.bind.stored.object_names import put_collation_ids, put_ids, put_type_names, resolve_types
 from dsdb.sql.bind.stored.printer import exact_text
 from dsdb.sql.bind.stored.reading import own_columns
-from dsdb.sql.bind.stored.routine_names import put_routine_id
+from dsdb.sql.bind.stored.routine_names import put_operator_id, put_routine_id
 from dsdb.sql.bind.type_names import built_in_type, type_node
 from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -41,6 +41,7 @@ from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions import BY_NAME
+from dsdb.sql.parse.dialect.spellings import written_out
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.parse.trees import START, copy_of, without_positions
 from dsdb.sql.text.names import name_parts, quoted_name
@@ -85,6 +86,11 @@ def resolved(
     except SqlError:
         bind(copy_of(tree))  # the same error, with its true position
         raise
+    if implied := [node for position, node in enumerate(nodes, start=1) if position in notes.implied]:
+        # Only a symbol has a place for the id of its operator.
+        for node in reversed(implied):
+            node.replace(written_out(node, copy_of))
+        return resolved(root.this, bind, names, now, is_query=is_query, only_enums=only_enums, keeps_qualifiers=keeps_qualifiers)
     own = set() if is_query else set(map(id, own_columns(root)))
     # A star of fields copies its row, so it comes after the row's parts.
     order = sorted(enumerate(nodes, start=1), key=lambda each: -each[0] if each[0] in notes.fields else -len(nodes) - 1)
@@ -95,6 +101,8 @@ def resolved(
                 _put_type(node, type_, names, now)
         elif position in notes.routines and isinstance(node, exp.Anonymous):
             put_routine_id(node, notes.routines[position])
+        elif position in notes.operators:
+            put_operator_id(node, notes.operators[position])
         elif position in notes.calls and isinstance(node, exp.Column):
             node.replace(exp.Anonymous(this=node.name, expressions=[]))
         elif only_enums or keeps_qualifiers:

@@ -303,7 +303,7 @@ def _bind_with(state: QueryState, with_: exp.With, environment: Environment) -> 
         state.user_names[engine_name] = UserName("", name)
         if with_.args.get("recursive") and references(node.this, name):
             # The queries of a WITH around the UNION serve the start and all steps, so they move before the recursive one.
-            inner = check_recursion(node).args.get("with_")
+            inner = check_recursion(node, state.context).args.get("with_")
             before, inside = ([], environment) if inner is None else _bind_with(state, inner, environment)
             trees += before
             bound, recursion = _bind_recursive(state, node, engine_name, inside)
@@ -332,7 +332,7 @@ def _named_columns(node: exp.CTE, columns: Sequence[RelationColumn]) -> tuple[Re
 
 def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environment: Environment) -> tuple[BoundQuery, Recursion]:
     """Bind `start UNION [ALL] step`.  The start determines the types of the columns, to which the step refers by the query's name."""
-    query, name = check_recursion(node), node.args["alias"].name
+    query, name = check_recursion(node, state.context), node.args["alias"].name
     refuse_clauses(query, "this", "expression", "distinct", "with_")
     _refuse_locks(query)
     start = bind_query(state, query.this, environment)

@@ -10,7 +10,9 @@ from collections.abc import Sequence
 
 from sqlglot import exp
 
+from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.bind.scalars.calls import is_windowed
+from dsdb.sql.bind.scalars.routines.calls import routines_for
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions import is_aggregate_name
 from dsdb.sql.parse.parser import position_of
@@ -57,7 +59,7 @@ def in_order_of_references(ctes: Sequence[exp.CTE]) -> list[exp.CTE]:
     return list(ordered.values())
 
 
-def check_recursion(cte: exp.CTE) -> exp.Union:
+def check_recursion(cte: exp.CTE, context: BindContext) -> exp.Union:
     """Return the UNION of a query that refers to itself.  Raises InvalidRecursionError, FeatureNotSupportedError."""
     query, name = cte.this, cte.alias
     while isinstance(query, exp.Subquery) and not any(value for key, value in query.args.items() if key != "this"):
@@ -72,7 +74,7 @@ def check_recursion(cte: exp.CTE) -> exp.Union:
         fault = "more than once" if table is not found[0] else _bad_place(table, query)
         if fault is not None:
             raise InvalidRecursionError(f'recursive reference to query "{name}" must not appear {fault}', position=position_of(table))
-    if _has_aggregate(found[0].parent_select):
+    if _has_aggregate(found[0].parent_select, context):
         raise InvalidRecursionError("aggregate functions are not allowed in a recursive query's recursive term", position=position_of(cte))
     if is_endless(query, name) and any(references(outer.this, outer.alias) for outer in _enclosing_ctes(cte)):
         # Each step of the outer recursion runs to its end before it passes on a row, so no LIMIT would stop it.
@@ -115,10 +117,11 @@ def _is_null_extended(node: exp.Expr) -> bool:
     return False
 
 
-def _has_aggregate(select: exp.Select | None) -> bool:
+def _has_aggregate(select: exp.Select | None, context: BindContext) -> bool:
     parts = [] if select is None else [*select.expressions, *filter(None, [select.args.get("having")])]
     nodes = (node for part in parts for node in walk(part, prune=lambda inner: isinstance(inner, exp.Query)))
-    return any(isinstance(node, exp.Anonymous) and is_aggregate_name(node.name) and not is_windowed(node) for node in nodes)
+    calls = [node for node in nodes if isinstance(node, exp.Anonymous) and not is_windowed(node)]
+    return any(is_aggregate_name(call.name) or {each.noun for each in routines_for(call, context)} == {"aggregate"} for call in calls)
 
 
 def is_endless(query: exp.Expr, name: str) -> bool:

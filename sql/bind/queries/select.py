@@ -26,6 +26,7 @@ from dsdb.sql.bind.queries.row_locks import bind_locks, lock_words
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, PassedSource, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
 from dsdb.sql.bind.queries.windows import inline_windows
+from dsdb.sql.bind.reductions import reduction_of
 from dsdb.sql.bind.relational import GroupElement, GroupingKind, GroupingList, Item, Output, Select, SubQuery, filler, group_keys, own_nodes
 from dsdb.sql.bind.rewriting import column_names, has_unseen_spellings, has_volatile, has_window, sorted_by
 from dsdb.sql.bind.scalars.calls import contains_aggregate
@@ -103,7 +104,7 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
         body = replace(body, group=tuple(grouping.elements), having=having_bound)
     body = _with_outputs(state, body, select, items, orders, distinct_on)
     has_sets = has_set_calls([*body.values, *orders, *distinct_on])
-    if scope.aggregates or (is_grouped and (has_sets or _may_pass_spellings(body))):
+    if scope.aggregates or (is_grouped and (has_sets or _has_reduction(body) or _may_pass_spellings(body))):
         body = lift_above_groups(body, scope, state.engine_name, state.query_name())
     if has_sets:
         for lock in select.args.get("locks") or ():
@@ -115,6 +116,11 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
     passes = not (has_sets or is_grouped or body.is_distinct or body.counts or has_window(body.results))
     filterable = [_passed(source, items) for source in item.filterable] if passes else []
     return BoundQuery(tree=body, columns=tuple(found.column for found in items), filterable=tuple(filterable))
+
+
+def _has_reduction(body: Select) -> bool:
+    """Tell whether a grouped query has a user's aggregate.  Above the groups, it does not keep the engine from making these."""
+    return any(map(reduction_of, own_nodes(*body.results)))
 
 
 def _may_pass_spellings(body: Select) -> bool:

@@ -21,6 +21,7 @@ from dsdb.sql.bind.queries.outer_aggregates import move_outer_aggregates
 from dsdb.sql.bind.queries.row_comparisons import expand_rows
 from dsdb.sql.bind.queries.row_security import policy_of
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, QueryScope, Relation, RelationColumn, outputs_for, policy_scope
+from dsdb.sql.bind.reductions import with_reducing_nodes
 from dsdb.sql.bind.relational import Derived, Query, Select, SubQuery, SubQueryKind, filler, own_nodes
 from dsdb.sql.bind.scalars.binder import BindContext, Scope
 from dsdb.sql.bind.scalars.calls import contains_aggregate
@@ -240,7 +241,7 @@ class QueryState:
         known = len(self.computed or ())
         bound = conjunction([self.condition(tree, scope, Clause.POLICY) for tree in trees])
         for part in filter(None, [bound, *(self.computed or ())[known:]]) if self.context.called else ():
-            for call in filter(routine_of, walk(part)):
+            for call in filter(routine_of, with_reducing_nodes(walk(part))):
                 IS_IN_POLICY.put(call)
         self.policy_tables.pop()
         self.row_access = outside

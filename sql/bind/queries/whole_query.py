@@ -18,6 +18,7 @@ from dsdb.sql.bind.queries.output_names import result_column
 from dsdb.sql.bind.queries.query import bind_query, cast_query
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery
 from dsdb.sql.bind.queries.state import Environment, QueryState, UserName
+from dsdb.sql.bind.reductions import with_reducing_nodes
 from dsdb.sql.bind.relational import Modify, Query, Select
 from dsdb.sql.bind.rewriting import column_names, find_relations, nodes_in, with_children
 from dsdb.sql.bind.scalars.binder import BindContext
@@ -159,7 +160,7 @@ def whole_query(state: QueryState, bound: BoundQuery) -> WholeQuery:
 
 def _effects(state: QueryState, bound: BoundQuery) -> Effects:
     scalars = [*(state.computed or ()), *(each for source in state.sources for each in source.scalars())]
-    nodes = [*nodes_in(bound.tree), *(node for scalar in scalars for node in nodes_in(scalar))]
+    nodes = with_reducing_nodes([*nodes_in(bound.tree), *(node for scalar in scalars for node in nodes_in(scalar))])
     calls = [OVERLOADS[key] for key in map(call_of, nodes) if key is not None]
     built_in = [large_objects.ROUTINE] * any(call.name in LARGE_OBJECT_FUNCTIONS for call in calls)
     return Effects(

@@ -22,6 +22,7 @@ from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.parse.dialect.nodes import SPELLING
 from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.rows.client_tables import NO_TABLES, GivenTables
@@ -140,17 +141,26 @@ class Binder:
     def __init__(self, scope: Scope, context: BindContext) -> None:
         self.scope = scope
         self.context = context
+        self._ahead: dict[int, tuple[exp.Expr, exp.Expr]] = {}
+        """The nodes of `bind_ahead` with their results, by id."""
 
     def bind(self, node: exp.Expr) -> exp.Expr:
         """Bind a node and all nodes below it."""
+        if self._ahead and id(node) in self._ahead:
+            return self._ahead.pop(id(node))[1]
         rule = _RULES.get(type(node))
         if rule is None:
             raise FeatureNotSupportedError(f"the expression {_sql_excerpt(node)} is not supported", position=position_of(node))
-        bound = rule(node, self)
+        bound = (OVERLOADING[0](node, self) if SPELLING.is_on(node) else None) or rule(node, self)
         if (sighting := sighting_of(node)) is not None:
             sighting.type = TYPE.get(bound) or sighting.type
             sighting.declared = declared_type(bound) if TYPE.is_on(bound) else sighting.type
             sighting.engine_name = bound.name if isinstance(bound, exp.Column) else ""
+        return bound
+
+    def bind_ahead(self, node: exp.Expr) -> exp.Expr:
+        """Bind an operand to learn its type.  The next `bind` of it takes this result, so nested operators are not bound over and over."""
+        self._ahead[id(node)] = (node, bound := self.bind(node))
         return bound
 
     def bind_as(self, node: exp.Expr, type_: SqlType) -> exp.Expr:
@@ -181,6 +191,8 @@ def parameter_node(number: int, type_: SqlType, parameters: ParameterTypes) -> e
 Rule: TypeAlias = Callable[[Any, Binder], exp.Expr]
 """Takes a node of one of its classes."""
 _RULES: dict[type[exp.Expr], Rule] = {}
+OVERLOADING: list[Callable[[exp.Expr, Binder], exp.Expr | None]] = []
+"""The one function that comes before the rules of operators, and binds those that are a user's (`routines.operators`)."""
 
 
 def rule(*classes: type[exp.Expr]) -> Callable[[Rule], Rule]:

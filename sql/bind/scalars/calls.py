@@ -46,9 +46,12 @@ from dsdb.sql.bind.scalars.json_records import RECORD_FUNCTIONS, RECORD_TEST, po
 from dsdb.sql.bind.scalars.overloads import make_call, without_longer_cast
 from dsdb.sql.bind.scalars.ranges import constructed
 from dsdb.sql.bind.scalars.records import bind_with_field, place_of_field
+from dsdb.sql.bind.scalars.routines.aggregates import aggregate_call, with_gathered_rows
+from dsdb.sql.bind.scalars.routines.arguments import aggregate_parts
 from dsdb.sql.bind.scalars.routines.calls import Resolved, resolve_function
 from dsdb.sql.bind.scalars.routines.configured_calls import CONFIGURED_CALLS
 from dsdb.sql.bind.scalars.routines.inlining import bind_routine_call
+from dsdb.sql.bind.scalars.routines.references import bind_operator_function
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.session_formats import zone_field
 from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, bind_set_call, check_set_place
@@ -74,6 +77,7 @@ from dsdb.sql.functions import BY_NAME, OVERLOADS, FunctionKind, is_aggregate_na
 from dsdb.sql.functions.aggregates.general import OF_ARRAYS, ORDERED_SETS
 from dsdb.sql.functions.aggregates.statistics import SPREADS, is_exact_spread
 from dsdb.sql.functions.casts import CastContext, cast_context
+from dsdb.sql.functions.operator_functions import OPERATOR_FUNCTIONS
 from dsdb.sql.functions.times.general import FIELD_NAMES
 from dsdb.sql.functions.times.time_zones import ZONE_FIELDS
 from dsdb.sql.parse.dialect.json_nodes import JSON_AGGREGATE_CALLS, JsonCall
@@ -129,8 +133,7 @@ def catalog_calls(tree: Tree) -> list[exp.Expr]:
 
 def is_windowed(node: exp.Expr) -> bool:
     """Return whether a call has OVER.  Then its arguments are computed after grouping."""
-    if isinstance(node.parent, exp.Dot) and node.arg_key == "expression":
-        node = node.parent  # the call with its schema
+    node = _with_schema(node)
     while isinstance(node.parent, exp.Filter | exp.WithinGroup | exp.IgnoreNulls | exp.RespectNulls):
         node = node.parent
     return isinstance(node.parent, exp.Window) and node.arg_key == "this"
@@ -143,6 +146,8 @@ def _bind_call(node: exp.Expr, binder: Binder) -> exp.Expr:
         return _bind_as_cast(node, list(map(binder.bind, node.expressions)), named)
     found = resolve_function(node, binder, is_built_in)
     if isinstance(found, Resolved):
+        if found.call.routine.aggregate is not None:
+            return _completed(node, _bind_user_aggregate(node, found, binder), binder)
         if found.call.routine.returns_set:
             check_set_place(node, binder)
         return bind_routine_call(found, binder, position)
@@ -311,6 +316,7 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
     **dict.fromkeys(_SETTINGS, _bind_setting),
     "hstore": lambda node, arguments, binder: constructed_hstore(list(map(binder.bind, arguments)), position_of(node)),
     "populate_record": lambda node, arguments, binder: populated_row(list(map(binder.bind, arguments)), position_of(node)),
+    **dict.fromkeys(OPERATOR_FUNCTIONS, bind_operator_function),
     **DERIVED_CALLS,
     **OBJECT_CALLS,
     **CONFIGURED_CALLS,
@@ -384,6 +390,48 @@ def _bind_aggregate(node: exp.Expr, name: str, arguments: list[exp.Expr], binder
     return _distinct(call, windowed, position) if distinct else call
 
 
+def _bind_user_aggregate(node: exp.Expr, resolved: Resolved, binder: Binder) -> exp.Expr:
+    """Bind the call of a user's aggregate.  Its arguments are bound already, because only their types tell that it is one."""
+    routine, parts, context = resolved.call.routine, aggregate_parts(node), binder.context
+    assert routine.aggregate is not None, routine.name
+    position, windowed, inner = position_of(node), is_windowed(node), own_nodes(*resolved.arguments)
+    if isinstance(_with_schema(node).parent, exp.WithinGroup):
+        raise WrongObjectTypeError(f"{node.name} is not an ordered-set aggregate, so it cannot have WITHIN GROUP", position=position)
+    if not parts.arguments and not parts.is_star:
+        raise WrongObjectTypeError(f"{node.name}(*) must be used to call a parameterless aggregate function", position=position)
+    if not windowed and not context.allow_aggregates:
+        raise GroupingError(f"aggregate functions are not allowed in {context.clause}", position=position)
+    if any(isinstance(each, exp.Window) for each in inner):
+        error = WindowingError if windowed else GroupingError
+        raise error(f"{'window' if windowed else 'aggregate'} function calls cannot contain window function calls", position=position)
+    if not windowed and any(map(is_aggregate, inner)):
+        raise GroupingError("aggregate function calls cannot be nested", position=position)
+    if any(OVERLOADS[key].kind is FunctionKind.SET for key in map(call_of, inner) if key is not None):
+        raise FeatureNotSupportedError("aggregate function calls cannot contain set-returning function calls", position=position)
+    if windowed and (parts.is_distinct or parts.order):
+        words = "DISTINCT" if parts.is_distinct else "aggregate ORDER BY"
+        raise FeatureNotSupportedError(f"{words} is not implemented for window functions", position=position)
+    if windowed and routine.aggregate.plain.modification != "r":
+        raise FeatureNotSupportedError(f"aggregate function {routine.signature} does not support use as a window function")
+    of_keys = Binder(binder.scope, context.within(f"the arguments of {node.name}"))
+    return aggregate_call(resolved, [_bind_ordered(item, of_keys) for item in parts.order], binder, is_distinct=parts.is_distinct)
+
+
+def _with_schema(call: exp.Expr) -> exp.Expr:
+    """Return the node that has a parsed call and its schema; the call itself if it has none."""
+    return call.parent if isinstance(call.parent, exp.Dot) and call.arg_key == "expression" else call
+
+
+def _completed(node: exp.Expr, bound: exp.Expr, binder: Binder) -> exp.Expr:
+    """Finish an aggregate once its FILTER and OVER are bound.  node: the parsed call, or one of these clauses."""
+    whole = _with_schema(node)
+    while isinstance(whole.parent, exp.RespectNulls):
+        whole = whole.parent
+    if isinstance(whole.parent, exp.Filter | exp.Window) and whole.arg_key == "this":
+        return bound
+    return returned_by_aggregate(node, with_gathered_rows(bound), binder)
+
+
 def _aggregated_values(node: exp.Expr, name: str, arguments: list[exp.Expr], binder: Binder) -> tuple[str, list[exp.Expr]]:
     """Bind the arguments of an aggregate.  Return them with the name of the overloads that take them."""
     if name in JSON_AGGREGATE_CALLS:
@@ -438,7 +486,7 @@ def _bind_filter(node: exp.Expr, binder: Binder) -> exp.Expr:
     inner = Binder(binder.scope, binder.context.within("FILTER"))
     condition = inner.bind_condition(node.expression.this, "FILTER")
     bound = exp.Filter(this=call, expression=exp.Where(this=condition))
-    return returned_by_aggregate(node, mark(bound, type_of(call), nullable=nullable_of(call)), binder)
+    return _completed(node, mark(bound, type_of(call), nullable=nullable_of(call)), binder)
 
 
 @rule(exp.IgnoreNulls, exp.RespectNulls)
@@ -472,4 +520,4 @@ def _bind_window(node: exp.Expr, binder: Binder) -> exp.Expr:
     spec = node.args.get("spec")
     if spec is not None:
         bound.set("spec", bind_frame(spec, bound.args.get("order"), inner))
-    return returned_by_aggregate(node, mark(bound, type_of(call), nullable=nullable_of(call)), binder)
+    return _completed(node, mark(bound, type_of(call), nullable=nullable_of(call)), binder)

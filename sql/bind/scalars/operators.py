@@ -35,14 +35,13 @@ from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
     InvalidEscapeError,
-    InvalidSchemaNameError,
     WrongObjectTypeError,
 )
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.extensions.citext import IGNORING_CASE
 from dsdb.sql.functions.texts.similar import similar_pattern
-from dsdb.sql.parse.dialect.nodes import PrefixOperator, QualifiedOperator, symbol_of, without_parentheses
+from dsdb.sql.parse.dialect.nodes import PrefixOperator, symbol_of, without_parentheses
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.builtin.vectors import vector_type
@@ -57,19 +56,11 @@ _UNINDEXED_OPERATORS = ("^@>", "^<@", "^~")
 """Those that the extension ltree has for testing its indexes."""
 
 
-@rule(QualifiedOperator)
-def _bind_qualified(node: exp.Expr, binder: Binder) -> exp.Expr:
-    schema = node.args["schema"]
-    if not binder.context.has_schema(schema.name):
-        raise InvalidSchemaNameError(f'schema "{schema.name}" does not exist', position=position_of(schema))
-    return binder.bind(node.this)
-
-
 @rule(PrefixOperator)
 def _bind_other_prefix(node: exp.Expr, binder: Binder) -> exp.Expr:
     name, operand = symbol_of(node), binder.bind(node.this)
-    if name == "!!" and type_of(operand) == BOOL:
-        return operand  # as in MySQL
+    if name == "+" or (name == "!!" and type_of(operand) == BOOL):  # the latter as in MySQL
+        return operand
     if name == "@":
         note_since(4)
     return make_call("abs" if name == "@" else name, [operand], position_of(node))

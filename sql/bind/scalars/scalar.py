@@ -14,9 +14,10 @@ from sqlglot import exp
 from dsdb.sql.bind.scalars import calls, conditions, leaves, operators, records, special_syntax
 from dsdb.sql.bind.scalars.binder import BindContext, Binder, Scope
 from dsdb.sql.bind.scalars.coerce import coerce
+from dsdb.sql.bind.scalars.routines import operators as user_operators
 from dsdb.sql.types.sql_type import SqlType
 
-RULE_FILES = (leaves, operators, conditions, special_syntax, calls, records)
+RULE_FILES = (leaves, operators, conditions, special_syntax, calls, records, user_operators)
 """Importing these modules registers their rules."""
 
 

@@ -27,6 +27,7 @@ from dsdb.sql.parse.dialect.nodes import (
     COMPARISONS,
     PREFIX_NODES,
     PrefixOperator,
+    UserOperator,
     collation_parts,
     name_parts_of,
     symbol_of,
@@ -178,6 +179,10 @@ class ExpressionPrinter:
 
     def _operation(self, node: exp.Expr) -> Printed | None:
         kind, symbol = type(node), symbol_of(node)
+        if isinstance(node, UserOperator) and node.this is None:
+            return Printed(f"{node.written_symbol} {self.operand(node.expression)}", Level.OPERATOR)
+        if isinstance(node, UserOperator):
+            return self._infix(node.this, node.written_symbol, node.expression)
         if kind in _PREFIXES:
             return self._prefix(node)
         if (symbol in _ARITHMETIC or symbol in _CHAINED_SYMBOLS) and QUALIFIERS.get(node):

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import NamedTuple
 
+from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.parse.trees import Fact
 from dsdb.sql.types.sql_type import SqlType
@@ -61,6 +62,10 @@ class Notes:
         """Engine names of all these columns."""
         self.routines: dict[int, RoutineDescriptor] = {}
         """The user's function that a call means."""
+        self.operators: dict[int, OperatorDescriptor] = {}
+        """The user's operator that a symbol means."""
+        self.implied: set[int | None] = set()
+        """The nodes that compare by a user's operator without naming it, as IN may."""
         self.rows: set[int | None] = set()
         """The names that stand for the whole row of a table."""
         self.calls: set[int | None] = set()

@@ -1,19 +1,21 @@
-"""Converts between the ways in which a tree names users' functions.
+"""Converts between the ways in which a tree names users' functions and operators.
 
     stored        pg_proc."57".gross(price)          the name is the one at the time, so that columns and items of FROM keep theirs
     named         app.with_tax(price)                for clients
 
-A call without an id is one of a built-in function, whichever functions users create later.
+A call or an operator without an id is a built-in one, whatever users create later.
 """
 
 from sqlglot import exp
 
 from dsdb.sql.bind.facts import IS_BUILT_IN, OF_EXTENSION
 from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION
+from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
-from dsdb.sql.catalog.stored.texts import ROUTINE_SCHEMA
-from dsdb.sql.parse.dialect.nodes import name_parts_of
+from dsdb.sql.catalog.stored.texts import OPERATOR_SCHEMA, ROUTINE_SCHEMA
+from dsdb.sql.parse.dialect.nodes import UserOperator, name_parts_of
+from dsdb.sql.parse.dialect.spellings import operation_of
 from dsdb.sql.parse.trees import find_all
 
 
@@ -32,6 +34,13 @@ def mark_stored_calls(tree: exp.Expr) -> None:
 def put_routine_id(call: exp.Expr, routine: RoutineDescriptor) -> None:
     """Give a call, which is not the root of its tree, the id of its function."""
     _qualify(call, ROUTINE_SCHEMA, str(routine.routine_id))
+
+
+def put_operator_id(node: exp.Expr, operator: OperatorDescriptor) -> None:
+    """Replace a spelled operator, which is not the root of its tree, by a node with the id of a user's.  It keeps the operands."""
+    left, right, quantifier = operation_of(node)
+    schema, right = f'{OPERATOR_SCHEMA}."{operator.operator_id}"', right if quantifier is None else quantifier(this=right)
+    node.replace(UserOperator(this=left, expression=right, symbol=operator.name, schema=schema))
 
 
 def put_routine_names(root: exp.Expr, names: Names) -> None:

@@ -71,9 +71,9 @@ def _reason(query: exp.Expr, catalog: CatalogSnapshot) -> str | None:
         return "that return window functions"
     called = {node.name.lower() for node in nodes if isinstance(node, exp.Anonymous) and routine_id_of(node) is None}
     kinds = {each.kind for each in OVERLOADS.values() if each.name.lower() in called} if called else set()
-    if FunctionKind.AGGREGATE in kinds or not called.isdisjoint(JSON_AGGREGATE_CALLS):
-        return "that return aggregate functions"
     routines = [catalog.routine_by_id(routine_id_of(node) or 0) for node in nodes if isinstance(node, exp.Anonymous)]
+    if FunctionKind.AGGREGATE in kinds or not called.isdisjoint(JSON_AGGREGATE_CALLS) or any(each and each.aggregate for each in routines):
+        return "that return aggregate functions"
     if any(map(is_set_returning, nodes)) or any(each is not None and each.returns_set for each in routines):
         return "that return set-returning functions"
     first = query.args.get("from_")

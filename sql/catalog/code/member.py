@@ -61,6 +61,11 @@ class Member(msgspec.Struct, frozen=True, kw_only=True, tag_field="KIND", tag=la
         """The tables that its stored texts name."""
         return ()
 
+    @property
+    def code_ids(self) -> tuple[int, ...]:
+        """The ids of the users' functions and operators that it needs, apart from those in its stored texts."""
+        return ()
+
     def with_texts(self, changed: Callable[[str], str]) -> Self:
         """Return it with each stored text (`stored.texts`) replaced by the result of a function."""
         return self

@@ -1,4 +1,4 @@
-"""The descriptor of a routine: a function or a procedure.
+"""The descriptor of a routine: a function, a procedure or an aggregate.
 
 Invariants:
 - A routine is identified by its schema, its name and the types of its input arguments.
@@ -11,6 +11,7 @@ from typing import ClassVar, Self
 
 import msgspec
 
+from dsdb.sql.catalog.code.aggregates import Aggregate
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import id_of_type, with_each_type
 from dsdb.sql.catalog.references import ViewReference
@@ -19,6 +20,8 @@ from dsdb.sql.types.sql_type import TEXT, VARBIT, SqlType
 
 LANGUAGE_OIDS = {"sql": 14, "plpgsql": 13_563, "plpython3u": 13_600, "plpyarrow": 13_610}
 """The languages in which routines can be written."""
+INTERNAL_LANGUAGE = "internal"
+"""That of built-in functions and of aggregates, which have no body."""
 DEFAULT_COST, DEFAULT_ROWS = 100.0, 1_000.0
 """The COST of a routine, and the ROWS of a function that returns a set, unless it has its own."""
 
@@ -56,7 +59,7 @@ class RoutineArgument(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RoutineDescriptor(Member, frozen=True, kw_only=True):
-    """A function or a procedure."""
+    """A function, a procedure or an aggregate."""
 
     KIND: ClassVar[str] = "routine"
     ID_FIELD: ClassVar[str] = "routine_id"
@@ -89,6 +92,7 @@ class RoutineDescriptor(Member, frozen=True, kw_only=True):
     grants: tuple[Grant, ...] = (Grant(PUBLIC_ID, Right.EXECUTE),)
     references: tuple[ViewReference, ...] = ()
     """The tables of a standard body, in the order of its text."""
+    aggregate: Aggregate | None = None
 
     @property
     def table_references(self) -> tuple[ViewReference, ...]:
@@ -96,9 +100,24 @@ class RoutineDescriptor(Member, frozen=True, kw_only=True):
         return self.references
 
     @property
+    def code_ids(self) -> tuple[int, ...]:
+        """See `Member.code_ids`."""
+        return () if self.aggregate is None else self.aggregate.code_ids
+
+    @property
+    def source(self) -> str:
+        """Its body as pg_proc has it."""
+        return "aggregate_dummy" if self.aggregate is not None else "" if self.is_standard_body else self.body
+
+    @property
+    def words(self) -> tuple[str, ...]:
+        """The kinds by which statements can name it."""
+        return ("ROUTINE", self.noun.upper(), *(() if self.aggregate is None else ("FUNCTION",)))
+
+    @property
     def noun(self) -> str:
         """What it is, as messages name it."""
-        return "procedure" if self.is_procedure else "function"
+        return "procedure" if self.is_procedure else "function" if self.aggregate is None else "aggregate"
 
     @property
     def inputs(self) -> tuple[RoutineArgument, ...]:

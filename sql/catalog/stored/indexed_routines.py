@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterable
 
 from dsdb.sql.catalog.catalog import Changes
+from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, SchemaDescriptor, TableDescriptor
 from dsdb.sql.catalog.port import CatalogSnapshot
@@ -20,6 +21,16 @@ from dsdb.sql.errors import DependentObjectsError
 _NAME = r'(?:[^\W\d][\w$]*|"(?:[^"]|"")+")'
 _CALL = re.compile(rf"(?:({_NAME})\s*\.\s*)?(?<![\w$])({_NAME})\s*\(")
 """What may be a call, also in a literal or a comment."""
+_IMPLIED = {
+    **dict.fromkeys(("in", "case", "nullif", "distinct"), ("=",)),
+    "between": ("<=", ">="),
+    "like": ("~~", "!~~"),
+    "ilike": ("~~*", "!~~*"),
+    "!=": ("<>",),
+}
+"""The operators that some words stand for."""
+_OPERATOR = re.compile(rf"(?:\(\s*({_NAME})\s*\.\s*)?((?<!:)[-+*/<>=~!@#%^&|`?]+|\b(?:{'|'.join(_IMPLIED)})\b)", re.IGNORECASE)
+"""The same for an operator."""
 
 
 def fixed_names(routine: RoutineDescriptor, catalog: CatalogSnapshot) -> Names:
@@ -52,26 +63,37 @@ def routines_of_indexes(table: TableDescriptor, catalog: CatalogSnapshot) -> lis
 
 
 def reached(ids: Iterable[int], catalog: CatalogSnapshot) -> dict[int, object]:
-    """Return all that decides the results of some functions and of those that they may call, by id."""
+    """Return all that decides the results of some functions and operators, and of those that they may call, by id."""
     found: dict[int, object] = {}
-    waiting = [routine for routine in map(catalog.routine_by_id, sorted(ids)) if routine is not None]
+    waiting = list(map(catalog.member, sorted(ids)))
     while waiting:
         routine = waiting.pop()
-        if routine.routine_id in found:
+        if routine is None or routine.object_id in found:
+            continue
+        waiting += map(catalog.member, routine.code_ids)
+        if not isinstance(routine, RoutineDescriptor):
+            found[routine.object_id] = routine.code_ids
             continue
         defaults = [argument.default or "" for argument in routine.arguments]
-        found[routine.routine_id] = (routine.language, routine.body, routine.is_strict, routine.settings, defaults)
-        by_id = [number for text in (routine.body, *defaults) for number in sorted(routine_ids_in(text))]
-        waiting += filter(None, map(catalog.routine_by_id, by_id))
+        found[routine.routine_id] = (routine.language, routine.body, routine.is_strict, routine.settings, defaults, routine.aggregate)
+        waiting += [catalog.member(number) for text in (routine.body, *defaults) for number in sorted(routine_ids_in(text))]
         names = fixed_names(routine, catalog)
         for parts in _CALL.findall(routine.body):
-            waiting += names.routines([part[1:-1].replace('""', '"') if part[0] == '"' else part.lower() for part in parts if part])
+            waiting += names.routines([_name(part) for part in parts if part])
+        for schema, symbol in () if routine.is_standard_body else dict.fromkeys(_OPERATOR.findall(routine.body)):
+            for each in dict.fromkeys([symbol, symbol.rstrip("+-"), *_IMPLIED.get(symbol.lower(), ())]):
+                waiting += names.operators([_name(schema), each] if schema else [each])
     return found
+
+
+def _name(part: str) -> str:
+    return part[1:-1].replace('""', '"') if part[0] == '"' else part.lower()
 
 
 def changed_code(changes: Changes) -> set[int]:
     """Return the ids of the databases in which some changes may give the names in bodies another meaning."""
-    return {each.database_id for pair in changes.values() for each in pair if isinstance(each, RoutineDescriptor | SchemaDescriptor)}
+    kinds = (RoutineDescriptor, OperatorDescriptor, SchemaDescriptor)
+    return {each.database_id for pair in changes.values() for each in pair if isinstance(each, kinds)}
 
 
 def check_indexed_routines(before: CatalogSnapshot, after: CatalogSnapshot, database_ids: Iterable[int]) -> None:
@@ -84,9 +106,10 @@ def check_indexed_routines(before: CatalogSnapshot, after: CatalogSnapshot, data
                 continue
             old, new = reached(ids, before), reached(ids, after)
             for number in sorted(number for number in {*old, *new} if old.get(number) != new.get(number))[:1]:
-                routine = before.routine_by_id(number) or after.routine_by_id(number)
-                assert routine is not None, "one of them has reached it"
+                code = before.member(number) or after.member(number)
+                assert code is not None, "one of them has reached it"
+                name = code.signature if isinstance(code, RoutineDescriptor) else code.name
                 raise DependentObjectsError(
-                    f'cannot change function {routine.signature} because index "{index.name}" depends on its results',
-                    hint="Drop the index, change the function, and create the index again.",
+                    f'cannot change {code.noun} {name} because index "{index.name}" depends on its results',
+                    hint=f"Drop the index, change the {code.noun}, and create the index again.",
                 )

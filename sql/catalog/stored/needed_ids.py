@@ -14,7 +14,7 @@ def needed_ids(held: TableDescriptor | Member) -> list[int]:
         found = {*[id_of_type(column.type) for column in held.columns], *[trigger.routine_id for trigger in held.triggers]}
         found.update(collation_ids_of(tuple([column.type.item_collation for column in held.columns])))
         return sorted(found.union(*[ids_in(stored.text) for stored in texts_of(held)]) - {0, held.table_id})
-    found = {*type_ids_of(held), *collation_ids_of(held), *[reference.table_id for reference in held.table_references]}
+    found = {*type_ids_of(held), *collation_ids_of(held), *held.code_ids, *[reference.table_id for reference in held.table_references]}
 
     def note(text: str) -> str:
         found.update(ids_in(text))

@@ -5,6 +5,7 @@ A stored text is SQL in which ids stand for the objects that a user can rename:
     pg_type."57"                     the enum type with id 57
     '8589934592'::pg_enum."57"       its label with that number; for an array, '{8589934592}'::pg_enum."57"[]
     pg_proc."57".gross(price)        a call of the function with id 57, which was then called gross
+    a OPERATOR(pg_operator."57".===) b   the operator with id 57
     COLLATE pg_collation."57".…      the collation with id 57 (`code.collations`)
     '16390'::regclass                the relation with that oid; regtype, regnamespace and regconfig likewise
 
@@ -27,14 +28,14 @@ from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, Inde
 from dsdb.sql.catalog.object_ids import FIRST_OID, descriptor_id, object_oid
 from dsdb.sql.catalog.policies import PolicyDescriptor
 
-TYPE_SCHEMA, LABEL_SCHEMA, ROUTINE_SCHEMA = "pg_type", "pg_enum", "pg_proc"
+TYPE_SCHEMA, LABEL_SCHEMA, ROUTINE_SCHEMA, OPERATOR_SCHEMA = "pg_type", "pg_enum", "pg_proc", "pg_operator"
 """Schemas of the names that are ids.  Users cannot create schemas that begin with `pg_`."""
 OID_END = 1 << 30
 """Oids from here on belong to array types, indexes and constraints, which have no ids of their own."""
 
 _ID = re.compile(
     r"""'(?P<oid>\d+)'::reg(?:class|type|namespace|config)\b|"""
-    rf"""\b(?:{TYPE_SCHEMA}|{LABEL_SCHEMA}|{COLLATION_SCHEMA}|(?P<routine>{ROUTINE_SCHEMA}))\."(?P<type>\d+)"|"""
+    rf"""\b(?:{TYPE_SCHEMA}|{LABEL_SCHEMA}|{COLLATION_SCHEMA}|(?P<routine>{ROUTINE_SCHEMA}|{OPERATOR_SCHEMA}))\."(?P<type>\d+)"|"""
     r"""'(?:[^']|'')*'|"(?:[^"]|"")*\""""
 )
 """An id, or a literal or quoted name, inside which nothing is an id."""
@@ -123,8 +124,8 @@ def ids_in(text: str) -> set[int]:
 
 
 def routine_ids_in(text: str) -> set[int]:
-    """Return the ids of the users' functions that a stored text calls."""
-    return {int(match["type"]) for match in _ID.finditer(text) if match["routine"]} if ROUTINE_SCHEMA in text else set()
+    """Return the ids of the users' functions and operators that a stored text calls."""
+    return {int(match["type"]) for match in _ID.finditer(text) if match["routine"]} if "pg_" in text else set()
 
 
 def type_ids_in(text: str) -> set[int]:

@@ -50,6 +50,7 @@ from dsdb.sql.execute.objects.domains import Domain
 from dsdb.sql.execute.objects.members import Routine
 from dsdb.sql.execute.objects.relations import Sequence as SequenceObject
 from dsdb.sql.execute.objects.relations import Table
+from dsdb.sql.execute.objects.user_operators import Operator
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.text.names import quoted_name, quoted_text
@@ -148,6 +149,8 @@ class _Writer:
         }
         self._order = CreationOrder(place, self._tables.values(), self._declared)
         self._hidden = {each.identity.sequence_id for table in stored for each in table.columns if each.hidden and each.identity}
+        # The definitions of other operators create the shells that they name.
+        self._hidden |= {each.object_id for each in Operator.every(place) if each.held.function is None}
         self._objects = [each for each in self._order.graph.objects if each.object_id not in self._hidden]
         self.tables = [each for each in self._objects if each.object_id in self._tables]
         self.sequences = [each for each in self._objects if isinstance(each, SequenceObject)]
@@ -204,7 +207,7 @@ class _Writer:
         if isinstance(each, Table):
             later = [number for stored in texts_of(each.held) for number in sorted(ids_in(stored.text))]
             later += [trigger.routine_id for trigger in each.held.triggers]
-            needs += [by_id[number] for number in later if isinstance(by_id.get(number), Routine)]
+            needs += [by_id[number] for number in later if isinstance(by_id.get(number), Routine | Operator)]
             needs += [by_id[sequence.sequence_id] for sequence, _ in separate_sequences(each.held, self._catalog)]
         return [needed for needed in needs if not isinstance(needed, PublicSchema)]
 

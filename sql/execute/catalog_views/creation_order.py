@@ -15,7 +15,7 @@ import msgspec
 from dsdb.sql.bind.definitions.showing.table_text import declared_sequence
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
-from dsdb.sql.catalog.stored.texts import ids_in
+from dsdb.sql.catalog.stored.texts import ids_in, routine_ids_in
 from dsdb.sql.execute.objects.catalog_object import CatalogObject, Place
 from dsdb.sql.execute.objects.graph import ObjectGraph
 from dsdb.sql.execute.objects.relations import Table
@@ -92,7 +92,7 @@ class CreationOrder:
         catalog, declared = self._catalog, self._declared
 
         def must_wait(text: str | None) -> bool:
-            return any(self.needs_table(each) or each in declared or catalog.routine_by_id(each) for each in ids_in(text or ""))
+            return bool(routine_ids_in(text or "")) or any(self.needs_table(each) or each in declared for each in ids_in(text or ""))
 
         def column(each: ColumnDescriptor) -> ColumnDescriptor:
             is_borrowed = (

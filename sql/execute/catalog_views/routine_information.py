@@ -45,12 +45,11 @@ def _names(shown: ShownDatabase, routine: RoutineDescriptor) -> _Fields:
 def _routine(shown: ShownDatabase, routine: RoutineDescriptor) -> Iterator[_Fields]:
     result = (*type_names(shown, routine.result), shown.name, "0", _YES[routine.is_strict])
     of_function = ("data_type", "type_udt_schema", "type_udt_name", "type_udt_catalog", "dtd_identifier", "is_null_call")
-    definition = "" if routine.is_standard_body else routine.body
     yield {
         **({} if routine.is_procedure else dict(zip(of_function, result))),
-        "routine_type": routine.noun.upper(),
+        "routine_type": routine.noun.upper() if routine.aggregate is None else None,
         "routine_body": "SQL" if routine.language == "sql" else "EXTERNAL",
-        "routine_definition": definition if shown.access.owns(routine.owner_id) else None,
+        "routine_definition": routine.source if shown.access.owns(routine.owner_id) else None,
         "external_language": routine.language.upper(),
         "parameter_style": "GENERAL",
         "is_deterministic": _YES[routine.volatility == "i"],

@@ -27,6 +27,7 @@ from dsdb.sql.execute.objects.relations import Sequence, Table, relation_object
 from dsdb.sql.execute.objects.search_configurations import Configuration
 from dsdb.sql.execute.objects.table_parts import Check, Column, Default, ForeignKey, Index, TablePart, ViewQuery
 from dsdb.sql.execute.objects.table_rules import Policy, Trigger, Ttl
+from dsdb.sql.execute.objects.user_operators import Operator
 from dsdb.sql.execute.objects.user_types import Enum, UserType
 from dsdb.sql.parse.object_names import ObjectName
 
@@ -42,6 +43,7 @@ KINDS: tuple[type[CatalogObject], ...] = (
     Domain,
     DomainConstraint,
     Routine,
+    Operator,
     Table,
     Sequence,
     Column,

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, ClassVar, Self, TypeVar
 
 from dsdb.sql.bind.definitions.routines import find_routine
+from dsdb.sql.bind.definitions.showing.aggregate_text import create_aggregate_text
 from dsdb.sql.bind.definitions.showing.display import Display
 from dsdb.sql.bind.definitions.showing.routine_text import create_routine_text, routine_name
 from dsdb.sql.bind.stored.expression_printer import Style
@@ -47,9 +48,9 @@ class MemberObject(DescribedObject[MemberT]):
 
 
 class Routine(MemberObject[RoutineDescriptor]):
-    """A function or a procedure."""
+    """A function, a procedure or an aggregate."""
 
-    WORDS = ("FUNCTION", "PROCEDURE", "ROUTINE")
+    WORDS = ("FUNCTION", "PROCEDURE", "ROUTINE", "AGGREGATE")
     DESCRIPTOR = RoutineDescriptor
     LISTED_IN = "pg_proc"
     DUMPED_AS = "routine"
@@ -72,11 +73,15 @@ class Routine(MemberObject[RoutineDescriptor]):
 
     def written(self, *, for_grant: bool = False) -> str:
         """Return its kind and signature."""
-        return f"{self.noun.upper()} {routine_name(self.held, self.place.names)}"
+        name = routine_name(self.held, self.place.names)
+        if self.held.aggregate is None:
+            return f"{self.noun.upper()} {name}"
+        return f"FUNCTION {name}" if for_grant else f"AGGREGATE {name if self.held.arguments else name.removesuffix(')') + '*)'}"
 
     def definition(self) -> str:
-        """Return CREATE FUNCTION or CREATE PROCEDURE."""
-        return create_routine_text(self.held, Display(self.place.names, Style.POSTGRES, session=self.place.session), is_for_dump=True)
+        """Return CREATE FUNCTION, CREATE PROCEDURE or CREATE AGGREGATE."""
+        held, display = self.held, Display(self.place.names, Style.POSTGRES, session=self.place.session)
+        return create_routine_text(held, display, is_for_dump=True) if held.aggregate is None else create_aggregate_text(held, display)
 
     def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
         """Rename or move it."""

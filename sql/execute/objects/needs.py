@@ -50,6 +50,11 @@ def _check_usage(old: object, new: TableDescriptor | Member, catalog: Catalog, a
             raise InsufficientPrivilegeError(f"permission denied for type {str(type_).removesuffix('[]')}")
 
 
+def is_temporary(member: Member, catalog: Catalog) -> bool:
+    """Tell whether a member is temporary, or becomes so when its statement ends."""
+    return member.is_temporary or member.schema_id == catalog.temporary_schema_id or _temporary_need(member, catalog) is not None
+
+
 def _temporary_need(held: TableDescriptor | Member, catalog: Catalog) -> str | None:
     """Return the name of a temporary object that a lasting one needs; None if there is none."""
     own = catalog.temporary_schema_id

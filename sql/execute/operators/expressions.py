@@ -26,6 +26,7 @@ from dsdb.sql.bind.bound import (
 from dsdb.sql.bind.context.binder import Compiled
 from dsdb.sql.bind.facts import IS_IN_POLICY, ORIGIN
 from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.reductions import reduction_of
 from dsdb.sql.bind.relational import SubQueryKind
 from dsdb.sql.bind.rewriting import is_effect, nodes_in, rewritten
 from dsdb.sql.bind.scalars.evaluate import compile_branch_number, compile_scalar, is_evaluable, pair_key
@@ -34,6 +35,7 @@ from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators.batching import call_in_step, fill_once
 from dsdb.sql.execute.operators.effects import effect_of
 from dsdb.sql.execute.operators.long_values import evaluate_long, long_values_test, note_long_values
+from dsdb.sql.execute.operators.reductions import Reducer
 from dsdb.sql.execute.operators.run import ALL, Producer, Run, collect
 from dsdb.sql.functions.arrays.building import accumulated
 from dsdb.sql.plan.operators import Operator, Subplan, subplan_of, subplans_in
@@ -95,7 +97,7 @@ def compile_awaited(node: exp.Expr, columns: Sequence[str], compile_: Compile) -
     if (vector := vector_function_of(node)) is not None:
         return _vector_call(vector, list(map(part, arguments_of(node))))
     if is_effect(node):
-        return _call(node, list(map(part, arguments_of(node))), positions_of(columns).get(_RESULTS))
+        return _call(node, list(map(part, arguments_of(node))), positions_of(columns).get(_RESULTS), compile_)
     if isinstance(node, exp.And | exp.Or):
         return _connector(list(map(part, node.flatten())), decisive=isinstance(node, exp.Or))
     if isinstance(node, exp.Case) and (number_of := compile_branch_number(node, positions_of(columns))) is not None:
@@ -145,10 +147,10 @@ def _after_operands(node: exp.Expr, columns: Sequence[str], compile_: Compile) -
     return _after(rewritten(node, replace), columns, operands, compile_)
 
 
-def _call(node: exp.Expr, operands: Sequence[Awaited], results_at: int | None) -> Awaited:
+def _call(node: exp.Expr, operands: Sequence[Awaited], results_at: int | None, compile_: Compile) -> Awaited:
     overload, origin = overload_of(node), ORIGIN.of(node)
-    routine = routine_of(node)
-    effect = effect_of(overload.name) if routine is None else None
+    routine, reducer = routine_of(node), reducer_of(node, compile_)
+    effect = effect_of(overload.name) if routine is None and reducer is None else None
 
     async def evaluate(row: Row, run: Run) -> Any:
         results: Any = {} if results_at is None else row[results_at]
@@ -157,11 +159,19 @@ def _call(node: exp.Expr, operands: Sequence[Awaited], results_at: int | None) -
             if routine is not None:
                 results[origin] = await await_routine(node, values, run)
                 note_long_values([(results[origin],)], run)
+            elif reducer is not None:
+                results[origin] = await reducer.of_array(values, run)
             elif effect is not None:
                 results[origin] = None if overload.strict and None in values else await effect(run.execution, *values)
         return results[origin]
 
     return evaluate
+
+
+def reducer_of(node: exp.Expr, compile_: Compile) -> Reducer | None:
+    """Compile the reduction of a call; None if it has none."""
+    reduction = reduction_of(node)
+    return None if reduction is None else Reducer(reduction, lambda scalar, columns: compile_awaited(scalar, columns, compile_))
 
 
 def _vector_call(function: VectorFunction, operands: Sequence[Awaited]) -> Awaited:

@@ -8,6 +8,7 @@ Not here: RANGE with an offset, which only the engine has.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from itertools import groupby
 from typing import Any, NamedTuple, TypeAlias
 
@@ -15,7 +16,7 @@ from dsdb.sql.bind.bound import Scalar, arguments_of, overload_of, type_of
 from dsdb.sql.bind.call_clauses import FrameEnd, WindowFrame, bare_call, filter_of, frame_of, sort_keys
 from dsdb.sql.errors import NullNotAllowedError
 from dsdb.sql.errors.values import FrameOffsetError, NthValueError, NtileError
-from dsdb.sql.execute.operators.expressions import Compile, compile_awaited
+from dsdb.sql.execute.operators.expressions import Compile, compile_awaited, reducer_of
 from dsdb.sql.execute.operators.groups import ROWS_AT_ONCE_MAX, in_runs, sorted_key, sorter
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
 from dsdb.sql.execute.operators.steps import equality_key, projecting
@@ -101,23 +102,25 @@ def _compile_call(node: Scalar, columns: Sequence[str], compile_: Compile) -> Ca
     call, kept = bare_call(node), filter_of(node)
     overload, frames_of = overload_of(call), _compile_frames(frame_of(node) or WindowFrame(), compile_)
     fold = None if overload.fold is None else overload.fold(list(map(type_of, arguments_of(call))), type_of(call))
+    reducer = reducer_of(call, compile_)
+    aggregate = reducer.of_frames if reducer is not None else None if fold is None else partial(_folded, fold)
     arguments = projecting(arguments_of(call), columns, compile_)
     condition = None if kept is None else projecting([kept], columns, compile_)
 
     async def evaluate(part: Partition, run: Run) -> list[Any]:
         if run.meter.spend(1 + len(part.rows) // 4):
             await run.pause()
-        if condition is not None and fold is not None:
+        if condition is not None and aggregate is not None:
             passes = [truth is True for (truth,) in await condition(part.rows, run)]
             passed = iter(await arguments([row for row, is_kept in zip(part.rows, passes) if is_kept], run))
-            return await _folded(fold, [next(passed) if is_kept else None for is_kept in passes], await frames_of(part, run), run)
+            return await aggregate([next(passed) if is_kept else None for is_kept in passes], await frames_of(part, run), run)
         values = await arguments(part.rows, run)
         if overload.name in _OF_PLACE:
             return [_OF_PLACE[overload.name](at, part, values) for at in range(len(values))]
         frames = await frames_of(part, run)
-        if fold is None:
+        if aggregate is None:
             return [_of_frame(overload.name, frame, own, values) for frame, own in zip(frames, values)]
-        return await _folded(fold, values, frames, run)
+        return await aggregate(values, frames, run)
 
     return evaluate
 

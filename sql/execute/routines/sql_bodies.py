@@ -137,7 +137,8 @@ async def check_sql(routine: RoutineDescriptor, execution: Execution) -> None:
             raise InvalidFunctionDefinitionError(f"SQL functions cannot have arguments of type {argument.type}")
     call = RoutineCall(routine, tuple([argument.type for argument in routine.arguments]), routine.result)
     try:
-        parse_statements(routine.body)  # `_steps` also reads the looser grammar of released versions
+        if not routine.is_standard_body:
+            parse_statements(routine.body)  # `_steps` also reads the looser grammar of released versions
         steps, columns = _steps(call), None
         if any(map(is_polymorphic, call.types)):
             return

@@ -26,3 +26,14 @@ for _letter, _volatility in VOLATILITIES.items():
 define("VECTOR_ROUTINE(each...) -> each", strict=False)
 VECTOR_KEY = "VECTOR_ROUTINE(each...)"
 """For functions of plpyarrow, which the engine can call too (`dsdb.sql.bind.bound.vector_function_of`)."""
+
+
+def reduction_key(volatility: str, *, is_aggregate: bool) -> str:
+    """Return the key of the overload for users' aggregates, or for other reductions (`dsdb.sql.bind.reductions`)."""
+    return f"{VOLATILITIES[volatility].name}_{'AGGREGATE' if is_aggregate else 'REDUCING'}_ROUTINE(each...)"
+
+
+for _letter, _volatility in VOLATILITIES.items():
+    for _kind in (FunctionKind.SCALAR, FunctionKind.AGGREGATE):
+        _signature = f"{reduction_key(_letter, is_aggregate=_kind is FunctionKind.AGGREGATE)} -> each since=4"
+        define(_signature, has_effect=True, strict=False, volatility=_volatility, kind=_kind)

@@ -7,6 +7,8 @@ from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import ObjectName, take_object_name
 from dsdb.sql.parse.phrases import take_dotted
 
+_CREATED_KINDS = ("FUNCTION", "PROCEDURE", "ROUTINE", "AGGREGATE", "OPERATOR", "TYPE", "DOMAIN", "SEQUENCE")
+
 
 class ShowStatement(msgspec.Struct, frozen=True, kw_only=True):
     """SHOW.
@@ -27,7 +29,7 @@ def parse_show(parser: Parser) -> ShowStatement:
     """Parse SHOW."""
     subject = "create" if parser.take("CREATE") else ".".join(take_dotted(parser))
     table, range_id, named = None, None, None
-    if subject == "create" and (kind := parser.take_one("FUNCTION", "PROCEDURE", "ROUTINE", "TYPE", "DOMAIN", "SEQUENCE")):
+    if subject == "create" and (kind := parser.take_one(*_CREATED_KINDS)):
         subject, named = "create object", take_object_name(parser, kind)
     elif subject == "create":
         if parser.take("DATABASE"):

@@ -65,7 +65,8 @@ class CallGrammar(TypeGrammar):
         else:
             node = (CatalogCall if is_in_catalog else exp.Anonymous)(this=name, expressions=self._arguments())
         self.expect_unless_stored(")")
-        return self.dotted([*schema, self.located(node, at) if isinstance(node, exp.Anonymous) else node])
+        node = self.located(node, at) if isinstance(node, exp.Anonymous) else node
+        return self.dotted([*schema, self.comparing(node) if word == "NULLIF" else node])
 
     def _arguments(self) -> list[exp.Expr]:
         if self.peek() == ")":

@@ -10,7 +10,7 @@ from sqlglot.dialects.postgres import Postgres
 from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import SqlSyntaxError
-from dsdb.sql.parse.dialect.nodes import collation_node
+from dsdb.sql.parse.dialect.nodes import SPELLING, Spelling, collation_node
 from dsdb.sql.parse.dialect.tokenizer import keyword
 from dsdb.sql.parse.text_limits import check_depth
 from dsdb.sql.parse.trees import at_offsets
@@ -240,6 +240,10 @@ class Cursor(sqlglot.Parser):
         """Give a new node the offsets of the token at an index."""
         token = self.tokens[at]
         return at_offsets(node, token.start, token.end)
+
+    def comparing(self, node: E) -> E:
+        """Note that a node compares values by operators that may be a user's, as IN does."""
+        return node if self.is_stored else SPELLING.set(node, Spelling("="))
 
     def error(self, detail: str | None = None) -> SqlSyntaxError:
         """Return the syntax error for the next token, with a hint if this one or the one before it resembles a keyword."""

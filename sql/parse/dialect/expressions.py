@@ -5,16 +5,22 @@
 Lenient: all levels associate to the left, whereas PostgreSQL refuses `a < b = c`.
 """
 
+from functools import lru_cache
+
 from sqlglot import exp
 from sqlglot.tokenizer_core import TokenType
 
-from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.catalog.stored.texts import OPERATOR_SCHEMA
+from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.dialect.calls import NORMAL_FORMS
+from dsdb.sql.parse.dialect.cursor import NO_NAME, TableName
 from dsdb.sql.parse.dialect.json_syntax import JsonGrammar
-from dsdb.sql.parse.dialect.nodes import INFIX_NODES, PREFIX_NODES, CatalogCall, PrefixOperator, QualifiedOperator
-from dsdb.sql.text.keywords import word_set
+from dsdb.sql.parse.dialect.nodes import INFIX_NODES, PREFIX_NODES, SPELLING, CatalogCall, PrefixOperator, Spelling, UserOperator, symbol_of
+from dsdb.sql.text.keywords import COLUMN_NAMES, FUNCTION_NAMES, RESERVED, UNRESERVED, word_set
 
 _OR, _AND, _NOT, _IS, _EQUALITY, _ORDER, _PATTERN, _OTHER, _SUM, _PRODUCT, _POWER, _ZONE, _COLLATE, _SIGN = range(1, 15)
+OTHER_LEVEL = _OTHER
+"""That of all operators that users can name freely."""
 _SYMBOL_LEVELS = {
     "=>": 0,
     **dict.fromkeys(("=", "==", "<>", "!="), _EQUALITY),
@@ -42,10 +48,37 @@ _SYNONYMS = {"!=": "<>", "==": "=", "LIKE": "~~", "ILIKE": "~~*", "REGEXP": "~",
 _WITH_MARK = frozenset({"?|", "?&", "@?", "?@>", "?<@", "?~", "?@", "?#"})
 """The operators that are two tokens, of which one is `?`."""
 _SIGNS = frozenset("+-*/<>=~!@#%^&|`?")
+_OF_OWN_OPERATORS = frozenset("~!@#%^&|`?")
+"""With one of these characters, an operator may end in `+` or `-`."""
+_KNOWN_SYMBOLS = frozenset({*INFIX_NODES, *PREFIX_NODES, "!=", "==", "!~", "!~*", "@"})
+"""After these, further signs are prefix operators even before a blank, as in released versions."""
+_SYMBOL_CHARS_MAX = 63
+_KEYWORDS = RESERVED | FUNCTION_NAMES | COLUMN_NAMES | UNRESERVED
+_OPERAND_WORDS = word_set("( ANY ALL SOME ARRAY CASE CAST COALESCE ROW NULL TRUE FALSE NAME KEY VALUE DATA")
+_OPERAND_KINDS = (TokenType.NUMBER, TokenType.STRING, TokenType.PARAMETER)
+"""These words and tokens begin an operand, and cannot follow one."""
 ENDS_OUTPUT = word_set(
     ", ) ; FROM INTO WHERE GROUP HAVING WINDOW UNION INTERSECT EXCEPT ORDER LIMIT OFFSET FETCH FOR ON RETURNING WITH"
 ) | {""}
 """The words that may follow an output column."""
+
+
+@lru_cache(256)
+def _spelling(symbol: str) -> Spelling:
+    return Spelling("<>" if symbol == "!=" else symbol, is_lenient=symbol == "==")
+
+
+def level_of(node: exp.Expr, otherwise: int = _SIGN) -> int:
+    """Return the precedence of a parsed operator as it was written.  otherwise: for other nodes."""
+    spelling = SPELLING.get(node)
+    if isinstance(node, exp.Connector | exp.Is | exp.NullSafeEQ | exp.NullSafeNEQ | exp.In | exp.Between | exp.Escape | exp.SimilarTo):
+        return _IS
+    if isinstance(node, exp.AtTimeZone | exp.Collate):
+        return _ZONE
+    if spelling is not None and spelling.is_prefix:
+        return _SIGN
+    symbol = symbol_of(node.this if isinstance(node, exp.Not) else node)
+    return _SYMBOL_LEVELS.get(symbol, _OTHER) if symbol else otherwise
 
 
 class ExpressionGrammar(JsonGrammar):
@@ -67,10 +100,12 @@ class ExpressionGrammar(JsonGrammar):
                 self.index += 1
                 left = self._cast_of(left)
             elif word[:1] in _SIGNS:
-                level = _SYMBOL_LEVELS.get(word, _PATTERN if self.is_stored and word in _STORED_AS_PATTERNS else _OTHER)
+                symbol, count, spelling = self._next_symbol()
+                level = _SYMBOL_LEVELS.get(symbol, _PATTERN if self.is_stored and symbol in _STORED_AS_PATTERNS else _OTHER)
                 if level < level_min:
                     return left
-                left = self._infix(left, self._symbol(), self._right_side(level, is_restricted=is_restricted))
+                self.index += count
+                left = self._spelled(self._infix(left, symbol, self._right_side(level, is_restricted=is_restricted)), spelling)
             elif word in _WORD_LEVELS and (level := self._word_level(is_restricted=is_restricted, is_output=is_output)) >= level_min:
                 left = self._word_operation(left, level, is_restricted=is_restricted)
             else:
@@ -84,46 +119,96 @@ class ExpressionGrammar(JsonGrammar):
 
     def operator_symbol(self) -> str:
         """Take an operator, also in the form OPERATOR(schema.symbol), and return its symbol."""
-        return self._qualified_symbol()[1]
+        return (self.wrapped(self.operator_name) if self.take("OPERATOR") else self.operator_name())[-1]
+
+    def operator_name(self) -> TableName:
+        """Take `[schema.]symbol` where no operand follows."""
+        schemas: list[str] = []
+        while self.peek()[:1] not in _SIGNS and len(schemas) < 2:
+            schemas.append(self.word(NO_NAME))
+            self.expect(".")
+        signs = self._signs()
+        if not signs or signs == ["=>"]:
+            raise self.error()
+        self.index += len(signs)
+        if len(symbol := "".join(signs)) > _SYMBOL_CHARS_MAX:
+            raise SqlSyntaxError("operator too long", position=self.position())
+        return (*schemas, "<>" if symbol == "!=" else symbol)
 
     def _is_qualified_operator(self) -> bool:
-        ahead = 4 if self.after(3) == "." else 2
-        return self.after(1) == "(" and self.kind(ahead) is TokenType.OPERATOR and self.after(ahead + 1) == ")"
+        ahead = 2
+        while self.after(ahead + 1) == ".":
+            ahead += 2
+        count = len(self._signs(ahead))
+        is_parameter = (ahead, count, self.after(2)) == (2, 1, "?")
+        return self.after(1) == "(" and count > 0 and self.after(ahead + count) == ")" and not is_parameter
 
-    def _qualified_symbol(self) -> tuple[exp.Identifier | None, str]:
-        """Take an operator.  Return its schema, unless that is pg_catalog, and its symbol."""
-        if not self.take("OPERATOR", "("):
-            return None, self._symbol()
-        schema = None
-        if self.peek()[:1] not in _SIGNS:
-            schema = self.identifier()
-            self.expect(".")
-        symbol = self._symbol()
-        self.expect(")")
-        return None if schema is None or schema.this == "pg_catalog" or self.is_stored else schema, symbol
+    def _signs(self, ahead: int = 0) -> list[str]:
+        """Return the next tokens, or later ones, that are one operator for PostgreSQL; none if no operator comes there."""
+        begin = end = self.index + ahead
+        while self.after(end - self.index)[:1] in _SIGNS and (end == begin or not self._has_blank_before(end)):
+            end += 1
+        signs = self.words[begin:end]
+        return signs[:1] if _OF_OWN_OPERATORS.isdisjoint("".join(signs)) else signs
 
-    def _symbol(self) -> str:
-        at, symbol = self.index, self.words[self.index]
-        if symbol[:1] not in _SIGNS:
-            raise self.error()
-        self.index += 1
-        if symbol in "?@" and symbol + self.peek() in _WITH_MARK and self.tokens[at].end + 1 == self.tokens[at + 1].start:
-            symbol += self.peek()
-            self.index += 1
-        return symbol
+    def _has_blank_before(self, at: int) -> bool:
+        return not 0 < at < len(self.tokens) or self.tokens[at - 1].end + 1 < self.tokens[at].start
+
+    def _next_symbol(self) -> tuple[str, int, Spelling]:
+        """Return the next operator of an expression, the number of its tokens, and how PostgreSQL reads it.
+
+        Lenient: `a!=-1` has two operators, and `a=?` has a parameter.
+        """
+        word = self.words[self.index]
+        if self.words[self.index + 1][:1] not in _SIGNS or len(signs := self._signs()) == 1:
+            return word, 1, _spelling(word)
+        whole, end = "".join(signs), self.index + len(signs)
+        if "?" in signs:
+            following = self.after(len(signs))
+            is_operand = following in _OPERAND_WORDS or self.kind(len(signs)) in _OPERAND_KINDS or self.is_name(_KEYWORDS, len(signs))
+            is_whole = is_operand if signs[-1] == "?" else self._has_blank_before(end)
+            if is_whole and (word == "?" or self._has_blank_before(self.index)) and not self.is_stored:
+                return whole, len(signs), Spelling(whole)
+            count = 2 if word + signs[1] in _WITH_MARK else 1
+            return "".join(signs[:count]), count, _spelling("".join(signs[:count]))
+        if word not in _KNOWN_SYMBOLS and self._has_blank_before(end) and not self.is_stored:
+            return whole, len(signs), Spelling(whole)
+        return word, 1, Spelling(whole, signs=tuple(signs[1:]), is_lenient=True)
+
+    def _spelled(self, node: exp.Expr, spelling: Spelling) -> exp.Expr:
+        return node if self.is_stored or spelling.schema == "pg_catalog" else SPELLING.set(node, spelling)
+
+    def _qualified(self, left: exp.Expr | None, level: int, *, is_restricted: bool) -> exp.Expr:
+        """Take OPERATOR(schema.symbol) and its right operand."""
+        self.expect("OPERATOR")
+        *schemas, symbol = self.wrapped(self.operator_name)
+        if len(schemas) == 2 and not (self.is_stored and schemas[0] == OPERATOR_SCHEMA and schemas[1].isdecimal()):
+            raise SqlSyntaxError("the name of an operator cannot have a database", position=self.position())
+        right = self.scalar(_SUM, is_restricted=is_restricted) if left is None else self._right_side(level, is_restricted=is_restricted)
+        if len(schemas) == 2:
+            return UserOperator(this=left, expression=right, symbol=symbol, schema=f'{OPERATOR_SCHEMA}."{schemas[1]}"')
+        node = self._prefix(symbol, right) if left is None else self._infix(left, symbol, right)
+        return self._spelled(node, Spelling(symbol, schemas[0] if schemas else None, is_prefix=left is None))
 
     def _prefixed(self, *, is_restricted: bool) -> exp.Expr:
-        word = self.peek()
-        if self.take_one("NOT", "!"):  # Lenient: `!`
+        if self.take("NOT"):
             return exp.Not(this=self.scalar(_NOT, is_restricted=is_restricted))
-        is_sign = word in ("+", "-")
-        if word in _SYMBOL_LEVELS and not is_sign:
+        if self.peek() == "OPERATOR":
+            return self._qualified(None, _OTHER, is_restricted=is_restricted)
+        symbol, count, spelling = self._next_symbol()
+        is_sign = symbol in ("+", "-")
+        if symbol in _SYMBOL_LEVELS and not is_sign and symbol != "==":
             raise self.error()
-        schema, symbol = self._qualified_symbol() if word == "OPERATOR" else (None, self.expect_one(word))
-        node = self.scalar(_SIGN if is_sign else _SUM, is_restricted=is_restricted)
-        if symbol != "+":
-            node = PREFIX_NODES[symbol](this=node) if symbol in PREFIX_NODES else PrefixOperator(this=node, operator=symbol)
-        return node if schema is None else QualifiedOperator(this=node, schema=schema)
+        self.index += count
+        operand = self.scalar(_SIGN if is_sign else _NOT if symbol == "!" else _SUM, is_restricted=is_restricted)
+        if is_sign and operand.is_number:
+            return operand if symbol == "+" else exp.Neg(this=operand)
+        node = exp.Not(this=operand) if symbol == "!" else self._prefix(symbol, operand)  # Lenient: `!`
+        return self._spelled(node, spelling._replace(is_prefix=True, is_lenient=bool(spelling.signs) or symbol == "!"))
+
+    @staticmethod
+    def _prefix(symbol: str, operand: exp.Expr) -> exp.Expr:
+        return PREFIX_NODES[symbol](this=operand) if symbol in PREFIX_NODES else PrefixOperator(this=operand, operator=symbol)
 
     def _right_side(self, level: int, *, is_restricted: bool = False) -> exp.Expr:
         """Take the right operand of an operator of a level, which may be ANY (…) or ALL (…)."""
@@ -183,9 +268,7 @@ class ExpressionGrammar(JsonGrammar):
     def _word_operation(self, left: exp.Expr, level: int, *, is_restricted: bool) -> exp.Expr:
         word = self.peek()
         if word == "OPERATOR":
-            schema, symbol = self._qualified_symbol()
-            node = self._infix(left, symbol, self._right_side(level, is_restricted=is_restricted))
-            return node if schema is None else QualifiedOperator(this=node, schema=schema)
+            return self._qualified(left, level, is_restricted=is_restricted)
         if word == "COLLATE":
             return self._with_collation(left)
         self.index += 1
@@ -220,7 +303,7 @@ class ExpressionGrammar(JsonGrammar):
         if self.take("DISTINCT"):
             self.expect("FROM")
             right = self.scalar(_IS + 1, is_restricted=is_restricted)
-            return (exp.NullSafeEQ if is_negated else exp.NullSafeNEQ)(this=left, expression=right)
+            return self.comparing((exp.NullSafeEQ if is_negated else exp.NullSafeNEQ)(this=left, expression=right))
         if self.peek() == "DOCUMENT":
             raise FeatureNotSupportedError("IS DOCUMENT is not supported", position=self.position())
         node: exp.Expr
@@ -237,16 +320,17 @@ class ExpressionGrammar(JsonGrammar):
         """Take what follows IN, BETWEEN, LIKE or a word like it."""
         node: exp.Expr
         if word == "IN":
-            node = self._in(left)
+            node = self.comparing(self._in(left))
         elif word == "BETWEEN":
             is_symmetric, low = self.take_one("SYMMETRIC", "ASYMMETRIC") == "SYMMETRIC", self.scalar(_IS)
             self.expect_unless_stored("AND")
-            node = exp.Between(this=left, low=low, high=self.scalar(_PATTERN + 1), symmetric=is_symmetric or None)
+            node = self.comparing(exp.Between(this=left, low=low, high=self.scalar(_PATTERN + 1), symmetric=is_symmetric or None))
         elif word == "SIMILAR":
             self.expect("TO")
             node = self._with_escape(exp.SimilarTo(this=left, expression=self._right_side(_PATTERN)))
         else:
-            return self._with_escape(self._infix(left, "!" * is_negated + _SYNONYMS[word], self._right_side(_PATTERN)))
+            symbol = "!" * is_negated + _SYNONYMS[word]
+            return self._with_escape(self._spelled(self._infix(left, symbol, self._right_side(_PATTERN)), _spelling(symbol)))
         return exp.Not(this=node) if is_negated else node
 
     def _with_escape(self, match: exp.Expr) -> exp.Expr:

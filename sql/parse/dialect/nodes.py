@@ -4,9 +4,11 @@ An infix operator is an `exp.Operator` with its symbol, unless `INFIX_NODES` has
 """
 
 from collections.abc import Sequence
-from typing import ClassVar
+from typing import ClassVar, NamedTuple
 
 from sqlglot import exp
+
+from dsdb.sql.parse.trees import Fact
 
 INFIX_NODES: dict[str, type[exp.Expr]] = {
     "OR": exp.Or, "AND": exp.And,
@@ -38,10 +40,39 @@ class PrefixOperator(exp.Unary):
     arg_types: ClassVar = {"this": True, "operator": True}
 
 
-class QualifiedOperator(exp.Paren):
-    """An operation whose operator is written OPERATOR(schema.symbol).  The binder checks the schema, and otherwise sees parentheses."""
+class Spelling(NamedTuple):
+    """The operator that PostgreSQL reads in the text of a node (`spellings`).
 
-    arg_types: ClassVar = {"this": True, "schema": True}
+    schema: of OPERATOR(schema.symbol).  signs: the last characters of the symbol, which the node has as prefix operators of its operand.
+    """
+
+    symbol: str
+    schema: str | None = None
+    is_prefix: bool = False
+    signs: tuple[str, ...] = ()
+    is_lenient: bool = False
+    """Whether the node is another operator than the symbol, perhaps with another precedence."""
+
+
+SPELLING = Fact[Spelling]("spelling")
+"""On the operators that may be a user's.  So it is not on those of stored texts, of pg_catalog, or that the binder makes."""
+
+
+class UserOperator(exp.Expression):
+    """A user's operator in a stored text.  this: absent for a prefix one; schema: `pg_operator."id"`, or the schema to show, as SQL."""
+
+    arg_types: ClassVar = {"this": False, "expression": True, "symbol": True, "schema": False}
+
+    @property
+    def operator_id(self) -> int:
+        """The id that a stored one has in the place of its schema."""
+        return int(self.args["schema"].split('"')[1])
+
+    @property
+    def written_symbol(self) -> str:
+        """The operator as SQL."""
+        symbol: str = self.args["symbol"]
+        return f"OPERATOR({self.args['schema']}.{symbol})" if self.args.get("schema") else symbol
 
 
 class CatalogCall(exp.Anonymous):

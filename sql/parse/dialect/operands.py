@@ -180,7 +180,8 @@ class OperandGrammar(CallGrammar):
             branches.append(exp.If(this=condition, true=self.scalar()))
         default = self._scalar_after("ELSE")
         self.expect("END")
-        return exp.Case(this=operand, ifs=branches, default=default)
+        node = exp.Case(this=operand, ifs=branches, default=default)
+        return node if operand is None else self.comparing(node)
 
     def _with_steps(self, node: exp.Expr) -> exp.Expr:
         """Take subscripts and fields.  Lenient: PostgreSQL wants parentheses around a call or an array before them."""

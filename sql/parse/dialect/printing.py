@@ -12,8 +12,8 @@ from dsdb.sql.parse.dialect.nodes import (
     CurrentOf,
     OverridingInsert,
     PrefixOperator,
-    QualifiedOperator,
     SearchedCTE,
+    UserOperator,
     VersionedReturning,
 )
 
@@ -24,7 +24,7 @@ class _Generator(PostgresGenerator):
         exp.Operator: lambda self, node: f"{self.sql(node, 'this')} {node.args['operator']} {self.sql(node, 'expression')}",
         PrefixOperator: lambda self, node: f"{node.args['operator']} {self.sql(node, 'this')}",
         CurrentOf: lambda self, node: f"CURRENT OF {self.sql(node, 'this')}",
-        QualifiedOperator: PostgresGenerator.paren_sql,
+        UserOperator: lambda self, node: f"{self.sql(node, 'this')} {node.written_symbol} {self.sql(node, 'expression')}".lstrip(),
         CatalogCall: PostgresGenerator.anonymous_sql,
         JsonCall: PostgresGenerator.anonymous_sql,
         Formatted: lambda self, node: f"{self.sql(node, 'this')} FORMAT JSON",

@@ -86,11 +86,11 @@ def parse_drop(parser: Parser, kind: str) -> DropObjects:
 def parse_alter_object(parser: Parser, kind: str, others: Callable[[Parser, ObjectName], T] | None = None) -> AlterObject | T:
     """Parse ALTER of a kind of objects.  others: parses the actions that only this kind has."""
     name, naming = take_object_name(parser, kind), NAMINGS[kind]
-    if parser.take("RENAME", "TO"):
+    if naming is not Naming.OPERATOR and parser.take("RENAME", "TO"):
         return AlterObject(name=name, new_name=parser.word(NO_FUNCTION))
     if naming is not Naming.ON_TABLE and parser.take("OWNER", "TO"):
         return AlterObject(name=name, owner=parser.word(NO_ROLE))
-    if naming in (Naming.DOTTED, Naming.SIGNATURE) and parser.take("SET", "SCHEMA"):
+    if naming in (Naming.DOTTED, Naming.SIGNATURE, Naming.OPERATOR) and parser.take("SET", "SCHEMA"):
         return AlterObject(name=name, schema=parser.word(NO_NAME))
     if parser.is_at("DEPENDS") or parser.is_at("NO", "DEPENDS"):
         raise FeatureNotSupportedError("DEPENDS ON EXTENSION is not supported")

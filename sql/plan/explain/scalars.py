@@ -11,6 +11,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import arguments_of, call_of, constant_of, is_constant, is_distinct, routine_of, type_of
 from dsdb.sql.bind.call_clauses import order_by_of
 from dsdb.sql.bind.facts import COMPUTED_VALUE, OUTER_COLUMN, PARAMETER
+from dsdb.sql.bind.reductions import reduction_of
 from dsdb.sql.bind.relational import SubQueryKind
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.bind.stored.expression_printer import ExpressionPrinter, Level, Printed, Style
@@ -63,6 +64,8 @@ class ScalarPrinter(ExpressionPrinter):
             return Printed(self._subplan(subplan, node.expressions))
         if (called := routine_of(node)) is not None:
             return Printed(f"{quoted_name(called.routine.name)}({self.listed(node.expressions)})")
+        if (reduction := reduction_of(node)) is not None:
+            return Printed(f"{reduction.name}({'DISTINCT ' * reduction.is_distinct}{self.listed(node.expressions)})")
         if (key := call_of(node)) is not None:
             overload = OVERLOADS[key]
             return Printed(self._bound_call(node, overload.name, reads_session=overload.reads_catalog or overload.setting is not None))

@@ -11,6 +11,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import arguments_of, call_of
 from dsdb.sql.bind.call_clauses import WindowFrame, bare_call, frame_of, order_by_of, partition_of, sort_keys_of
 from dsdb.sql.bind.queries.group_by import GROUPING, grouping_sets, is_same
+from dsdb.sql.bind.reductions import reduction_of
 from dsdb.sql.bind.relational import GroupElement, group_keys
 from dsdb.sql.bind.rewriting import columns_in, has_volatile, rewritten, sorted_by
 from dsdb.sql.functions import OVERLOADS, FunctionKind
@@ -56,12 +57,15 @@ def windowed(source: Operator, windows: Mapping[str, exp.Expr], scope: Scope, gi
 
     given: their order before, by the first keys of the first window.  Raises EngineOnlyError.
     """
+    left, order = dict(windows), list(given)
     if not all(_is_by_rows(node.this) and _suits_rows(node, scope) for node in windows.values()):
         used = {
             name: scope.planning.column(name) for name in source.columns if name in scope.planning.used and name in scope.planning.types
         }
-        return engine_step(source, {**used, **windows}, scope), ()
-    left, order = dict(windows), list(given)
+        # Only the row executor has users' aggregates.
+        left = {name: node for name, node in windows.items() if reduction_of(bare_call(node)) is not None}
+        source = engine_step(source, used | {name: node for name, node in windows.items() if name not in left}, scope)
+        given = order = []
     while left:
         first = next(iter(left.values()))
         names = [name for name, node in left.items() if node is first or is_same(_without_call(node), _without_call(first), may_miss=True)]
@@ -104,7 +108,8 @@ def _without_call(window: exp.Expr) -> exp.Expr:
 
 def _is_by_rows(node: exp.Expr) -> bool:
     key = call_of(bare_call(node)) or ""
-    return key == GROUPING or OVERLOADS[key].fold is not None or OVERLOADS[key].kind is FunctionKind.WINDOW
+    is_own = key == GROUPING or reduction_of(bare_call(node)) is not None
+    return is_own or OVERLOADS[key].fold is not None or OVERLOADS[key].kind is FunctionKind.WINDOW
 
 
 def _suits_rows(window: exp.Expr, scope: Scope) -> bool:

@@ -2,6 +2,7 @@
 
 from dsdb.sql.bind.bound import routine_of
 from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.reductions import with_reducing_nodes
 from dsdb.sql.bind.relational import Compound, Derived, Expansion, Modify, Relational, TableInput, ValuesList
 from dsdb.sql.bind.rewriting import find_relations, nodes_in, relations_in
 from dsdb.sql.bind.writes.bound_write import write_of
@@ -50,7 +51,7 @@ def _has_inner_query(node: Relational) -> bool:
 
 
 def _calls_volatile(tree: Relational) -> bool:
-    return any(called is not None and called.routine.volatility == "v" for called in map(routine_of, nodes_in(tree)))
+    return any(called is not None and called.routine.volatility == "v" for called in map(routine_of, with_reducing_nodes(nodes_in(tree))))
 
 
 def with_snapshot(root: Operator, query: WholeQuery) -> Operator:

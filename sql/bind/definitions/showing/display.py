@@ -19,6 +19,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder, value_scope
 from dsdb.sql.bind.context.session import Session
+from dsdb.sql.bind.definitions.operators import is_visible
 from dsdb.sql.bind.definitions.queries import bind_alone, row_scope
 from dsdb.sql.bind.definitions.showing.extension_members import mark_extension_members, write_out_operators
 from dsdb.sql.bind.definitions.showing.implicit_casts import put_implicit_casts
@@ -58,6 +59,7 @@ from dsdb.sql.bind.writes.triggers import condition_scope
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.domains import VALUE
 from dsdb.sql.catalog.code.extensions import EXTENSION_OF_CLASS, EXTENSION_OF_FUNCTION, EXTENSION_OF_OPERATOR
+from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
@@ -67,7 +69,7 @@ from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.times.time_zones import moment_in_zone, text_in_zone
-from dsdb.sql.parse.dialect.nodes import PrefixOperator, symbol_of, without_parentheses
+from dsdb.sql.parse.dialect.nodes import PrefixOperator, UserOperator, symbol_of, without_parentheses
 from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.trees import copy_of, find, find_all, walk
@@ -222,6 +224,7 @@ class Display(NamedTuple):
             write_out_operators(root, self.names)
             put_implicit_casts(root, self.names, assigned)
         put_routine_names(root, self.names)
+        _put_operator_names(root, self.names)
         tree = next(root.iter_expressions()).pop()
         for cast in find_all(tree, exp.Cast) if self.zone != "UTC" else ():
             if cast.this.is_string and type_of_name(cast.to) == TIMESTAMPTZ and clock_word(cast.this.name) is None:
@@ -236,6 +239,13 @@ class Display(NamedTuple):
             put_item_names(tree, {outer})
             put_sort_keys(tree)
         return tree
+
+
+def _put_operator_names(root: exp.Expr, names: Names) -> None:
+    """Give users' operators their schemas in the place of their ids, unless `names` finds them without."""
+    for node in find_all(root, UserOperator):
+        if isinstance(operator := names.catalog.member(node.operator_id), OperatorDescriptor):
+            node.set("schema", None if is_visible(operator, names) else quoted_name(names.schema_of(operator)))
 
 
 def _put_row_name(tree: exp.Expr, name: str) -> None:

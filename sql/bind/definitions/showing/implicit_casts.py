@@ -22,10 +22,11 @@ from dsdb.sql.bind.stored.notes import SIGHTING, Sighting, sighting_of
 from dsdb.sql.bind.stored.object_names import type_of_name
 from dsdb.sql.bind.stored.routine_names import routine_id_of
 from dsdb.sql.bind.type_names import type_node
+from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import BY_NAME, FunctionKind, choose
-from dsdb.sql.parse.dialect.nodes import COMPARISONS, without_parentheses
+from dsdb.sql.parse.dialect.nodes import COMPARISONS, UserOperator, without_parentheses
 from dsdb.sql.parse.trees import HAS_COMMAS, copy_of, walk
 from dsdb.sql.types.builtin.integers import NUMBERS
 from dsdb.sql.types.sql_type import (
@@ -69,6 +70,8 @@ def put_implicit_casts(root: exp.Expr, names: Names, assigned: SqlType | None = 
                 TAKES_JSON_PATH.set(node, left.is_json or (left == UNKNOWN and right.is_text))
             case exp.Operator() if _type(node.expression) == VARCHAR and quantified(node.expression) is None:
                 _convert(node.expression, TEXT)
+            case UserOperator() if isinstance(operator := names.catalog.member(node.operator_id), OperatorDescriptor):
+                _of_arguments([each for each in (node.this, node.expression) if each is not None], operator.operands)
             case exp.WithinGroup() if node.this.name == "percentile_cont":
                 for value in [each for each in (*node.this.expressions, node.expression.expressions[0].this) if _type(each).is_numeric]:
                     _convert(value, DOUBLE)
@@ -297,9 +300,7 @@ def _of_call(call: exp.Anonymous, names: Names) -> None:
         return
     if number is not None:
         routine = names.catalog.routine_by_id(number)
-        for argument, given, own in zip(arguments, types, () if routine is None else routine.inputs):
-            if (given.is_numeric and own.type.is_numeric) or (given == VARCHAR and own.type == TEXT):
-                _convert(argument, own.type)
+        _of_arguments(arguments, () if routine is None else [each.type for each in routine.inputs])
     elif call.name in ("coalesce", "greatest", "least"):
         _unify(arguments, call)
     elif call.name == "nullif" and len(arguments) == 2:
@@ -317,6 +318,14 @@ def _of_call(call: exp.Anonymous, names: Names) -> None:
     elif call.name in BY_NAME and not call.name.startswith(("concat", "format")):
         for argument, wanted in zip(arguments, _argument_types(call.name, types)):
             _convert_operand(argument, wanted)
+
+
+def _of_arguments(arguments: Sequence[exp.Expr], declared: Sequence[SqlType]) -> None:
+    """Cast the arguments of a user's function or operator."""
+    for argument, wanted in zip(arguments, declared):
+        given = _type(argument)
+        if quantified(argument) is None and ((given.is_numeric and wanted.is_numeric) or (given == VARCHAR and wanted == TEXT)):
+            _convert(argument, wanted)
 
 
 def _arguments(call: exp.Anonymous) -> list[exp.Expr]:

@@ -10,6 +10,7 @@ from dsdb.sql.bind.definitions.showing.display import Display
 from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.catalog.code.routines import DEFAULT_COST, DEFAULT_ROWS, ArgumentMode, RoutineArgument, RoutineDescriptor
 from dsdb.sql.catalog.search_path import Names, parse_search_path
+from dsdb.sql.errors import WrongObjectTypeError
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import SqlType
 
@@ -75,6 +76,8 @@ def standard_body_text(routine: RoutineDescriptor, display: Display) -> str | No
 
 def create_routine_text(routine: RoutineDescriptor, display: Display, *, is_for_dump: bool = False) -> str:
     """Return CREATE OR REPLACE.  is_for_dump: without OR REPLACE, and without a line feed at the end."""
+    if routine.aggregate is not None:
+        raise WrongObjectTypeError(f'"{routine.name}" is an aggregate function')
     verb = "CREATE" if is_for_dump else "CREATE OR REPLACE"
     arguments = arguments_text(routine, display, has_defaults=True)
     lines = [f"{verb} {routine.noun.upper()} {qualified_name(routine, display.names)}({arguments})"]

@@ -74,10 +74,30 @@ def call_in(node: exp.Expr) -> exp.Expr | None:
     return node if isinstance(node, exp.Anonymous) else None
 
 
+class AggregateParts(NamedTuple):
+    """What stands between the parentheses of a call.  order: the elements of its ORDER BY."""
+
+    arguments: list[exp.Expr]
+    order: list[exp.Expr]
+    is_distinct: bool
+    is_star: bool
+
+
+def aggregate_parts(node: exp.Expr) -> AggregateParts:
+    """Read the arguments of a call, which may have DISTINCT and ORDER BY, or be `*`."""
+    arguments, order = list(node.expressions), []
+    if arguments and isinstance(arguments[-1], exp.Order):
+        order, arguments[-1] = arguments[-1].expressions, arguments[-1].this
+    if arguments and isinstance(arguments[0], exp.Distinct):
+        return AggregateParts(list(arguments[0].expressions), order, is_distinct=True, is_star=False)
+    is_star = len(arguments) == 1 and isinstance(arguments[0], exp.Star)
+    return AggregateParts([] if is_star else arguments, order, is_distinct=False, is_star=is_star)
+
+
 def written_call(node: exp.Expr) -> WrittenCall:
     """Read the name and the arguments of a call.  Raises SqlSyntaxError."""
     arguments, names, is_variadic = list[exp.Expr](), list[str](), False
-    for argument in node.expressions:
+    for argument in aggregate_parts(node).arguments:
         if is_variadic:
             raise SqlSyntaxError(
                 'syntax error at or near ","', hint="VARIADIC stands before the last argument.", position=position_of(node)

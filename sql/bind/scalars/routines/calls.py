@@ -32,11 +32,13 @@ from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     FeatureNotSupportedError,
+    GroupingError,
     InvalidSchemaNameError,
     SqlError,
     UndefinedObjectError,
     WrongObjectTypeError,
 )
+from dsdb.sql.functions import is_aggregate_name
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.sessions.routines import routine_key
 from dsdb.sql.parse.dialect.nodes import CatalogCall
@@ -101,13 +103,17 @@ def resolve_function(node: exp.Expr, binder: Binder, is_built_in: Callable[[str]
         return list(node.expressions)
     modified = next((each for each in node.expressions if isinstance(each, exp.Distinct | exp.Order | exp.Star)), None)
     has_built_in = is_plain and is_built_in(parts[-1])
-    if modified is not None and has_built_in:
+    if modified is None or any(each.aggregate is not None for each in routines):
+        found = _resolve(written_call(node), routines, binder, has_built_in=has_built_in, is_procedure=False)
+        if not isinstance(found, Resolved):
+            # An aggregate binds its arguments again, in a context without aggregates.
+            return list(node.expressions) if modified is not None or is_aggregate_name(parts[-1]) else found
+        if modified is None or found.call.routine.aggregate is not None:
+            return found
+    elif has_built_in:
         return list(node.expressions)
-    written = written_call(node)
-    if modified is not None:
-        words = f"{parts[-1]}(*)" if isinstance(modified, exp.Star) else "ORDER BY" if isinstance(modified, exp.Order) else "DISTINCT"
-        raise WrongObjectTypeError(f"{words} specified, but {parts[-1]} is not an aggregate function", position=written.position)
-    return _resolve(written, routines, binder, has_built_in=has_built_in, is_procedure=False)
+    words = f"{parts[-1]}(*)" if isinstance(modified, exp.Star) else "ORDER BY" if isinstance(modified, exp.Order) else "DISTINCT"
+    raise WrongObjectTypeError(f"{words} specified, but {parts[-1]} is not an aggregate function", position=position_of(node))
 
 
 def _resolve(
@@ -160,6 +166,11 @@ def _note_call(written: WrittenCall, routine: RoutineDescriptor, context: BindCo
     context.called.append(routine)
 
 
+def resolved_by_position(routine: RoutineDescriptor, bound: Sequence[exp.Expr], binder: Binder) -> Resolved:
+    """Resolve the call of a known function with a bound value for each input.  Raises SqlErrors."""
+    return _fitted(routine, Candidate(routine, tuple([each.type for each in routine.inputs]), tuple(range(len(bound)))), bound, binder)
+
+
 def _fitted(routine: RoutineDescriptor, chosen: Candidate, bound: Sequence[exp.Expr], binder: Binder) -> Resolved:
     """Add the defaults, decide the polymorphic types, and convert the arguments."""
     wanted = parameters(routine)
@@ -175,8 +186,8 @@ def _fitted(routine: RoutineDescriptor, chosen: Candidate, bound: Sequence[exp.E
         own = [value for place, value in zip((*chosen.places, *omitted), values) if place == at]
         if chosen.is_expanded and at == len(wanted) - 1:
             item = choice.actual(item_type(parameter.type))
-            own = [coerce(array_of_items([_converted(each, item) for each in own], None, lambda each: each), array_of(item))]
-        arguments.append(_converted(own[0], choice.actual(parameter.type)))
+            own = [coerce(array_of_items([as_argument(each, item) for each in own], None, lambda each: each), array_of(item))]
+        arguments.append(as_argument(own[0], choice.actual(parameter.type)))
     inputs = iter(arguments)
     # A parameter of the type `record` has the fields of its value.
     types = [(next(inputs) if each.is_input else None, choice.actual(each.type)) for each in routine.arguments]
@@ -193,7 +204,8 @@ def _with_collation(resolved: Resolved) -> Resolved:
     return Resolved(collated, in_order_of(collation, resolved.arguments))
 
 
-def _converted(value: exp.Expr, type_: SqlType) -> exp.Expr:
+def as_argument(value: exp.Expr, type_: SqlType) -> exp.Expr:
+    """Convert a bound value to the type that a call has decided for it."""
     assert not is_polymorphic(type_), type_
     return value if type_ == RECORD and type_of(value).is_row else coerce(value, type_, CastContext.ASSIGNMENT)
 
@@ -207,6 +219,8 @@ def _default(text: str | None, binder: Binder) -> exp.Expr:
 def call_node(resolved: Resolved, position: int | None, *, is_set: bool = False) -> exp.Expr:
     """Make the node that the row executor awaits.  is_set: it is a set-returning call, with one value if the function returns no set."""
     routine = resolved.call.routine
+    if routine.aggregate is not None:
+        raise GroupingError("aggregate functions are not allowed in functions in FROM", position=position)
     # The id makes calls of different routines unequal, and keeps their names apart from those of built-in functions.
     node = exp.Anonymous(this=f"{routine.name}#{routine.routine_id}", expressions=resolved.arguments)
     call(node, routine_key(routine.volatility, is_set=is_set), resolved.call.result, nullable=True)

@@ -24,6 +24,12 @@ _COMPATIBLE = frozenset({TypeName.ANYCOMPATIBLE, TypeName.ANYCOMPATIBLEARRAY, Ty
 _ARRAYS = frozenset({TypeName.ANYARRAY, TypeName.ANYCOMPATIBLEARRAY})
 _NO_ARRAYS = frozenset({TypeName.ANYNONARRAY, TypeName.ANYCOMPATIBLENONARRAY})
 _ITEMS = {TypeName.ANYARRAY: SqlType(TypeName.ANYELEMENT), TypeName.ANYCOMPATIBLEARRAY: SqlType(TypeName.ANYCOMPATIBLE)}
+_COUNTERPARTS = (
+    (TypeName.ANYELEMENT, TypeName.ANYCOMPATIBLE),
+    (TypeName.ANYARRAY, TypeName.ANYCOMPATIBLEARRAY),
+    (TypeName.ANYNONARRAY, TypeName.ANYCOMPATIBLENONARRAY),
+    *zip(SIMPLE_RANGES, COMPATIBLE_RANGES),
+)
 
 
 def is_polymorphic(type_: SqlType) -> bool:
@@ -34,6 +40,14 @@ def is_polymorphic(type_: SqlType) -> bool:
 def item_type(array: SqlType) -> SqlType:
     """Return the type of the items of a VARIADIC argument."""
     return array.element or _ITEMS.get(array.name, array)
+
+
+def in_family_of(member: SqlType, type_: SqlType) -> SqlType:
+    """Return the counterpart of a polymorphic type in the family of another, as `anyarray` is of `anycompatiblearray`."""
+    for pair in _COUNTERPARTS:
+        if type_.name in pair:
+            return SqlType(pair[member.name in _COMPATIBLE])
+    return type_
 
 
 def example_of(type_: SqlType) -> SqlType:

@@ -1,4 +1,4 @@
-"""Chooses among the users' routines and the built-in functions of one name, by the rules of PostgreSQL's manual, section 10.3.
+"""Chooses among the users' and the built-in functions or operators of one name, by the rules of PostgreSQL's manual, 10.2 and 10.3.
 
     those that take this number of arguments and these names ▸ the first in the path of those with equal types ▸ an exact match
       ▸ those with implicit casts ▸ most exact types ▸ most preferred types ▸ the categories of literals ▸ literals as the only known type
@@ -7,21 +7,40 @@ Not here: the choice among built-in functions alone, which is cached (`dsdb.sql.
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from functools import lru_cache
+from itertools import product
 from typing import NamedTuple
 
 from dsdb.sql.bind.scalars.routines.arguments import WrittenCall, by_position
 from dsdb.sql.bind.scalars.routines.polymorphism import choice_for, identity, is_polymorphic, item_type
-from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION
+from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION, EXTENSION_OF_OPERATOR
+from dsdb.sql.catalog.code.operators import OperatorDescriptor, operation_text
 from dsdb.sql.catalog.code.routines import ArgumentMode, RoutineArgument, RoutineDescriptor
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.errors import AmbiguousFunctionError, UndefinedFunctionError
-from dsdb.sql.functions import BY_NAME
+from dsdb.sql.functions import BY_NAME, TYPE_CODES
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.functions.newer_names import NEWER_FUNCTIONS
 from dsdb.sql.functions.ranges.signatures import MULTIRANGE, RANGE, SUBTYPE
 from dsdb.sql.functions.registry import type_of_code
-from dsdb.sql.types.sql_type import BIGINT, INT, INTERVAL, NUMERIC, TEXT, TIMESTAMP, TIMESTAMPTZ, UNKNOWN, SqlType, TypeName
+from dsdb.sql.types.sql_type import (
+    BIGINT,
+    DATE,
+    DOUBLE,
+    INT,
+    INTERVAL,
+    NUMERIC,
+    REAL,
+    RECORD,
+    SMALLINT,
+    TEXT,
+    TIMESTAMP,
+    TIMESTAMPTZ,
+    UNKNOWN,
+    SqlType,
+    TypeName,
+)
 from dsdb.sql.types.type_ids import entry_of
 
 _ANY = UNKNOWN
@@ -36,6 +55,14 @@ _SERIES = (
 """The signatures of generate_series, which users often extend."""
 _STRINGS = "S"
 """The category of the text types."""
+_NUMBERS = ((SMALLINT, INT, BIGINT), (REAL, DOUBLE))
+"""PostgreSQL has arithmetic and comparisons for each pair in one of these."""
+_COMPARED = (
+    *[(SqlType(name),) for name in (TypeName.ANYARRAY, TypeName.ANYENUM, TypeName.ANYRANGE, TypeName.ANYMULTIRANGE)],
+    *((RECORD,), (DATE, TIMESTAMP, TIMESTAMPTZ), *_NUMBERS),
+)
+_PREFIX_NAMES = {"-": "neg", "+": "pos", "@": "abs", "|/": "sqrt", "||/": "cbrt"}
+"""The names of the overloads of some prefix operators."""
 
 
 class Candidate(NamedTuple):
@@ -50,6 +77,8 @@ class Candidate(NamedTuple):
     places: tuple[int, ...] = ()
     is_expanded: bool = False
     rank: int = 0
+    operator: OperatorDescriptor | None = None
+    """In place of `routine`, for a user's operator."""
 
 
 def parameters(routine: RoutineDescriptor) -> tuple[RoutineArgument, ...]:
@@ -63,11 +92,11 @@ def choose_candidate(
     """Choose the routine for some types.  kind: its word in messages.  Raises UndefinedFunctionError, AmbiguousFunctionError."""
     found = [each._replace(rank=_rank(routine, names)) for routine in routines if (each := _candidate(routine, call)) is not None]
     # Programs had to define these functions themselves, and theirs may differ.
-    if has_built_in and not (call.parts[-1] in NEWER_FUNCTIONS and any(_accepts(each.types, given) for each in found)):
+    if has_built_in and not (call.parts[-1] in NEWER_FUNCTIONS and any(accepts(each.types, given) for each in found)):
         rank = names.path.index(PG_CATALOG) if PG_CATALOG in names.path else -1
         rank = len(names.path) if call.parts[-1] in EXTENSION_OF_FUNCTION or call.parts[-2:-1] not in ((), (PG_CATALOG,)) else rank
         found += [Candidate(None, types, rank=rank) for types in _built_in_signatures(call)]
-    fitting = [each for each in _visible(found) if _accepts(each.types, given)]
+    fitting = [each for each in _visible(found) if accepts(each.types, given)]
     best = _best(fitting, given) if len(fitting) > 1 else fitting
     if len(best) == 1 or (has_built_in and all(each.routine is None for each in best or fitting)):
         # The binder of built-in functions makes its own choice, and has its own errors.
@@ -76,6 +105,63 @@ def choose_candidate(
         hint = f"Could not choose a best candidate {kind}. You might need to add explicit type casts."
         raise AmbiguousFunctionError(f"{kind} {call_text(call, given)} is not unique", hint=hint, position=call.position)
     raise no_such_routine(call, given, kind)
+
+
+def choose_operator(
+    parts: Sequence[str], given: Sequence[SqlType], operators: Sequence[OperatorDescriptor], names: Names
+) -> OperatorDescriptor | None:
+    """Choose the user's operator for some operands; None if it is a built-in one, or none takes them.  Raises AmbiguousFunctionError."""
+    found = [Candidate(None, each.operands, rank=_rank(each, names), operator=each) for each in operators if accepts(each.operands, given)]
+    if not found:
+        return None
+    rank, has_extension = names.path.index(PG_CATALOG) if PG_CATALOG in names.path else -1, any(map(_is_of_extension, given))
+    for types, of_extension in built_in_operands(parts[-1]) if len(parts) == 1 else ():
+        # Every database has the extensions, so they must not take operands from a user who has not installed them.
+        if len(types) == len(given) and (has_extension or not of_extension) and accepts(types, given):
+            found.append(Candidate(None, types, rank=len(names.path) if of_extension else rank))
+    found, known = _visible(found), [type_ for type_ in given if type_ != UNKNOWN]
+    # A literal is first taken for a value of the other operand's type.  Only an exact match tells a domain from its base.
+    assumed = [known[0] if type_ == UNKNOWN else type_ for type_ in given] if known else given
+    bases = [type_.base for type_ in given]
+    exact = [each for types in (assumed, [type_.base for type_ in assumed]) for each in found if _key(each.types) == _key(types)]
+    best = exact[:1] or (_best(found, bases) if len(found) > 1 else found)
+    if len(best) == 1 or (best and all(each.operator is None for each in best)):
+        return best[0].operator
+    hint = "Could not choose a best candidate operator. You might need to add explicit type casts."
+    raise AmbiguousFunctionError(f"operator is not unique: {operation_text('.'.join(parts), given)}", hint=hint)
+
+
+@lru_cache(256)
+def built_in_operands(symbol: str) -> tuple[tuple[tuple[SqlType, ...], bool], ...]:
+    """Return the types that the built-in operators of a symbol take, each with whether the operator is an extension's."""
+    found: list[tuple[SqlType, ...]] = []
+    if symbol in ("=", "<>", "<", "<=", ">", ">="):
+        # The types that are left out use the operators of others.
+        types = [type_of_code(code) for code in TYPE_CODES if not code.startswith(("varchar", "cidr", "reg"))]
+        found += [(each, each) for each in types if each.definition.has_equality and _category(each)[0] not in "APRX"]
+        found += [pair for family in _COMPARED for pair in product(family, repeat=2)]
+    elif symbol in ("+", "-", "*", "/"):
+        found += [pair for family in _NUMBERS for pair in product(family, repeat=2)]
+    elif symbol == "||":
+        found += [(TEXT, SqlType(TypeName.ANYNONARRAY)), (SqlType(TypeName.ANYNONARRAY), TEXT)]
+    overloads = [*BY_NAME.get(symbol.replace("!~", "~"), ()), *BY_NAME.get(_PREFIX_NAMES.get(symbol, ""), ())]
+    found += [tuple(map(signature_type, each.arguments)) for each in overloads]
+    of_trigrams = (TEXT, TEXT) if symbol in ("%", "<->") else None
+    return tuple(
+        [
+            (each, symbol in EXTENSION_OF_OPERATOR or each == of_trigrams or any(map(_is_of_extension, each)))
+            for each in dict.fromkeys(found)
+        ]
+    )
+
+
+def _is_of_extension(type_: SqlType) -> bool:
+    return (type_.element or type_).definition.extension is not None
+
+
+def signature_type(code: str) -> SqlType:
+    """Return the type for a code in the signature of a built-in function.  UNKNOWN stands for any type."""
+    return _OF_CODES.get(code) or type_of_code(code)
 
 
 def no_such_routine(call: WrittenCall, given: Sequence[SqlType], kind: str) -> UndefinedFunctionError:
@@ -90,7 +176,7 @@ def call_text(call: WrittenCall, given: Sequence[SqlType]) -> str:
     return f"{'.'.join(call.parts)}({', '.join(f'{label}{type_.general_name}' for label, type_ in zip(labels, given))})"
 
 
-def _rank(routine: RoutineDescriptor, names: Names) -> int:
+def _rank(routine: RoutineDescriptor | OperatorDescriptor, names: Names) -> int:
     home = routine.schema_id or routine.database_id
     return next((at for at, name in enumerate(names.path) if names.schema_id(name) == home), 0)
 
@@ -124,18 +210,24 @@ def _built_in_signatures(call: WrittenCall) -> Iterator[tuple[SqlType, ...]]:
     else:
         for overload in BY_NAME[name]:
             if overload.takes(count):
-                yield tuple([_OF_CODES.get(code) or type_of_code(code) for code in overload.arguments])
+                yield tuple(map(signature_type, overload.arguments))
 
 
 def _visible(candidates: Sequence[Candidate]) -> list[Candidate]:
     """Of those with equal types, keep the first in the search path, and there those that need no expansion."""
     groups: dict[object, list[Candidate]] = {}
     for each in candidates:
-        groups.setdefault(tuple([(identity(type_), type_.domain) for type_ in each.types]), []).append(each)
+        groups.setdefault(_key(each.types), []).append(each)
     return [each for group in groups.values() for each in _highest(group, lambda each: (-each.rank, not each.is_expanded))]
 
 
-def _accepts(declared: Sequence[SqlType], given: Sequence[SqlType]) -> bool:
+def _key(types: Sequence[SqlType]) -> object:
+    return tuple([(identity(type_), type_.domain) for type_ in types])
+
+
+def accepts(declared: Sequence[SqlType], given: Sequence[SqlType]) -> bool:
+    """Tell whether values of some types convert implicitly to those of a signature."""
+
     def converts(type_: SqlType, wanted: SqlType) -> bool:
         if UNKNOWN in (type_, wanted) or is_polymorphic(wanted) or identity(type_) == identity(wanted):
             return True
@@ -162,7 +254,7 @@ def _best(candidates: list[Candidate], given: Sequence[SqlType]) -> list[Candida
     candidates = _highest(candidates, lambda each: _ANY not in each.types)
     candidates = _of_categories(candidates, [at for at, type_ in enumerate(given) if type_ == UNKNOWN]) or candidates
     if len(candidates) > 1 and len(known) < len(given) and len({identity(given[at]) for at in known}) == 1:
-        return [each for each in candidates if _accepts(each.types, [given[known[0]]] * len(given))]
+        return [each for each in candidates if accepts(each.types, [given[known[0]]] * len(given))]
     return candidates
 
 

@@ -79,7 +79,7 @@ def _of_postgres(shown: Shown, each: CatalogObject, own: Address) -> Iterator[De
         if type_.row_type_id == each.object_id:
             yield (named, relation, INTERNAL) if isinstance(each, Table) else (relation, named, INTERNAL)
     match each:
-        case Routine() if each.held.language != "sql":
+        case Routine() if each.held.language != "sql" and each.held.aggregate is None:
             yield own, Address("pg_language", LANGUAGE_OIDS[each.held.language]), NORMAL
         case Routine():
             for table_id, name in conflict_targets(each.held):

@@ -127,7 +127,7 @@ def _routine(shown: Shown, row: _Row) -> Identity:
 def _operator(shown: Shown, row: _Row) -> Identity:
     schema, name, oids = _schema(shown, row["oprnamespace"]), row["oprname"], [oid for oid in (row["oprleft"], row["oprright"]) if oid]
     left, types = "" if row["oprleft"] else "NONE,", [_type_name(shown, oid) for oid in oids]
-    texts = f"operator {name}({left}{','.join(map(shown.type_text, oids))})", f"{schema}.{name}({left}{','.join(types)})"
+    texts = f"operator {write_object(shown, 'regoperator', row['oid'])}", f"{quoted_name(schema)}.{name}({left}{','.join(types)})"
     return Identity("operator", *texts, [schema, name], types, schema)
 
 

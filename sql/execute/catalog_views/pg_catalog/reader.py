@@ -22,6 +22,7 @@ from dsdb.sql.execute.catalog_views.pg_catalog.domain_rows import domain_check_d
 from dsdb.sql.execute.catalog_views.pg_catalog.has_privilege import has_privilege, has_role
 from dsdb.sql.execute.catalog_views.pg_catalog.names import OBJECT_KINDS, read_object, relation_id, write_object
 from dsdb.sql.execute.catalog_views.pg_catalog.object_functions import OBJECT_FUNCTIONS
+from dsdb.sql.execute.catalog_views.pg_catalog.operator_names import operator_is_visible
 from dsdb.sql.execute.catalog_views.pg_catalog.publication_rows import publication_tables
 from dsdb.sql.execute.catalog_views.pg_catalog.routine_rows import ROUTINE_FUNCTIONS
 from dsdb.sql.execute.catalog_views.pg_catalog.search_rows import configuration_is_visible
@@ -266,6 +267,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "shobj_description": shared_comment,
     # Users create relations, types and routines.  All other objects are in schema pg_catalog.
     **{f"pg_{kind}_is_visible": lambda *_: True for kind in VISIBLE},
+    "pg_operator_is_visible": operator_is_visible,
     "pg_ts_config_is_visible": configuration_is_visible,
     "pg_table_is_visible": _is_visible,
     "pg_type_is_visible": _type_is_visible,

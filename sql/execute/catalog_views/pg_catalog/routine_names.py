@@ -1,5 +1,7 @@
 """Converts between the names and oids of functions and procedures, for regproc and regprocedure."""
 
+from collections.abc import Callable
+
 from dsdb.sql.bind.definitions.routines import signature_in
 from dsdb.sql.bind.definitions.showing import routine_text
 from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION
@@ -57,7 +59,7 @@ def write_function(shown: Shown, oid: int) -> str | None:
     """Return the name of a function, with its schema unless the name alone finds only it."""
     routine = routine_of(shown, oid)
     if routine is None:
-        return FUNCTION_NAMES.get(oid)
+        return _built_in_name(shown, FUNCTION_NAMES[oid]) if oid in FUNCTION_NAMES else None
     is_alone = shown.names.routines((routine.name,)) == [routine] and function_oid(routine.name) is None
     return quoted_name(routine.name) if is_alone else routine_text.qualified_name(routine, shown.names)
 
@@ -67,7 +69,13 @@ def write_signature(shown: Shown, oid: int) -> str | None:
     if (routine := routine_of(shown, oid)) is not None:
         return routine_text.routine_name(routine, shown.names)
     entry = BUILT_IN.get(oid)
-    return None if entry is None else f"{quoted_name(entry.name)}({','.join(map(shown.type_text, entry.arguments))})"
+    return None if entry is None else f"{_built_in_name(shown, entry.name, quoted_name)}({','.join(map(shown.type_text, entry.arguments))})"
+
+
+def _built_in_name(shown: Shown, name: str, written: Callable[[str], str] = str) -> str:
+    """Return the name of a built-in function, with the schema of its extension if the search path lacks that."""
+    schemas = shown.names.extension_qualifiers(EXTENSION_OF_FUNCTION[name]) if name in EXTENSION_OF_FUNCTION else ()
+    return ".".join([*map(quoted_name, schemas), written(name)])
 
 
 def built_in_arguments(entry: FunctionEntry) -> str:

@@ -12,12 +12,8 @@ from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA
 from dsdb.sql.execute.catalog_views.pg_catalog.access_lists import shown_list
-from dsdb.sql.execute.catalog_views.pg_catalog.functions_table import FUNCTION_ENTRIES
-from dsdb.sql.execute.catalog_views.pg_catalog.operator_names import COMPARISONS, OPERATORS
 from dsdb.sql.execute.catalog_views.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.catalog_views.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
-from dsdb.sql.functions import FunctionKind
-from dsdb.sql.functions.aggregates.general import ORDERED_SETS
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.types.collation import (
     DEFAULT_NAME,
@@ -151,24 +147,6 @@ def _collation(collation: Collation, libc_locale: str | None) -> Fields:
         "colliculocale": collation.locale if libc_locale is None else None,
         "collversion": None if order_of(collation) is None else icu_version(),
     }
-
-
-def aggregate_rows(_: Shown) -> Rows:
-    """Yield pg_aggregate."""
-    for entry in FUNCTION_ENTRIES:
-        if entry.overload.kind is FunctionKind.AGGREGATE:
-            own: Fields = {"aggkind": "o", "aggnumdirectargs": len(entry.arguments) - 1} if entry.name in ORDERED_SETS else {"aggkind": "n"}
-            yield own | {"aggfnoid": entry.oid, "aggfinalmodify": "r", "aggmfinalmodify": "r"}
-
-
-def operator_rows(_: Shown) -> Rows:
-    """Yield pg_operator."""
-    oids = {each[:3]: oid for oid, each in OPERATORS.items()}
-    for oid, each in OPERATORS.items():
-        place: Fields = {"oid": oid, "oprname": each.symbol, "oprnamespace": _CATALOG_ID, "oprowner": ROOT_OID}
-        for column, symbol in zip(("oprcom", "oprnegate"), COMPARISONS.get(each.symbol, ())):
-            place[column] = oids.get((symbol, each.left, each.right), 0) if each.left == each.right else 0
-        yield place | {"oprkind": "b" if each.left else "l", "oprleft": each.left, "oprright": each.right, "oprresult": each.result}
 
 
 async def time_zone_rows(shown: Shown, wanted: Wanted) -> list[Fields]:

@@ -14,6 +14,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, TABLE_OID
 from dsdb.sql.execute.catalog_views.pg_catalog import (
     activity_rows,
+    aggregate_rows,
     built_in_rows,
     comment_rows,
     counter_rows,
@@ -42,7 +43,7 @@ from dsdb.sql.types.sql_type import BOOL, SqlType
 from dsdb.storage.datum import Datum
 
 _TABLES: Mapping[str, Callable[[Shown], Rows]] = {
-    "pg_aggregate": server_rows.aggregate_rows,
+    "pg_aggregate": aggregate_rows.aggregate_rows,
     "pg_am": server_rows.access_method_rows,
     "pg_amop": operator_families.member_rows,
     "pg_attrdef": relation_rows.default_rows,
@@ -73,7 +74,7 @@ _TABLES: Mapping[str, Callable[[Shown], Rows]] = {
     "pg_matviews": listed_rows.materialized_view_rows,
     "pg_namespace": server_rows.namespace_rows,
     "pg_opclass": type_rows.operator_class_rows,
-    "pg_operator": server_rows.operator_rows,
+    "pg_operator": aggregate_rows.operator_rows,
     "pg_opfamily": operator_families.family_rows,
     "pg_policies": policy_rows.listed_policy_rows,
     "pg_policy": policy_rows.policy_rows,

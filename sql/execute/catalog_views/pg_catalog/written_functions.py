@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from dsdb.sql.catalog.code.triggers import BUILT_IN_FUNCTIONS
 from dsdb.sql.catalog.virtual.pg_catalog import CALLABLE_TABLES
 from dsdb.sql.functions import FunctionKind, Overload, Volatility
+from dsdb.sql.functions.operator_functions import ESTIMATORS, OPERATOR_FUNCTIONS
 from dsdb.sql.types.builtin.ranges import RANGE_FAMILIES
 from dsdb.sql.types.type_ids import short_name
 
@@ -63,10 +64,13 @@ def _signatures() -> Iterator[tuple[Volatility, str]]:
         yield from ((Volatility.IMMUTABLE, f"{multiple}({given}):{multiple}") for given in ("", single, f"{single}[]..."))
     yield from ((Volatility.STABLE, f"{name}():*record") for name in CALLABLE_TABLES)
     yield from ((Volatility.VOLATILE, f"{name}():trigger") for name in BUILT_IN_FUNCTIONS)
+    yield from ((Volatility.STABLE, f"{name}(internal,oid,internal,int4):float8") for name in ESTIMATORS["restrict"])
+    yield from ((Volatility.STABLE, f"{name}(internal,oid,internal,int2,internal):float8") for name in ESTIMATORS["join"])
 
 
 def written_functions() -> Iterator[Overload]:
     """Yield them as overloads without implementations."""
+    yield from (each.overload for each in OPERATOR_FUNCTIONS.values())
     for volatility, signature in _signatures():
         found = _SIGNATURE.fullmatch(signature)
         assert found is not None, signature

@@ -30,8 +30,10 @@ from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.objects.catalog_object import CatalogObject, check_schema_right
 from dsdb.sql.execute.objects.containers import PublicSchema
 from dsdb.sql.execute.objects.graph import find_named, find_object, place_of
+from dsdb.sql.execute.objects.members import Routine
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan, Edit, check_is_online
 from dsdb.sql.execute.schema.objects.database_users import DatabaseRemovalPlan
+from dsdb.sql.execute.schema.objects.routines import check_is_no_aggregate
 from dsdb.sql.execute.schema.removal import remove_objects
 from dsdb.sql.execute.schema.roles.owners import new_owner_id
 from dsdb.sql.parse.object_names import ObjectName
@@ -56,6 +58,8 @@ def plan_drop(statement: DropObjects, binder: StatementBinder) -> DdlPlan:
                         raise
                     notices.append(Notice(f"{_skipped(name, error)}, skipping"))
                     continue
+                if name.kind == "FUNCTION" and isinstance(dropped, Routine):
+                    check_is_no_aggregate(dropped.held, "Use DROP AGGREGATE to drop aggregate functions.")
                 dropped.check_may_drop(access)
                 found[dropped.key] = dropped
             notices += remove_objects(list(found.values()), editor, cascade=statement.cascade)
@@ -71,7 +75,7 @@ def _skipped(name: ObjectName, error: SqlError) -> str:
     """Return what DROP IF EXISTS says about a missing object.  PostgreSQL's words differ from those of its errors."""
     if isinstance(error, UndefinedFunctionError):
         types = ",".join([argument.type_text for argument in name.arguments or ()])
-        return f"{name.kind.lower()} {name}({types}) does not exist"
+        return f"operator {name} does not exist" if name.kind == "OPERATOR" else f"{name.kind.lower()} {name}({types}) does not exist"
     return error.message.replace('" for table "', '" for relation "') if name.table else error.message
 
 

@@ -86,25 +86,39 @@ class CreateRoutinePlan(DdlPlan):
         )
         assert isinstance(session, SessionState), "statements run in sessions"
         new = _with_options(new, statement.options, session, binder.access)
-        old = next(filter(new.clashes_with, editor.catalog.routines(new.database_id, new.schema_id, new.name)), None)
+        old = _namesake(new, editor)
         if editor.catalog.format < FORMAT_OF_DEFINITIONS or (old is not None and old == with_each_type(old, without_fixed_types)):
             new = with_each_type(new, without_fixed_types)
         new = with_stored_body(new, binder) if new.is_standard_body else new
-        if old is None:
-            new = _replace(new, routine_id=await editor.new_id())
-        elif not statement.or_replace:
-            raise DuplicateFunctionError(f'function "{new.name}" already exists with same argument types')
-        else:
-            binder.access.check_owner(old)
-            check_replacement(old, new)
-            new = _replace(new, routine_id=old.routine_id, owner_id=old.owner_id, grants=old.grants, comment=old.comment)
-            new = _replace(new, is_temporary=old.is_temporary)
+        new = await in_its_place(new, editor, binder.access, or_replace=statement.or_replace)
         await trust(new, execution)
         editor.put(new)
         self._routine_id = new.routine_id
         types = [*[argument.type for argument in statement.arguments], statement.result]
         written = [each for each in types if isinstance(each, TypeOfColumn)]
         return tuple([Notice(f"type reference {each} converted to {named_type(each, names)}") for each in written])
+
+
+def _namesake(new: RoutineDescriptor, editor: CatalogEditor) -> RoutineDescriptor | None:
+    return next(filter(new.clashes_with, editor.catalog.routines(new.database_id, new.schema_id, new.name)), None)
+
+
+async def in_its_place(new: RoutineDescriptor, editor: CatalogEditor, access: Access, *, or_replace: bool) -> RoutineDescriptor:
+    """Give a new routine an id, or that and the rights of the one that it replaces.  Raises SqlErrors."""
+    old = _namesake(new, editor)
+    if old is None:
+        return _replace(new, routine_id=await editor.new_id())
+    if not or_replace:
+        raise DuplicateFunctionError(f'function "{new.name}" already exists with same argument types')
+    access.check_owner(old)
+    check_replacement(old, new)
+    return _replace(new, **{field: getattr(old, field) for field in ("routine_id", "owner_id", "grants", "comment", "is_temporary")})
+
+
+def check_is_no_aggregate(routine: RoutineDescriptor, hint: str | None = None) -> None:
+    """Refuse an aggregate in a statement for plain functions.  Raises WrongObjectTypeError."""
+    if routine.aggregate is not None:
+        raise WrongObjectTypeError(f'"{routine.name}" is an aggregate function', hint=hint)
 
 
 def _language_and_body(statement: CreateRoutineStatement) -> tuple[str, str]:
@@ -164,8 +178,9 @@ def _with_settings(known: Sequence[tuple[str, str]], clauses: Sequence[SetStatem
 
 def check_replacement(old: RoutineDescriptor, new: RoutineDescriptor) -> None:
     """Check that all calls of a routine stay valid.  Raises WrongObjectTypeError, InvalidFunctionDefinitionError."""
-    if old.is_procedure != new.is_procedure:
-        raise WrongObjectTypeError("cannot change routine kind", detail=f'"{old.name}" is a {old.noun}.')
+    if old.noun != new.noun:
+        noun = f"a {old.noun}" if old.aggregate is None else "an aggregate function"
+        raise WrongObjectTypeError("cannot change routine kind", detail=f'"{old.name}" is {noun}.')
     hint = f"Use DROP {old.noun.upper()} {old.signature} first."
     if (type_key(old.result), old.returns_set) != (type_key(new.result), new.returns_set):
         what = "whether a procedure has output parameters" if old.is_procedure else "return type of existing function"
@@ -189,6 +204,7 @@ def plan_alter_routine(statement: AlterRoutineStatement, binder: StatementBinder
             routine = find_routine(statement.name, present.names)
             present.access.check_schema(routine)
             present.access.check_owner(routine)
+            check_is_no_aggregate(routine)
             editor.put(_with_options(routine, statement.options, execution.session, present.access))
             return ()
 

@@ -6,6 +6,7 @@ from typing import Any, assert_never
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.execute.context.services import Plan
 from dsdb.sql.execute.schema.backups import BackupPlan
+from dsdb.sql.execute.schema.objects.aggregates import plan_alter_operator, plan_create_aggregate, plan_create_operator
 from dsdb.sql.execute.schema.objects.collations import plan_collation
 from dsdb.sql.execute.schema.objects.composites import CompositePlan
 from dsdb.sql.execute.schema.objects.domains import DomainPlan
@@ -25,6 +26,7 @@ from dsdb.sql.execute.schema.objects.search_configurations import plan_create_co
 from dsdb.sql.execute.schema.objects.triggers import plan_create_trigger
 from dsdb.sql.execute.schema.objects.truncate import plan_truncate
 from dsdb.sql.parse.commands import ObjectStatement
+from dsdb.sql.parse.schema.aggregates import AlterOperatorStatement, CreateAggregateStatement, CreateOperatorStatement
 from dsdb.sql.parse.schema.databases import (
     AlterDatabaseStatement,
     CreateDatabaseStatement,
@@ -56,6 +58,9 @@ PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
     PublicationStatement: plan_publication,
     CreateTriggerStatement: plan_create_trigger,
     AlterRoutineStatement: plan_alter_routine,
+    CreateAggregateStatement: plan_create_aggregate,
+    CreateOperatorStatement: plan_create_operator,
+    AlterOperatorStatement: plan_alter_operator,
 }
 """The function that plans each kind of `Definition`."""
 

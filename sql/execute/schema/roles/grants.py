@@ -30,6 +30,7 @@ from dsdb.sql.execute.connection.session_state import SessionState
 from dsdb.sql.execute.context.services import Execution
 from dsdb.sql.execute.objects.catalog_object import CatalogObject
 from dsdb.sql.execute.objects.graph import KINDS, find_named, place_of
+from dsdb.sql.execute.objects.members import Routine
 from dsdb.sql.execute.objects.relations import Relation
 from dsdb.sql.execute.schema.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.schema.roles.built_in_rights import grant_on_built_in, is_built_in
@@ -115,7 +116,7 @@ class GrantChange:
         schema = self._place.names.schema(str(name))
         every = [each for kind in KINDS if name.kind in kind.WORDS for each in kind.every(self._place)]
         found = [each for each in every if each.schema_id == (0 if schema is None else schema.schema_id)]
-        return [each for each in found if name.kind in ("TABLE", "ROUTINE", each.noun.upper())]
+        return [each for each in found if name.kind in (each.held.words if isinstance(each, Routine) else ("TABLE", each.noun.upper()))]
 
     def _fitted(self, held: CatalogObject) -> "GrantChange":
         """Return the change with the rights that an object has whose kind the statement does not tell.  Raises InvalidGrantError."""

@@ -20,7 +20,7 @@ from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.bind.statements.bound_statement import bind_statement
 from dsdb.sql.bind.statements.nested import NestedStatement
 from dsdb.sql.catalog.catalog import Catalog
-from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
+from dsdb.sql.catalog.code.routines import UNTRUSTED_LANGUAGES, RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.stored.indexed_routines import fixed_names
 from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, SqlError, StatementTooComplexError
@@ -87,6 +87,8 @@ class _Function:
     def called(self, call: RoutineCall) -> "_Function":
         """Return a function that this one calls."""
         key = (call.routine.routine_id, call.types, call.result)
+        if call.routine.language in UNTRUSTED_LANGUAGES:
+            raise _cannot_wait(call.routine)  # an operator has led to it
         if key not in self._called:
             self._called[key] = _Function(call, self.catalog, None if self.is_fixed else self.session)
         return self._called[key]
